@@ -16,6 +16,8 @@ pub const TAIL_PIECE_BYTES: usize = CHUNK_BYTES / 4;
 pub const TAIL_WINDOW_BYTES: u64 = 8 * TAIL_PIECE_BYTES as u64;
 /// Longest time for which a replica keeps received bytes without a flush.
 pub const TAIL_SYNC_INTERVAL: Nanos = Nanos::from_millis(500);
+/// Time for which a replica holds back its answer to an append that needs no flush.
+pub const TAIL_ANSWER_DELAY: Nanos = Nanos::from_millis(5);
 /// Interval at which an idle writer tells its replicas that it is there.
 pub const TAIL_BEAT: Nanos = Nanos::from_millis(500);
 /// Time without a word from the writer after which a replica ends the stream.

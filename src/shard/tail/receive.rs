@@ -4,7 +4,9 @@ use std::rc::Rc;
 
 use crate::config::Work;
 use crate::ids::{Nanos, NodeId};
-use crate::limits::{PATH_BYTES_MAX, TAIL_PIECE_BYTES, TAIL_SILENCE, TAIL_SYNC_INTERVAL, TAIL_WINDOW_BYTES};
+use crate::limits::{
+    PATH_BYTES_MAX, TAIL_ANSWER_DELAY, TAIL_PIECE_BYTES, TAIL_SILENCE, TAIL_SYNC_INTERVAL, TAIL_WINDOW_BYTES,
+};
 use crate::segment::{RelativePath, copy_start};
 use crate::tail::{Ballot, History};
 use crate::transport::Stream;
@@ -35,17 +37,49 @@ struct Following {
     number: u64,
 }
 
+/// Answers of one stream. Small appends in quick succession share an answer, unless the writer waits for a flush.
+#[derive(Default)]
+struct Answers {
+    /// Latest answer, if it was not sent. It covers all earlier ones.
+    held: Option<Answer>,
+    /// Time of the last answer that was sent, and the number of received bytes in it.
+    sent: (Nanos, u64),
+}
+
+impl Answers {
+    fn may_hold(&self, step: &Step<'_>, answer: &Answer, now: Nanos) -> bool {
+        let (at, received) = self.sent;
+        let is_plain = step.step == TailStep::Append && !step.sync && answer.answer == TailAnswer::Done;
+        is_plain && now.since(at) < TAIL_ANSWER_DELAY && answer.received < received + TAIL_PIECE_BYTES as u64
+    }
+
+    async fn send(&mut self, stream: &Stream, answer: Answer) -> Option<()> {
+        let Answer { answer, epoch, received, durable, bytes } = answer;
+        (self.held, self.sent) = (None, (Core::current().now(), received));
+        stream.send(TailReply { answer, epoch, received, durable, bytes: &bytes }).await.ok()
+    }
+}
+
 impl Shard {
     /// Takes the steps of a writer on another node until its stream ends.
     pub async fn receive_tail(self, node: NodeId, mut stream: Stream) {
         let (mut following, mut heard) = (None::<Following>, Core::current().now());
+        let mut answers = Answers::default();
         while !self.0.stopped.get() {
-            let message = match timeout(TAIL_SYNC_INTERVAL, stream.receive()).await {
+            let wait = if answers.held.is_some() { TAIL_ANSWER_DELAY } else { TAIL_SYNC_INTERVAL };
+            let message = match timeout(wait, stream.receive()).await {
                 Ok(Ok(message)) => message,
                 Ok(Err(_)) => break,
                 Err(_) if Core::current().now().since(heard) > TAIL_SILENCE => break,
                 Err(_) => {
-                    flush_idle(following.as_ref()).await;
+                    match answers.held.take() {
+                        Some(held) => {
+                            if answers.send(&stream, held).await.is_none() {
+                                break;
+                            }
+                        }
+                        None => flush_idle(following.as_ref()).await,
+                    }
                     continue;
                 }
             };
@@ -56,8 +90,9 @@ impl Shard {
                 pacer.of(work(step.end.saturating_sub(step.at))).pass(step.bytes.len()).await;
             }
             let answer = self.0.take_step(node, &step, &mut following).await;
-            let Answer { answer, epoch, received, durable, bytes } = answer;
-            if stream.send(TailReply { answer, epoch, received, durable, bytes: &bytes }).await.is_err() {
+            if answers.may_hold(&step, &answer, heard) {
+                answers.held = Some(answer);
+            } else if answers.send(&stream, answer).await.is_none() {
                 break;
             }
         }

@@ -96,7 +96,7 @@ impl State {
     /// Returns the bytes that a reader at this offset lacks, and for how long it has lacked the first of them.
     pub(super) fn lag(&self, offset: u64, now: Nanos) -> (u64, Nanos) {
         let bytes = self.end.max(self.copy.history.len()).saturating_sub(offset);
-        let first = self.marks.iter().find(|(len, _)| *len > offset);
+        let first = self.marks.get(self.marks.partition_point(|(len, _)| *len <= offset));
         let since = first.map(|(_, at)| *at).or(self.heard).filter(|_| bytes > 0);
         (bytes, since.map_or(Nanos::default(), |since| now.since(since)))
     }

@@ -95,7 +95,7 @@ impl Writing {
     /// Returns the time at which the engine gave a length that covers the offset.
     fn appended_at(&self, offset: u64) -> Nanos {
         let appended = self.appended.borrow();
-        let first = appended.iter().find(|(len, _)| *len >= offset);
+        let first = appended.get(appended.partition_point(|(len, _)| *len < offset));
         first.map_or_else(|| Core::current().now(), |(_, at)| *at)
     }
 }
