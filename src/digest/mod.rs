@@ -35,4 +35,4 @@ pub use chunks::{
 pub use flat::{FlatHasher, TreeAndFlat};
 pub use kernel::{AbsentKernel, Kernel, UnknownKernel};
 pub use sidecar::{SidecarError, sidecar_bytes, sidecar_decode, sidecar_encode};
-pub use tree::{ChunkHasher, Tree, TreeHasher, chunk_digest, chunk_digests, root_digest};
+pub use tree::{ChunkHasher, Tree, TreeHasher, chunk_digest, chunk_digests, root_digest, zeros_digest};

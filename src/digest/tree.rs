@@ -4,7 +4,7 @@
 //! level. A domain block has 64 bytes, which is one SHA-256 block. So the data stays aligned, and the state after the
 //! domain block is computed only once.
 
-use std::sync::LazyLock;
+use std::sync::{LazyLock, OnceLock};
 
 use ring::digest::{Context, SHA256};
 
@@ -94,6 +94,13 @@ pub fn chunk_digest(kernel: Kernel, bytes: &[u8]) -> Digest {
     let mut digest = [Digest::default()];
     chunk_digests(kernel, &[bytes], &mut digest);
     digest[0]
+}
+
+/// Returns the digest of a whole chunk of zeros.
+#[must_use]
+pub fn zeros_digest(kernel: Kernel) -> Digest {
+    static ZEROS: OnceLock<Digest> = OnceLock::new();
+    *ZEROS.get_or_init(|| chunk_digest(kernel, &vec![0; CHUNK_BYTES]))
 }
 
 /// Computes the digests of chunks of 1 to `CHUNK_BYTES` bytes each, and writes them to `out` in the same order. The
@@ -275,6 +282,15 @@ impl TreeHasher {
                 self.chunks.push(self.chunk.take());
             }
         }
+    }
+
+    /// Adds whole chunks of zeros.
+    ///
+    /// # Panics
+    /// Panics if the bytes so far end inside of a chunk.
+    pub fn add_zeros(&mut self, chunk_count: u64) {
+        assert_eq!(self.chunk.bytes(), 0, "zeros begin with a chunk");
+        self.chunks.extend((0..chunk_count).map(|_| zeros_digest(self.chunk.kernel)));
     }
 
     /// Returns the number of bytes added so far.

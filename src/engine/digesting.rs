@@ -9,7 +9,10 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rustix::fs::{SeekFrom, seek};
+
 use crate::digest::{ChunkList, Tree, TreeHasher, VerifiedChunks};
+use crate::limits::{CHUNK_BYTES, HOLES_SKIPPED_BYTES_MIN, SEGMENT_BYTES_MAX};
 use crate::transfer::Stamp;
 use crate::uring::flush_mappings;
 
@@ -85,7 +88,11 @@ fn attempt(path: &Path, is_over: &dyn Fn() -> bool) -> io::Result<Attempt> {
     }
     let changes_are_seen = flush_mappings(&file)?;
     let (stamp, is_settled) = settled(&file)?;
-    let tree = hash(UntilOver { content: &file, is_over }, stamp.bytes)?;
+    let content = UntilOver { content: &file, is_over };
+    let tree = match (HOLES_SKIPPED_BYTES_MIN..=SEGMENT_BYTES_MAX).contains(&stamp.bytes) {
+        true => hash_sparse(content, stamp.bytes)?,
+        false => hash(content, stamp.bytes)?,
+    };
     let is_same = |facts: io::Result<fs::Metadata>| facts.is_ok_and(|facts| Stamp::from(&facts) == stamp);
     if tree.len != stamp.bytes || !is_same(file.metadata()) || !is_same(fs::symlink_metadata(path)) {
         return Ok(Attempt::Changed(stamp.bytes));
@@ -122,6 +129,27 @@ fn hash(content: impl Read, bytes: u64) -> io::Result<Tree> {
     Ok(hasher.finish())
 }
 
+/// Hashes the first `bytes` bytes of a file, and does not read the chunks that lie in holes.
+fn hash_sparse(mut reader: UntilOver<'_>, bytes: u64) -> io::Result<Tree> {
+    let (file, chunk, mut hasher) = (reader.content, CHUNK_BYTES as u64, TreeHasher::new(kernel()));
+    while hasher.len() < bytes {
+        let data = match seek(file, SeekFrom::Data(hasher.len())) {
+            Ok(data) => data.clamp(hasher.len(), bytes),
+            Err(rustix::io::Errno::NXIO) => bytes,
+            Err(_) => hasher.len(), // the file system does not tell
+        };
+        hasher.add_zeros((data - hasher.len()) / chunk);
+        let hole = seek(file, SeekFrom::Hole(data)).unwrap_or(bytes);
+        let end = hole.max(data + 1).next_multiple_of(chunk).min(bytes);
+        seek(file, SeekFrom::Start(hasher.len()))?;
+        each_chunk_of(&mut (&mut reader).take(end - hasher.len()), |bytes| hasher.update(bytes))?;
+        if hasher.len() < end {
+            break; // the file was cut meanwhile
+        }
+    }
+    Ok(hasher.finish())
+}
+
 /// A reader that fails when its owner has to end.
 struct UntilOver<'a> {
     content: &'a File,
@@ -139,7 +167,7 @@ impl Read for UntilOver<'_> {
 
 #[cfg(test)]
 mod tests {
-    use std::os::unix::fs::symlink;
+    use std::os::unix::fs::{FileExt, symlink};
     use std::process::Command;
 
     use super::*;
@@ -152,6 +180,21 @@ mod tests {
     #[test]
     fn a_file_that_grows_without_end_is_read_to_one_byte_behind_its_size() {
         assert_eq!(hash(io::repeat(7), 100_000).expect("no disk").len, 100_001);
+    }
+
+    #[test]
+    fn a_file_has_the_same_digest_whether_its_holes_are_read_or_not() {
+        let places = [0, (1 << 20) - 2, 3 << 20, (5 << 20) - 4];
+        for case in 0..32 {
+            let (file, bytes) = (tempfile::tempfile().expect("a file"), (5 << 20) + case / 16 * 777);
+            for (_, at) in (0..).zip(places).filter(|(bit, _)| case >> bit & 1 == 1) {
+                file.write_all_at(b"data", at).expect("written");
+            }
+            file.set_len(bytes).expect("ours");
+            let read = hash(&file, bytes).expect("readable");
+            let skipped = hash_sparse(UntilOver { content: &file, is_over: &|| false }, bytes);
+            assert_eq!(skipped.expect("readable"), read, "case {case}");
+        }
     }
 
     #[test]

@@ -42,6 +42,8 @@ pub const RATE_BURST_TIME: Nanos = Nanos::from_millis(50);
 pub const LANDING_BATCH_MAX: usize = 128;
 /// Ranges of one segment that are requested at a time. The next ranges are requested when these have arrived.
 pub const FETCH_RANGES_MAX: usize = 64;
+/// Size of a segment from which its chunks of zeros are not fetched. Waiting for the chunk list costs a round trip.
+pub const HOLES_SKIPPED_BYTES_MIN: u64 = 1024 * CHUNK_BYTES as u64;
 /// Size in bytes from which on a segment is fetched from several nodes at once. Below, the round trips of another
 /// stream cost more than the stream saves.
 pub const SPREAD_BYTES_MIN: u64 = 2 * CHUNK_BYTES as u64;

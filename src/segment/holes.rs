@@ -1,20 +1,14 @@
 //! Holes: if a segment has a whole chunk of zeros, its zeros take no space.
 
 use std::ops::Range;
-use std::sync::OnceLock;
 
-use crate::digest::{Kernel, VerifiedChunks, chunk_digest};
-use crate::ids::Digest;
-use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT};
+use crate::digest::{Kernel, VerifiedChunks, zeros_digest};
+use crate::limits::IO_ALIGNMENT;
 
 /// Returns whether a segment is written with holes. That is so if it has a whole chunk of zeros. The space of such a
 /// segment is not allocated beforehand.
 pub(super) fn has_holes(kernel: Kernel, chunks: &VerifiedChunks) -> bool {
-    static ZEROS: OnceLock<Digest> = OnceLock::new();
-    chunks.chunk_count() > 1 && {
-        let zeros = ZEROS.get_or_init(|| chunk_digest(kernel, &vec![0; CHUNK_BYTES]));
-        chunks.digests().contains(zeros)
-    }
+    chunks.chunk_count() > 1 && chunks.digests().contains(&zeros_digest(kernel))
 }
 
 /// Returns the part of a chunk that has to be written to a file that reads as zeros so far. It reaches from the first

@@ -16,7 +16,7 @@ use futures_util::future::{Either, select, try_join};
 
 use crate::config::Work;
 use crate::ids::{GroupId, NodeId, SegmentId};
-use crate::limits::{FETCH_RANGES_MAX, LEND_SEGMENTS_MAX, WRITES_MAX};
+use crate::limits::{FETCH_RANGES_MAX, HOLES_SKIPPED_BYTES_MIN, LEND_SEGMENTS_MAX, WRITES_MAX};
 use crate::segment::{self, ChunkSink, ChunkWriter, DiskError, Landing, Store, WriteError};
 use crate::stats::{LogThrottle, TransferStats};
 use crate::transport::{Peer, Transport};
@@ -146,7 +146,8 @@ impl Fetcher {
         let hired = self.hire(&want, &own);
         let resumed = self.store.is_staged(want.id, want.root);
         let known = if resumed { self.store.staged_chunks(&want).await } else { None };
-        let asked = if resumed { 0..0 } else { self.first_piece(&want, &own, &hired) };
+        let skips_holes = want.len >= HOLES_SKIPPED_BYTES_MIN;
+        let asked = if resumed || skips_holes { 0..0 } else { self.first_piece(&want, &own, &hired) };
         let chunks = match known {
             Some(chunks) => chunks,
             None => {
@@ -159,7 +160,10 @@ impl Fetcher {
             Err(segment::BeginError::Held) => return Ok(Fetched::Held),
             Err(error) => return Err(unstaged(id, &error)),
         };
-        if resumed {
+        if skips_holes {
+            landing.skip_holes().await;
+        }
+        if resumed || skips_holes {
             self.stats.chunks_reused.add(u64::from(landing.written_count()));
         }
         let mut receiving =

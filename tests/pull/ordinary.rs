@@ -99,6 +99,26 @@ fn a_sparse_file_stays_sparse() {
     }
 }
 
+#[test]
+fn the_holes_of_a_file_of_the_largest_size_are_not_fetched() {
+    let rig = Rig::new();
+    let places = [4096, 300 << 30, (1 << 40) - (3 << 20)];
+    let file = File::create(rig.source.join("disk")).expect("made");
+    places.iter().for_each(|at| file.write_all_at(b"data", *at).expect("written"));
+    file.set_len(1 << 40).expect("ours");
+    let (_server, address) = rig.serve();
+    let done = pulled(address, &rig.dest, &rig.secret, &[]);
+    assert!(done.status.success(), "{}", errors(&done));
+    assert_eq!(json(&done)["bytes_fetched"], 3 << 20);
+    let copy = File::open(rig.dest.join("disk")).expect("there");
+    assert_eq!(copy.metadata().expect("there").len(), 1 << 40);
+    for at in places {
+        let mut found = [1; 6];
+        copy.read_exact_at(&mut found, at - 1).expect("readable");
+        assert_eq!(&found, b"\0data\0");
+    }
+}
+
 /// Regression test: each file in such a folder failed, and the last line of the output told the user to pull again.
 #[test]
 fn a_folder_that_is_a_link_to_another_disk_is_filled() {

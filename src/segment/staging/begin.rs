@@ -7,7 +7,7 @@
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
-use crate::digest::{VerifiedChunks, chunk_offset, sidecar_decode, sidecar_encode};
+use crate::digest::{VerifiedChunks, chunk_offset, sidecar_decode, sidecar_encode, zeros_digest};
 use crate::ids::SegmentId;
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT, LANDINGS_MAX};
 use crate::uring::{Buffer, Core, Errno, File, OpenOptions, Priority, yield_now};
@@ -151,6 +151,20 @@ impl Store {
             }
         }
         Ok(())
+    }
+}
+
+impl Landing {
+    /// Marks the chunks of zeros as written, if the staging file is new and so reads as zeros there.
+    pub async fn skip_holes(&self) {
+        let staging = &self.0;
+        if staging.leaves_holes()
+            && staging.file.stat().await.is_ok_and(|stat| stat.bytes >= staging.want.len)
+        {
+            let (zeros, mut state) = (zeros_digest(staging.store.options.kernel), staging.state.borrow_mut());
+            let holes = (0..).zip(staging.chunks.digests()).filter(|(_, digest)| **digest == zeros);
+            holes.for_each(|(index, _)| state.written.insert(index));
+        }
     }
 }
 
