@@ -6,8 +6,8 @@
 //! - Registrar, with one node and with three: the time until a change is queued durably, and the registrations per
 //!   second. The changes are queued one at a time and 256 at a time.
 //!
-//! `cargo bench --bench commits [-- --dir DIR] [--seconds 5] [--bulk-mib 2048] [--queued-only]`. One case alone, for
-//! `scripts/bench-manifest.sh`: `--case register|queue|delete --nodes 1 --in-flight 256`.
+//! `cargo bench --bench commits [-- --dir DIR] [--seconds 5] [--bulk-mib 2048] [--queued-only|--bulk-only]`. One case
+//! alone, for `scripts/bench-manifest.sh`: `--case register|queue|delete --nodes 1 --in-flight 256`.
 //!
 //! Three engines of one core each run in one process, on loopback. Their roots are side by side under DIR (default: a
 //! temporary directory), so that logs and bulk data share one disk, as on a real node. Each registration is of a sealed
@@ -43,6 +43,7 @@ struct Options {
     seconds: u64,
     bulk_mib: usize,
     queued_only: bool,
+    bulk_only: bool,
     case: Option<String>,
     nodes: usize,
     in_flight: usize,
@@ -56,6 +57,7 @@ fn main() -> Result<(), Failure> {
         seconds: 5,
         bulk_mib: 2048,
         queued_only: false,
+        bulk_only: false,
         case: None,
         nodes: 1,
         in_flight: IN_FLIGHT,
@@ -67,6 +69,7 @@ fn main() -> Result<(), Failure> {
             "--seconds" => options.seconds = value()?.parse()?,
             "--bulk-mib" => options.bulk_mib = value()?.parse()?,
             "--queued-only" => options.queued_only = true,
+            "--bulk-only" => options.bulk_only = true,
             "--case" => options.case = Some(value()?),
             "--nodes" => options.nodes = value()?.parse()?,
             "--in-flight" => options.in_flight = value()?.parse()?,
@@ -79,7 +82,7 @@ fn main() -> Result<(), Failure> {
     if let Some(way) = &options.case {
         return case(&options, way);
     }
-    for nodes in [1, 3] {
+    for nodes in [1, 3].into_iter().filter(|_| !options.bulk_only) {
         queued(&options, nodes)?;
     }
     if options.queued_only {
@@ -94,7 +97,9 @@ fn main() -> Result<(), Failure> {
     let _warm = one_client(&mut files, Duration::from_millis(500))?;
     let alone = one_client(&mut files, time)?;
     alone.print("one client");
-    in_flight(&mut files, time)?;
+    if !options.bulk_only {
+        in_flight(&mut files, time)?;
+    }
     let busy = beside_busy_threads(|| one_client(&mut files, time))?;
     busy.print("one client beside a busy thread for each processor");
 
@@ -188,7 +193,12 @@ impl Sample {
 fn one_client(files: &mut Files<'_>, time: Duration) -> Result<Sample, Failure> {
     let (mut sample, mut spent) = (Vec::new(), Duration::ZERO);
     while spent < time {
-        for path in files.make(64)? {
+        let paths = files.make(64)?;
+        // An engine flushes a file when it seals it.
+        for path in &paths {
+            std::fs::File::open(files.shard.directory().join(path))?.sync_data()?;
+        }
+        for path in paths {
             let begun = Instant::now();
             files.shard.register(NewSegment::at(path), ChangeOptions::default()).wait()?;
             sample.push(begun.elapsed());
@@ -250,7 +260,7 @@ fn case(options: &Options, way: &str) -> Result<(), Failure> {
     let origin = engines[0].shard(ShardId(0))?;
     let (time, patience) = (Duration::from_secs(options.seconds), Duration::from_secs(600));
     let mut files = Files { shard: &origin, made: 0 };
-    let most = usize::try_from(options.seconds)? * if options.in_flight == 1 { 2_000 } else { 10_000 };
+    let most = usize::try_from(options.seconds)? * if options.in_flight == 1 { 4_000 } else { 15_000 };
     let names = |range: std::ops::Range<usize>| range.map(|number| number.to_string()).collect();
     let (warm, paths) = match way {
         "delete" => (names(0..options.in_flight * 8), names(0..most * 4)),

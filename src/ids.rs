@@ -322,6 +322,14 @@ stored!(
     ordinal
 );
 
+impl SegmentId {
+    /// Returns a number that orders like the id. A sort compares such numbers without a branch.
+    #[inline]
+    pub(crate) fn number(self) -> u128 {
+        u128::from(self.index.0) << 64 | u128::from(self.ordinal)
+    }
+}
+
 impl fmt::Display for SegmentId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}.{}", self.index, self.ordinal)

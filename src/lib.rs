@@ -104,6 +104,7 @@ mod broken;
 #[doc(hidden)]
 pub mod broken;
 pub mod config;
+mod heap;
 pub mod ids;
 // Public in the first release, and not meant to be: programs that use them keep compiling.
 #[doc(hidden)]

@@ -54,6 +54,8 @@ mod runtimes;
 mod secrets;
 #[path = "api/sessions.rs"]
 mod sessions;
+#[path = "api/small_files.rs"]
+mod small_files;
 #[path = "api/sources.rs"]
 mod sources;
 #[path = "api/status.rs"]

@@ -34,13 +34,15 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(6);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(6);
+    pub const READ: Self = Self(7);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
     pub const TAIL: Self = Self(6);
     /// Level from which on a shard may be on some of the nodes only.
     pub const PLACEMENT: Self = Self(6);
+    /// Level from which on small files travel in the entries of the log.
+    pub const INLINE: Self = Self(7);
 }
 
 impl Default for Level {

@@ -26,7 +26,7 @@ use crate::uring::{
 use super::digests::kernel_of;
 use super::duties::DutyBoard;
 use super::handle::{Engine, Hosts};
-use super::node::core_parts::{CoreParts, HOST_PINNED};
+use super::node::core_parts::{CoreParts, HOST_PINNED, shard_times};
 use super::node::open::{self, Opened};
 use super::root::boot_id::boot_id;
 use super::types::error::OpenError;
@@ -308,7 +308,7 @@ impl Builder {
         // Write gate of the root's device, shared by all cores.
         let gate = WriteScheduler::new();
         let limits = Limits::new(&config.transfer.rates, config.shards);
-        let signs = Arc::new(NodeSigns::new(config.cores.count, &config.raft, SLEEP_AFTER));
+        let signs = Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER));
         let parts = |index: usize| CoreParts {
             config: Arc::clone(&config),
             index: u16::try_from(index).expect("bounded by the configuration"),

@@ -15,6 +15,12 @@ pub const PATH_COMPONENT_BYTES_MAX: usize = 255;
 pub const BATCH_OPERATIONS_MAX: usize = 10_000;
 /// Bytes of one serialised log entry.
 pub const ENTRY_BYTES_MAX: usize = 3 * 1024 * 1024;
+/// Size in bytes up to which a file travels in the log entry that registers it. Each node writes such a file twice: to
+/// its log, and under its name.
+pub const INLINE_FILE_BYTES_MAX: u64 = 16 * 1024;
+/// Changes of a batch whose small files travel in the log entry. The files of a larger batch are fetched, so that the
+/// entry stays within `ENTRY_BYTES_MAX`.
+pub const INLINE_CHANGES_MAX: usize = 64;
 /// Labels of one entry.
 pub const LABELS_MAX: usize = 32;
 /// Bytes of a label's name, and of its value.
@@ -62,6 +68,9 @@ pub const SNAPSHOT_BYTES_MAX: u64 = (ENTRIES_MAX * SNAPSHOT_ENTRY_BYTES_MAX
 pub const SNAPSHOT_FILES_KEPT: usize = 1;
 
 const _: () = assert!(ENTRY_BYTES_MAX < FRAME_BODY_BYTES_MAX);
+const _: () = assert!(
+    INLINE_CHANGES_MAX * (INLINE_FILE_BYTES_MAX as usize + SNAPSHOT_ENTRY_BYTES_MAX) < ENTRY_BYTES_MAX
+);
 const _: () = assert!(SEGMENT_CHUNKS_MAX * 32 <= SNAPSHOT_ARCHIVE_BYTES_MAX as u64);
 const _: () = assert!((ENTRIES_MAX as u64).checked_mul(SEGMENT_BYTES_MAX).is_some());
 const _: () = assert!(ENTRIES_MAX * LABELS_MAX < u32::MAX as usize);

@@ -42,6 +42,10 @@ pub const ELECTION_MIN_DEFAULT: Nanos = Nanos::from_millis(200);
 /// Longest time that a follower waits after the end of its leader's lease before it starts an election, and the length
 /// of the lease. See `ELECTION_MIN_DEFAULT`.
 pub const ELECTION_MAX_DEFAULT: Nanos = Nanos::from_millis(400);
+/// Groups on one core up to which the configured times of heartbeats and elections hold.
+pub const CORE_GROUPS_UNSTRETCHED: u32 = 256;
+/// Time that each group of a core with more groups adds to the interval between heartbeats.
+pub const CORE_HEARTBEAT_GAP: Nanos = Nanos(HEARTBEAT_DEFAULT.0 / 128);
 /// Time without a change after which a group sleeps.
 pub const SLEEP_AFTER: Nanos = Nanos::from_secs(5);
 /// Bytes written to a log after which the next snapshot is taken.
@@ -50,6 +54,8 @@ pub const SNAPSHOT_LOG_BYTES: u64 = 64 * 1024 * 1024;
 pub const SNAPSHOT_LOG_ENTRIES: u64 = 50_000;
 /// Entries before a snapshot that stay in the log, so that a follower that lags slightly needs no snapshot.
 pub const LOG_ENTRIES_KEPT: u64 = 4096;
+/// Bytes of those entries. Every start reads them.
+pub const LOG_BYTES_KEPT: u64 = LOG_FILE_BYTES;
 /// Greatest distance by which the term of a vote may be ahead of the known term. Elections without a pause would not
 /// make as many terms in a hundred years. The distance is also small enough that no single message uses the terms up.
 /// After the last term, no leader could be elected.

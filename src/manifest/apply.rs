@@ -4,6 +4,7 @@
 //! If an operation fails, the earlier ones are undone.
 
 use std::rc::Rc;
+use std::sync::Arc;
 
 use rkyv::util::AlignedVec;
 
@@ -145,7 +146,7 @@ impl State {
             return Ok(Change::Unchanged { ordinal: id.ordinal, id: Some(previous.id) });
         }
         self.remove(&previous);
-        let entry = self.entry_of(id, proposed_at, registration, Rc::clone(&previous.path), version);
+        let entry = self.entry_of(id, proposed_at, registration, previous.shared_path(), version);
         let entry = Rc::new(entry);
         self.insert(Rc::clone(&entry));
         Ok(Change::Updated { entry, previous })
@@ -157,7 +158,7 @@ impl State {
         id: SegmentId,
         proposed_at: UnixNanos,
         registration: &ArchivedRegistration,
-        path: Rc<str>,
+        path: Arc<str>,
         version: u32,
     ) -> Entry {
         let labels = sorted(&registration.labels);

@@ -1,6 +1,6 @@
 //! Entries of the manifest: one per segment. An entry is immutable, and an update creates a new one.
 
-use std::rc::Rc;
+use std::sync::Arc;
 
 use super::command::{ArchivedRegistration, Tier};
 use super::labels::LabelRef;
@@ -13,7 +13,7 @@ use crate::ids::{Digest, NodeId, SegmentId, UnixNanos};
 pub struct Entry {
     /// Id: log index and position of the operation that created the entry.
     pub id: SegmentId,
-    pub(super) path: Rc<str>,
+    pub(super) path: Arc<str>,
     /// Size in bytes.
     pub bytes: u64,
     /// Root of the digest tree.
@@ -38,6 +38,12 @@ impl Entry {
     #[must_use]
     pub fn path(&self) -> SafePath<'_> {
         SafePath::known(&self.path)
+    }
+
+    /// Returns the path's text, for tables that would otherwise keep a copy of it.
+    #[must_use]
+    pub fn shared_path(&self) -> Arc<str> {
+        Arc::clone(&self.path)
     }
 
     /// Returns the names and values of the engine's labels, in order.

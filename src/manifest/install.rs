@@ -29,6 +29,7 @@ use super::session::{Session, Sessions};
 use super::state::State;
 use super::sum::ManifestSum;
 use super::validate::label_is_valid;
+use crate::heap::grow_ahead;
 use crate::ids::{LogIndex, SegmentId};
 use crate::limits::{ENTRIES_MAX, LABELS_MAX, SEGMENT_BYTES_MAX, SESSIONS_MAX, SNAPSHOT_ARCHIVE_BYTES_MAX};
 use crate::wire::aligned;
@@ -101,7 +102,6 @@ pub struct Installer {
     sessions: Sessions,
     labels: LabelIndex,
     carriers: Carriers,
-    sum: ManifestSum,
     /// Entries in order of their paths.
     entries: Vec<Rc<Entry>>,
     /// Ids of the same entries, in the same order.
@@ -172,7 +172,6 @@ impl Installer {
             sessions: Sessions::default(),
             labels: LabelIndex::default(),
             carriers: Carriers::default(),
-            sum: ManifestSum::default(),
             entries: Vec::new(),
             of_ids: Vec::new(),
             scratch: AlignedVec::new(),
@@ -244,10 +243,10 @@ impl Installer {
         check("bytes", self.declared.bytes, self.found.bytes)?;
         check("sessions", self.declared.sessions, self.found.sessions)?;
         let mut of_ids = self.of_ids;
-        of_ids.sort_unstable_by_key(|(id, _)| *id);
+        of_ids.sort_unstable_by_key(|(id, _)| id.number());
         let by_id: BTreeMap<_, _> = of_ids.into_iter().collect();
         check("distinct segment ids", self.found.entries, by_id.len() as u64)?;
-        let by_path = self.entries.into_iter().map(|entry| (Rc::clone(&entry.path), entry)).collect();
+        let by_path = self.entries.into_iter().map(|entry| (entry.shared_path(), entry)).collect();
         Ok(State {
             applied: self.index,
             last_change: self.last_change,
@@ -258,7 +257,7 @@ impl Installer {
             labels: self.labels.restore(self.carriers),
             bytes_total: self.found.bytes,
             sessions: self.sessions,
-            sum: self.sum,
+            sum: ManifestSum::without_entries_to(self.index),
             ..State::default()
         })
     }
@@ -338,10 +337,10 @@ impl Installer {
             self.found.bytes += entry.bytes; // ENTRIES_MAX * SEGMENT_BYTES_MAX fits
             self.found.entries += 1;
             self.carriers.note(entry.id, &entry.labels);
-            self.sum.add(&entry);
             let entry = Rc::new(entry);
             self.of_ids.push((entry.id, Rc::clone(&entry)));
             self.entries.push(entry);
+            grow_ahead(self.entries.len());
         }
         if carried.contains(&false) {
             return Err(broken("every label of a part is carried"));

@@ -19,6 +19,7 @@ mod difference;
 mod entry;
 mod fence;
 mod format;
+mod inline;
 mod install;
 mod labels;
 #[cfg(test)]
@@ -43,6 +44,7 @@ pub use difference::{Difference, difference};
 pub use entry::Entry;
 pub use fence::{CommandV5, Fence, Right};
 pub use format::SNAPSHOT_VERSION;
+pub use inline::{CommandV7, InlineFile};
 pub use install::{Installer, SnapshotError};
 pub use outcome::{Outcome, Reason, Refusal};
 pub use path::{PathError, RESERVED_COMPONENT, SafePath};

@@ -12,6 +12,7 @@ use std::collections::BTreeMap;
 use std::iter::Peekable;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::rc::{Rc, Weak};
+use std::sync::Arc;
 
 use rkyv::api::high::to_bytes_in;
 use rkyv::rancor;
@@ -33,7 +34,7 @@ use crate::wire::archive::{
 };
 
 /// Entries of a frozen view that were removed from the state since.
-type Gone = BTreeMap<Rc<str>, Rc<Entry>>;
+type Gone = BTreeMap<Arc<str>, Rc<Entry>>;
 
 /// Frozen views of a state, one per writer.
 #[derive(Debug, Default)]
@@ -51,7 +52,7 @@ impl Watches {
         self.0.retain(|watch| {
             let Some(gone) = watch.gone.upgrade() else { return false };
             if entry.id.index <= watch.index {
-                let other = gone.borrow_mut().insert(Rc::clone(&entry.path), Rc::clone(entry));
+                let other = gone.borrow_mut().insert(entry.shared_path(), Rc::clone(entry));
                 assert!(other.is_none(), "two segments stood at {} at index {}", entry.path(), watch.index);
             }
             true
@@ -79,7 +80,7 @@ pub struct SnapshotWriter {
 enum Step {
     Head,
     Sessions { after: Option<SessionId> },
-    Entries { after: Option<Rc<str>> },
+    Entries { after: Option<Arc<str>> },
     Done,
 }
 
@@ -173,7 +174,7 @@ impl SnapshotWriter {
         Some(Part::Sessions(records))
     }
 
-    fn entries_part(&mut self, state: &State, after: Option<Rc<str>>) -> Part {
+    fn entries_part(&mut self, state: &State, after: Option<Arc<str>>) -> Part {
         let gone = self.gone.borrow();
         let start = after.as_deref().map_or(Unbounded, Excluded);
         let here = state.by_path.range::<str, _>((start, Unbounded)).map(|(_, entry)| entry);
@@ -193,7 +194,7 @@ impl SnapshotWriter {
             }
             let places = entry.labels.iter().map(|label| labels.place(label)).collect();
             records.push(EntryRecord::new(entry, places));
-            last = Some(Rc::clone(&entry.path));
+            last = Some(entry.shared_path());
             view.pass();
         }
         Part::Entries { labels: labels.records, entries: records }

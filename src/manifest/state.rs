@@ -9,6 +9,7 @@
 use std::collections::BTreeMap;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::entry::Entry;
 use super::fence::Fence;
@@ -29,7 +30,7 @@ pub struct State {
     /// Rights to change the manifest, and the log index since which they hold. 0 before the first fence.
     pub(super) fence: Fence,
     pub(super) fenced_at: LogIndex,
-    pub(super) by_path: BTreeMap<Rc<str>, Rc<Entry>>,
+    pub(super) by_path: BTreeMap<Arc<str>, Rc<Entry>>,
     pub(super) by_id: BTreeMap<SegmentId, Rc<Entry>>,
     pub(super) labels: LabelIndex,
     pub(super) bytes_total: u64,
@@ -183,7 +184,7 @@ impl State {
         self.labels.add(entry.id, &entry.labels);
         let other = self.by_id.insert(entry.id, Rc::clone(&entry));
         assert!(other.is_none(), "segment {} is registered twice", entry.id);
-        let other = self.by_path.insert(Rc::clone(&entry.path), entry);
+        let other = self.by_path.insert(entry.shared_path(), entry);
         assert!(other.is_none(), "the path of {other:?} is taken");
     }
 

@@ -4,13 +4,15 @@
 //! The digest is the sum of one SHA-256 for each entry, so a change costs the same in a manifest of any size. It finds
 //! faults, and resists no attack: a peer that lies about it only harms itself.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
+use std::rc::Rc;
 
-use ring::digest::{Context, SHA256};
+use ring::digest::{SHA256, digest};
 
 use super::entry::Entry;
 use super::state::State;
-use crate::ids::{Digest, LogIndex};
+use crate::ids::{Digest, LogIndex, SegmentId};
 
 /// Distance of the log indexes whose digests are remembered. Nodes are rarely at the same index while there are writes.
 const MARK_DISTANCE: u64 = 1024;
@@ -31,22 +33,53 @@ pub struct ManifestMark {
 pub(super) struct ManifestSum {
     lanes: [u64; 4],
     marks: VecDeque<ManifestMark>,
+    /// Bytes of the entry that is being hashed. They are hashed by one call.
+    scratch: Vec<u8>,
+    /// Entries of a snapshot that `lanes` lacks: those after this id, up to this log index.
+    unsummed: Option<(SegmentId, LogIndex)>,
 }
 
 impl ManifestSum {
+    /// Returns the digest of a snapshot whose entries are hashed later, so that a start does not wait for that.
+    pub(super) fn without_entries_to(index: LogIndex) -> Self {
+        Self { unsummed: Some((SegmentId::default(), index)), ..Self::default() }
+    }
+
+    /// Adds up to `count` entries that the digest lacks.
+    fn add_unsummed(&mut self, by_id: &BTreeMap<SegmentId, Rc<Entry>>, count: usize) {
+        let Some((mut after, to)) = self.unsummed.take() else { return };
+        let mut left = by_id.range((Excluded(after), Unbounded)).take_while(|(id, _)| id.index <= to);
+        for (id, entry) in left.by_ref().take(count) {
+            self.add(entry);
+            after = *id;
+        }
+        self.unsummed = left.next().map(|_| (after, to));
+    }
+
+    fn is_unsummed(&self, entry: &Entry) -> bool {
+        self.unsummed.is_some_and(|(after, to)| entry.id > after && entry.id.index <= to)
+    }
+
     pub(super) fn add(&mut self, entry: &Entry) {
-        let added = lanes(entry);
+        // A batch that is refused puts old entries back.
+        if self.is_unsummed(entry) {
+            return;
+        }
+        let added = lanes(entry, &mut self.scratch);
         self.lanes.iter_mut().zip(added).for_each(|(lane, added)| *lane = lane.wrapping_add(added));
     }
 
     pub(super) fn remove(&mut self, entry: &Entry) {
-        let removed = lanes(entry);
+        if self.is_unsummed(entry) {
+            return;
+        }
+        let removed = lanes(entry, &mut self.scratch);
         self.lanes.iter_mut().zip(removed).for_each(|(lane, removed)| *lane = lane.wrapping_sub(removed));
     }
 
     /// Remembers the digest if `index` is one of those that nodes compare.
     pub(super) fn leave(&mut self, index: LogIndex) {
-        if index.0 == 0 || !index.0.is_multiple_of(MARK_DISTANCE) {
+        if index.0 == 0 || self.unsummed.is_some() || !index.0.is_multiple_of(MARK_DISTANCE) {
             return;
         }
         if self.marks.len() == MARKS_MAX {
@@ -65,10 +98,24 @@ impl ManifestSum {
 }
 
 impl State {
+    /// Hashes up to `count` more entries of the snapshot from which the state was made.
+    pub fn sum_more(&mut self, count: usize) {
+        self.sum.add_unsummed(&self.by_id, count);
+    }
+
+    /// Returns whether all entries are hashed. Until then, `mark` has to hash the others.
+    #[must_use]
+    pub fn is_summed(&self) -> bool {
+        self.sum.unsummed.is_none()
+    }
+
     /// Returns the digest of the present segments.
     #[must_use]
     pub fn mark(&self) -> ManifestMark {
-        ManifestMark { index: self.applied(), digest: self.sum.digest() }
+        let mut sum =
+            ManifestSum { lanes: self.sum.lanes, unsummed: self.sum.unsummed, ..ManifestSum::default() };
+        sum.add_unsummed(&self.by_id, usize::MAX);
+        ManifestMark { index: self.applied(), digest: sum.digest() }
     }
 
     /// Returns the last remembered digest of an earlier log index.
@@ -81,16 +128,15 @@ impl State {
     #[must_use]
     pub fn digest_at(&self, index: LogIndex) -> Option<Digest> {
         let earlier = self.sum.marks.iter().find(|mark| mark.index == index);
-        let now = (index == self.applied()).then(|| self.mark());
+        let now = (index == self.applied() && self.is_summed()).then(|| self.mark());
         now.or(earlier.copied()).map(|mark| mark.digest)
     }
 }
 
 /// Returns the SHA-256 of an entry as four numbers. Every field of variable length is preceded by its length.
-fn lanes(entry: &Entry) -> [u64; 4] {
-    let mut hash = Context::new(&SHA256);
-    let mut numbers = |numbers: &[u64]| numbers.iter().for_each(|number| hash.update(&number.to_le_bytes()));
-    numbers(&[
+fn lanes(entry: &Entry, bytes: &mut Vec<u8>) -> [u64; 4] {
+    bytes.clear();
+    let numbers = [
         entry.id.index.0,
         entry.id.ordinal.into(),
         entry.bytes,
@@ -102,17 +148,18 @@ fn lanes(entry: &Entry) -> [u64; 4] {
         entry.flat.is_some().into(),
         entry.path.len() as u64,
         entry.labels.len() as u64,
-    ]);
-    hash.update(&entry.root.0);
-    hash.update(&entry.flat.unwrap_or_default().0);
-    hash.update(entry.path.as_bytes());
+    ];
+    bytes.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
+    bytes.extend_from_slice(&entry.root.0);
+    bytes.extend_from_slice(&entry.flat.unwrap_or_default().0);
+    bytes.extend_from_slice(entry.path.as_bytes());
     for (name, value) in entry.labels() {
         for text in [name, value] {
-            hash.update(&(text.len() as u64).to_le_bytes());
-            hash.update(text.as_bytes());
+            bytes.extend_from_slice(&(text.len() as u64).to_le_bytes());
+            bytes.extend_from_slice(text.as_bytes());
         }
     }
-    let digest = hash.finish();
+    let digest = digest(&SHA256, bytes);
     let lane = |at: usize| {
         let bytes = digest.as_ref()[at * 8..][..8].try_into().expect("eight bytes");
         u64::from_le_bytes(bytes)

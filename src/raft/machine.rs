@@ -118,6 +118,7 @@ impl Machine for State {
             CommandFormat::V2 | CommandFormat::V6 => Self::apply(self, index, &[]),
             CommandFormat::V3 => self.apply_v3(index, command),
             CommandFormat::V5 => self.apply_v5(index, command),
+            CommandFormat::V7 => self.apply_v7(index, command),
         }
     }
 
@@ -200,8 +201,8 @@ impl Machine for ClusterState {
         match command.format() {
             CommandFormat::V1 => Self::apply(self, index, command),
             CommandFormat::V2 => self.apply_v2(index, command),
-            // Level 3 has no command for the cluster. No bytes are no command, which is refused.
-            CommandFormat::V3 => self.apply_v2(index, &[]),
+            // Levels 3 and 7 have no command for the cluster. No bytes are no command, which is refused.
+            CommandFormat::V3 | CommandFormat::V7 => self.apply_v2(index, &[]),
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V6 => self.apply_v6(index, command),
         }

@@ -44,12 +44,13 @@ pub use bridge::{Bridge, bridge};
 pub use facts::{MemberFacts, TellFacts};
 pub use group::{
     BarrierError, BootstrapError, Group, GroupConfig, GroupFigures, GroupOptions, GroupRole, Inspected,
-    MemberState, MembersError, OpenError, ProposeError, StoppedGroup, TransferError, VotersGuard, Watermarks,
-    commands_after, condense, inspect,
+    MemberState, MembersError, OpenError, ProposeError, StoppedGroup, StoredGroup, TransferError,
+    VotersGuard, Watermarks, commands_after, condense, inspect,
 };
 pub use level::{MemberLevel, PromiseLevel};
 pub use log::{
-    CREATE, CreateStep, Fault, LogFigures, LogOpenError, LogStopped, LogSummary, RecordFault, summary,
+    CREATE, CreateStep, Fault, KeepFrom, LogFigures, LogOpenError, LogStopped, LogSummary, RecordFault,
+    summary,
 };
 pub use machine::{Applied, ClusterRefused, IncomingCluster, Machine};
 pub use network::{CallError, Resolve};

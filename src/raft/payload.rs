@@ -31,6 +31,8 @@ pub enum CommandFormat {
     V5,
     /// Command that exists from level 6 of the cluster on.
     V6,
+    /// Command with the content of small files, which exists from level 7 of the cluster on.
+    V7,
 }
 
 #[derive(Clone)]

@@ -21,7 +21,7 @@ use super::snapshot::{self, Loaded, SnapshotFault, SnapshotFile, SnapshotHead};
 use super::types::{Entry, LogId, LogPosition, Membership, SnapshotMeta, StoredMembership, Types};
 
 /// Part of the latest snapshot's size that has to be new before a group that stops writes another one.
-const LAST_SNAPSHOT_SHARE: u64 = 8;
+const LAST_SNAPSHOT_SHARE: u64 = 32;
 
 /// Callback for every change of a state, called in log order while the change is applied. It must neither wait nor
 /// fail.
@@ -45,7 +45,7 @@ struct Inner<M: Machine> {
     since_snapshot: Cell<u64>,
     /// Snapshot that came from the leader and is checked, but not installed yet.
     arrived: RefCell<Option<Loaded<M>>>,
-    hook: Option<Hook<M>>,
+    hook: RefCell<Option<Hook<M>>>,
     changed: Rc<Notify>,
 }
 
@@ -89,9 +89,14 @@ impl<M: Machine> StateMachineStore<M> {
             current: RefCell::new(current),
             since_snapshot: Cell::new(0),
             arrived: RefCell::new(None),
-            hook,
+            hook: RefCell::new(hook),
             changed,
         })))
+    }
+
+    /// Sets the callback for all later changes of the state.
+    pub(super) fn set_hook(&self, hook: Option<Hook<M>>) {
+        self.0.hook.replace(hook);
     }
 
     /// Names the log whose pending writes go before a snapshot that comes in.
@@ -107,7 +112,7 @@ impl<M: Machine> StateMachineStore<M> {
         self.0.gate.as_ref()
     }
 
-    /// Returns the state for reading. Only this module changes it.
+    /// Returns the state for reading. Only this module applies changes to it.
     pub(super) fn machine(&self) -> &Rc<RefCell<M>> {
         &self.0.machine
     }
@@ -237,7 +242,7 @@ impl<M: Machine> StateMachineStore<M> {
         let effect = self.0.machine.borrow_mut().apply(point.index, command);
         let outcome = OutcomeBytes(M::outcome(&effect));
         self.0.applied.set(point);
-        if let Some(hook) = &self.0.hook {
+        if let Some(hook) = &*self.0.hook.borrow() {
             hook(Applied::Command { index: point.index, effect, state: &self.0.machine.borrow() });
         }
         outcome
@@ -246,7 +251,7 @@ impl<M: Machine> StateMachineStore<M> {
     fn pass(&self, point: LogPosition) {
         self.0.machine.borrow_mut().pass(point.index);
         self.0.applied.set(point);
-        if let Some(hook) = &self.0.hook {
+        if let Some(hook) = &*self.0.hook.borrow() {
             hook(Applied::Passed { index: point.index });
         }
     }
@@ -271,7 +276,7 @@ impl<M: Machine> StateMachineStore<M> {
         self.0.applied.set(head.point);
         *self.0.members.borrow_mut() = head.members;
         *current.borrow_mut() = Some(SnapshotFile { unsettled: None, ..file });
-        if let Some(hook) = &self.0.hook {
+        if let Some(hook) = &*self.0.hook.borrow() {
             hook(Applied::Installed { state: &machine.borrow(), previous: &replaced });
         }
         drop(Core::current().spawn(Priority::Bulk, async move {

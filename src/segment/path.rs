@@ -6,7 +6,7 @@
 
 use std::borrow::Borrow;
 use std::fmt;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use crate::limits::{PATH_BYTES_MAX, PATH_COMPONENT_BYTES_MAX};
 
@@ -15,7 +15,7 @@ pub const PRIVATE_FOLDER: &str = ".ringway";
 
 /// Path of one file below the segments' root. Clones are cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct RelativePath(Rc<str>);
+pub struct RelativePath(Arc<str>);
 
 /// Reasons why a path is refused.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -41,6 +41,14 @@ impl RelativePath {
     /// # Errors
     /// The rule that the path breaks.
     pub fn parse(text: &str) -> Result<Self, PathRefused> {
+        Self::share(text.into())
+    }
+
+    /// Parses a path, and shares its text with the caller.
+    ///
+    /// # Errors
+    /// The rule that the path breaks.
+    pub fn share(text: Arc<str>) -> Result<Self, PathRefused> {
         if text.len() > PATH_BYTES_MAX {
             return Err(PathRefused::TooLong { bytes: text.len() });
         }
@@ -58,7 +66,7 @@ impl RelativePath {
                 _ => {}
             }
         }
-        Ok(Self(text.into()))
+        Ok(Self(text))
     }
 
     /// Returns the path as text.

@@ -33,6 +33,8 @@ pub enum Why {
     Unreadable(DiskError),
     /// The file has the name of a segment, but no record knows it.
     Unknown(Identity),
+    /// A power cut has damaged the file before it was durable.
+    Torn(Identity),
 }
 
 /// Result of taking a segment out of the store.
@@ -350,6 +352,7 @@ impl fmt::Display for Why {
             }
             Self::Unreadable(error) => error.fmt(f),
             Self::Unknown(found) => write!(f, "no record knows this file: {found}"),
+            Self::Torn(found) => write!(f, "a power cut has damaged this file: {found}"),
         }
     }
 }

@@ -24,6 +24,7 @@ use super::hooks::{Edge, Sabotage, Verdict};
 use super::inventory::file::Inventory;
 use super::inventory::record::{Ownership, Record};
 use super::inventory::table::RecordState;
+use super::inventory::unsynced::Pins;
 use super::landing::folder_sync::FolderSync;
 #[cfg(feature = "sim")]
 use super::landing::land::Step;
@@ -157,6 +158,12 @@ pub(super) struct PrivateFolders {
     pub(super) _lock: File,
 }
 
+impl PrivateFolders {
+    pub(super) fn pins(&self) -> Pins {
+        Pins { folder: self.pins.clone(), sync: self.pins_sync.clone() }
+    }
+}
+
 impl Store {
     /// Returns whether this version of the segment is held and verified.
     #[must_use]
@@ -164,13 +171,23 @@ impl Store {
         self.0.inventory.table().held(id).is_some_and(|record| record.root == root)
     }
 
-    /// Returns whether this version of the segment is held under this path, and no data of the segment is staged.
-    #[must_use]
-    pub fn is_settled(&self, id: SegmentId, root: Digest, path: &str) -> bool {
-        let table = self.0.inventory.table();
-        let is_so = |record: &Record| record.root == root && record.path.as_str() == path;
-        table.held(id).is_some_and(is_so)
-            && self.0.staged.borrow().range(SegmentVersion::all_of(id)).next().is_none()
+    /// Returns those of `listed` that a start has to settle. The others are held under their paths, and nothing of
+    /// them is staged. `listed` ascends by id, and `key` returns the id, the root and the path of each.
+    pub fn unsettled_among<T>(
+        &self,
+        listed: impl Iterator<Item = T>,
+        key: impl Fn(&T) -> (SegmentId, Digest, &str),
+    ) -> Vec<T> {
+        let (table, staged) = (self.0.inventory.table(), self.0.staged.borrow());
+        let mut known = table.after(None).peekable();
+        let mut is_settled = |(id, root, path): (SegmentId, Digest, &str)| {
+            while known.next_if(|(record, _)| record.id < id).is_some() {}
+            known.peek().is_some_and(|(record, state)| {
+                *state == RecordState::Held
+                    && (record.id, record.root, record.path.as_str()) == (id, root, path)
+            }) && (staged.is_empty() || staged.range(SegmentVersion::all_of(id)).next().is_none())
+        };
+        listed.filter(|one| !is_settled(key(one))).collect()
     }
 
     /// Returns the record of a segment that is held.
@@ -277,6 +294,7 @@ impl Store {
 
     /// Writes the records that are still to be written, before the store is closed.
     pub async fn write_records(&self) {
+        self.0.inventory.sync_files(&self.0.folders.pins()).await;
         self.0.inventory.write_later(&self.0.folders.pins_sync).await;
     }
 

@@ -124,7 +124,7 @@ impl Inner {
 
 /// Returns the store's request for an entry, or `None` if the path cannot exist on a disk.
 pub(super) fn segment_want(entry: &Entry) -> Option<Want> {
-    let path = RelativePath::parse(entry.path().as_str()).ok()?;
+    let path = RelativePath::share(entry.shared_path()).ok()?;
     Some(Want { id: entry.id, path, len: entry.bytes, root: entry.root })
 }
 

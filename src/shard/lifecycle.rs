@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use crate::ids::{NodeId, SegmentId};
 use crate::journal::Queue;
-use crate::manifest::{Entry, State};
+use crate::manifest::State;
 use crate::raft::{Applied, Group, Hook};
 use crate::segment::Want as SegmentWant;
 use crate::transfer::{Driver, Failure, Fetcher};
@@ -130,9 +130,9 @@ impl Shard {
         let (wanted, applied) = {
             let (machine, store) = (group.machine(), &inner.store);
             let state = machine.borrow();
-            let is_open = |entry: &&Rc<Entry>| !store.is_settled(entry.id, entry.root, entry.path().as_str());
-            let open = state.entries(None).filter(is_open);
-            let wants = open.filter_map(|entry| Some((entry.origin, segment_want(entry)?)));
+            let open = store
+                .unsettled_among(state.entries(None), |entry| (entry.id, entry.root, entry.path().as_str()));
+            let wants = open.into_iter().filter_map(|entry| Some((entry.origin, segment_want(entry)?)));
             // At its origin, a file without a record belongs to the storage engine. The shard pins this file and never
             // sets it aside.
             let ours = |(origin, want): &(NodeId, SegmentWant)| {
@@ -146,6 +146,8 @@ impl Shard {
         let is_listed = move |id| kept.contains(&id) || listed.borrow().entry(&id).is_some();
         inner.store.settle_to(wanted, applied, is_listed).await.map_err(StartError::Segments)?;
         group.guard_voters(inner.guard_of_voters());
+        let shard = Rc::downgrade(inner);
+        group.keep_log_from(Box::new(move || shard.upgrade()?.first_kept_in_log()));
         assert!(inner.group.set(group).is_ok(), "a shard is started once");
         inner.confirm_readable(inner.was_readable);
         inner.load_tails().await.map_err(StartError::Segments)?;
@@ -194,6 +196,7 @@ impl Shard {
             driver.stop();
         }
         self.0.changed.notify();
+        self.0.replication.inline_due.notify();
         self.0.health.wake.notify();
         self.0.health.times_changed.notify();
         self.0.store.end_repairs();
@@ -217,6 +220,7 @@ impl Inner {
         drop(core.spawn(Priority::Urgent, Rc::clone(self).announce_forever()));
         drop(core.spawn(Priority::Urgent, Rc::clone(self).catch_up()));
         drop(core.spawn(Priority::Bulk, driver.run()));
+        drop(core.spawn(Priority::Bulk, Rc::clone(self).land_from_log_forever()));
         drop(core.spawn(Priority::Bulk, Rc::clone(self).derive_forever()));
         drop(core.spawn(Priority::Bulk, Rc::clone(self).watch_readers()));
         drop(core.spawn(Priority::Bulk, Rc::clone(self).scrub_forever()));

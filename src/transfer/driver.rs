@@ -456,6 +456,11 @@ impl Driver {
         self.fetcher.take_damaged().into_iter()
     }
 
+    /// Returns the fetcher of the driver.
+    pub fn fetcher(&self) -> &Fetcher {
+        &self.fetcher
+    }
+
     /// Calls `look` with the sources.
     pub fn with_sources<T>(&self, look: impl FnOnce(&Sources) -> T) -> T {
         look(&self.sources.borrow())

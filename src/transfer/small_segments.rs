@@ -54,7 +54,7 @@ impl IntoIterator for Batches {
 }
 
 /// Result of each segment.
-pub(super) type Outcomes = Vec<(SegmentId, Result<Fetched, Failure>)>;
+pub type Outcomes = Vec<(SegmentId, Result<Fetched, Failure>)>;
 
 /// Segment whose content has arrived and matches the manifest.
 struct Verified {
@@ -207,6 +207,33 @@ impl Fetcher {
                 Err(Failure::Corrupt)
             }
         }
+    }
+
+    /// Verifies and lands small segments whose contents are on this node. The error is `Failure::Corrupt` for a content
+    /// that is not the segment's.
+    pub async fn land_contents(&self, files: Vec<(segment::Want, Vec<u8>)>) -> Outcomes {
+        let contents: Vec<&[u8]> = files.iter().map(|(_, content)| content.as_slice()).collect();
+        let mut digests = vec![Digest::default(); contents.len()];
+        chunk_digests(self.store.kernel(), &contents, &mut digests);
+        let (mut done, mut verified) =
+            (Outcomes::with_capacity(files.len()), Vec::with_capacity(files.len()));
+        for ((want, content), digest) in files.into_iter().zip(digests) {
+            match self.stands(&want).await {
+                Ok(false) => {}
+                stands => {
+                    done.push((want.id, stands.map(|_| Fetched::Held)));
+                    continue;
+                }
+            }
+            match (ChunkList { len: want.len, chunks: vec![digest] }).verify(want.root) {
+                Ok(chunks) => {
+                    verified.push(Verified { want, chunks, digest, content: Buffer::from_bytes(&content) });
+                }
+                Err(_) => done.push((want.id, Err(Failure::Corrupt))),
+            }
+        }
+        self.land_together(verified, &mut done).await;
+        done
     }
 
     /// Stages, writes and lands the verified segments.

@@ -450,6 +450,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::Propose
         | Kind::ProposeReply
         | Kind::ProposeV3
+        | Kind::ProposeV7
         | Kind::ListPage
         | Kind::ListReply
         | Kind::Fetch

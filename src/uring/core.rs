@@ -300,6 +300,10 @@ impl Core {
         self.0.ring.borrow().suit_distance(raw);
     }
 
+    pub(super) fn run_beside(&self, work: Box<dyn FnOnce() + Send>) {
+        self.0.ring.borrow().run_beside(work);
+    }
+
     /// Ends all tasks, cancels the operations in flight and waits for their completions. A core may be dropped only
     /// after this call.
     pub fn shut_down(&self) {

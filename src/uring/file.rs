@@ -6,13 +6,14 @@
 use std::ffi::CString;
 use std::fmt;
 use std::rc::Rc;
+use std::sync::Arc;
 
 use super::buffer::{Buffer, Span};
 use super::core::Core;
 use super::errno::Errno;
 use super::handle::Handle;
 use super::map::Mapping;
-use super::op::{FileKind, Name, Op, OpenOptions, Outcome, Space, Stat, Taken};
+use super::op::{FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Space, Stat, Taken};
 use super::operation::Operation;
 
 /// An open regular file. Clones share the descriptor.
@@ -83,6 +84,11 @@ impl File {
     pub async fn cached(&self, offset: u64, bytes: usize) -> Option<Extent> {
         let resident = self.resident(offset, bytes as u64).await.ok()?;
         (resident >= bytes as u64).then(|| Extent { file: self.clone(), offset, bytes })
+    }
+
+    /// Returns whether the page cache is known to have written all of the file. The disk may not have flushed it.
+    pub async fn is_written(&self) -> bool {
+        matches!(submit(Op::Unwritten { file: Rc::clone(&self.0) }).await.0, Ok(Outcome::Count(0)))
     }
 
     pub(super) fn handle(&self) -> &Rc<Handle> {
@@ -414,7 +420,15 @@ impl Dir {
     /// # Errors
     /// The kernel's error.
     pub async fn list(&self) -> Result<Vec<Name>, Errno> {
-        match submit(Op::List { dir: Rc::clone(&self.0) }).await.0? {
+        self.list_rest(None).await
+    }
+
+    /// Lists the names that `filter` does not take.
+    ///
+    /// # Errors
+    /// The kernel's error.
+    pub async fn list_rest(&self, filter: Option<Arc<dyn NameFilter>>) -> Result<Vec<Name>, Errno> {
+        match submit(Op::List { dir: Rc::clone(&self.0), filter }).await.0? {
             Outcome::Names(names) => Ok(names),
             other => unreachable!("a listing completed with {other:?}"),
         }

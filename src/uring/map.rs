@@ -2,12 +2,12 @@
 
 use std::fmt;
 use std::ops::Deref;
-use std::rc::Rc;
+use std::sync::Arc;
 
 /// Bytes of a sealed file. Only files that no process writes or truncates are mapped: access to a truncated one would
 /// end the process with SIGBUS. See kernel-notes/mappings.md.
 #[derive(Clone)]
-pub struct Mapping(Rc<Bytes>);
+pub struct Mapping(Arc<Bytes>);
 
 enum Bytes {
     Mapped(memmap2::Mmap),
@@ -18,13 +18,13 @@ impl Mapping {
     /// Wraps a mapping of the kernel.
     #[must_use]
     pub fn mapped(map: memmap2::Mmap) -> Self {
-        Self(Rc::new(Bytes::Mapped(map)))
+        Self(Arc::new(Bytes::Mapped(map)))
     }
 
     /// Wraps bytes in memory, for empty files and for the simulator.
     #[must_use]
     pub fn owned(bytes: Box<[u8]>) -> Self {
-        Self(Rc::new(Bytes::Owned(bytes)))
+        Self(Arc::new(Bytes::Owned(bytes)))
     }
 }
 

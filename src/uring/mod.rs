@@ -15,6 +15,7 @@
 //! - [`pinned`] drives a core on a thread of its own, and [`Guest`] drives one inside of another executor.
 
 mod arena;
+mod beside;
 mod buffer;
 mod buffer_parts;
 mod core;
@@ -44,6 +45,7 @@ mod timer;
 mod wake_batch;
 mod write_scheduler;
 
+pub use beside::beside;
 pub use buffer::{Buffer, Slab, Span};
 pub use core::{Core, Turn, WeakCore};
 pub use errno::Errno;
@@ -60,8 +62,8 @@ pub use kernel::{KernelOptions, KernelRing, RingError, ThreadRing, boot_time, op
 pub use mailbox::{MailReceiver, MailSender, SendError, mailbox};
 pub use map::Mapping;
 pub use op::{
-    Completion, Congestion, FileKind, Name, Op, OpenOptions, Outcome, SocketOptions, Space, Stat, Taken,
-    unix_nanos,
+    Completion, Congestion, FileKind, Name, NameFilter, Op, OpenOptions, Outcome, SocketOptions, Space, Stat,
+    Taken, unix_nanos,
 };
 pub use operation::{Completed, Operation};
 pub use probe::{Finding, IO_URING, Probe, REGISTERED_BUFFERS, ZERO_COPY_SEND};

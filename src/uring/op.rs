@@ -78,8 +78,8 @@ pub enum Op {
     /// Creates a directory, mode 0700. -> `Done`
     MakeDir { dir: Rc<Handle>, name: CString },
     /// Lists the names in a directory, sorted, without `.` and `..`. May block, and so runs on a helper thread.
-    /// -> `Names`
-    List { dir: Rc<Handle> },
+    /// The names that `filter` takes are left out. -> `Names`
+    List { dir: Rc<Handle>, filter: Option<Arc<dyn NameFilter>> },
     /// Reads the size and the free space of the file system. May block. -> `Space`
     Space { dir: Rc<Handle> },
     /// Takes the exclusive advisory lock of an open file without waiting. `Errno::AGAIN` if another process holds it.
@@ -88,6 +88,8 @@ pub enum Op {
     /// Counts the bytes of the range that are in the page cache (cachestat(2)). -> `Count`; `Errno::NOT_SUPPORTED` on
     /// kernels without the call
     Resident { file: Rc<Handle>, offset: u64, bytes: u64 },
+    /// Counts the pages of a file that the page cache has yet to write to the disk. -> as `Resident`
+    Unwritten { file: Rc<Handle> },
     /// Maps the whole of a sealed file for reading, after reading its pages in. May block. -> `Mapped`
     Map { file: Rc<Handle>, bytes: u64 },
     /// Shares the content of `from` with the empty file `to` (FICLONE). -> `Done`; `NOT_SUPPORTED` or `CROSSES` where
@@ -281,6 +283,15 @@ pub struct Completion {
     pub more: bool,
 }
 
+/// Receiver of names on the thread that lists a directory. A million names then need no allocation each.
+pub trait NameFilter: fmt::Debug + Send + Sync {
+    /// Returns whether the filter has taken this name. The names come in any order.
+    fn take(&self, name: &[u8]) -> bool;
+
+    /// Ends the listing.
+    fn end(&self);
+}
+
 impl fmt::Debug for Completion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Completion({}: {:?}{})", self.token, self.result, if self.more { ", more" } else { "" })
@@ -331,6 +342,7 @@ impl Op {
             | Self::Space { .. }
             | Self::Lock { .. }
             | Self::Resident { .. }
+            | Self::Unwritten { .. }
             | Self::Map { .. }
             | Self::Reflink { .. }
             | Self::Listen { .. }

@@ -89,6 +89,11 @@ pub trait Ring {
 
     /// Gives a connection the congestion control that suits its round trip, if the ring has any.
     fn suit_distance(&self, _raw: i32) {}
+
+    /// Runs a long computation on another thread if the ring has threads, and otherwise at once.
+    fn run_beside(&self, work: Box<dyn FnOnce() + Send>) {
+        work();
+    }
 }
 
 /// Behaviour of a read of the lent eventfd while nothing is signalled.

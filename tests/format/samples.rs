@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, SegmentId, ShardId, StreamId};
 use ringway::wire::{
     Announce, Body, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch, FetchRefused,
-    Hello, ListPage, ListReply, Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, Purpose,
-    RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply,
-    TailStep, Text, Welcome,
+    Hello, ListPage, ListReply, Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
+    Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer,
+    TailReply, TailStep, Text, Welcome,
 };
 
 /// Frame with the payload after it.
@@ -101,6 +101,7 @@ fn agreement() -> Vec<Sample> {
         sample(5, 1, 8, Propose { id: 11, bytes: b"batch" }),
         sample(5, 1, 9, ProposeReply { id: 11, status: 1, bytes: b"" }),
         sample(5, 1, 8, ProposeV3 { id: 11, bytes: b"batch" }),
+        sample(5, 1, 8, ProposeV7 { id: 11, bytes: b"batch" }),
     ]
 }
 

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, SegmentId, ShardId};
 use ringway::wire::{
     Announce, Body, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused, Hello,
-    Kind, ListPage, ListReply, Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, Purpose,
+    Kind, ListPage, ListReply, Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, Purpose,
     RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply,
     TailStep, Text, Welcome,
 };
@@ -51,6 +51,7 @@ impl Bodies {
             }
             Kind::Propose => Propose { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeV3 => ProposeV3 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
+            Kind::ProposeV7 => ProposeV7 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeReply => {
                 ProposeReply { id: chance.u64(), status: chance.byte(), bytes: self.bytes(chance) }.into()
             }

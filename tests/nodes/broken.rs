@@ -223,6 +223,8 @@ fn burst(seed: u64) -> Result<u64, Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
+    // Nodes that have not caught up yet have a lower bound.
+    cluster.go_on(secs(1))?;
     let (node, shard) = (NodeId(2), ShardId(0));
     let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
     let files = (0..400_u64).map(|number| (format!("burst/{number}"), number.to_le_bytes().to_vec()));

@@ -267,8 +267,7 @@ impl Watch for Watcher {
     fn supported_level(&self) -> Level {
         match self.is_old {
             true => Level::FIRST,
-            false if self.has_placement => Level::PLACEMENT,
-            false if self.has_duties => Level::TAIL,
+            false if self.has_placement || self.has_duties => Level::READ,
             false => Level::BUILD,
         }
     }

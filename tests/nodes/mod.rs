@@ -25,6 +25,7 @@ mod history;
 mod history_broken;
 mod host;
 mod impostor;
+mod inline;
 mod leases;
 mod ledger;
 mod lend;

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use ringway::cluster::Level;
 use ringway::engine::{
     ChangeError, ChangeOptions, Durability, Engine, MemberRole, NewSegment, NoAnswer, PlacementChange,
     PlacementReport, PlanChange, Reply,
@@ -39,7 +40,7 @@ impl Placed {
             cluster.hosts.iter().take(founders).all(|host| {
                 let seats = host.seats.borrow();
                 let group = seats.iter().find_map(|seat| seat.cluster());
-                group.is_some_and(|group| group.machine().borrow().level().0 >= 6)
+                group.is_some_and(|group| group.machine().borrow().level() == Level::READ)
             })
         })?;
         assert!(is_high, "the cluster has the level of placement");
@@ -364,5 +365,30 @@ fn n2_restarts_move_nothing_and_a_lost_zone_is_replaced() {
                 .is_some()))?
         );
         placed.returns_to(&first)
+    });
+}
+
+/// `NODES=100 cargo test --features sim --test sim many_peers -- --nocapture` shows how time and memory grow.
+#[test]
+fn many_peers_get_a_segment_once_each() {
+    let nodes = std::env::var("NODES").map_or(10, |nodes| nodes.parse().expect("a number"));
+    seeds::campaign(1, (0, 1), |seed| {
+        let begun = std::time::Instant::now();
+        let mut placed = Placed::found(seed, Shape { nodes, ..three() })?;
+        let (shard, bytes) = (ShardId(0), content(seed, 100_000));
+        placed.cluster.seal_bytes(NodeId(1), shard, "one".to_owned(), &bytes, false);
+        let ask = ChangeOptions { durability: Durability::Landed(u32::MAX), timeout: secs(30) };
+        let reply = placed.engine().shard(shard).expect("it exists").register(NewSegment::at("one"), ask);
+        assert_eq!(u64::from(placed.answer(reply)?.expect("it is committed").landed), nodes);
+        let replicas =
+            placed.cluster.nodes().into_iter().filter_map(|node| placed.cluster.shard(node, shard));
+        let fetched: u64 = replicas.map(|replica| replica.stats().bytes_fetched.get()).sum();
+        assert_eq!(fetched, (nodes - 1) * bytes.len() as u64);
+        eprintln!(
+            "{nodes} nodes: {:?} in the simulation took {:?}",
+            placed.cluster.sim.now(),
+            begun.elapsed()
+        );
+        Ok(())
     });
 }

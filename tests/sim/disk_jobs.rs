@@ -331,19 +331,30 @@ impl Run<'_> {
                     |name: &Vec<u8>| self.disk().named(dir, name).map(|inode| self.disk().stat(inode));
                 Ok(Outcome::Stats(names.iter().map(stat_of).collect()))
             }
-            Ask::List { dir } => {
+            Ask::List { dir, filter } => {
                 let inode = self.node.inode(*dir)?;
-                self.disk().list(inode).map(Outcome::Names)
+                let mut names = self.disk().list(inode)?;
+                if let Some(filter) = filter {
+                    names.retain(|name| !filter.take(&name.bytes));
+                    filter.end();
+                }
+                Ok(Outcome::Names(names))
             }
             Ask::Space { dir } => {
                 let inode = self.node.inode(*dir)?;
                 Ok(Outcome::Space(self.disk().space(inode)))
             }
-            Ask::Resident { .. } if !self.disk().options().cachestat => Err(Errno::NOT_SUPPORTED),
+            Ask::Resident { .. } | Ask::Unwritten { .. } if !self.disk().options().cachestat => {
+                Err(Errno::NOT_SUPPORTED)
+            }
             Ask::Resident { file, offset, bytes } => {
                 let inode = self.node.inode(*file)?;
                 let resident = self.disk().content(inode)?.resident(*offset, *bytes);
                 Ok(Outcome::Count(resident as usize))
+            }
+            Ask::Unwritten { file } => {
+                let inode = self.node.inode(*file)?;
+                Ok(Outcome::Count(self.disk().content(inode)?.unwritten()))
             }
             Ask::Map { file, bytes } => {
                 let inode = self.node.inode(*file)?;

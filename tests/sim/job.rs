@@ -42,10 +42,11 @@ pub enum Ask {
     Unlink { dir: i32, name: Path },
     RemoveDir { dir: i32, name: Path },
     MakeDir { dir: i32, name: Path },
-    List { dir: i32 },
+    List { dir: i32, filter: Option<std::sync::Arc<dyn ringway::uring::NameFilter>> },
     Space { dir: i32 },
     Lock { file: i32 },
     Resident { file: i32, offset: u64, bytes: u64 },
+    Unwritten { file: i32 },
     Map { file: i32, bytes: u64 },
     Reflink { from: i32, to: i32 },
     Listen { address: SocketAddr, backlog: u32 },
@@ -214,12 +215,13 @@ fn files(op: Op) -> Parts {
             (OpKind::Truncate, Ask::Truncate { file: file.raw(), bytes }, vec![file], None)
         }
         Op::Stat { file } => (OpKind::Stat, Ask::Stat { file: file.raw() }, vec![file], None),
-        Op::List { dir } => (OpKind::List, Ask::List { dir: dir.raw() }, vec![dir], None),
+        Op::List { dir, filter } => (OpKind::List, Ask::List { dir: dir.raw(), filter }, vec![dir], None),
         Op::Space { dir } => (OpKind::Space, Ask::Space { dir: dir.raw() }, vec![dir], None),
         Op::Lock { file } => (OpKind::Lock, Ask::Lock { file: file.raw() }, vec![file], None),
         Op::Resident { file, offset, bytes } => {
             (OpKind::Resident, Ask::Resident { file: file.raw(), offset, bytes }, vec![file], None)
         }
+        Op::Unwritten { file } => (OpKind::Resident, Ask::Unwritten { file: file.raw() }, vec![file], None),
         Op::Map { file, bytes } => (OpKind::Map, Ask::Map { file: file.raw(), bytes }, vec![file], None),
         Op::Reflink { from, to } => {
             (OpKind::Reflink, Ask::Reflink { from: from.raw(), to: to.raw() }, vec![from, to], None)

@@ -139,9 +139,10 @@ impl Node {
             | Ask::Stat { file }
             | Ask::Lock { file }
             | Ask::Resident { file, .. }
+            | Ask::Unwritten { file }
             | Ask::SendFile { file, .. }
             | Ask::Map { file, .. } => base(file).to_owned(),
-            Ask::StatNames { dir, .. } | Ask::List { dir } | Ask::Space { dir } => base(dir).to_owned(),
+            Ask::StatNames { dir, .. } | Ask::List { dir, .. } | Ask::Space { dir } => base(dir).to_owned(),
             Ask::Listen { .. }
             | Ask::Accept { .. }
             | Ask::Connect { .. }

@@ -7,7 +7,7 @@ use crate::auth::SecretSet;
 use crate::config::{CONGESTION_AUTO, NodeConfig, RaftConfig};
 use crate::digest::Kernel;
 use crate::ids::Nanos;
-use crate::limits::LOG_ENTRIES_KEPT;
+use crate::limits::{CORE_GROUPS_UNSTRETCHED, CORE_HEARTBEAT_GAP, LOG_ENTRIES_KEPT};
 use crate::raft::{GroupConfig, NodeSigns, Resolve};
 use crate::shard::{Addresses, OwnDataHook};
 use crate::transfer::{Limits, Resolver};
@@ -68,6 +68,24 @@ pub(in crate::engine) fn resolver(addresses: &Addresses) -> Resolve {
     })
 }
 
+/// Returns the times of the shards' groups. With many groups on a core they are longer than the configured ones.
+///
+/// All groups are awake after a start and after the loss of a node. If their heartbeats take the whole core, elections
+/// time out and begin again, and no group ever sleeps.
+pub(in crate::engine) fn shard_times(config: &NodeConfig) -> RaftConfig {
+    stretched(config.raft, config.shards.div_ceil(config.cores.count.max(1).into()))
+}
+
+fn stretched(times: RaftConfig, groups: u32) -> RaftConfig {
+    if groups <= CORE_GROUPS_UNSTRETCHED {
+        return times;
+    }
+    let factor = (u64::from(groups) * CORE_HEARTBEAT_GAP.0).div_ceil(times.heartbeat.0.max(1));
+    let [heartbeat, election_min, election_max] = [times.heartbeat, times.election_min, times.election_max]
+        .map(|time| Nanos(time.0.saturating_mul(factor)));
+    RaftConfig { heartbeat, election_min, election_max, ..times }
+}
+
 /// Returns a group's times and limits from the configuration.
 pub(in crate::engine) fn group_config(raft: &RaftConfig) -> GroupConfig {
     GroupConfig {
@@ -84,6 +102,18 @@ pub(in crate::engine) fn group_config(raft: &RaftConfig) -> GroupConfig {
 mod tests {
     use super::*;
     use crate::config::CONGESTION_CONTROLS;
+
+    #[test]
+    fn only_many_groups_on_a_core_stretch_the_times() {
+        let times = RaftConfig::default();
+        assert_eq!(stretched(times, 256), times);
+        let slow = stretched(times, 1024);
+        assert_eq!(
+            [slow.heartbeat, slow.election_min, slow.election_max],
+            [800, 1600, 3200].map(Nanos::from_millis)
+        );
+        assert_eq!(stretched(slow, 1024), slow, "times that are long enough stay");
+    }
 
     #[test]
     fn every_congestion_control_that_a_configuration_may_name_is_one() {

@@ -6,10 +6,12 @@ use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use futures_util::future::join;
+
 use crate::cluster::Lineage;
 use crate::config::{Direction, NodeConfig, Work};
 use crate::ids::ShardId;
-use crate::raft::{Group, GroupOptions};
+use crate::raft::{Group, GroupOptions, StoredGroup};
 use crate::segment::{Ownership, StoreOptions};
 use crate::shard::{Addresses, HealthOptions, Shard, ShardParts};
 use crate::transfer::{Helper, ServeLimiter};
@@ -23,7 +25,7 @@ use crate::engine::membership::{
 };
 use crate::engine::node::access::remember_tls_peers;
 use crate::engine::node::core_node::{CoreNode, Stopping};
-use crate::engine::node::core_parts::{CoreParts, congestion, resolver};
+use crate::engine::node::core_parts::{CoreParts, congestion, resolver, shard_times};
 use crate::engine::node::dispatch;
 use crate::engine::node::links::{helpers, neighbours, transport};
 use crate::engine::node::observe::observe;
@@ -205,7 +207,8 @@ impl CoreNode {
     /// Deletes the segments of a shard that is not open.
     pub(in crate::engine) async fn delete_stored(&self, id: ShardId) -> Result<(), String> {
         let options = store_options(&self.parts, &self.parts.config.segments_dir(id), &self.hooks);
-        let opened = self.hooks.open_store(options.map_err(|error| error.to_string())?).await;
+        let locked = self.hooks.lock_store(options.map_err(|error| error.to_string())?).await;
+        let opened = locked.map_err(|error| error.to_string())?.open().await;
         let (store, _) = opened.map_err(|error| error.to_string())?;
         while let Some(segment) = store.next_held(None) {
             store.remove(segment).await.map_err(|error| error.to_string())?;
@@ -236,7 +239,11 @@ async fn open_shard(
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;
     let segments = config.segments_dir(id);
     let store = store_options(parts, &segments, hooks)?;
-    let opened = hooks.open_store(store).await;
+    let locked = hooks.lock_store(store).await;
+    let locked = locked.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
+    let replica = (id.group(), config.node, transport.incarnation());
+    let reading = StoredGroup::read(Some(root.clone()), &raft, replica, Some(parts.gate.clone()));
+    let (opened, stored) = Box::pin(join(locked.open(), reading)).await;
     let (store, recovery) = opened.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
     if let Some(cut) = &recovery.inventory_cut {
         tracing::warn!(shard = %id, %cut, "the inventory is damaged; what it lost is hashed again");
@@ -276,9 +283,10 @@ async fn open_shard(
         transport: transport.clone(),
         resolve: Some(resolver(addresses)),
         hook: Some(hooks.on_apply(id, shard.hook())),
-        config: hooks.group_config(&config.raft),
+        config: hooks.group_config(&shard_times(config)),
     };
-    let group = Group::open(options).await.map_err(OpenError::group(&path))?;
+    let stored = stored.map_err(OpenError::group(&path))?;
+    let group = Group::open_stored(options, stored).await.map_err(OpenError::group(&path))?;
     let started = shard.start(group).await;
     started.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
     Ok(shard)

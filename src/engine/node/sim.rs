@@ -21,7 +21,7 @@ use crate::engine::duties::DutyBoard;
 use crate::engine::generation::{RecoverError, RecoverRequest, Recovery, recover_root};
 use crate::engine::handle::{Engine, Hosts};
 use crate::engine::node::core_node::CoreNode;
-use crate::engine::node::core_parts::CoreParts;
+use crate::engine::node::core_parts::{CoreParts, shard_times};
 use crate::engine::node::open::{self, Opened};
 use crate::engine::node::test_hooks::{Hooks, Watch};
 use crate::engine::offline::rejoin::{RejoinError, Rejoining, set_aside};
@@ -65,7 +65,7 @@ impl Opening {
         let secret = secret.map_err(|error| OpenError::Secret { why: error.to_string() })?;
         let (senders, receivers): (Vec<_>, Vec<_>) =
             (0..config.cores.count).map(|_| mailbox(MAILBOX_MESSAGES_MAX)).unzip();
-        let signs = NodeSigns::new(config.cores.count, &config.raft, SLEEP_AFTER);
+        let signs = NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER);
         Ok(Self {
             kernel: kernel_of(config.digest)?,
             limits: Limits::new(&config.transfer.rates, config.shards),

@@ -9,7 +9,7 @@ use crate::ids::ShardId;
 use crate::limits::{DERIVE_PAGE_ENTRIES, LOOK_FIRST_RECORDS};
 use crate::manifest::State;
 use crate::raft::{GroupConfig, Hook};
-use crate::segment::{OpenError, Recovery, Store, StoreOptions};
+use crate::segment::{LockedStore, OpenError, Store, StoreOptions};
 use crate::wire::{PROTOCOL, PROTOCOL_MIN};
 #[cfg(feature = "sim")]
 use crate::{raft::Applied, segment::Sabotage};
@@ -164,16 +164,17 @@ impl Hooks {
         if self.supported_level() == Level::FIRST { PROTOCOL_MIN } else { PROTOCOL }
     }
 
-    /// Opens a shard's store.
-    pub(in crate::engine) async fn open_store(
+    /// Locks a shard's store.
+    pub(in crate::engine) async fn lock_store(
         &self,
         options: StoreOptions,
-    ) -> Result<(Store, Recovery), OpenError> {
+    ) -> Result<LockedStore, OpenError> {
+        let locked = Store::lock(options).await?;
         #[cfg(feature = "sim")]
         if let Some(watch) = &self.watch {
-            return Store::open_sabotaged(options, watch.sabotage()).await;
+            return Ok(locked.sabotaged(watch.sabotage()));
         }
-        Store::open(options).await
+        Ok(locked)
     }
 }
 

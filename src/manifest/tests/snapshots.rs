@@ -304,3 +304,24 @@ fn m4_sessions_of_a_snapshot_keep_their_rules() {
     let twice = attempt(vec![good(), good()]).err();
     assert_eq!(twice, Some(SnapshotError::Session { session: 1 }));
 }
+
+#[test]
+fn n6_the_digest_of_a_snapshot_is_right_while_its_entries_are_hashed_between_changes() {
+    for seed in 0..20 {
+        let (mut chance, mut state) = (Chance(seed), State::new());
+        for round in 1..300 {
+            state.apply(LogIndex(round), &some_command(&mut chance, round).encode());
+        }
+        let mut installed = install(&parts(&mut state, 500)).expect("it is whole");
+        assert_eq!(installed.digest_at(installed.applied()), None, "seed {seed}");
+        for round in 300..600 {
+            let command = some_command(&mut chance, round).encode();
+            state.apply(LogIndex(round), &command);
+            installed.apply(LogIndex(round), &command);
+            installed.sum_more(usize::from(round % 8 == 0));
+            assert_eq!(installed.mark(), state.mark(), "seed {seed}, entry {round}");
+        }
+        installed.sum_more(usize::MAX);
+        assert_eq!(installed.digest_at(installed.applied()), Some(state.mark().digest), "seed {seed}");
+    }
+}

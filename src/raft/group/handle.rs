@@ -14,10 +14,10 @@ use openraft_rt::WatchReceiver;
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId};
 use crate::limits::PROPOSALS_IN_FLIGHT_MAX;
 use crate::raft::beats::Beats;
-use crate::raft::log::{Log, LogStopped};
+use crate::raft::log::{KeepFrom, Log, LogStopped};
 use crate::raft::machine::Machine;
 use crate::raft::network::RpcPool;
-use crate::raft::own_log::OwnLog;
+use crate::raft::payload::CommandBytes;
 use crate::raft::serve::Server;
 use crate::raft::state_store::StateMachineStore;
 use crate::raft::types::{LogPosition, Member, RaftId, ReplicaId, Types, Vote};
@@ -28,6 +28,7 @@ use super::error::{BootstrapError, OpenError};
 use super::options::{GroupConfig, GroupOptions};
 use super::policy::Policy;
 use super::sleep::Sleep;
+use super::stored::StoredGroup;
 use super::watch::{GroupFigures, GroupRole, Watermarks, pass_on, watermarks};
 
 /// Number of leases without contact after which `live_leader` returns no leader. A new leader is elected after two. The
@@ -71,16 +72,24 @@ impl<M: Machine> Group<M> {
     /// # Errors
     /// `OpenError`. If the files are damaged, the disk is left unchanged.
     pub async fn open(options: GroupOptions<M>) -> Result<Self, OpenError> {
-        let GroupOptions { group, node, root, dir, gate, transport, resolve, hook, config } = options;
+        let replica = (options.group, options.node, options.transport.incarnation());
+        let reading = StoredGroup::read(options.root.clone(), &options.dir, replica, options.gate.clone());
+        let stored = Box::pin(reading).await?;
+        Self::open_stored(options, stored).await
+    }
+
+    /// Opens a group whose files were read with the same options.
+    ///
+    /// # Errors
+    /// The errors of `open`.
+    pub async fn open_stored(options: GroupOptions<M>, stored: StoredGroup<M>) -> Result<Self, OpenError> {
+        let GroupOptions { group, node, root: _, dir, gate, transport, resolve, hook, config } = options;
         let replica = ReplicaId { group, node };
         let openraft =
             config.openraft(group).map_err(|error| OpenError::Config { why: error.to_string() })?;
-        let changed = Rc::new(Notify::default());
-        let own = OwnLog::open(root, &dir, (group, node, transport.incarnation())).await?;
-        let of = (group, own.clone());
-        let state_store =
-            StateMachineStore::open(of.clone(), dir.clone(), gate.clone(), hook, Rc::clone(&changed)).await?;
-        let log = Log::open(dir, of, (gate, config.log_file_bytes)).await?;
+        let StoredGroup { own, state_store, log, changed } = stored;
+        state_store.set_hook(hook);
+        let log = Log::open_stored(log, dir, (group, own.clone()), (gate, config.log_file_bytes)).await?;
         state_store.follows(&log);
         let (purged, snapshot) = (log.ends().0, state_store.applied());
         if purged > snapshot {
@@ -131,6 +140,22 @@ impl<M: Machine> Group<M> {
     /// Sets the function that the group asks before it changes its voters. Only the first call has an effect.
     pub fn guard_voters(&self, guard: VotersGuard) {
         let _set_before = self.0.guard.set(guard);
+    }
+
+    /// Sets the function that the log asks before it removes entries. Only the first call has an effect.
+    pub fn keep_log_from(&self, keep: KeepFrom) {
+        self.0.log.keep_from(keep);
+    }
+
+    /// Returns whether the log has the entry at `index`, and the entry has the content of small files.
+    #[must_use]
+    pub fn has_files(&self, index: LogIndex) -> bool {
+        self.0.log.has_files(index)
+    }
+
+    /// Returns the command at `index` if it has the content of small files.
+    pub async fn command_with_files(&self, index: LogIndex) -> Option<CommandBytes> {
+        self.0.log.command_with_files(index).await
     }
 
     pub(super) fn guard(&self) -> Option<&VotersGuard> {
@@ -275,6 +300,9 @@ impl<M: Machine> Group<M> {
         self.0.ended.set(true);
         self.0.changed.notify();
         self.0.state_store.write_last_snapshot(self.0.config.snapshot_log_bytes / REPLAYED_SHARE).await;
+        if let Some(point) = self.policy().beyond_kept() {
+            self.0.log.purge_up_to(point)?;
+        }
         self.0.log.close().await
     }
 

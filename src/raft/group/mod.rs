@@ -1,6 +1,6 @@
 //! A group: one replicated state on this node. [`Group`] is its handle.
 //!
-//! - `handle` opens a group, `options` configures it, and `watch` reports its progress.
+//! - `stored` reads a group's files, `handle` opens it, `options` configures it, and `watch` reports its progress.
 //! - `propose` replicates commands, `barrier` makes reads linearizable, and `members` changes the membership.
 //! - `signs` tells when the other members last answered, and `sleep` lets an idle group sleep.
 //! - `policy` decides when to write a snapshot.
@@ -19,6 +19,7 @@ mod readmit;
 mod signs;
 mod sleep;
 mod stopped;
+mod stored;
 mod watch;
 
 pub use condense::condense;
@@ -28,6 +29,7 @@ pub use inspect::{Inspected, inspect};
 pub use members::MemberState;
 pub use options::{GroupConfig, GroupOptions};
 pub use stopped::{StoppedGroup, commands_after};
+pub use stored::StoredGroup;
 pub use watch::{GroupFigures, GroupRole, Watermarks};
 
 pub(super) use barrier::leader_barrier;

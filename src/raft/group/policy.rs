@@ -4,17 +4,22 @@
 use std::rc::Rc;
 
 use openraft::Raft;
+use openraft_rt::WatchReceiver;
 
 use crate::ids::Nanos;
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, LOG_BYTES_KEPT};
 use crate::raft::log::Log;
 use crate::raft::machine::Machine;
 use crate::raft::snapshot::SnapshotFault;
 use crate::raft::state_store::StateMachineStore;
-use crate::raft::types::Types;
-use crate::uring::{Notify, sleep};
+use crate::raft::types::{LogPosition, Types};
+use crate::uring::{Notify, sleep, timeout};
 
 use super::options::GroupConfig;
+
+/// Part of a large snapshot's size by which the log grows before the next snapshot. With a fixed number of bytes, the
+/// work for snapshots would grow with the square of the state's size.
+const SNAPSHOT_SHARE: u64 = 4;
 
 /// State that the policy observes, and handles that it acts on.
 pub(super) struct Policy<M: Machine> {
@@ -52,11 +57,11 @@ impl<M: Machine> Policy<M> {
     }
 
     fn is_due(&self, base: u64) -> bool {
-        let taken = self.state_store.snapshot().map_or(0, |(point, _)| point.index.0);
+        let (taken, size) = self.state_store.snapshot().map_or((0, 0), |(point, size)| (point.index.0, size));
         let entries = self.state_store.applied().index.0 - taken;
         let bytes = self.log.figures().bytes - base;
         entries >= self.config.snapshot_log_entries
-            || (entries > 0 && bytes >= self.config.snapshot_log_bytes)
+            || (entries > 0 && bytes >= self.config.snapshot_log_bytes.max(size / SNAPSHOT_SHARE))
     }
 
     /// Writes a snapshot, and makes openraft purge the log entries in it.
@@ -64,6 +69,21 @@ impl<M: Machine> Policy<M> {
         self.state_store.write_snapshot().await?;
         // A group that has stopped does not need the trigger.
         let _stopped = self.raft.trigger().snapshot().await;
+        if let Some(last) = self.beyond_kept().and_then(LogPosition::log_id) {
+            // openraft purges no entry beyond the snapshot that it knows.
+            let metrics = self.raft.metrics();
+            let is_known = || (metrics.borrow_watched().snapshot >= Some(last)).then_some(());
+            if timeout(BACKOFF_MAX, self.changed.until(is_known)).await.is_ok() {
+                let _stopped = self.raft.trigger().purge_log(last.index).await;
+            }
+        }
         Ok(())
+    }
+
+    /// Returns the last entry in the snapshot that does not fit `LOG_BYTES_KEPT`. openraft only counts the entries that
+    /// it keeps, and each start would read up to 12 GiB of them.
+    pub(super) fn beyond_kept(&self) -> Option<LogPosition> {
+        let (snapshot, _) = self.state_store.snapshot()?;
+        self.log.beyond(snapshot.index, LOG_BYTES_KEPT)
     }
 }

@@ -185,8 +185,12 @@ impl<M: Machine> Group<M> {
         let State::Sleeps { leads, nodes, .. } = &*state else { return false };
         let now = Core::current().now();
         let running = |node: NodeId| signs.running(node, now, signs.silence());
+        // A leader had its quorum when it fell asleep.
+        if nodes.iter().all(|(node, known)| running(*node) == *known) {
+            return false;
+        }
         if !leads {
-            return nodes.iter().any(|(node, known)| running(*node) != *known);
+            return true;
         }
         let mut here = BTreeSet::from([self.node()]);
         for (node, known) in nodes {

@@ -1,6 +1,6 @@
 //! In-memory index of the log: file and offset of each entry.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 
 use crate::ids::{LogIndex, Term};
 use crate::raft::types::LogPosition;
@@ -37,12 +37,14 @@ pub(super) struct Index {
     purged: LogPosition,
     first: u64,
     places: VecDeque<Place>,
+    /// Indexes of the entries that have the content of small files.
+    with_files: BTreeSet<u64>,
 }
 
 impl Index {
     /// Returns an empty index that starts after `purged`.
     pub(super) fn new(purged: LogPosition) -> Self {
-        Self { purged, first: purged.index.0 + 1, places: VecDeque::new() }
+        Self { purged, first: purged.index.0 + 1, ..Self::default() }
     }
 
     /// Returns the position of the last entry that is in a snapshot and purged.
@@ -84,6 +86,21 @@ impl Index {
         self.places.push_back(Place { term: point.term, spot });
     }
 
+    /// Notes that the last entry has the content of small files.
+    pub(super) fn last_has_files(&mut self) {
+        self.with_files.insert(self.end() - 1);
+    }
+
+    /// Returns whether the entry at `index` has the content of small files.
+    pub(super) fn has_files(&self, index: u64) -> bool {
+        self.with_files.contains(&index)
+    }
+
+    /// Returns the first entry from `from` on that has the content of small files.
+    pub(super) fn next_with_files(&self, from: LogIndex) -> Option<LogIndex> {
+        self.with_files.range(from.0..).next().copied().map(LogIndex)
+    }
+
     /// Sets the first index of an empty log whose earlier files were removed.
     pub(super) fn begin_at(&mut self, index: u64) {
         assert!(self.places.is_empty(), "only an empty log begins");
@@ -109,6 +126,7 @@ impl Index {
     pub(super) fn truncate_after(&mut self, index: u64) -> Vec<u64> {
         let keep = usize::try_from((index + 1).saturating_sub(self.first)).unwrap_or(usize::MAX);
         let gone = self.places.split_off(keep.min(self.places.len()));
+        self.with_files.split_off(&(index + 1));
         files_of(gone)
     }
 
@@ -122,6 +140,7 @@ impl Index {
         let count = usize::try_from(behind.saturating_sub(self.first)).unwrap_or(usize::MAX);
         let gone = self.places.drain(..count.min(self.places.len())).collect();
         self.first = self.first.max(behind);
+        self.with_files = self.with_files.split_off(&behind);
         files_of(gone)
     }
 

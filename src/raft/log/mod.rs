@@ -4,6 +4,7 @@
 //! - `record` defines the format, `files` the file names and the steps that create a file.
 //! - `recovery` opens a log: `replay` interprets its files, and `tail` classifies an incomplete last write.
 //! - `store` holds the state in memory, `writer` writes batches, and `reader` reads entries back.
+//! - `keep` keeps entries whose files are not durable yet.
 
 mod ahead;
 mod error;
@@ -11,6 +12,7 @@ mod files;
 #[cfg(test)]
 mod history_tests;
 mod index;
+mod keep;
 mod open;
 mod reader;
 pub(super) mod record;
@@ -26,8 +28,9 @@ mod writer;
 
 pub use error::{Fault, LogOpenError, LogStopped};
 pub use files::{CREATE, CreateStep};
+pub use keep::KeepFrom;
 pub use open::{LogSummary, summary};
-pub(super) use open::{discard, newest_file};
+pub(super) use open::{StoredLog, discard, newest_file};
 pub use record::RecordFault;
 pub use store::{Log, LogFigures};
 

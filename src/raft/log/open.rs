@@ -11,6 +11,7 @@ use crate::uring::{Core, Dir, Priority, WriteScheduler};
 use super::error::LogOpenError;
 use super::files;
 use super::recovery;
+use super::replay::Replay;
 use super::store::Log;
 use super::writer;
 
@@ -66,6 +67,16 @@ pub(in crate::raft) async fn discard(dir: &Dir) -> Result<(), LogOpenError> {
     Ok(())
 }
 
+/// Log that was read and is not open yet.
+pub(in crate::raft) struct StoredLog(Replay);
+
+impl StoredLog {
+    /// Reads the log in `dir`, and changes nothing.
+    pub(in crate::raft) async fn read(dir: &Dir, group: GroupId) -> Result<Self, LogOpenError> {
+        recovery::read(dir, group).await.map(Self)
+    }
+}
+
 impl Log {
     /// Opens the log in `dir`, or creates one there. Its writes pass the device's gate, if there is one.
     ///
@@ -76,7 +87,16 @@ impl Log {
         (group, own): (GroupId, OwnLog),
         (gate, file_bytes): (Option<WriteScheduler>, u64),
     ) -> Result<Self, LogOpenError> {
-        let mut replay = recovery::read(&dir, group).await?;
+        Self::open_stored(StoredLog::read(&dir, group).await?, dir, (group, own), (gate, file_bytes)).await
+    }
+
+    /// Opens a log that was read from `dir`.
+    pub(in crate::raft) async fn open_stored(
+        StoredLog(mut replay): StoredLog,
+        dir: Dir,
+        (group, own): (GroupId, OwnLog),
+        (gate, file_bytes): (Option<WriteScheduler>, u64),
+    ) -> Result<Self, LogOpenError> {
         if broken::is(Broken::VoteForgotten) {
             replay.vote = None;
         }

@@ -74,10 +74,12 @@ pub(in crate::raft) enum Kind {
     CommandV5,
     /// Entry with a command that exists from level 6 of the cluster on.
     CommandV6,
+    /// Entry with a command and small files, which exists from level 7 of the cluster on.
+    CommandV7,
 }
 
 impl Kind {
-    const ALL: [Self; 16] = [
+    const ALL: [Self; 17] = [
         Self::Head,
         Self::Batch,
         Self::Blank,
@@ -94,6 +96,7 @@ impl Kind {
         Self::CommandV3,
         Self::CommandV5,
         Self::CommandV6,
+        Self::CommandV7,
     ];
 
     fn number(self) -> u8 {
@@ -114,6 +117,7 @@ impl Kind {
             Self::CommandV3 => 14,
             Self::CommandV5 => 15,
             Self::CommandV6 => 16,
+            Self::CommandV7 => 17,
         }
     }
 

@@ -23,20 +23,22 @@ pub(super) async fn read(dir: &Dir, group: GroupId) -> Result<Replay, LogOpenErr
     let names = dir.list().await.map_err(disk("list", "its directory"))?;
     let mut numbers: Vec<u64> = names.iter().filter_map(|name| files::number(&name.bytes)).collect();
     numbers.sort_unstable();
-    let mut replay = Replay::new();
+    let (mut replay, mut bytes) = (Replay::new(), Vec::new());
     for number in numbers {
         let name = files::name(number);
         // Past the page cache: after a failed flush the cache holds data that the disk does not have.
         let file = files::open(dir, &name, Access::Read).await.map_err(disk("open", &name))?;
-        let bytes = read_all(&file).await.map_err(disk("read", &name))?;
+        read_all(&file, &mut bytes).await.map_err(disk("read", &name))?;
         replay.file(group, number, &name, &bytes)?;
     }
     replay.finish()
 }
 
-async fn read_all(file: &File) -> Result<Vec<u8>, Errno> {
+/// Replaces the content of `all` by that of the file.
+async fn read_all(file: &File, all: &mut Vec<u8>) -> Result<(), Errno> {
     let bytes = usize::try_from(file.stat().await?.bytes).map_err(|_| Errno::INVALID)?;
-    let mut all = Vec::with_capacity(bytes);
+    all.clear();
+    all.reserve(bytes);
     let mut buffer = Buffer::heap(READ_BYTES);
     while all.len() < bytes {
         let (count, back) = file.read_at(buffer, 0..READ_BYTES, all.len() as u64).await;
@@ -46,7 +48,7 @@ async fn read_all(file: &File) -> Result<Vec<u8>, Errno> {
             count => all.extend_from_slice(&buffer.memory()[..count]),
         }
     }
-    Ok(all)
+    Ok(())
 }
 
 /// Makes the files match the replay. Returns the last file for further writes if it has space.

@@ -140,6 +140,7 @@ impl Replay {
             | Kind::CommandV3
             | Kind::CommandV5
             | Kind::CommandV6
+            | Kind::CommandV7
             | Kind::Members => self.entry(file, offset, record, point)?,
             Kind::Vote => {
                 let granted = match record.payload {
@@ -192,6 +193,9 @@ impl Replay {
         let bytes = number(record_bytes(record.payload.len()));
         let at = Written { file: file.number, offset: number(offset), bytes };
         self.index.push(point, Spot::Written(at));
+        if record.kind == Kind::CommandV7 {
+            self.index.last_has_files();
+        }
         Ok(())
     }
 }

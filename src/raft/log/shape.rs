@@ -34,6 +34,7 @@ impl Shape {
                     CommandFormat::V3 => Kind::CommandV3,
                     CommandFormat::V5 => Kind::CommandV5,
                     CommandFormat::V6 => Kind::CommandV6,
+                    CommandFormat::V7 => Kind::CommandV7,
                 };
                 Self { kind, content: Content::Command(bytes.clone()) }
             }
@@ -69,6 +70,7 @@ pub(in crate::raft) fn entry_of(
         Kind::CommandV3 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V3)),
         Kind::CommandV5 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V5)),
         Kind::CommandV6 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V6)),
+        Kind::CommandV7 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V7)),
         Kind::Members => {
             let members = read_members_payload(record.payload, own, record.index);
             EntryPayload::Membership(members.map_err(|_| Fault::Content)?)

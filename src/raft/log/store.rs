@@ -1,6 +1,6 @@
 //! Shared state of a group's log: entries in memory, pending writes, files and figures.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::fmt;
 use std::rc::Rc;
@@ -17,6 +17,7 @@ use crate::uring::{Dir, File, Mapping, Notify, OneshotSender, WriteScheduler, on
 use super::error::LogStopped;
 use super::files::Active;
 use super::index::{Index, Spot, Written};
+use super::keep::{KeepFrom, has_files};
 use super::record::HEADER_BYTES;
 use super::replay::Replay;
 
@@ -38,6 +39,7 @@ pub(super) struct Inner {
     pub(super) flushed: Notify,
     /// Old files are being removed, or are about to be.
     pub(super) sweeping: Cell<bool>,
+    pub(super) keep: OnceCell<KeepFrom>,
 }
 
 pub(super) struct State {
@@ -285,6 +287,7 @@ impl Log {
             work: Notify::default(),
             flushed: Notify::default(),
             sweeping: Cell::new(false),
+            keep: OnceCell::new(),
         }))
     }
 
@@ -300,6 +303,9 @@ impl Log {
             state.tickets += 1;
             let ticket = state.tickets;
             state.index.push(LogPosition::of_entry(&entry), Spot::Waiting(ticket));
+            if has_files(&entry) {
+                state.index.last_has_files();
+            }
             state.cache.push(entry.clone());
             state.push(What::Entry { ticket, entry }, None);
         }
@@ -384,8 +390,10 @@ impl Log {
         Ok(())
     }
 
-    /// Removes the entries up to `point`, which a snapshot contains. Their files are deleted once that is durable.
-    pub(super) fn purge_up_to(&self, point: LogPosition) -> Result<(), LogStopped> {
+    /// Removes the entries up to `point`, which a snapshot contains, as far as they can be removed now. Their files are
+    /// deleted once that is durable.
+    pub(in crate::raft) fn purge_up_to(&self, point: LogPosition) -> Result<(), LogStopped> {
+        let point = self.removable(point);
         let mut state = self.0.state.borrow_mut();
         state.check()?;
         if point <= state.index.purged() {

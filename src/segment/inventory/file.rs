@@ -10,29 +10,34 @@ use std::rc::Rc;
 
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{INVENTORY_PAGE_RECORDS, INVENTORY_SLACK_RECORDS};
-use crate::uring::{Core, Dir, Errno, File, OneshotSender, OpenOptions, Priority, oneshot, sleep, yield_now};
+use crate::uring::{
+    Core, Dir, Errno, File, Mapping, OneshotSender, OpenOptions, Priority, beside, oneshot, sleep, yield_now,
+};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::bytes::{read_into, write_all, write_file};
 use crate::segment::inventory::record::{Change, InventoryCut, Record, header};
 use crate::segment::inventory::table::{RecordState, Table};
+use crate::segment::inventory::unsynced::Unsynced;
 use crate::segment::landing::folder_sync::FolderSync;
 use crate::segment::private_names::SegmentVersion;
 
 /// Name of the inventory's file in the private folder.
 pub const INVENTORY: &str = "inventory";
 const NEW: &str = "inventory.new";
+/// Size in bytes from which the file is mapped, and decoded on another thread.
+const LARGE_BYTES: u64 = 1024 * 1024;
 /// Time for which the records of pins are gathered before they are written.
 const LATER: Nanos = Nanos::from_millis(20);
 
 /// Inventory of one store. Clones are the same one.
 #[derive(Clone)]
-pub(in crate::segment) struct Inventory(Rc<Inner>);
+pub(in crate::segment) struct Inventory(pub(super) Rc<Inner>);
 
-struct Inner {
+pub(super) struct Inner {
     folder: Dir,
     table: RefCell<Table>,
-    log: RefCell<Log>,
+    pub(super) log: RefCell<Log>,
 }
 
 /// Changes that wait for the next flush.
@@ -44,7 +49,7 @@ struct Waiting {
 }
 
 #[derive(Default)]
-struct Log {
+pub(super) struct Log {
     /// Open file. `None` if the file is not trusted, so that the next flush writes a new one.
     file: Option<File>,
     end: u64,
@@ -54,20 +59,24 @@ struct Log {
     /// Records that the table shows and the file gets a little later.
     later: BTreeMap<SegmentId, Record>,
     is_later_due: bool,
+    /// Records that the table shows, of files that are not durable yet.
+    pub(super) unsynced: Unsynced,
 }
 
 impl Log {
     /// Drops the records that were to be written later if newer changes take their place.
-    fn supersede(&mut self, changes: &[Change]) {
-        if self.later.is_empty() {
+    fn supersede(&mut self, changes: &[Change], table: &Table) {
+        if self.later.is_empty() && self.unsynced.is_empty() {
             return;
         }
         for change in changes {
-            match change {
-                Change::Drop(id) => drop(self.later.remove(id)),
-                Change::Put(record) | Change::Intend(record) => {
-                    self.later.retain(|id, later| *id != record.id && later.path != record.path);
-                }
+            let (id, older) = match change {
+                Change::Drop(id) => (*id, None),
+                Change::Put(record) | Change::Intend(record) => (record.id, table.at_path(&record.path)),
+            };
+            for id in older.map(|(older, _)| older.id).into_iter().chain([id]) {
+                self.later.remove(&id);
+                self.unsynced.remove(id);
             }
         }
     }
@@ -78,21 +87,14 @@ impl Inventory {
     pub(in crate::segment) async fn load(folder: Dir) -> Result<(Self, Option<InventoryCut>), DiskError> {
         let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
         let file = folder.open(INVENTORY, options).await.map_err(failed(Doing::Open, INVENTORY))?;
-        let mut bytes = Vec::new();
-        let unreadable = match read_into(&file, INVENTORY, &mut bytes).await {
-            Ok(()) => None,
-            Err(error) if error.errno.is_damage() => {
-                let all = file.stat().await.map_err(failed(Doing::Stat, INVENTORY))?.bytes;
-                let offset = bytes.len() as u64;
-                Some(InventoryCut { offset, bytes: all.saturating_sub(offset) })
-            }
-            Err(error) => return Err(error),
-        };
-        let (table, records, cut) = Table::read(&bytes);
+        let (bytes, unreadable) = content(&file).await?;
+        let (end, has_header) = (bytes.len() as u64, bytes.starts_with(&header()));
+        let read = move || Table::read(&bytes);
+        let (table, records, cut) = if end < LARGE_BYTES { read() } else { beside(read).await };
         let cut = cut.or(unreadable);
         // The next flush replaces a file of an older version by one of the current version.
-        let sound = cut.is_none() && bytes.starts_with(&header());
-        let log = Log { file: sound.then_some(file), end: bytes.len() as u64, records, ..Log::default() };
+        let sound = cut.is_none() && has_header;
+        let log = Log { file: sound.then_some(file), end, records, ..Log::default() };
         let inner = Inner { folder, table: RefCell::new(table), log: RefCell::new(log) };
         Ok((Self(Rc::new(inner)), cut))
     }
@@ -100,17 +102,28 @@ impl Inventory {
     /// Makes changes durable, then shows them in the table. The call continues to its end even if the caller drops the
     /// future.
     pub(in crate::segment) async fn append(&self, changes: Vec<Change>) -> Result<(), DiskError> {
-        self.0.log.borrow_mut().supersede(&changes);
+        self.0.log.borrow_mut().supersede(&changes, &self.table());
         self.write_soon(changes, false).await
     }
 
     /// Shows the record of a pinned file at once. The file gets it a little later, together with others, once the names
     /// of the pins are durable. A power cut before that costs no more than another look at the pinned file.
     pub(in crate::segment) fn append_later(&self, record: Record, pins: &FolderSync) {
-        self.0.table.borrow_mut().apply(Change::Put(record.clone()), RecordState::Held);
+        self.show(&record);
+        self.record_later(record, pins);
+    }
+
+    /// Puts a record into the table before the file has it.
+    pub(super) fn show(&self, record: &Record) {
+        let put = Change::Put(record.clone());
+        self.0.log.borrow_mut().supersede(std::slice::from_ref(&put), &self.table());
+        self.0.table.borrow_mut().apply(put, RecordState::Held);
+    }
+
+    /// Writes a record a little later that the table shows already.
+    pub(super) fn record_later(&self, record: Record, pins: &FolderSync) {
         let is_due = {
             let mut log = self.0.log.borrow_mut();
-            log.supersede(&[Change::Put(record.clone())]);
             log.later.insert(record.id, record);
             std::mem::replace(&mut log.is_later_due, true)
         };
@@ -273,13 +286,34 @@ impl Inventory {
     fn encode_page(&self, after: Option<SegmentId>, bytes: &mut Vec<u8>) -> Option<SegmentId> {
         let (table, log) = (self.0.table.borrow(), self.0.log.borrow());
         let page = table.after(after).take(INVENTORY_PAGE_RECORDS).map(|(record, _)| {
-            if !log.later.contains_key(&record.id) {
+            if !log.later.contains_key(&record.id) && !log.unsynced.has(record.id) {
                 Change::Put(record.clone()).encode(bytes);
             }
             record.id
         });
         page.last()
     }
+}
+
+/// Returns the bytes of the inventory's file, and the position from which the disk cannot read it.
+async fn content(file: &File) -> Result<(Mapping, Option<InventoryCut>), DiskError> {
+    let all = file.stat().await.map_err(failed(Doing::Stat, INVENTORY))?.bytes;
+    // The store's lock keeps other processes from changing the file while it is mapped.
+    if all >= LARGE_BYTES
+        && let Ok(mapped) = file.map().await
+    {
+        return Ok((mapped, None));
+    }
+    let mut bytes = Vec::new();
+    let unreadable = match read_into(file, INVENTORY, &mut bytes).await {
+        Ok(()) => None,
+        Err(error) if error.errno.is_damage() => {
+            let offset = bytes.len() as u64;
+            Some(InventoryCut { offset, bytes: all.saturating_sub(offset) })
+        }
+        Err(error) => return Err(error),
+    };
+    Ok((Mapping::owned(bytes.into()), unreadable))
 }
 
 /// Writes waiting changes until none are left. This is a task of its own, because a waiting task may give up.

@@ -3,3 +3,4 @@
 pub(super) mod file;
 pub(super) mod record;
 pub(super) mod table;
+pub(super) mod unsynced;

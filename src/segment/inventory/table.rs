@@ -3,9 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
+use crate::heap::grow_ahead;
 use crate::ids::{Digest, SegmentId};
 
-use crate::segment::inventory::record::{Change, InventoryCut, Record, decode_all};
+use crate::segment::inventory::record::{Change, InventoryCut, Ownership, Record, decode_all};
 use crate::segment::path::RelativePath;
 use crate::segment::private_names::SegmentVersion;
 
@@ -45,15 +46,16 @@ pub(in crate::segment) type Known<'a> = (&'a Record, RecordState);
 type Intents = BTreeMap<RelativePath, Vec<Record>>;
 
 /// First bytes of a root. A search by root compares the whole root afterwards.
-type Beginning = [u8; 8];
+type Beginning = u64;
 
 /// Changes of a file in their order. The trees are built after all changes were read. So each tree is sorted once,
 /// instead of being searched a million times.
 #[derive(Default)]
 struct Replay {
-    puts: Vec<Record>,
-    /// Dropped segments, each with the number of puts before it.
-    drops: Vec<(SegmentId, usize)>,
+    /// Puts, and drops as `None`.
+    by_id: Vec<(SegmentId, Option<Box<Row>>)>,
+    /// Paths of the puts, with their positions in `by_id`.
+    by_path: Vec<(RelativePath, usize)>,
     intents: Intents,
 }
 
@@ -82,7 +84,7 @@ impl Table {
                 if let Some(older) = self.by_path.insert(record.path.clone(), record.id) {
                     self.remove(older);
                 }
-                self.by_root.insert((beginning(record.root), record.id));
+                self.by_root.extend(root_key(&record));
                 let is_pinned = self.loose_pins.remove(&record.stem());
                 self.by_id.insert(record.id, Box::new(Row { record, standing, is_pinned }));
             }
@@ -108,9 +110,8 @@ impl Table {
         }
     }
 
-    /// Sets all pins that have segments' names in `pins/`.
-    pub(in crate::segment) fn set_pins(&mut self, mut stems: Vec<SegmentVersion>) {
-        stems.sort_unstable();
+    /// Sets all pins that have segments' names in `pins/`. They come in the order of their ids.
+    pub(in crate::segment) fn set_pins(&mut self, stems: Vec<SegmentVersion>) {
         let mut rows = self.by_id.iter_mut().peekable();
         for stem in stems {
             while rows.next_if(|(id, _)| **id < stem.id).is_some() {}
@@ -189,7 +190,7 @@ impl Table {
         paths.next().is_some_and(|(path, _)| path.as_str().starts_with(&below))
     }
 
-    /// Returns the held segments with this root.
+    /// Returns the held segments with this root whose files Ringway owns.
     pub(in crate::segment) fn with_root(&self, root: Digest) -> impl Iterator<Item = &Record> {
         let wanted = beginning(root);
         let alike = self.by_root.range((wanted, SegmentId::default())..);
@@ -237,50 +238,43 @@ impl Replay {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Drop(id) => {
-                self.drops.push((id, self.puts.len()));
+                self.by_id.push((id, None));
                 drop_intents(&mut self.intents, id);
             }
             Change::Intend(record) => intend(&mut self.intents, record),
             Change::Put(record) => {
                 self.intents.remove(&record.path);
-                self.puts.push(record);
+                self.by_path.push((record.path.clone(), self.by_id.len()));
+                let row = Row { record, standing: RecordState::Suspect, is_pinned: false };
+                self.by_id.push((row.record.id, Some(Box::new(row))));
+                grow_ahead(self.by_id.len());
             }
         }
     }
 
     /// Builds the table. A put counts only if no later change has its id, and no later put has its path.
     fn into_table(self) -> Table {
-        let Self { puts, drops, intents } = self;
-        let mut by_path: Vec<(RelativePath, usize)> =
-            puts.iter().enumerate().map(|(at, record)| (record.path.clone(), at)).collect();
+        let Self { mut by_id, mut by_path, intents } = self;
         // Both sorts are stable: equal keys keep the order of the file.
         by_path.sort_by(|(one, _), (other, _)| one.cmp(other));
         by_path.dedup_by(|later, kept| {
             let is_alike = later.0 == kept.0;
-            kept.1 = if is_alike { later.1 } else { kept.1 };
+            if is_alike {
+                by_id[std::mem::replace(&mut kept.1, later.1)].1 = None;
+            }
             is_alike
         });
-        let mut counts = vec![false; puts.len()];
-        by_path.iter().for_each(|(_, at)| counts[*at] = true);
-        let mut by_id: Vec<(SegmentId, usize, bool)> =
-            puts.iter().enumerate().map(|(at, record)| (record.id, at, true)).collect();
-        // A drop is sorted after the puts that precede it in the file.
-        by_id.extend(drops.into_iter().filter(|(_, before)| *before > 0).map(|(id, at)| (id, at - 1, false)));
-        by_id.sort_by_key(|(id, at, is_put)| (*id, *at, !*is_put));
-        for of_id in by_id.chunk_by(|(one, ..), (other, ..)| one == other) {
-            let is_last = |at: usize| of_id.last() == Some(&(puts[at].id, at, true));
-            of_id.iter().filter(|(_, _, is_put)| *is_put).for_each(|(_, at, _)| counts[*at] &= is_last(*at));
-        }
-        by_id.retain(|(_, at, is_put)| *is_put && counts[*at]);
-        by_path.retain(|(_, at)| counts[*at]);
-        let by_path = by_path.into_iter().map(|(path, at)| (path, puts[at].id)).collect();
-        let by_root = by_id.iter().map(|(id, at, _)| (beginning(puts[*at].root), *id)).collect();
-        let mut puts: Vec<Option<Record>> = puts.into_iter().map(Some).collect();
-        let record_of = |(id, at, _): (SegmentId, usize, bool)| {
-            let record = puts[at].take().expect("a put stands once among the ids");
-            (id, Box::new(Row { record, standing: RecordState::Suspect, is_pinned: false }))
-        };
-        let by_id = by_id.into_iter().map(record_of).collect();
+        let mut by_path: BTreeMap<_, _> = by_path.into_iter().map(|(path, at)| (path, by_id[at].0)).collect();
+        by_id.sort_by_key(|(id, _)| id.number());
+        by_id.dedup_by(|later, kept| {
+            let is_alike = later.0 == kept.0;
+            if is_alike && let Some(replaced) = std::mem::replace(&mut kept.1, later.1.take()) {
+                by_path.remove(&replaced.record.path);
+            }
+            is_alike
+        });
+        let by_root = by_id.iter().filter_map(|(_, row)| root_key(&row.as_ref()?.record)).collect();
+        let by_id = by_id.into_iter().filter_map(|(id, row)| Some((id, row?))).collect();
         Table { by_id, by_path, by_root, intents, loose_pins: BTreeSet::new() }
     }
 }
@@ -299,8 +293,13 @@ fn intend(intents: &mut Intents, record: Record) {
     of_path.push(record);
 }
 
+/// Returns the key of a record in `by_root`. An engine's file has none, because its content is never shared.
+fn root_key(record: &Record) -> Option<(Beginning, SegmentId)> {
+    (record.owner == Ownership::Ours).then(|| (beginning(record.root), record.id))
+}
+
 fn beginning(root: Digest) -> Beginning {
-    *root.0.first_chunk().expect("a digest is longer")
+    u64::from_be_bytes(*root.0.first_chunk().expect("a digest is longer"))
 }
 
 #[cfg(test)]
@@ -308,7 +307,7 @@ mod tests {
     use super::*;
     use crate::ids::{LogIndex, UnixNanos};
     use crate::segment::file::identity::Identity;
-    use crate::segment::inventory::record::{Ownership, header};
+    use crate::segment::inventory::record::header;
 
     fn at(path: &str) -> RelativePath {
         RelativePath::parse(path).expect("a path")

@@ -1,6 +1,8 @@
 //! Files of the storage engine that this node holds by a hard link, with or without a registration.
 
 pub(super) mod checkpoint_files;
+pub(super) mod inline;
+pub(super) mod listing;
 pub(super) mod replaced;
 pub(super) mod table;
 pub(super) mod unregistered;

@@ -15,7 +15,7 @@ use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
 use crate::limits::DRAFTS_OF_FILE_MAX;
-use crate::uring::{Errno, File, FileKind, OpenOptions};
+use crate::uring::{Dir, Errno, File, FileKind, OpenOptions};
 
 use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
 use crate::segment::file::hash::identity_of;
@@ -71,7 +71,7 @@ impl Store {
             }
         };
         let (len, root) = (chunks.len(), chunks.root());
-        let draft = UnregisteredFile { identity, chunks: chunks.clone(), file, name };
+        let draft = UnregisteredFile { identity, chunks: chunks.clone(), file, name, is_synced: true };
         self.0.drafts.borrow_mut().entry((path.clone(), root)).or_default().claimed.push(draft);
         Ok(Digested { len, root, chunks, flat, identity })
     }
@@ -118,7 +118,10 @@ impl Store {
     }
 
     async fn pin_draft(&self, want: &Want, draft: UnregisteredFile) -> Result<(), PinError> {
-        let found = identity_of(&draft.file, want.path.as_str()).await?;
+        let found = match draft.is_synced {
+            true => identity_of(&draft.file, want.path.as_str()).await?,
+            false => draft.identity, // `check_link` compares it
+        };
         if found != draft.identity || draft.chunks.len() != want.len {
             self.unlink_draft(draft.name.as_deref()).await;
             return Err(PinError::Changed { expected: draft.identity, found });
@@ -166,26 +169,8 @@ impl Store {
             return Err(DigestError::NotRegular);
         }
         let identity = Identity::from(stat);
+        let linked = self.link_draft(&folder, path, &identity).await.map_err(not_found)?;
         let pins = &self.0.folders.pins;
-        let mut linked = None;
-        for number in 0..DRAFTS_OF_FILE_MAX {
-            let name = draft_name(&identity, number);
-            if !self.0.draft_names.borrow_mut().insert(name.clone()) {
-                continue; // the name belongs to another digest of the same file
-            }
-            match folder.link(path.name(), pins, &name).await {
-                Ok(()) => linked = Some(name),
-                Err(Errno::EXISTS) => continue,
-                Err(errno) => {
-                    self.0.draft_names.borrow_mut().remove(&name);
-                    if errno == Errno::NOT_FOUND {
-                        return Err(not_found(errno).into());
-                    }
-                    self.0.links_refused.set(true);
-                }
-            }
-            break;
-        }
         let (within, at) = linked.as_deref().map_or((&folder, path.name()), |name| (pins, name));
         let opened = self.0.open_direct(within, at, identity.bytes, OpenOptions::default()).await;
         match opened {
@@ -195,6 +180,36 @@ impl Store {
                 Err(not_found(errno).into())
             }
         }
+    }
+
+    /// Gives a file a second name in `pins/`, if it can have one. Fails only if the file is gone.
+    pub(super) async fn link_draft(
+        &self,
+        folder: &Dir,
+        path: &RelativePath,
+        identity: &Identity,
+    ) -> Result<Option<String>, Errno> {
+        let pins = &self.0.folders.pins;
+        let mut linked = None;
+        for number in 0..DRAFTS_OF_FILE_MAX {
+            let name = draft_name(identity, number);
+            if !self.0.draft_names.borrow_mut().insert(name.clone()) {
+                continue; // the name belongs to another digest of the same file
+            }
+            match folder.link(path.name(), pins, &name).await {
+                Ok(()) => linked = Some(name),
+                Err(Errno::EXISTS) => continue,
+                Err(errno) => {
+                    self.0.draft_names.borrow_mut().remove(&name);
+                    if errno == Errno::NOT_FOUND {
+                        return Err(errno);
+                    }
+                    self.0.links_refused.set(true);
+                }
+            }
+            break;
+        }
+        Ok(linked)
     }
 
     async fn hash_kept(
@@ -212,9 +227,7 @@ impl Store {
         let (tree, flat) = digesting.await?;
         unchanged().await?;
         // A registered file has to survive a power cut here, although the engine may not have synced it.
-        let (content, name) = join(file.sync_segment(), self.0.folders.pins_sync.sync()).await;
-        content.map_err(failed(Doing::SyncData, path))?;
-        name.map_err(failed(Doing::SyncFolder, "pins"))?;
+        self.0.sync_draft(file, path).await?;
         let root = tree.root;
         let chunks = ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root");
         Ok((chunks, flat))
@@ -222,6 +235,13 @@ impl Store {
 }
 
 impl Inner {
+    /// Makes the content and the second name of a draft durable.
+    pub(super) async fn sync_draft(&self, file: &File, path: &RelativePath) -> Result<(), DiskError> {
+        let (content, name) = join(file.sync_segment(), self.folders.pins_sync.sync()).await;
+        content.map_err(failed(Doing::SyncData, path))?;
+        name.map_err(failed(Doing::SyncFolder, "pins"))
+    }
+
     /// Returns the record of an older version that Ringway has landed, if its file has the segment's name now. That
     /// version has replaced the file that the engine had put there. If a full disk has refused the record, the intent
     /// is returned instead.
@@ -249,6 +269,10 @@ impl Inner {
     ) -> Result<(), PinError> {
         let (stem, name) = (want.stem(), draft.name.as_deref().expect("the caller has looked"));
         let (is_taken, pin) = (draft.is_taken(), stem.to_string());
+        if !draft.is_synced {
+            self.check_link(want, name, draft.identity).await?;
+            self.sync_draft(&draft.file, &want.path).await?;
+        }
         if draft.chunks.chunk_count() > 1 {
             self.write_list(stem, &draft.chunks).await?;
         }
@@ -303,8 +327,8 @@ impl Inner {
         Ok(())
     }
 
-    /// Makes a draft the segment's pin and records it. The content and the draft's name are durable already, so nobody
-    /// has to wait for the names and the record.
+    /// Makes a draft the segment's pin and records it. Nobody has to wait for the names and the record: either the
+    /// content and the draft's name are durable already, or the log has the content.
     async fn settle_pin(&self, want: &Want, draft: UnregisteredFile) -> Result<(), PinError> {
         let stem = want.stem();
         match &draft.name {
@@ -316,13 +340,18 @@ impl Inner {
         }
         let (id, root, len, path) = (want.id, want.root, want.len, want.path.clone());
         let record = Record { id, root, len, path, identity: draft.identity, owner: Ownership::Engine };
-        self.inventory.append_later(record, &self.folders.pins_sync);
+        if draft.is_synced {
+            self.inventory.append_later(record, &self.folders.pins_sync);
+        } else {
+            self.check_link(want, &stem.to_string(), draft.identity).await?;
+            self.inventory.append_unsynced(record, self.folders.pins());
+        }
         Ok(())
     }
 }
 
 impl DiskError {
-    fn from_open(path: &RelativePath, errno: Errno) -> Self {
+    pub(super) fn from_open(path: &RelativePath, errno: Errno) -> Self {
         failed(Doing::Open, path)(errno)
     }
 }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::Digest;
+use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::uring::{Errno, File, OpenOptions};
 
 use crate::segment::disk_error::{DiskError, Doing};
@@ -25,6 +26,8 @@ pub(in crate::segment) struct UnregisteredFile {
     pub(in crate::segment) file: File,
     /// Second name in `pins/`. Without one, only the open file keeps the content.
     pub(in crate::segment) name: Option<String>,
+    /// Whether the content and the second name are known to be durable.
+    pub(in crate::segment) is_synced: bool,
 }
 
 /// Drafts of one path and content.
@@ -174,7 +177,15 @@ impl Inner {
         }
         let tree = self.tree(&opened, &name, want.len).await?;
         let chunks = ChunkList::from(tree).verify(want.root).ok();
-        Ok(chunks.map(|chunks| UnregisteredFile { identity, chunks, file: opened.0, name: Some(name) }))
+        // The process that has digested a small file may have ended before the file was durable.
+        let draft = |chunks| UnregisteredFile {
+            identity,
+            chunks,
+            file: opened.0,
+            name: Some(name),
+            is_synced: want.len > INLINE_FILE_BYTES_MAX,
+        };
+        Ok(chunks.map(draft))
     }
 
     /// Returns whether the engine has proposed this file for registration. Such a file is kept as a draft, or pinned

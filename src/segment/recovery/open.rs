@@ -22,6 +22,7 @@ use crate::segment::inventory::table::RecordState;
 use crate::segment::landing::folder_sync::FolderSync;
 use crate::segment::locks::Locks;
 use crate::segment::path::PRIVATE_FOLDER;
+use crate::segment::pins::listing::list_pins;
 use crate::segment::private_names::{SegmentVersion, StagingName, is_captured, is_draft, staging_name};
 use crate::segment::store::{Inner, PrivateFolders, Store, StoreOptions};
 
@@ -50,7 +51,7 @@ impl Store {
     /// # Errors
     /// Another process uses the store, the folders are on two file systems, or a disk operation fails.
     pub async fn open(options: StoreOptions) -> Result<(Self, Recovery), OpenError> {
-        Self::open_with(options, Hooks::default()).await
+        Self::lock(options).await?.open().await
     }
 
     /// Opens the store with an injected fault.
@@ -59,18 +60,46 @@ impl Store {
         options: StoreOptions,
         sabotage: Sabotage,
     ) -> Result<(Self, Recovery), OpenError> {
-        let hooks = Hooks::default();
-        hooks.sabotage(sabotage);
-        Self::open_with(options, hooks).await
+        Self::lock(options).await?.sabotaged(sabotage).open().await
     }
 
-    async fn open_with(options: StoreOptions, hooks: Hooks) -> Result<(Self, Recovery), OpenError> {
+    /// Takes the first step of `open`: creates the private folders and locks them against other processes.
+    ///
+    /// # Errors
+    /// The errors of `open`.
+    pub async fn lock(options: StoreOptions) -> Result<LockedStore, OpenError> {
         let root = &options.segments_root;
         let segments = Dir::open_root(root).await.map_err(failed(Doing::Open, root))?;
         let folders = open_folders(&options.private).await?;
         check_devices(&options, &segments, &folders).await?;
-        // Another thread lists the pins while this core reads the inventory.
-        let (loaded, pins) = join(Inventory::load(folders.private.clone()), folders.pins.list()).await;
+        Ok(LockedStore { options, segments, folders, hooks: Hooks::default() })
+    }
+}
+
+/// Store that no other process can open, and whose records are not read yet.
+pub struct LockedStore {
+    options: StoreOptions,
+    segments: Dir,
+    folders: PrivateFolders,
+    hooks: Hooks,
+}
+
+impl LockedStore {
+    /// Injects a fault.
+    #[cfg(feature = "sim")]
+    #[must_use]
+    pub fn sabotaged(self, sabotage: Sabotage) -> Self {
+        self.hooks.sabotage(sabotage);
+        self
+    }
+
+    /// Reads the records and checks their files. For a large store, other threads do most of this work.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn open(self) -> Result<(Store, Recovery), OpenError> {
+        let Self { options, segments, folders, hooks } = self;
+        let (loaded, pins) = join(Inventory::load(folders.private.clone()), list_pins(&folders.pins)).await;
         let (inventory, inventory_cut) = loaded?;
         let pins = pins.map_err(failed(Doing::List, "pins"))?;
         let inner = Inner {
@@ -100,7 +129,7 @@ impl Store {
             umask: Cell::new(None),
             hooks,
         };
-        let store = Self(Rc::new(inner));
+        let store = Store(Rc::new(inner));
         let mut recovery = Recovery { inventory_cut, ..Recovery::default() };
         store.find_staged(&mut recovery).await?;
         store.find_pins(pins, &mut recovery);
@@ -109,7 +138,9 @@ impl Store {
         store.look_at_records(&mut recovery).await?;
         Ok((store, recovery))
     }
+}
 
+impl Store {
     /// Reads `staging/`. Staged data is kept, a map without its data is removed, and interrupted removals and exchanges
     /// are completed. If the disk refuses to complete one, its files stay as they are for the next start.
     async fn find_staged(&self, recovery: &mut Recovery) -> Result<(), DiskError> {
@@ -142,14 +173,11 @@ impl Store {
         Ok(())
     }
 
-    fn find_pins(&self, names: Vec<Name>, recovery: &mut Recovery) {
-        let mut stems = Vec::with_capacity(names.len());
-        for name in names {
-            let text = std::str::from_utf8(&name.bytes).unwrap_or_default();
-            match SegmentVersion::parse(text) {
-                Some(stem) => stems.push(stem),
-                None if is_draft(text) => drop(self.0.draft_names.borrow_mut().insert(text.to_owned())),
-                None => recovery.strangers.push(stranger("pins", &name.bytes)),
+    fn find_pins(&self, (stems, others): (Vec<SegmentVersion>, Vec<Name>), recovery: &mut Recovery) {
+        for name in others {
+            match std::str::from_utf8(&name.bytes) {
+                Ok(text) if is_draft(text) => drop(self.0.draft_names.borrow_mut().insert(text.to_owned())),
+                Ok(_) | Err(_) => recovery.strangers.push(stranger("pins", &name.bytes)),
             }
         }
         self.0.has_engine.set(!stems.is_empty());

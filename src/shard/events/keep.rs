@@ -3,17 +3,20 @@
 
 use std::rc::Rc;
 
-use crate::ids::SegmentId;
+use crate::ids::{Nanos, SegmentId};
 use crate::journal::EventBatch;
 use crate::limits::{EVENTS_MAX, EVENTS_SYNC_INTERVAL};
 use crate::manifest::State;
 use crate::shard::context::{Inner, Shard};
-use crate::uring::{Core, Errno, Priority, timeout};
+use crate::uring::{Core, Errno, Priority, sleep, timeout};
 
 use super::codec::{decode_event, encode_event};
 use super::event::{Event, EventCursor, EventKind};
 use super::line::{EventsGone, Local};
 use super::state::{EventWriter, ShardEvents};
+
+/// Pause after a write. Without it, each registration would cost two writes of its own.
+const GATHER: Nanos = Nanos::from_millis(2);
 
 impl Shard {
     /// Returns the events after a place, in order and at most `EVENTS_MAX`. The list is empty if there are none yet.
@@ -126,6 +129,7 @@ impl Inner {
             };
             is_first = false;
             self.handle_write_error(done).await;
+            sleep(GATHER).await;
         }
         let closed = match self.write_events(true).await {
             Ok(()) => self.sync_events().await,

@@ -34,7 +34,8 @@ impl Inner {
             stream.send(Suspect { shard: self.id, segment }).await?;
         }
         let now = Core::current().now();
-        if last.is_some_and(|last| now.since(last) < INTERVAL) {
+        if last.is_some_and(|last| now.since(last) < INTERVAL) || !self.group().machine().borrow().is_summed()
+        {
             return Ok(());
         }
         *last = Some(now);

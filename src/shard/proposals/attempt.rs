@@ -22,6 +22,11 @@ impl<'a> Encoded<'a> {
         Self { bytes, format: CommandFormat::V3 }
     }
 
+    /// Returns the bytes of a `CommandV7`.
+    pub(in crate::shard) fn v7(bytes: &'a [u8]) -> Self {
+        Self { bytes, format: CommandFormat::V7 }
+    }
+
     /// Copies the bytes into a buffer with the alignment that the log needs.
     pub(in crate::shard) fn to_command(self) -> CommandBytes {
         CommandBytes::copy_of(self.bytes).in_format(self.format)

@@ -4,9 +4,11 @@
 pub(super) mod attempt;
 pub(super) mod condition;
 pub(super) mod durability;
+mod encoding;
 pub(super) mod error;
 pub(super) mod forward_to_leader;
 mod forwarder;
+pub(super) mod prepare;
 pub(super) mod propose;
 pub(super) mod session;
 pub(super) mod session_numbers;

@@ -7,26 +7,22 @@
 //! the time runs out after a proposal was sent, the answer is [`ProposalError::OutcomeUnknown`], and the caller need
 //! not guess.
 
-use std::fmt;
 use std::rc::Rc;
 
 use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
-use crate::journal::{Change, Facts, NewSegment};
+use crate::journal::Change;
 use crate::limits::ENTRY_BYTES_MAX;
-use crate::manifest::{
-    Batch, Command, CommandV3, Label, Operation, Outcome, Refusal, Registration, SafePath, Tier,
-};
-use crate::raft::CommandFormat;
-use crate::segment::{Digested, Identity, RelativePath};
+use crate::manifest::{Batch, Outcome, Refusal};
+use crate::segment::RelativePath;
 use crate::uring::{Core, deadline, sleep};
-
-use crate::wire::ValueBytes;
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::attempt::{Attempt, Encoded};
 use crate::shard::proposals::condition::Condition;
 use crate::shard::proposals::durability::{Committed, Durability};
+use crate::shard::proposals::encoding::encode;
 use crate::shard::proposals::error::ProposalError;
+use crate::shard::proposals::prepare::Prepared;
 use crate::shard::proposals::session_numbers::ProposalId;
 
 /// Pause between attempts while there is no leader.
@@ -59,17 +55,21 @@ impl Shard {
             return Err(ProposalError::NoConditions);
         }
         let (mut drafts, lost_before) = (Vec::new(), inner.rights_lost());
+        let (mut keeping, mut preparing) = (Vec::new(), Some(Preparing::begin(inner).await));
         let proposed = async {
-            let operations = {
-                let _preparing = Preparing::begin(inner).await;
-                inner.prepare(&asked, &captured, &mut drafts).await?
-            };
+            let prepared = inner.prepare(&asked, &captured, &mut drafts, &mut keeping).await?;
+            preparing.take_if(|_| keeping.is_empty());
             inner.check_right(lost_before)?;
             // The time limit begins here, because digesting files may take any time.
             let until = Core::current().now().plus(timeout);
-            inner.propose_once(operations, &conditions, until).await.map(|done| (done, until))
+            inner.propose_once(prepared, &conditions, until).await.map(|done| (done, until))
         };
-        let (Performed { index, unchanged }, until) = match proposed.await {
+        let proposed = proposed.await;
+        for task in keeping {
+            task.await;
+        }
+        drop(preparing);
+        let (Performed { index, unchanged }, until) = match proposed {
             Ok(done) => done,
             Err(error) => {
                 error.counter(&inner.proposals.stats).count();
@@ -119,81 +119,10 @@ struct Performed {
 }
 
 impl Inner {
-    /// Digests and pins the files, and returns the operations of the batch.
-    async fn prepare(
-        &self,
-        asked: &[Change],
-        captured: &[String],
-        drafts: &mut Vec<(RelativePath, Digest)>,
-    ) -> Result<Vec<Operation>, ProposalError> {
-        let mut operations = Vec::with_capacity(asked.len());
-        for (place, change) in asked.iter().enumerate() {
-            let captured = captured.get(place).map(String::as_str);
-            operations.push(self.operation_of(change, captured, drafts).await?);
-        }
-        Ok(operations)
-    }
-
-    /// Digests and pins the file of one change, if it has one, and returns the change's operation.
-    pub(in crate::shard) async fn operation_of(
-        &self,
-        asked: &Change,
-        captured: Option<&str>,
-        drafts: &mut Vec<(RelativePath, Digest)>,
-    ) -> Result<Operation, ProposalError> {
-        let (update, NewSegment { path, flat, tier, labels, facts }) = match asked {
-            Change::Delete { path, reason } => {
-                check_path(path)?;
-                return Ok(Operation::Delete { path: path.clone(), reason: reason.clone() });
-            }
-            Change::Register(new) => (false, new),
-            Change::Update(new) => (true, new),
-        };
-        // Boxed, to keep the future small for a change without a file.
-        let digested = Box::pin(self.digest(path, captured, drafts)).await?;
-        let Identity { inode, bytes, modified, .. } = digested.identity;
-        let found = Facts { bytes, inode, modified: i128::from(modified.0) };
-        if facts.is_some_and(|facts| facts != found) {
-            return Err(ProposalError::Changed { path: path.clone() });
-        }
-        if let Some(expected) = flat.filter(|expected| *expected != digested.flat) {
-            let (path, found) = (path.clone(), digested.flat);
-            return Err(ProposalError::FlatDiffers { path, expected, found });
-        }
-        let labels = labels.iter().map(|(name, value)| Label { name: name.clone(), value: value.clone() });
-        let registration = Registration {
-            path: path.clone(),
-            bytes: digested.len,
-            root: digested.root,
-            flat: *flat,
-            origin: self.node,
-            sealed_at: Core::current().wall(),
-            tier: Tier(*tier),
-            labels: labels.collect(),
-        };
-        Ok(if update { Operation::Update(registration) } else { Operation::Register(registration) })
-    }
-
-    async fn digest(
-        &self,
-        path: &str,
-        captured: Option<&str>,
-        drafts: &mut Vec<(RelativePath, Digest)>,
-    ) -> Result<Digested, ProposalError> {
-        let relative = check_path(path)?;
-        let digested = match captured {
-            Some(name) => self.store.digest_taken(&relative, name).await,
-            None => self.store.digest_file(&relative).await,
-        };
-        let digested = digested.map_err(|error| ProposalError::Digest { path: path.to_owned(), error })?;
-        drafts.push((relative, digested.root));
-        Ok(digested)
-    }
-
     /// Proposes a batch until its outcome is known or the time runs out. At most one of the attempts is applied.
     async fn propose_once(
         self: &Rc<Self>,
-        mut operations: Vec<Operation>,
+        Prepared { mut operations, mut files }: Prepared,
         conditions: &[Condition],
         until: Nanos,
     ) -> Result<Performed, ProposalError> {
@@ -202,7 +131,7 @@ impl Inner {
             let ProposalId { session, number, low_water } = self.ticket(until).await?;
             let proposed_at = Core::current().wall();
             let batch = Batch { session, number, low_water, proposed_at, operations };
-            let (bytes, format, batch) = encode(batch, conditions);
+            let (bytes, format, batch, kept) = encode(batch, conditions, files);
             let answered = if bytes.len() > ENTRY_BYTES_MAX {
                 Err(ProposalError::Refused(Refusal::EntryTooLong { bytes: bytes.len() as u64 }))
             } else {
@@ -244,7 +173,7 @@ impl Inner {
                     return Err(ProposalError::OutcomeUnknown);
                 }
             }
-            operations = batch.operations;
+            (operations, files) = (batch.operations, kept);
         }
     }
 
@@ -378,29 +307,4 @@ impl Inner {
         };
         u32::try_from(members.iter().filter(holds).count()).unwrap_or(u32::MAX)
     }
-}
-
-/// Returns the bytes and the format of a batch, and the batch. Without conditions, its format is that of the first
-/// release.
-fn encode(batch: Batch, conditions: &[Condition]) -> (ValueBytes, CommandFormat, Batch) {
-    if conditions.is_empty() {
-        let command = Command::Batch(batch);
-        let bytes = command.encode();
-        let Command::Batch(batch) = command else { unreachable!("it was made as one") };
-        return (bytes, CommandFormat::V1, batch);
-    }
-    let conditions = conditions.iter().cloned().map(Into::into).collect();
-    let command = CommandV3::Conditional { conditions, batch };
-    let bytes = command.encode();
-    let CommandV3::Conditional { batch, .. } = command else { unreachable!("it was made as one") };
-    (bytes, CommandFormat::V3, batch)
-}
-
-pub(in crate::shard) fn check_path(path: &str) -> Result<RelativePath, ProposalError> {
-    let refuse = |why: &dyn fmt::Display| ProposalError::Path {
-        path: path.escape_debug().to_string(),
-        why: why.to_string(),
-    };
-    SafePath::parse(path).map_err(|error| refuse(&error))?;
-    RelativePath::parse(path).map_err(|error| refuse(&error))
 }

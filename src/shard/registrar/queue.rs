@@ -23,7 +23,8 @@ use crate::uring::{Core, Errno, Priority, deadline, timeout};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::error::ProposalError;
-use crate::shard::proposals::propose::{Preparing, check_path};
+use crate::shard::proposals::prepare::{Content, check_path};
+use crate::shard::proposals::propose::Preparing;
 use crate::shard::registrar::state::{Item, Registrar};
 use crate::shard::registrar::status::{EnqueueError, RegistrarStatus};
 
@@ -205,7 +206,7 @@ impl Inner {
         let (mut rest, mut attempts) = (REGISTRAR_BACKOFF_FIRST, 0);
         while !registrar.queue.is_refused(number) {
             let mut drafts = Vec::new();
-            let error = match self.operation_of(&asked, None, &mut drafts).await {
+            let error = match self.operation_of(&asked, Content::File, &mut drafts).await {
                 Ok(operation) => return item(path, Some(operation), drafts),
                 Err(error) => error,
             };

@@ -4,13 +4,16 @@
 use std::rc::Rc;
 
 use crate::config::Work;
-use crate::ids::SegmentId;
+use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
 use crate::segment::Want as SegmentWant;
 use crate::uring::{Core, Priority, timeout};
 
 use crate::shard::context::{Inner, segment_want};
+
+/// Pause between two attempts at an own file after which a node fetches the registered content from others.
+const OTHERS_AFTER: Nanos = Nanos::from_secs(2);
 
 impl Inner {
     /// Returns whether a segment is repaired, or its file is yet to be hashed.
@@ -56,7 +59,9 @@ impl Inner {
         }
         if self.replication.pinning.borrow_mut().insert(entry.id) {
             self.replication.stats.own.count();
-            drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).pin(Rc::clone(entry), want)));
+            // With its content in the log, the engine gets its answer first.
+            let priority = if self.is_inline(entry) { Priority::Bulk } else { Priority::Urgent };
+            drop(Core::current().spawn(priority, Rc::clone(self).pin(Rc::clone(entry), want)));
         }
     }
 
@@ -74,6 +79,25 @@ impl Inner {
                 // beside it.
                 Err(error) if error.is_other_content() && self.store.id_at(&want.path) == Some(id) => {
                     tracing::warn!(%error, shard = %self.id, segment = %id, "a registered file was changed");
+                    break false;
+                }
+                Err(error) if error.is_other_content() && self.is_inline(&entry) => {
+                    // The power may have failed before the file was durable. The log has its content.
+                    tracing::warn!(%error, shard = %self.id, segment = %id, "a file is taken from the log");
+                    if let Some(file) = self.inline_file(&entry).await
+                        && let Err(error) =
+                            self.store.set_torn_aside(&want, (file.inode, file.modified)).await
+                    {
+                        tracing::warn!(%error, segment = %id, "a damaged file cannot be moved aside");
+                    }
+                    break false;
+                }
+                // The log had the content, and has been cut since. The other replicas have the file.
+                Err(error)
+                    if error.is_other_content() && rest > OTHERS_AFTER && self.may_be_inline(&entry) =>
+                {
+                    self.store.expect_engine_file(id);
+                    tracing::warn!(%error, shard = %self.id, segment = %id, "a registered file is fetched again");
                     break false;
                 }
                 Err(error) => {

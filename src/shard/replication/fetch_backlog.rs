@@ -10,8 +10,15 @@ use crate::transfer::{Failure, Want};
 use crate::shard::context::Inner;
 
 impl Inner {
-    /// Fetches a segment as soon as the fetch plan has space for it.
+    /// Lands a segment from the log, or fetches it as soon as the fetch plan has space for it.
     pub(in crate::shard) fn fetch(&self, entry: &Entry, work: Work) {
+        if !self.land_from_log(entry) {
+            self.fetch_from_others(entry, work);
+        }
+    }
+
+    /// Fetches a segment as soon as the fetch plan has space for it.
+    pub(in crate::shard) fn fetch_from_others(&self, entry: &Entry, work: Work) {
         if !self.plan(entry, work) {
             let first = self.replication.left_out.get().map_or(entry.id, |first| first.min(entry.id));
             self.replication.left_out.set(Some(first));

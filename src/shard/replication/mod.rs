@@ -1,11 +1,12 @@
 //! Segments on this disk, compared with the manifest. `reconcile` finds what is missing, `acquire` pins or fetches it,
-//! `fetch_backlog` refills the fetch plan, and `delete_files` removes surplus files. `watermark`, `readiness`, `sync`
-//! and `announce` track how far this node and the others are.
+//! `fetch_backlog` refills the fetch plan, `inline` lands files from the log, and `delete_files` removes surplus files.
+//! `watermark`, `readiness`, `sync` and `announce` track how far this node and the others are.
 
 pub(super) mod acquire;
 pub(super) mod announce;
 pub(super) mod delete_files;
 pub(super) mod fetch_backlog;
+pub(super) mod inline;
 pub(super) mod readiness;
 pub(super) mod reconcile;
 pub(super) mod state;

@@ -64,6 +64,16 @@ impl Inner {
         walk.walks.count();
         walk.ended.set(Core::current().wall());
         self.changed.notify();
+        self.sum_manifest().await;
+    }
+
+    /// Completes the digest of a manifest that was made from a snapshot.
+    async fn sum_manifest(&self) {
+        let machine = self.group().machine();
+        while !self.stopped.get() && !machine.borrow().is_summed() {
+            machine.borrow_mut().sum_more(self.replication.deriving.page);
+            yield_now().await;
+        }
     }
 
     /// Compares one page, which begins after an id.

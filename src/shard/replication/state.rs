@@ -9,6 +9,7 @@ use crate::config::Spread;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::stats::TransferStats;
 use crate::transfer::{Driver, Helpers, LocalShards, Pacer, Resolver};
+use crate::uring::Notify;
 
 use crate::shard::replication::watermark::Installed;
 
@@ -26,6 +27,9 @@ pub(in crate::shard) struct Replication {
     pub(in crate::shard) superseded: RefCell<BTreeMap<SegmentId, Vec<SegmentId>>>,
     /// Segments of this origin whose file is being pinned.
     pub(in crate::shard) pinning: RefCell<BTreeSet<SegmentId>>,
+    /// Segments whose content is in the log, and that have not landed yet.
+    pub(in crate::shard) inline: RefCell<BTreeSet<SegmentId>>,
+    pub(in crate::shard) inline_due: Notify,
     /// Segments that are being removed.
     pub(in crate::shard) removing: RefCell<BTreeSet<SegmentId>>,
     /// Segments that readers have pinned, now or earlier.
@@ -63,6 +67,8 @@ impl Replication {
             deriving: Deriving::new(derive_page),
             superseded: RefCell::default(),
             pinning: RefCell::default(),
+            inline: RefCell::default(),
+            inline_due: Notify::default(),
             removing: RefCell::default(),
             pins: RefCell::default(),
             installed_snapshot: Cell::default(),

@@ -188,6 +188,12 @@ impl Installed {
         self.reached
     }
 
+    /// Returns the index of the first missing segment for which `is_kept` returns true.
+    #[must_use]
+    pub fn first_missing(&self, is_kept: impl Fn(LogIndex) -> bool) -> Option<LogIndex> {
+        self.missing.keys().map(|id| id.index).find(|index| is_kept(*index))
+    }
+
     /// Returns the totals of the missing segments.
     #[must_use]
     pub fn lag(&self) -> ReplicationLag {

@@ -8,14 +8,14 @@ use std::thread;
 
 use crate::uring::errno::Errno;
 use crate::uring::map::Mapping;
-use crate::uring::op::{Name, Outcome, Space, Stat};
+use crate::uring::op::{Name, NameFilter, Outcome, Space, Stat};
 
 use super::finish::stat;
 use super::helper::Work;
 use super::sys;
 
 /// Job for a helper thread. It names descriptors by number, because the ring keeps the operation that holds them.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, Debug)]
 pub(super) enum Job {
     Create {
         dir: i32,
@@ -37,6 +37,7 @@ pub(super) enum Job {
     },
     List {
         dir: i32,
+        filter: Option<Arc<dyn NameFilter>>,
     },
     Space {
         dir: i32,
@@ -92,7 +93,7 @@ impl Work for Job {
             }
             Self::Link { from, to } => sys::link((from.0, &from.1), (to.0, &to.1)).map(|()| Reply::Done),
             Self::Stats { dir, names } => Ok(Reply::Stats(stats(dir, &names))),
-            Self::List { dir } => list(dir).map(Reply::Names),
+            Self::List { dir, filter } => list(dir, filter.as_deref()).map(Reply::Names),
             Self::Space { dir } => sys::space(dir).map(Reply::Space),
             Self::Lock { file } => sys::lock(file).map(|()| Reply::Done),
             Self::Map { file, bytes } => map(file, bytes).map(Reply::Mapped),
@@ -176,7 +177,7 @@ const STATS_SHARED_MIN: usize = 256;
 
 /// Lists a directory, which may have a million names. The names are sorted by their first bytes, which are contiguous
 /// in memory. The results are then created in sorted order.
-fn list(dir: i32) -> Result<Vec<Name>, Errno> {
+fn list(dir: i32, filter: Option<&dyn NameFilter>) -> Result<Vec<Name>, Errno> {
     let own = sys::reopen_directory(dir)?;
     let (mut listed, mut text) = (Vec::new(), Vec::new());
     let mut records = vec![0; RECORDS_BYTES];
@@ -189,11 +190,13 @@ fn list(dir: i32) -> Result<Vec<Name>, Errno> {
         while !rest.is_empty() {
             let (record, after) = split_record(rest).ok_or(Errno::IO)?;
             rest = after;
-            if record.name != c"." && record.name != c".." {
+            let is_taken = || filter.is_some_and(|filter| filter.take(record.name.to_bytes()));
+            if record.name != c"." && record.name != c".." && !is_taken() {
                 listed.push(Listed::new(own.as_raw_fd(), &record, &mut text)?);
             }
         }
     }
+    filter.inspect(|filter| filter.end());
     let key = |listed: &Listed| (listed.beginning, &text[listed.place.clone()]);
     listed.sort_unstable_by(|one, other| key(one).cmp(&key(other)));
     let name =

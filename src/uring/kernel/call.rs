@@ -110,6 +110,7 @@ impl Call {
             | Op::Space { .. }
             | Op::Lock { .. }
             | Op::Resident { .. }
+            | Op::Unwritten { .. }
             | Op::Map { .. }
             | Op::Reflink { .. }
             | Op::Listen { .. }

@@ -21,7 +21,7 @@ use super::flight::{Flight, Kept};
 use super::registration::Registration;
 use super::send_file::send_file;
 use super::setup::Abilities;
-use super::sys;
+use super::{page_cache, sys};
 
 /// Place where an operation runs.
 pub(super) enum Route {
@@ -66,8 +66,9 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
             Route::Beside(Job::Truncate { file: file.raw(), bytes: *bytes })
         }
         Op::Resident { file, offset, bytes } => {
-            Route::Now(sys::resident(file.raw(), *offset, *bytes).map(Outcome::Count))
+            Route::Now(page_cache::resident(file.raw(), *offset, *bytes).map(Outcome::Count))
         }
+        Op::Unwritten { file } => Route::Now(page_cache::unwritten(file.raw()).map(Outcome::Count)),
         Op::SendFile { socket, file, offset, bytes } => {
             Route::Now(send_file(socket.raw(), file.raw(), *offset, *bytes).map(Outcome::Count))
         }
@@ -117,7 +118,7 @@ fn job(op: &Op) -> Job {
             Job::Link { from, to }
         }
         Op::StatNames { dir, names } => Job::Stats { dir: dir.raw(), names: names.clone() },
-        Op::List { dir } => Job::List { dir: dir.raw() },
+        Op::List { dir, filter } => Job::List { dir: dir.raw(), filter: filter.clone() },
         Op::Space { dir } => Job::Space { dir: dir.raw() },
         Op::Lock { file } => Job::Lock { file: file.raw() },
         Op::Map { file, bytes } => Job::Map { file: file.raw(), bytes: *bytes },
@@ -188,6 +189,7 @@ pub(super) fn entry(flight: &mut Flight, registered: &Registration, abilities: A
         | Op::Space { .. }
         | Op::Lock { .. }
         | Op::Resident { .. }
+        | Op::Unwritten { .. }
         | Op::Map { .. }
         | Op::Reflink { .. }
         | Op::SendFile { .. }

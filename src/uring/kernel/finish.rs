@@ -58,6 +58,7 @@ pub(super) fn outcome(flight: &Flight, result: i32, is_notification: bool) -> Re
         | Op::Space { .. }
         | Op::Lock { .. }
         | Op::Resident { .. }
+        | Op::Unwritten { .. }
         | Op::Map { .. }
         | Op::Reflink { .. }
         | Op::SendFile { .. }

@@ -90,6 +90,19 @@ impl<J: Work> Helper<J> {
     }
 }
 
+/// Runs a computation on a new thread. If the system refuses the thread, the caller's thread runs it.
+pub(super) fn run_once(work: Box<dyn FnOnce() + Send>) {
+    let (sender, receiver) = sync_channel::<Box<dyn FnOnce() + Send>>(1);
+    let _detached = Builder::new().name("ringway-compute".to_owned()).spawn(move || {
+        sys::block_signals();
+        let _stays_beside_its_core = sys::run_where_the_process_may();
+        receiver.into_iter().take(1).for_each(|work| work());
+    });
+    if let Err(refused) = sender.send(work) {
+        refused.0();
+    }
+}
+
 impl<J: Work> Shared<J> {
     /// Waits for the next job. None after `Helper::stop`.
     fn next(&self) -> Option<(u64, J)> {

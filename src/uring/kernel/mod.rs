@@ -21,6 +21,7 @@ mod finish;
 mod flight;
 mod helper;
 mod mapped;
+mod page_cache;
 mod registration;
 mod ring;
 mod send_file;

@@ -76,11 +76,12 @@ impl KernelRing {
         let (uring, abilities, probe) = setup::open(options)?;
         let wake = Wake::new().map_err(|errno| RingError::Call { name: "eventfd", errno })?;
         let wake = Arc::new(wake);
-        let helper = |name| {
-            let started = Helper::start(name, 1, &wake);
+        let helper = |name, threads| {
+            let started = Helper::start(name, threads, &wake);
             started.map_err(|errno| RingError::Call { name: "pthread_create", errno })
         };
-        let (helper, names) = (helper("ringway-helper")?, helper("ringway-names")?);
+        // A second thread keeps short jobs from waiting for the listing of a large directory.
+        let (helper, names) = (helper("ringway-helper", 2)?, helper("ringway-names", 1)?);
         Ok(Self {
             uring,
             abilities,
@@ -382,6 +383,10 @@ impl Ring for KernelRing {
 
     fn suit_distance(&self, raw: i32) {
         sys::suit_distance(raw);
+    }
+
+    fn run_beside(&self, work: Box<dyn FnOnce() + Send>) {
+        super::helper::run_once(work);
     }
 }
 

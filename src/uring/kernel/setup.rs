@@ -159,7 +159,7 @@ pub(super) fn look_at_system(probe: &mut Probe) {
         let note = result.err().map_or_else(String::new, |errno| no_congestion(name, errno));
         probe.note(name, result.is_ok(), note);
     }
-    let cachestat = sys::resident(-1, 0, 1) != Err(Errno::NOT_SUPPORTED);
+    let cachestat = super::page_cache::resident(-1, 0, 1) != Err(Errno::NOT_SUPPORTED);
     probe.note("cachestat", cachestat, if cachestat { "" } else { "what is cached is not known" });
 }
 

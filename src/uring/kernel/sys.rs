@@ -319,49 +319,6 @@ pub(super) fn reflink(from: i32, to: i32) -> Result<(), Errno> {
     }
 }
 
-/// Number of cachestat(2) (Linux 6.5), the same on all architectures.
-const CACHESTAT: libc::c_long = 451;
-
-#[repr(C)]
-struct CacheRange {
-    offset: u64,
-    bytes: u64,
-}
-
-#[repr(C)]
-#[derive(Default)]
-struct CacheFacts {
-    cached: u64,
-    dirty: u64,
-    writeback: u64,
-    evicted: u64,
-    recently_evicted: u64,
-}
-
-/// Returns the number of bytes of a range that are in the page cache, in whole pages. Fails with `NOT_SUPPORTED` where
-/// the kernel does not report it.
-pub(super) fn resident(raw: i32, offset: u64, bytes: u64) -> Result<usize, Errno> {
-    let range = CacheRange { offset, bytes };
-    let mut facts = CacheFacts::default();
-    // SAFETY: both structures are live and laid out as cachestat(2) says.
-    let result = unsafe { libc::syscall(CACHESTAT, raw, &raw const range, &raw mut facts, 0_u32) };
-    if result == 0 {
-        let cached = facts.cached.saturating_mul(page_bytes());
-        return usize::try_from(cached.min(bytes)).map_err(|_| Errno::INVALID);
-    }
-    match last() {
-        // Since CVE-2025-21691, the kernel answers only those that may write the file.
-        Errno(libc::ENOSYS | libc::EPERM) => Err(Errno::NOT_SUPPORTED),
-        errno => Err(errno),
-    }
-}
-
-fn page_bytes() -> u64 {
-    // SAFETY: the call takes no pointers.
-    let bytes = unsafe { libc::sysconf(libc::_SC_PAGESIZE) };
-    u64::try_from(bytes).expect("a page has a size")
-}
-
 /// Opens a directory again, to have a separate read position.
 pub(super) fn reopen_directory(raw: i32) -> Result<OwnedFd, Errno> {
     let flags = libc::O_RDONLY | libc::O_DIRECTORY | libc::O_CLOEXEC;
@@ -488,10 +445,5 @@ mod tests {
         });
         let bound = bound.join().expect("it ends");
         assert_eq!(bound, (Ok(()), Ok(()), Err(Errno::INVALID)), "one is left, of place 0");
-    }
-
-    #[test]
-    fn a_page_has_a_size() {
-        assert!(page_bytes() >= 4096);
     }
 }

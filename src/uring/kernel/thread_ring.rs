@@ -204,6 +204,10 @@ impl Ring for ThreadRing {
     fn suit_distance(&self, raw: i32) {
         sys::suit_distance(raw);
     }
+
+    fn run_beside(&self, work: Box<dyn FnOnce() + Send>) {
+        super::helper::run_once(work);
+    }
 }
 
 impl Drop for ThreadRing {

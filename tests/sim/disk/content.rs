@@ -39,6 +39,8 @@ pub struct Content {
     blocks: BTreeMap<u64, Block>,
     dirty: BTreeSet<u64>,
     cached: BTreeSet<u64>,
+    /// Whether the last write went past the page cache.
+    is_direct: bool,
     allocated: u64,
     /// Sizes that were set since the last sync, in order.
     sizes: Vec<u64>,
@@ -95,6 +97,13 @@ impl Content {
         self.bytes
     }
 
+    /// Returns the number of blocks that the page cache has yet to write. A direct write stands for blocks that the
+    /// kernel has written back: they are not among them, although they are not durable either.
+    #[must_use]
+    pub fn unwritten(&self) -> usize {
+        if self.is_direct { 0 } else { self.dirty.len() }
+    }
+
     /// Returns the bytes that the file occupies on the device.
     #[must_use]
     pub fn room(&self) -> u64 {
@@ -137,6 +146,7 @@ impl Content {
 
     /// Writes data and extends the size. Direct or not, the data is not durable before a sync.
     pub fn write(&mut self, offset: u64, data: &[u8], direct: bool, rng: &mut Rng) {
+        self.is_direct = direct;
         for (block, place, at) in pieces(offset, data.len()) {
             let bytes = self.blocks.entry(block).or_insert_with(zeros);
             // The kernel may have written the block back since its last change.

@@ -59,6 +59,22 @@ impl Disk {
         inode
     }
 
+    /// Makes a file whose content is not durable.
+    pub fn plant_unsynced_file(&mut self, path: &str, bytes: &[u8], direct: bool) -> Inode {
+        let inode = self.plant(path, Body::File(Content::default()), None);
+        let mut rng = Rng::new(0);
+        self.alter(inode, UnixNanos(1), |content: &mut Content| content.write(0, bytes, direct, &mut rng))
+            .expect("it is a file");
+        inode
+    }
+
+    /// Cuts a file to nothing, as a power cut does before the content is durable. Its inode and times stay.
+    pub fn tear(&mut self, path: &str) {
+        let inode = self.absolute(path.as_bytes()).expect("it exists");
+        let modified = self.stat(inode).modified;
+        self.alter(inode, modified, |content: &mut Content| content.truncate(0)).expect("it is a file");
+    }
+
     /// Reads a whole file into the page cache.
     pub fn warm(&mut self, path: &str) {
         let content = self.file_mut(path);

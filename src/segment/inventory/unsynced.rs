@@ -1,0 +1,132 @@
+//! Records of pinned files that are not known to be durable yet. The table shows them at once. The inventory's file
+//! gets them after the content and the names are durable. Until then the log has the content.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use futures_util::stream::{self, StreamExt};
+
+use crate::ids::{Nanos, SegmentId};
+use crate::uring::{Core, Dir, Errno, OpenOptions, Priority, sleep};
+
+use crate::segment::inventory::file::Inventory;
+use crate::segment::inventory::record::Record;
+use crate::segment::landing::folder_sync::FolderSync;
+
+/// Time for which such files are gathered. Files that are flushed together share the flushes of the disk.
+const PAUSE: Nanos = Nanos::from_millis(200);
+/// Files that are flushed at a time.
+const FLUSHES_MAX: usize = 12;
+/// Files that are flushed between two writes of the inventory.
+const BATCH: usize = 1024;
+
+/// Pinned files that are not known to be durable.
+#[derive(Default)]
+pub(super) struct Unsynced {
+    records: BTreeMap<SegmentId, Record>,
+    /// Files that the disk has failed to make durable. They are not flushed again: a second flush would report success
+    /// for data that is lost.
+    failed: BTreeSet<SegmentId>,
+    is_due: bool,
+}
+
+impl Unsynced {
+    pub(super) fn remove(&mut self, id: SegmentId) {
+        self.records.remove(&id);
+        self.failed.remove(&id);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.records.is_empty()
+    }
+
+    pub(super) fn has(&self, id: SegmentId) -> bool {
+        self.records.contains_key(&id)
+    }
+
+    /// Returns the records that are still to be flushed.
+    fn due(&self) -> impl DoubleEndedIterator<Item = &Record> {
+        self.records.values().filter(|record| !self.failed.contains(&record.id))
+    }
+}
+
+/// Folder of the pins, and the owner of its flushes.
+#[derive(Clone)]
+pub(in crate::segment) struct Pins {
+    pub(in crate::segment) folder: Dir,
+    pub(in crate::segment) sync: FolderSync,
+}
+
+impl Inventory {
+    /// Shows the record of a pinned file at once. The file is made durable a little later, together with others.
+    pub(in crate::segment) fn append_unsynced(&self, record: Record, pins: Pins) {
+        self.show(&record);
+        let is_due = {
+            let mut log = self.0.log.borrow_mut();
+            log.unsynced.records.insert(record.id, record);
+            std::mem::replace(&mut log.unsynced.is_due, true)
+        };
+        if !is_due {
+            let inventory = self.clone();
+            drop(Core::current().spawn(Priority::Bulk, async move {
+                while inventory.0.log.borrow().unsynced.is_due {
+                    sleep(PAUSE).await;
+                    inventory.sync_files(&pins).await;
+                }
+            }));
+        }
+    }
+
+    /// Returns the first segment whose file is not known to be durable.
+    pub(in crate::segment) fn first_unsynced(&self) -> Option<SegmentId> {
+        self.0.log.borrow().unsynced.records.keys().next().copied()
+    }
+
+    /// Makes the files durable that are pinned by now, and then their records.
+    pub(in crate::segment) async fn sync_files(&self, pins: &Pins) {
+        let last = self.0.log.borrow().unsynced.due().next_back().map(|record| record.id);
+        loop {
+            let batch: Vec<Record> = {
+                let unsynced = &mut self.0.log.borrow_mut().unsynced;
+                let is_due = unsynced.due().next().is_some();
+                unsynced.is_due = is_due;
+                unsynced.due().take_while(|record| Some(record.id) <= last).take(BATCH).cloned().collect()
+            };
+            if batch.is_empty() {
+                return;
+            }
+            let flushed = stream::iter(batch).map(async |record: Record| {
+                let done = flush(pins, &record).await;
+                (record, done)
+            });
+            let flushed: Vec<_> = flushed.buffer_unordered(FLUSHES_MAX).collect().await;
+            // A failed flush of the names is tried again, as it is for all pins.
+            let mut is_refused = pins.sync.sync().await.is_err();
+            for (record, done) in flushed {
+                if !self.0.log.borrow().unsynced.has(record.id) {
+                    continue; // the segment was removed or replaced meanwhile
+                }
+                match done {
+                    Ok(Ok(())) if !is_refused => {
+                        self.0.log.borrow_mut().unsynced.remove(record.id);
+                        self.record_later(record, &pins.sync);
+                    }
+                    Ok(Err(errno)) | Err(errno @ Errno::NOT_FOUND) => {
+                        let path = &record.path;
+                        tracing::error!(%errno, %path, "a registered file is not durable; the log keeps its content");
+                        self.0.log.borrow_mut().unsynced.failed.insert(record.id);
+                    }
+                    Ok(Ok(())) | Err(_) => is_refused = true,
+                }
+            }
+            if is_refused {
+                return;
+            }
+        }
+    }
+}
+
+/// Flushes a pinned file. The outer error is that of opening it.
+async fn flush(pins: &Pins, record: &Record) -> Result<Result<(), Errno>, Errno> {
+    let file = pins.folder.open(&record.stem().to_string(), OpenOptions::default()).await?;
+    Ok(file.sync_segment().await)
+}

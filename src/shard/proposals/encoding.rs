@@ -1,0 +1,32 @@
+//! Bytes of a batch, in the oldest format that can express it.
+
+use crate::manifest::{Batch, Command, CommandV3, CommandV7, InlineFile};
+use crate::raft::CommandFormat;
+use crate::wire::ValueBytes;
+
+use crate::shard::proposals::condition::Condition;
+
+/// Returns the bytes and the format of a batch, and gives the batch and its files back.
+pub(super) fn encode(
+    batch: Batch,
+    conditions: &[Condition],
+    files: Vec<InlineFile>,
+) -> (ValueBytes, CommandFormat, Batch, Vec<InlineFile>) {
+    let conditions = || conditions.iter().cloned().map(Into::into).collect::<Vec<_>>();
+    if !files.is_empty() {
+        let command = CommandV7 { conditions: conditions(), batch, files };
+        let bytes = command.encode();
+        return (bytes, CommandFormat::V7, command.batch, command.files);
+    }
+    let conditions = conditions();
+    if conditions.is_empty() {
+        let command = Command::Batch(batch);
+        let bytes = command.encode();
+        let Command::Batch(batch) = command else { unreachable!("it was made as one") };
+        return (bytes, CommandFormat::V1, batch, files);
+    }
+    let command = CommandV3::Conditional { conditions, batch };
+    let bytes = command.encode();
+    let CommandV3::Conditional { batch, .. } = command else { unreachable!("it was made as one") };
+    (bytes, CommandFormat::V3, batch, files)
+}

@@ -1,0 +1,157 @@
+//! Turns changes into the operations of a batch. Their files are digested and kept as drafts.
+
+use std::fmt;
+
+use futures_util::future::join_all;
+
+use crate::cluster::Level;
+use crate::ids::Digest;
+use crate::journal::{Change, Facts, NewSegment};
+use crate::limits::{INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
+use crate::manifest::{InlineFile, Label, Operation, Registration, SafePath, Tier};
+use crate::segment::{Digested, Identity, RelativePath, SmallFile};
+use crate::uring::{Core, Task};
+
+use crate::shard::context::Inner;
+use crate::shard::proposals::error::ProposalError;
+
+/// Place from which the content of a change's file is read.
+pub(in crate::shard) enum Content<'a> {
+    /// The engine's file.
+    File,
+    /// The engine's file. If it is small, its content travels in the log, for the change at this position. The
+    /// tasks are those of `SmallFile::keeping`.
+    Inline(&'a mut Vec<InlineFile>, &'a mut Vec<Task<()>>, u32),
+    /// A checkpoint's file of this name.
+    Captured(&'a str),
+}
+
+/// Operations of a batch, and the small files that travel with them.
+pub(super) struct Prepared {
+    pub(super) operations: Vec<Operation>,
+    pub(super) files: Vec<InlineFile>,
+}
+
+impl Inner {
+    /// Digests and pins the files, and returns the operations of the batch.
+    pub(super) async fn prepare(
+        &self,
+        asked: &[Change],
+        captured: &[String],
+        drafts: &mut Vec<(RelativePath, Digest)>,
+        keeping: &mut Vec<Task<()>>,
+    ) -> Result<Prepared, ProposalError> {
+        let is_short = asked.len() <= INLINE_CHANGES_MAX;
+        if !is_short && captured.is_empty() {
+            return Box::pin(self.prepare_many(asked, drafts)).await;
+        }
+        let (mut operations, mut files) = (Vec::with_capacity(asked.len()), Vec::new());
+        let is_inline = is_short && self.proposals.level.get() >= Level::INLINE;
+        for (ordinal, change) in (0..).zip(asked) {
+            let content = match captured.get(operations.len()) {
+                Some(name) => Content::Captured(name),
+                None if is_inline => Content::Inline(&mut files, keeping, ordinal),
+                None => Content::File,
+            };
+            operations.push(self.operation_of(change, content, drafts).await?);
+        }
+        Ok(Prepared { operations, files })
+    }
+
+    /// Digests many files at the same time, so that they share the flushes of the disk. Each digest runs to its end,
+    /// so that the caller knows all drafts after an error.
+    async fn prepare_many(
+        &self,
+        asked: &[Change],
+        drafts: &mut Vec<(RelativePath, Digest)>,
+    ) -> Result<Prepared, ProposalError> {
+        let mut operations = Vec::with_capacity(asked.len());
+        for changes in asked.chunks(REGISTRAR_DIGESTS_MAX) {
+            let mut own = vec![Vec::new(); changes.len()];
+            let each = changes.iter().zip(&mut own);
+            let done =
+                join_all(each.map(|(change, own)| self.operation_of(change, Content::File, own))).await;
+            drafts.extend(own.into_iter().flatten());
+            for operation in done {
+                operations.push(operation?);
+            }
+        }
+        Ok(Prepared { operations, files: Vec::new() })
+    }
+
+    /// Digests and pins the file of one change, if it has one, and returns the change's operation.
+    pub(in crate::shard) async fn operation_of(
+        &self,
+        asked: &Change,
+        content: Content<'_>,
+        drafts: &mut Vec<(RelativePath, Digest)>,
+    ) -> Result<Operation, ProposalError> {
+        let (update, NewSegment { path, flat, tier, labels, facts }) = match asked {
+            Change::Delete { path, reason } => {
+                check_path(path)?;
+                return Ok(Operation::Delete { path: path.clone(), reason: reason.clone() });
+            }
+            Change::Register(new) => (false, new),
+            Change::Update(new) => (true, new),
+        };
+        // Boxed, to keep the future small for a change without a file.
+        let digested = Box::pin(self.digest(path, content, drafts)).await?;
+        let Identity { inode, bytes, modified, .. } = digested.identity;
+        let found = Facts { bytes, inode, modified: i128::from(modified.0) };
+        if facts.is_some_and(|facts| facts != found) {
+            return Err(ProposalError::Changed { path: path.clone() });
+        }
+        if let Some(expected) = flat.filter(|expected| *expected != digested.flat) {
+            let (path, found) = (path.clone(), digested.flat);
+            return Err(ProposalError::FlatDiffers { path, expected, found });
+        }
+        let labels = labels.iter().map(|(name, value)| Label { name: name.clone(), value: value.clone() });
+        let registration = Registration {
+            path: path.clone(),
+            bytes: digested.len,
+            root: digested.root,
+            flat: *flat,
+            origin: self.node,
+            sealed_at: Core::current().wall(),
+            tier: Tier(*tier),
+            labels: labels.collect(),
+        };
+        Ok(if update { Operation::Update(registration) } else { Operation::Register(registration) })
+    }
+
+    async fn digest(
+        &self,
+        path: &str,
+        content: Content<'_>,
+        drafts: &mut Vec<(RelativePath, Digest)>,
+    ) -> Result<Digested, ProposalError> {
+        let relative = check_path(path)?;
+        let digested = match content {
+            Content::File => self.store.digest_file(&relative).await,
+            Content::Captured(name) => self.store.digest_taken(&relative, name).await,
+            Content::Inline(files, tasks, ordinal) => {
+                let digested = self.store.digest_small(&relative).await;
+                digested.map(|(digested, small)| {
+                    let Identity { inode, modified, .. } = digested.identity;
+                    if let Some(SmallFile { content, keeping }) = small {
+                        files.push(InlineFile { ordinal, inode, modified, content });
+                        tasks.extend(keeping);
+                    }
+                    digested
+                })
+            }
+        };
+        let digested = digested.map_err(|error| ProposalError::Digest { path: path.to_owned(), error })?;
+        drafts.push((relative, digested.root));
+        Ok(digested)
+    }
+}
+
+pub(in crate::shard) fn check_path(path: &str) -> Result<RelativePath, ProposalError> {
+    let refuse = |why: &dyn fmt::Display| ProposalError::Path {
+        path: path.escape_debug().to_string(),
+        why: why.to_string(),
+    };
+    SafePath::parse(path).map_err(|error| refuse(&error))?;
+    RelativePath::parse(path).map_err(|error| refuse(&error))
+}
