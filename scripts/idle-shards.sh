@@ -62,8 +62,11 @@ for count in "${counts[@]}"; do
     wait "${nodes[0]}" 2> /dev/null || true
     nodes=("${nodes[@]:1}") SECONDS=0
     for shard in 0 $((count / 2)) $((count - 1)); do
-        "$RINGWAY" delete absent --shard "$shard" --endpoint 127.0.0.1:29411 --secret-file "$dir/secret" \
-            --timeout 60 > /dev/null
+        until "$RINGWAY" delete absent --shard "$shard" --endpoint 127.0.0.1:29411 --secret-file "$dir/secret" \
+            > /dev/null; do
+            [ "$SECONDS" -lt 60 ] || exit 1
+            sleep 1
+        done
     done
     echo "$count shards: three shards have taken a change $SECONDS s after the founder was killed"
     kill "${nodes[@]}"

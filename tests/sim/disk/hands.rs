@@ -63,7 +63,9 @@ impl Disk {
     pub fn plant_unsynced_file(&mut self, path: &str, bytes: &[u8], direct: bool) -> Inode {
         let inode = self.plant(path, Body::File(Content::default()), None);
         let mut rng = Rng::new(0);
-        self.alter(inode, UnixNanos(1), |content: &mut Content| content.write(0, bytes, direct, &mut rng))
+        // The write comes after the creation, also when the disk has rounded its time.
+        let later = UnixNanos(1_000_000_000);
+        self.alter(inode, later, |content: &mut Content| content.write(0, bytes, direct, &mut rng))
             .expect("it is a file");
         inode
     }
