@@ -1,9 +1,5 @@
 //! Groups that sleep: they cost no message, wake for every change, and have another leader as soon as theirs is lost.
 
-use std::future::Future;
-use std::pin::pin;
-use std::task::{Context, Poll, Waker};
-
 use ringway::engine::{ChangeError, ChangeOptions, Durability, NewSegment};
 use ringway::ids::{NodeId, ShardId};
 
@@ -17,14 +13,6 @@ use super::{millis, secs, seeds};
 
 /// Time in which the others have to elect a leader after a loss, as for groups that are awake.
 const ELECTED_MILLIS: u64 = 2800;
-
-/// Polls a future of the embedding API. The simulator runs between two polls.
-pub(super) fn poll<T>(future: std::pin::Pin<&mut impl Future<Output = T>>) -> Option<T> {
-    match future.poll(&mut Context::from_waker(Waker::noop())) {
-        Poll::Ready(done) => Some(done),
-        Poll::Pending => None,
-    }
-}
 
 /// Returns whether all groups of the shards sleep on every node that runs.
 fn all_sleep(cluster: &Cluster) -> bool {
@@ -56,13 +44,8 @@ fn register(cluster: &mut Cluster, node: NodeId, shard: ShardId, path: &str) -> 
     let engine = cluster.host(node).engine().expect("it runs").clone();
     let options = ChangeOptions { durability: Durability::Committed, timeout: secs(10) };
     let begun = cluster.sim.now();
-    let mut done = pin!(engine.shard(shard).expect("it exists").register(NewSegment::at(path), options));
-    let mut answer = None;
-    cluster.until(secs(12), |_| {
-        answer = poll(done.as_mut());
-        answer.is_some()
-    })?;
-    answer.expect("it is answered").expect("it is committed");
+    let done = engine.shard(shard).expect("it exists").register(NewSegment::at(path), options);
+    cluster.answer_of(done)?.expect("it is committed");
     Ok(cluster.sim.now().since(begun).0 / millis(1).0)
 }
 
@@ -132,13 +115,8 @@ fn n2_a_sleeping_leader_that_was_replaced_confirms_nothing() {
                 register(cluster, others[0], shard, "later")?;
             }
             let paths = vec!["later".to_owned()];
-            let mut asked = pin!(engine.shard(shard).expect("it exists").are_registered(paths, secs(2)));
-            let mut answer = None;
-            cluster.until(secs(6), |_| {
-                answer = poll(asked.as_mut());
-                answer.is_some()
-            })?;
-            let answer = answer.expect("it is answered");
+            let asked = engine.shard(shard).expect("it exists").are_registered(paths, secs(2));
+            let answer = cluster.answer_of(asked)?;
             assert!(matches!(answer, Err(ChangeError::NoLeader { .. })), "{answer:?}");
         }
         cluster.sim.heal();

@@ -1,5 +1,8 @@
 //! A simulated cluster with its hosts, its embedders' engines and the checkers. It runs in slices of simulated time.
 
+use std::pin::{Pin, pin};
+use std::task::{Context, Poll, Waker};
+
 use ringway::config::{NodeConfig, Rates};
 use ringway::engine::{BootstrapError, Reply};
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
@@ -12,8 +15,8 @@ use super::checks::{Found, SharedChecks};
 use super::churn::Churn;
 use super::host::{Host, Shape, Stage, config, poll};
 use super::ledger::Ledger;
-use super::millis;
 use super::shares::look_at_limits;
+use super::{millis, secs};
 
 /// Length of a slice. Replies and processes are polled after each one.
 const SLICE: Nanos = Nanos::from_millis(2);
@@ -149,6 +152,19 @@ impl Cluster {
         Ok(true)
     }
 
+    /// Runs the cluster until a call of the embedding API is answered.
+    ///
+    /// # Errors
+    /// The violation that a checker found.
+    pub fn answer_of<F: Future>(&mut self, call: F) -> Result<F::Output, Found> {
+        let (mut call, mut answer) = (pin!(call), None);
+        self.until(secs(40), |_| {
+            answer = poll_call(call.as_mut());
+            answer.is_some()
+        })?;
+        Ok(answer.expect("it is answered in time"))
+    }
+
     fn slice(&mut self) -> Result<(), Found> {
         self.sim.run_for(SLICE);
         for index in 0..self.hosts.len() {
@@ -202,5 +218,13 @@ impl Cluster {
     /// Returns the digest of the event log.
     pub fn digest(&self) -> u64 {
         self.sim.digest()
+    }
+}
+
+/// Polls a future of the embedding API. The simulator runs between two polls.
+pub fn poll_call<T>(call: Pin<&mut impl Future<Output = T>>) -> Option<T> {
+    match call.poll(&mut Context::from_waker(Waker::noop())) {
+        Poll::Ready(done) => Some(done),
+        Poll::Pending => None,
     }
 }

@@ -1,13 +1,10 @@
 //! Small files whose content travels in the log. Their engine has not made them durable.
 
-use std::pin::pin;
-
 use ringway::engine::{ChangeOptions, Durability, NewSegment};
 use ringway::ids::{NodeId, ShardId};
 
 use crate::sim::Loss;
 
-use super::asleep::poll;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -31,13 +28,8 @@ fn register(cluster: &mut Cluster, node: NodeId, path: &str, len: usize) -> Resu
     }
     let engine = cluster.host(node).engine().expect("it runs").clone();
     let options = ChangeOptions { durability: Durability::Committed, timeout: secs(10) };
-    let mut done = pin!(engine.shard(SHARD).expect("it exists").register(NewSegment::at(path), options));
-    let mut answer = None;
-    cluster.until(secs(12), |_| {
-        answer = poll(done.as_mut());
-        answer.is_some()
-    })?;
-    answer.expect("it is answered").expect("it is committed");
+    let done = engine.shard(SHARD).expect("it exists").register(NewSegment::at(path), options);
+    cluster.answer_of(done)?.expect("it is committed");
     Ok(bytes)
 }
 

@@ -1,7 +1,7 @@
 //! Updates with versions: both sides of a partition change the same file.
 
 use std::collections::BTreeSet;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Mutex;
 
 use ringway::engine::{
@@ -11,10 +11,9 @@ use ringway::ids::{NodeId, ShardId};
 
 use crate::sim::SimOptions;
 
-use super::asleep::poll;
 use super::campaign::three;
 use super::checks::Found;
-use super::cluster::Cluster;
+use super::cluster::{Cluster, poll_call};
 use super::host::Shape;
 use super::workload::content;
 use super::{secs, seeds};
@@ -36,16 +35,6 @@ fn known(cluster: &Cluster) -> BTreeSet<Option<String>> {
     cluster.nodes().into_iter().map(version).collect()
 }
 
-/// Runs the cluster until a call is answered.
-fn answer<F: Future>(cluster: &mut Cluster, mut call: Pin<&mut F>) -> Result<F::Output, Found> {
-    let mut done = None;
-    cluster.until(secs(40), |_| {
-        done = done.take().or_else(|| poll(call.as_mut()));
-        done.is_some()
-    })?;
-    Ok(done.expect("answered in time"))
-}
-
 fn run(seed: u64) -> Result<(), Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
     cluster.working = false;
@@ -60,7 +49,7 @@ fn run(seed: u64) -> Result<(), Found> {
     seal(&mut cluster, one, 1);
     let (at_one, at_two) = (shard(&cluster, one), shard(&cluster, two));
     let mut begun = pin!(at_one.update_version(NewSegment::at(PATH), &first, options));
-    let done = answer(&mut cluster, begun.as_mut())?;
+    let done = cluster.answer_of(begun.as_mut())?;
     assert_eq!(done.expect("committed").order, VersionOrder::Newer);
 
     // Node 2 is alone with its change. The other side goes on from the same version.
@@ -79,8 +68,8 @@ fn run(seed: u64) -> Result<(), Found> {
     let mut together = pin!(at_two.update_version(NewSegment::at(PATH), &theirs, options));
     let (mut of_one, mut of_two) = (None, None);
     cluster.until(secs(30), |_| {
-        of_one = of_one.take().or_else(|| poll(alone.as_mut()));
-        of_two = of_two.take().or_else(|| poll(together.as_mut()));
+        of_one = of_one.take().or_else(|| poll_call(alone.as_mut()));
+        of_two = of_two.take().or_else(|| poll_call(together.as_mut()));
         of_one.is_some() && of_two.is_some()
     })?;
     assert!(of_one.expect("answered").is_err(), "no leader takes the change of a node that is alone");
@@ -90,14 +79,14 @@ fn run(seed: u64) -> Result<(), Found> {
     // The content of the other side has come, and the engine writes a file with both.
     seal(&mut cluster, one, 4);
     let mut again = pin!(at_one.update_merged(NewSegment::at(PATH), &mine, options, merge));
-    let merged = answer(&mut cluster, again.as_mut())?.expect("committed");
+    let merged = cluster.answer_of(again.as_mut())?.expect("committed");
     assert_eq!((merged.order, merged.committed.is_some()), (VersionOrder::Newer, true));
     let both = mine.clone().merged(&theirs);
     let all_know = |cluster: &mut Cluster| known(cluster) == BTreeSet::from([Some(both.to_string())]);
     assert!(cluster.until(secs(20), all_know)?, "every node has the merged version: {:?}", known(&cluster));
     // A late update of an older version changes nothing.
     let mut late = pin!(at_two.update_version(NewSegment::at(PATH), &first, options));
-    let done = answer(&mut cluster, late.as_mut())?.expect("no error");
+    let done = cluster.answer_of(late.as_mut())?.expect("no error");
     assert_eq!((done.order, done.committed), (VersionOrder::Stale, None));
     let seen = seen.lock().expect("sound");
     assert_eq!(*seen, [(VersionOrder::Concurrent, theirs.clone())], "the engine is asked once");
