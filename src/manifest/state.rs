@@ -118,6 +118,13 @@ impl State {
         self.by_id.get(id)
     }
 
+    /// Returns whether the applied entries have removed a segment. After a start, the disk may have segments of
+    /// entries that are not applied yet. They are not listed, and not removed either.
+    #[must_use]
+    pub fn has_removed(&self, id: &SegmentId) -> bool {
+        id.index <= self.applied && !self.by_id.contains_key(id)
+    }
+
     /// Returns the segment at this path.
     #[must_use]
     pub fn by_path(&self, path: &str) -> Option<&Rc<Entry>> {

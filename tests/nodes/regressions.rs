@@ -1,7 +1,7 @@
 //! Bugs that simulated clusters have found. Each one is described and reproduced.
 
 use ringway::config::Rates;
-use ringway::engine::{ChangeOptions, Durability, Seat};
+use ringway::engine::{ChangeOptions, Durability, NewSegment, Seat};
 use ringway::ids::{NodeId, ShardId};
 use ringway::uring::Errno;
 
@@ -11,8 +11,9 @@ use super::campaign::{run, shape, three};
 use super::cluster::Cluster;
 use super::host::Shape;
 use super::ledger::{Task, Wish, file};
+use super::placed::Placed;
 use super::workload::content;
-use super::{millis, secs};
+use super::{millis, secs, seeds};
 
 const SHARD: ShardId = ShardId(0);
 
@@ -179,4 +180,52 @@ fn a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
         settles(seed, &mut cluster);
         assert_eq!(cluster.sim.hits(NodeId(3), refuses), 2, "seed {seed}");
     }
+}
+
+/// A node had kept a deleted file for a reader. After its next start, it gave the file up before its log had come back
+/// to the deletion. So its manifest listed the segment as installed, and the file was gone.
+#[test]
+fn a_file_that_was_kept_for_readers_stays_until_the_log_deletes_it_again() {
+    seeds::campaign(3, (0, 1), |seed| {
+        let mut placed = Placed::found(seed, three())?;
+        let cluster = &mut placed.cluster;
+        let origin = cluster.leader_of(SHARD.group()).expect("there is one");
+        let node = NodeId(1 + origin.0 % 3);
+        let [writer, reader] = [origin, node]
+            .map(|node| cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists"));
+        let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
+        cluster.seal_bytes(origin, SHARD, "old".to_owned(), &content(seed, 30_000), false);
+        cluster.answer_of(writer.register(NewSegment::at("old"), ask))?.expect("it has landed");
+        let _view = cluster.answer_of(reader.view())?.expect("it is complete");
+        cluster.answer_of(writer.delete("old", "", ask))?.expect("it is committed");
+        // By then the node has recorded the kept file. Its log records only after a second that the deletion is
+        // committed, so the next start has to hear that from a leader.
+        cluster.go_on(millis(900))?;
+        cluster.sim.partition(&[node], &[origin, NodeId(1 + node.0 % 3)]);
+        cluster.kill(node, millis(50));
+        cluster.go_on(secs(10))?;
+        let machine = cluster.shard(node, SHARD).expect("it runs").group().machine();
+        assert!(machine.borrow().by_path("old").is_some(), "the log has not come to the deletion");
+        let is_there =
+            |cluster: &mut Cluster| cluster.sim.host(node).disk.file(&file(SHARD, "old")).is_some();
+        assert!(is_there(cluster), "the file of a listed segment stays");
+        cluster.sim.heal();
+        assert!(cluster.until(secs(20), |cluster| !is_there(cluster))?, "the file goes with its deletion");
+        Ok(())
+    });
+}
+
+/// `ringway delete` failed at once during an election, although its time was not over.
+#[test]
+fn a_question_for_registered_paths_waits_for_a_new_leader() {
+    seeds::campaign(3, (0, 1), |seed| {
+        let mut cluster = quiet(seed);
+        cluster.go_on(secs(2))?;
+        let leader = cluster.leader_of(SHARD.group()).expect("there is one");
+        cluster.kill(leader, secs(30));
+        let engine = cluster.host(NodeId(1 + leader.0 % 3)).engine().expect("it runs");
+        let asked = engine.shard(SHARD).expect("it exists").are_registered(vec!["a".to_owned()], secs(20));
+        assert_eq!(cluster.answer_of(asked)?, Ok(vec![false]));
+        Ok(())
+    });
 }

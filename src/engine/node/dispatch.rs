@@ -342,8 +342,11 @@ async fn answer_shard(shard: Shard, request: ShardRequest) {
 }
 
 async fn are_registered(shard: &Shard, paths: &[String], within: Nanos) -> Result<Vec<bool>, ChangeError> {
-    let done = shard.group().read_barrier(within).await;
-    done.map_err(|_| ChangeError::NoLeader { last: shard.group().leader() })?;
+    match shard.due(Core::current().now().plus(within)).await {
+        Ok(_) => {}
+        Err(SyncError::Stopped) => return Err(ChangeError::Stopped),
+        Err(_) => return Err(ChangeError::NoLeader { last: shard.group().leader() }),
+    }
     let machine = shard.group().machine();
     let state = machine.borrow();
     Ok(paths.iter().map(|path| state.by_path(path).is_some()).collect())

@@ -101,14 +101,14 @@ impl Inner {
         if free.is_empty() {
             return;
         }
-        let (shard, group) = (Rc::clone(self), self.group.get().cloned());
+        let shard = Rc::clone(self);
         // The caller may still borrow the manifest.
         drop(Core::current().spawn(Priority::Bulk, async move {
-            // After a start, the manifest may list a segment again until the log reaches its removal again.
-            let is_listed = |id: &SegmentId| {
-                group.as_ref().is_some_and(|group| group.machine().borrow().entry(id).is_some())
-            };
-            free.into_iter().filter(|id| !is_listed(id)).for_each(|id| shard.remove_file(id));
+            // After a start, the log lists a segment again before it comes to its removal. The file stays until then.
+            // What the log removes before the group runs, the first comparison with the inventory finds as surplus.
+            let Some(machine) = shard.group.get().map(|group| group.machine()) else { return };
+            let removed = free.into_iter().filter(|id| machine.borrow().has_removed(id));
+            removed.for_each(|id| shard.remove_file(id));
         }));
     }
 

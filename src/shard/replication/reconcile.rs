@@ -131,7 +131,7 @@ impl Inner {
     fn end_walk(self: &Rc<Self>) {
         let machine = self.group().machine();
         let state = machine.borrow();
-        let is_gone = |id: &SegmentId| id.index <= state.applied() && state.entry(id).is_none();
+        let is_gone = |id: &SegmentId| state.has_removed(id);
         let left = self.store.unfinished().into_iter().chain(self.store.kept());
         let left: Vec<SegmentId> = left.filter(is_gone).collect();
         // A snapshot reports no deletions. So the plan may have fetches of segments that are gone from the manifest.

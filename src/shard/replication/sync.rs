@@ -141,7 +141,7 @@ impl Shard {
     }
 
     /// Returns the log index that is committed now. Asks again until a leader answers.
-    pub(in crate::shard) async fn due(&self, until: Nanos) -> Result<LogIndex, SyncError> {
+    pub(crate) async fn due(&self, until: Nanos) -> Result<LogIndex, SyncError> {
         loop {
             let left = until.since(Core::current().now());
             let error = match self.group().read_barrier(left).await {
