@@ -103,8 +103,7 @@ fn next_primary(fleet: &Asked, node: u64, before: Option<u64>) -> u64 {
 }
 
 /// Founds a cluster whose writer lease is on.
-fn founded(fleet: Fleet) -> Fleet {
-    let mut fleet = fleet.with_duties();
+fn founded(mut fleet: Fleet) -> Fleet {
     fleet.found();
     fleet.wait("the cluster knows duties", |fleet| {
         fleet.status(1).is_some_and(|status| status["level"]["level"].as_u64() >= Some(5))
@@ -220,7 +219,7 @@ fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
     let admin_at = SocketAddr::new(at.ip(), at.port() + 1);
     let join = || {
         let mut command = ringway();
-        command.env("RINGWAY_LEVEL", "5").args(["join", "-v", "--seed", "127.0.0.1:9", "--seed"]);
+        command.args(["join", "-v", "--seed", "127.0.0.1:9", "--seed"]);
         command.arg(admin(&fleet.root, 2)).arg("--token-file").arg(fleet.root.join("token"));
         command.arg("--root").arg(&root).args([
             "--listen",

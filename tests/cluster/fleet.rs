@@ -22,8 +22,6 @@ pub const PORT: u16 = 7400;
 pub struct Fleet {
     asked: Arc<Asked>,
     processes: Vec<Option<Running>>,
-    /// Level that the nodes take part at, if it is not that of the build.
-    level: Option<&'static str>,
 }
 
 impl Deref for Fleet {
@@ -77,19 +75,7 @@ impl Fleet {
             admin.push(at);
         }
         let asked = Asked::new(root, secret_file, admin, spaces);
-        Self { asked: Arc::new(asked), processes: listen.iter().map(|_| None).collect(), level: None }
-    }
-
-    /// Lets the nodes take part at the level of duties and leases.
-    #[cfg(feature = "sim")]
-    pub fn with_duties(self) -> Self {
-        Self { level: Some("5"), ..self }
-    }
-
-    /// Lets the nodes take part at the level of placement.
-    #[cfg(feature = "sim")]
-    pub fn with_placement(self) -> Self {
-        Self { level: Some("6"), ..self }
+        Self { asked: Arc::new(asked), processes: listen.iter().map(|_| None).collect() }
     }
 
     /// Returns a handle for requests from other threads.
@@ -121,9 +107,6 @@ impl Fleet {
         let home = self.root.join(format!("node-{number}"));
         let log = fs::File::options().create(true).append(true).open(home.join("log")).expect("made");
         let mut command = self.command(number);
-        if let Some(level) = self.level {
-            command.env("RINGWAY_LEVEL", level);
-        }
         command.args(["node", "-v", "--config"]).arg(home.join("node.toml")).args(more).stderr(log);
         let before = self.process(number).replace(Running::start(command));
         assert!(before.is_none(), "node {number} runs already");

@@ -85,7 +85,7 @@ impl Load {
 /// Prepares five nodes, of which the first three found the cluster.
 fn fleet(place: &Place) -> Fleet {
     let at = loopback(5);
-    let fleet = Fleet::new(&place.root, &at).with_placement();
+    let fleet = Fleet::new(&place.root, &at);
     for node in 1..=5 {
         let file = place.root.join(format!("node-{node}/node.toml"));
         let mut text = fs::read_to_string(&file).expect("written").replace("shards = 1\n", "shards = 8\n");
@@ -179,7 +179,7 @@ fn n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
 
 /// Prepares three nodes with 8 shards, of which each node holds some.
 fn partial(root: &std::path::Path, at: &[std::net::SocketAddr]) -> Fleet {
-    let fleet = Fleet::new(root, at).with_placement();
+    let fleet = Fleet::new(root, at);
     for node in fleet.numbers() {
         let file = root.join(format!("node-{node}/node.toml"));
         let text = fs::read_to_string(&file).expect("written");

@@ -165,7 +165,7 @@ fn fill(fleet: &Asked, shards: u64, each: usize) {
 
 /// Founds a cluster of three nodes, which know nothing of the other four.
 fn found(root: &std::path::Path, at: &[SocketAddr], shards: u64) -> Fleet {
-    let mut fleet = Fleet::new(root, at).with_placement();
+    let mut fleet = Fleet::new(root, at);
     for node in fleet.numbers() {
         let file = root.join(format!("node-{node}/node.toml"));
         let text = fs::read_to_string(&file).expect("written");

@@ -10,7 +10,7 @@ use ringway::ids::{ClusterId, NodeId, ShardId};
 
 use super::binary::{Running, errors, json, ringway, secret, write};
 use super::nodes::until;
-use super::{Log, PATH, at_level_6, patient, records};
+use super::{Log, PATH, patient, records};
 
 use ringway::engine::Durability;
 
@@ -41,44 +41,41 @@ fn follow(dir: &Path, endpoint: &str) -> Command {
 
 #[test]
 fn w3_follow_goes_on_where_it_was_however_often_it_is_killed() {
-    at_level_6("follow::w3_follow_goes_on_where_it_was_however_often_it_is_killed", || {
-        let dir = tempfile::tempdir().expect("a directory");
-        let dir = dir.path();
-        let text = fs::read_to_string(secret(dir, "secret")).expect("it was made");
-        let listeners: Vec<_> = (0..5).map(|_| TcpListener::bind("127.0.0.1:0").expect("loopback")).collect();
-        let addresses = listeners.iter().map(|one| one.local_addr().expect("bound").to_string());
-        let addresses: Vec<String> = addresses.collect();
-        drop(listeners);
-        let _others = [node(dir, 2, &addresses), node(dir, 3, &addresses)];
-        let mut builder =
-            Engine::builder().cluster(ClusterId([7; 16])).root(dir.join("1")).secret(text.trim());
-        for (number, address) in (1..4).zip(&addresses) {
-            let address = address.parse().expect("it was one");
-            builder = match number {
-                1 => builder.node(NodeId(1), address),
-                _ => builder.member(NodeId(number), address),
-            };
-        }
-        let engine = builder.open().expect("it starts");
-        engine.bootstrap().wait().expect("the others run");
-        let mut log = Log::open(&engine.shard(ShardId(0)).expect("there is one"), 0);
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let text = fs::read_to_string(secret(dir, "secret")).expect("it was made");
+    let listeners: Vec<_> = (0..5).map(|_| TcpListener::bind("127.0.0.1:0").expect("loopback")).collect();
+    let addresses = listeners.iter().map(|one| one.local_addr().expect("bound").to_string());
+    let addresses: Vec<String> = addresses.collect();
+    drop(listeners);
+    let _others = [node(dir, 2, &addresses), node(dir, 3, &addresses)];
+    let mut builder = Engine::builder().cluster(ClusterId([7; 16])).root(dir.join("1")).secret(text.trim());
+    for (number, address) in (1..4).zip(&addresses) {
+        let address = address.parse().expect("it was one");
+        builder = match number {
+            1 => builder.node(NodeId(1), address),
+            _ => builder.member(NodeId(number), address),
+        };
+    }
+    let engine = builder.open().expect("it starts");
+    engine.bootstrap().wait().expect("the others run");
+    let mut log = Log::open(&engine.shard(ShardId(0)).expect("there is one"), 0);
 
-        let copied = || fs::metadata(dir.join("copy")).map_or(0, |copy| copy.len());
-        for _ in 0..KILLS {
-            let before = copied();
-            let mut following = Running::start(follow(dir, &addresses[3]));
-            log.append(300);
-            until("the copy grows", || copied() > before);
-            following.kill();
-        }
-        log.durable(3);
-        let status = ringway().args(["status", "-o", "json", "--endpoint", &addresses[3]]).output();
-        let growing = &json(&status.expect("it runs"))["growing"];
-        assert_eq!(growing["readers"][0]["name"], "tool", "{growing}");
-        assert_eq!(growing["tails"][0]["place"]["offset"], log.len, "{growing}");
-        log.tail.seal(NewSegment::at(PATH), patient(Durability::Landed(3))).wait().expect("registered");
-        let done = follow(dir, &addresses[4]).output().expect("it runs");
-        assert!(done.status.success(), "{}", errors(&done));
-        assert!(fs::read(dir.join("copy")).expect("there") == records(0..300 * KILLS));
-    });
+    let copied = || fs::metadata(dir.join("copy")).map_or(0, |copy| copy.len());
+    for _ in 0..KILLS {
+        let before = copied();
+        let mut following = Running::start(follow(dir, &addresses[3]));
+        log.append(300);
+        until("the copy grows", || copied() > before);
+        following.kill();
+    }
+    log.durable(3);
+    let status = ringway().args(["status", "-o", "json", "--endpoint", &addresses[3]]).output();
+    let growing = &json(&status.expect("it runs"))["growing"];
+    assert_eq!(growing["readers"][0]["name"], "tool", "{growing}");
+    assert_eq!(growing["tails"][0]["place"]["offset"], log.len, "{growing}");
+    log.tail.seal(NewSegment::at(PATH), patient(Durability::Landed(3))).wait().expect("registered");
+    let done = follow(dir, &addresses[4]).output().expect("it runs");
+    assert!(done.status.success(), "{}", errors(&done));
+    assert!(fs::read(dir.join("copy")).expect("there") == records(0..300 * KILLS));
 }
