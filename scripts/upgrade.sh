@@ -128,7 +128,7 @@ for round in $(seq "$rounds"); do
     replace "${order[0]}" "$ringway"
     if raise_level >/dev/null 2>"$dir/held"; then fail "the level was raised while an older build runs"; fi
     for old in "${order[@]:1}"; do
-        grep -q "node $old: its build has level 1" "$dir/held" || fail "node $old is not named: $(cat "$dir/held")"
+        grep -q "node $old: its build has level" "$dir/held" || fail "node $old is not named: $(cat "$dir/held")"
     done
     for node in "${order[@]:1}"; do replace "$node" "$ringway"; done
     raise_level
@@ -136,7 +136,7 @@ for round in $(seq "$rounds"); do
     kill "$load"; wait "$load" 2>/dev/null || true; load=''
     stop_all_and_check >/dev/null
     if "$released" node -q --config "$root/node-1/node.toml" 2>"$dir/refused"; then fail "the older build starts"; fi
-    grep -q "this program reads 1" "$dir/refused" || fail "the older build does not say why: $(cat "$dir/refused")"
+    grep -q "this program reads" "$dir/refused" || fail "the older build does not say why: $(cat "$dir/refused")"
     longest=$(sort -n "$dir/waits" | tail -1)
     echo "round $round: $(wc -l <"$dir/acknowledged") acknowledged files are on all nodes; the longest wait was $longest ms"
     [ "$longest" -le $most_millis ] || fail "a registration waited $longest ms"

@@ -1,5 +1,5 @@
-//! Opens data of earlier levels: 1 is commit a1a352f, and 5 is d7f1d61. Every root opens with all of its content, and
-//! its nodes continue from their last state.
+//! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, and 6 is 9ccd269. Every root opens with all of its
+//! content, and its nodes continue from their last state.
 
 use std::fs;
 use std::io::Read;
@@ -16,9 +16,21 @@ use super::make::{
 };
 use super::unpacked::Unpacked;
 
-const ONE: [&[u8]; 2] = [include_bytes!("roots/1/one.roots"), include_bytes!("roots/5/one.roots")];
-const THREE: [&[u8]; 2] = [include_bytes!("roots/1/three.roots"), include_bytes!("roots/5/three.roots")];
-const PULL: [&[u8]; 2] = [include_bytes!("roots/1/pull.roots"), include_bytes!("roots/5/pull.roots")];
+const ONE: [&[u8]; 3] = [
+    include_bytes!("roots/1/one.roots"),
+    include_bytes!("roots/5/one.roots"),
+    include_bytes!("roots/6/one.roots"),
+];
+const THREE: [&[u8]; 3] = [
+    include_bytes!("roots/1/three.roots"),
+    include_bytes!("roots/5/three.roots"),
+    include_bytes!("roots/6/three.roots"),
+];
+const PULL: [&[u8]; 3] = [
+    include_bytes!("roots/1/pull.roots"),
+    include_bytes!("roots/5/pull.roots"),
+    include_bytes!("roots/6/pull.roots"),
+];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.
 #[track_caller]
