@@ -21,6 +21,9 @@ pub const INLINE_FILE_BYTES_MAX: u64 = 16 * 1024;
 /// Changes of a batch whose small files travel in the log entry. The files of a larger batch are fetched, so that the
 /// entry stays within `ENTRY_BYTES_MAX`.
 pub const INLINE_CHANGES_MAX: usize = 64;
+/// Files of a shard that are durable in its log only. Further registrations wait for their flushes, because the log
+/// cannot be cut before them.
+pub const INLINE_UNSYNCED_MAX: usize = 2048;
 /// Labels of one entry.
 pub const LABELS_MAX: usize = 32;
 /// Bytes of a label's name, and of its value.

@@ -1,9 +1,10 @@
 //! Small files whose content travels in the log. Their engine has not made them durable.
 
-use ringway::engine::{ChangeOptions, Durability, NewSegment};
+use ringway::engine::{Change, ChangeOptions, Durability, NewSegment};
 use ringway::ids::{NodeId, ShardId};
+use ringway::limits::{INLINE_CHANGES_MAX, INLINE_UNSYNCED_MAX};
 
-use crate::sim::Loss;
+use crate::sim::{Fault, Loss, OpKind, Rule};
 
 use super::campaign::three;
 use super::checks::Found;
@@ -149,5 +150,33 @@ fn the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
         }
         assert!(figures(cluster).purged >= last, "the log is cut again");
         cluster.settle()
+    });
+}
+
+/// The log cannot be cut before a file that is not flushed yet.
+#[test]
+fn registrations_do_not_run_away_from_the_flushes_of_their_files() {
+    seeds::campaign(1, (0, 1), |seed| {
+        let mut placed = Placed::found(seed, Shape { nodes: 1, ..three() })?;
+        let (cluster, node) = (&mut placed.cluster, NodeId(1));
+        let slow = Rule::new(Fault::Slow(millis(100))).on(OpKind::Sync).path("pins").times(10_000);
+        cluster.sim.fault(node, slow);
+        let shard = cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists");
+        let (allowed, mut most) = ((INLINE_UNSYNCED_MAX / INLINE_CHANGES_MAX) as u64, 0);
+        for batch in 0..allowed + 6 {
+            let paths: Vec<String> = (0..INLINE_CHANGES_MAX).map(|at| format!("{batch}-{at}")).collect();
+            for path in &paths {
+                cluster.seal_bytes(node, SHARD, path.clone(), path.as_bytes(), false);
+                cluster.sim.host(node).disk.plant_unsynced_file(&file(SHARD, path), path.as_bytes(), true);
+            }
+            let options = ChangeOptions { durability: Durability::Committed, timeout: secs(30) };
+            let done =
+                cluster.answer_of(shard.batch(paths.iter().map(Change::register).collect(), options))?;
+            let index = done.expect("it is committed").index;
+            let first = cluster.shard(node, SHARD).expect("it runs").store().first_unsynced();
+            most = most.max(first.map_or(0, |first| index.0 + 1 - first.index.0));
+        }
+        assert!((allowed..=allowed + 2).contains(&most), "{most} entries waited for their flushes");
+        Ok(())
     });
 }

@@ -2,11 +2,13 @@
 //! gets them after the content and the names are durable. Until then the log has the content.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt};
 
 use crate::ids::{Nanos, SegmentId};
-use crate::uring::{Core, Dir, Errno, OpenOptions, Priority, sleep};
+use crate::limits::INLINE_UNSYNCED_MAX;
+use crate::uring::{Core, Dir, Errno, Notify, OpenOptions, Priority, sleep};
 
 use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::Record;
@@ -27,6 +29,10 @@ pub(super) struct Unsynced {
     /// for data that is lost.
     failed: BTreeSet<SegmentId>,
     is_due: bool,
+    /// Whether the disk has refused the last attempt.
+    is_refused: bool,
+    /// Notified after each attempt.
+    flushed: Rc<Notify>,
 }
 
 impl Unsynced {
@@ -81,6 +87,17 @@ impl Inventory {
         self.0.log.borrow().unsynced.records.keys().next().copied()
     }
 
+    /// Waits while too many files are still to be flushed. Returns false if the disk refuses to flush them.
+    pub(in crate::segment) async fn wait_for_flushes(&self) -> bool {
+        let flushed = Rc::clone(&self.0.log.borrow().unsynced.flushed);
+        let has_room = || {
+            let unsynced = &self.0.log.borrow().unsynced;
+            let has_room = unsynced.records.len() < INLINE_UNSYNCED_MAX + unsynced.failed.len();
+            (has_room || unsynced.is_refused).then_some(has_room)
+        };
+        flushed.until(has_room).await
+    }
+
     /// Makes the files durable that are pinned by now, and then their records.
     pub(in crate::segment) async fn sync_files(&self, pins: &Pins) {
         let last = self.0.log.borrow().unsynced.due().next_back().map(|record| record.id);
@@ -92,7 +109,7 @@ impl Inventory {
                 unsynced.due().take_while(|record| Some(record.id) <= last).take(BATCH).cloned().collect()
             };
             if batch.is_empty() {
-                return;
+                return self.end_attempt(false);
             }
             let flushed = stream::iter(batch).map(async |record: Record| {
                 let done = flush(pins, &record).await;
@@ -118,10 +135,17 @@ impl Inventory {
                     Ok(Ok(())) | Err(_) => is_refused = true,
                 }
             }
+            self.end_attempt(is_refused);
             if is_refused {
                 return;
             }
         }
+    }
+
+    fn end_attempt(&self, is_refused: bool) {
+        let unsynced = &mut self.0.log.borrow_mut().unsynced;
+        unsynced.is_refused = is_refused;
+        unsynced.flushed.notify();
     }
 }
 

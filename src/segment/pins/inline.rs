@@ -46,7 +46,8 @@ impl Store {
         };
         // Content that is only in the page cache is flushed first. After a power cut, the engine may read its file
         // before this node has restored it from the log.
-        let may_go_ahead = was_written && !self.0.links_refused.get();
+        let may_go_ahead =
+            was_written && !self.0.links_refused.get() && self.0.inventory.wait_for_flushes().await;
         let Some(name) = may_go_ahead.then(|| self.0.names.try_lock(path)).flatten() else {
             let durable = self.digest_file(path).await?;
             let small = (durable.root == digested.root).then_some(SmallFile { content, keeping: None });

@@ -14,6 +14,8 @@ use crate::shard::context::{Inner, segment_want};
 
 /// Pause between two attempts at an own file after which a node fetches the registered content from others.
 const OTHERS_AFTER: Nanos = Nanos::from_secs(2);
+/// Pins that may wait for a core that has nothing urgent to do. Each of them holds a file open.
+const PINS_WAITING_MAX: usize = 8;
 
 impl Inner {
     /// Returns whether a segment is repaired, or its file is yet to be hashed.
@@ -60,7 +62,9 @@ impl Inner {
         if self.replication.pinning.borrow_mut().insert(entry.id) {
             self.replication.stats.own.count();
             // With its content in the log, the engine gets its answer first.
-            let priority = if self.is_inline(entry) { Priority::Bulk } else { Priority::Urgent };
+            let may_wait =
+                self.is_inline(entry) && self.replication.pinning.borrow().len() <= PINS_WAITING_MAX;
+            let priority = if may_wait { Priority::Bulk } else { Priority::Urgent };
             drop(Core::current().spawn(priority, Rc::clone(self).pin(Rc::clone(entry), want)));
         }
     }
