@@ -1,6 +1,6 @@
 //! Makes this node the writer of a tail, and takes the writer's requests.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
@@ -73,7 +73,7 @@ impl Shard {
                     sleep(RETRY).await;
                     continue;
                 }
-                Err(_) => return Err(TailError::NoQuorum { found: 0, needed: inner.needed(&options).1 }),
+                Err(_) => return Err(TailError::NoQuorum { found: 0, needed: inner.needed(&options) }),
             };
             if inner.group().machine().borrow().by_path(path.as_str()).is_some() {
                 return Err(TailError::Registered);
@@ -95,16 +95,16 @@ impl Shard {
 }
 
 impl Inner {
-    /// Returns the voters of the shard's group, and the number of promises that a writer needs.
-    fn needed(&self, options: &TailOptions) -> (BTreeSet<NodeId>, u32) {
-        let voters: BTreeSet<NodeId> = self.group().voters().into_keys().collect();
+    /// Returns the number of promises that a writer needs.
+    fn needed(&self, options: &TailOptions) -> u32 {
+        let voters = self.group().voters();
         let majority = voters.len() / 2 + 1;
         let durable = options.survives_on.map_or(majority, |count| count as usize);
         let needed = match broken::is(Broken::TailUnpromised) {
             true => 1,
             false => quorum(voters.len(), durable.min(voters.len())),
         };
-        (voters, u32::try_from(needed).expect("few nodes"))
+        u32::try_from(needed).expect("few nodes")
     }
 
     /// Asks the replicas to refuse all earlier writers, and finds the copy to go on with. An error has the latest epoch
@@ -115,8 +115,8 @@ impl Inner {
         options: &TailOptions,
         least: u64,
     ) -> Result<(Ballot, Best), (u64, TailError)> {
-        let asked_voters = self.group().voters();
-        let (voters, needed) = self.needed(options);
+        let voters = self.group().voters();
+        let needed = self.needed(options);
         let epoch = least.max(tail.state.borrow().copy.promised.epoch) + 1;
         let ballot = Ballot { epoch, node: self.node };
         let mut election = Election::new(needed as usize);
@@ -126,18 +126,20 @@ impl Inner {
             if answer.answer != TailAnswer::Done {
                 return Err((answer.epoch, TailError::Superseded { epoch: answer.epoch }));
             }
-            if voters.contains(&self.node) {
+            if voters.get(&self.node) == Some(&self.incarnation) {
                 election.promised(self.node, tail.state.borrow().copy.history.clone());
             }
         }
         let is_asked = |node: &&NodeId| **node != self.node && !broken::is(Broken::TailUnpromised);
-        let others = voters.iter().filter(is_asked);
+        let others = voters.keys().filter(is_asked);
         let mut asked: FuturesUnordered<_> =
             others.map(|node| self.ask_promise(*node, &tail.path, ballot)).collect();
         let (mut streams, mut latest) = (Vec::new(), epoch);
         let mut until = Core::current().now().plus(ANSWER);
         while let Ok(Some(promise)) = deadline(until, asked.next()).await {
             match promise {
+                // The voter has lost its disk, and with it the bytes that its promise should speak for.
+                Promise::Given(node, _, stream) if stream.peer().incarnation != voters[&node] => {}
                 Promise::Given(node, history, stream) => {
                     election.promised(node, history);
                     streams.push((node, stream));
@@ -149,13 +151,14 @@ impl Inner {
                 Promise::None => {}
             }
         }
+        drop(asked);
         let found = u32::try_from(election.promises()).expect("few nodes");
         let (node, history) = election
             .best(self.node)
             .filter(|_| election.is_won())
             .ok_or((latest, TailError::NoQuorum { found, needed }))?;
         let stream = streams.into_iter().find(|(of, _)| *of == node).map(|(_, stream)| stream);
-        Ok((ballot, Best { history: history.clone(), voters: asked_voters, stream }))
+        Ok((ballot, Best { history: history.clone(), voters, stream }))
     }
 
     async fn ask_promise(&self, node: NodeId, path: &RelativePath, ballot: Ballot) -> Promise {
@@ -216,7 +219,7 @@ impl Inner {
         }
         tail.flush().await.map_err(disk)?;
         let writing = Writing::new(ballot, len, may_write.clone());
-        writing.progress.borrow_mut().set_voters(self.group().voters().into_keys().collect());
+        self.count_voters(&writing);
         writing.progress.borrow_mut().has(self.node, len, len);
         let before = tail.writing.replace(Some(Rc::clone(&writing)));
         before.into_iter().for_each(|before| before.end(TailError::Superseded { epoch: ballot.epoch }));

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
-use crate::ids::{Nanos, NodeId};
+use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{PATH_BYTES_MAX, TAIL_SILENCE, TAILS_LISTED_MAX};
 use crate::raft::VotersGuard;
 use crate::tail::Term;
@@ -68,12 +68,17 @@ impl Inner {
         if self.proposals.level.get() < Level::TAIL || broken::is(Broken::TailVotersUnasked) {
             return true;
         }
-        let present: BTreeSet<NodeId> = self.group().voters().into_keys().collect();
+        let voters = self.group().voters();
+        let present: BTreeSet<NodeId> = voters.keys().copied().collect();
         let asked = present.union(future).map(|node| async { Some((*node, self.tails_of(*node).await?)) });
-        let lists: BTreeMap<NodeId, Vec<Listed>> = join_all(asked).await.into_iter().flatten().collect();
-        if present.iter().filter(|node| lists.contains_key(node)).count() * 2 <= present.len() {
+        let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
+        // A voter that has lost its disk cannot tell what it had.
+        let knowing = answers.iter().filter(|(node, (incarnation, _))| voters.get(node) == Some(incarnation));
+        if knowing.count() * 2 <= present.len() {
             return false;
         }
+        let lists: BTreeMap<NodeId, Vec<Listed>> =
+            answers.into_iter().map(|(node, (_, list))| (node, list)).collect();
         let now = Core::current().now();
         let mut due = self.tails.due.borrow_mut();
         if now.since(due.looked) > FORGOTTEN {
@@ -105,10 +110,10 @@ impl Inner {
         true
     }
 
-    /// Returns a member's growing files, or `None` if it does not answer.
-    async fn tails_of(&self, node: NodeId) -> Option<Vec<Listed>> {
+    /// Returns a member's incarnation and growing files, or `None` if it does not answer.
+    async fn tails_of(&self, node: NodeId) -> Option<(Incarnation, Vec<Listed>)> {
         if node == self.node {
-            return Some(self.list_tails("", usize::MAX).await);
+            return Some((self.incarnation, self.list_tails("", usize::MAX).await));
         }
         let address = self.addresses.borrow().get(&node).copied()?;
         let peer = Peer { node: Some(node), address };
@@ -119,7 +124,7 @@ impl Inner {
                 let after = list.last().map(|copy| copy.path.clone()).unwrap_or_default();
                 let page = ask_page(&mut stream, &after).await?;
                 if page.is_empty() {
-                    return Some(list);
+                    return Some((stream.peer().incarnation, list));
                 }
                 list.extend(page);
             }

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::future::{Either, select};
 
-use crate::ids::{Nanos, NodeId};
+use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{
     TAIL_BEAT, TAIL_MARKS_MAX, TAIL_PIECE_BYTES, TAIL_REST, TAIL_SILENCE, TAIL_WINDOW_BYTES,
 };
@@ -37,6 +37,8 @@ pub(super) struct Writing {
     pub(super) ended: RefCell<Option<TailError>>,
     /// Lengths that the engine has given, with their times.
     appended: RefCell<VecDeque<(u64, Nanos)>>,
+    /// Incarnation in which each replica has answered last.
+    met: RefCell<BTreeMap<NodeId, Incarnation>>,
     may_write: MayWrite,
 }
 
@@ -73,6 +75,7 @@ impl Writing {
             wanted: Cell::default(),
             ended: RefCell::default(),
             appended: RefCell::default(),
+            met: RefCell::default(),
             may_write,
         })
     }
@@ -155,13 +158,24 @@ impl Inner {
                 stays
             });
             writing.progress.borrow_mut().keep(|node| members.contains(&node));
-            writing.progress.borrow_mut().set_voters(self.group().voters().into_keys().collect());
+            writing.met.borrow_mut().retain(|node, _| members.contains(node));
+            self.count_voters(&writing);
+            tail.changed.notify();
             let is_over = || (writing.is_over() || tail.is_gone.get()).then_some(());
             let _either = timeout(TAIL_BEAT, tail.changed.until(is_over)).await;
         }
         senders.values().for_each(Task::abort);
         writing.end(TailError::Stopped);
         tail.changed.notify();
+    }
+
+    /// Tells the writer whose copies count. A voter that has lost its disk has also forgotten which writers it refuses,
+    /// so it counts only when it votes in its new incarnation.
+    pub(super) fn count_voters(&self, writing: &Writing) {
+        let met = writing.met.borrow();
+        let found = |node: NodeId| if node == self.node { Some(&self.incarnation) } else { met.get(&node) };
+        let voters = self.group().voters().into_iter().filter(|(node, voter)| found(*node) == Some(voter));
+        writing.progress.borrow_mut().set_voters(voters.map(|(node, _)| node).collect());
     }
 
     /// Makes the engine's file durable when somebody waits for that.
@@ -196,6 +210,8 @@ impl Inner {
                 let opened =
                     self.transport.open_stream(peer, self.id.group(), Class::Tail, Purpose::Tail).await;
                 if let Ok(stream) = opened {
+                    writing.met.borrow_mut().insert(node, stream.peer().incarnation);
+                    self.count_voters(&writing);
                     let pacer = &self.replication.options.serving;
                     send_all(&tail, &writing, (node, pacer), stream).await;
                     writing.progress.borrow_mut().is_lost(node);
