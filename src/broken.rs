@@ -87,6 +87,8 @@ pub enum Broken {
     TailUnpromised,
     /// The voters of a shard change while only the former ones have the last bytes of a growing file.
     TailVotersUnasked,
+    /// A start does not write the bytes to the copy of a growing file that only its record has.
+    TailBytesForgotten,
 }
 
 #[cfg(feature = "sim")]

@@ -326,14 +326,18 @@ fn the_times_of_verification_are_written_and_read_as_their_vector() {
 #[test]
 fn the_record_of_a_growing_file_is_written_and_read_as_its_vector() {
     let vectors = vectors(&text(), "tail-record");
-    let [vector] = &vectors[..] else { panic!("one record") };
+    let [vector, with_bytes] = &vectors[..] else { panic!("two records") };
     let mut history = History::default();
     history.begin(Term { epoch: 9, generation: 0 });
     history.extend(4096);
     history.begin(Term { epoch: 12, generation: 1 });
     history.extend(4102);
     let copy = Copy { promised: Ballot { epoch: 12, node: NodeId(3) }, history };
-    let record = TailRecord { number: 5, copy, is_writer: false, path: "wal/1.l".to_owned() };
+    let record =
+        TailRecord { number: 5, copy, is_writer: false, path: "wal/1.l".to_owned(), last_bytes: Vec::new() };
     assert_eq!(record.encode(), vector.bytes());
-    assert_eq!(TailRecord::decode(&vector.bytes()), Some(record));
+    assert_eq!(TailRecord::decode(&vector.bytes()), Some(record.clone()));
+    let record = TailRecord { last_bytes: b"record".to_vec(), ..record };
+    assert_eq!(record.encode(), with_bytes.bytes());
+    assert_eq!(TailRecord::decode(&with_bytes.bytes()), Some(record));
 }

@@ -34,7 +34,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(6);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(7);
+    pub const READ: Self = Self(8);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
@@ -43,6 +43,8 @@ impl Level {
     pub const PLACEMENT: Self = Self(6);
     /// Level from which on small files travel in the entries of the log.
     pub const INLINE: Self = Self(7);
+    /// Level from which on the record of a growing file may have the file's last bytes.
+    pub const TAIL_BYTES: Self = Self(8);
 }
 
 impl Default for Level {

@@ -26,6 +26,8 @@ pub const TAIL_SILENCE: Nanos = Nanos::from_secs(5);
 pub const TAIL_REST: Nanos = Nanos::from_millis(200);
 /// Most bytes in one answer to a reader.
 pub const TAIL_READ_BYTES_MAX: usize = CHUNK_BYTES;
+/// Largest append that readers get from memory, before the replica has written it.
+pub const TAIL_EARLY_BYTES_MAX: usize = 16 * 1024;
 /// Readers of one tail whose lag is reported.
 pub const TAIL_READERS_MAX: usize = 64;
 /// Arrivals that a replica remembers, to tell how old the oldest unread byte is.

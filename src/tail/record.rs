@@ -1,5 +1,5 @@
 //! Durable record of a tail's copy. Two slots are written in turn, so that a torn write leaves the other one. The data
-//! that a record speaks of is durable before the record is written.
+//! that a record speaks of is durable before the record is written, except for the last bytes that it has itself.
 
 use crate::ids::NodeId;
 use crate::limits::{PATH_BYTES_MAX, TAIL_SLOT_BYTES};
@@ -10,6 +10,8 @@ use super::history::History;
 
 const MAGIC: [u8; 8] = *b"RWYTAIL\0";
 const VERSION: u32 = 1;
+/// Version of a record with the copy's last bytes. It is written from level 8 on.
+const VERSION_WITH_BYTES: u32 = 2;
 
 /// Record of a copy in one slot (docs/formats.md).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,25 +24,30 @@ pub struct TailRecord {
     pub is_writer: bool,
     /// Path of the file in the shard's directory.
     pub path: String,
+    /// Last bytes of the copy, which its file may lack.
+    pub last_bytes: Vec<u8>,
 }
 
 impl TailRecord {
-    /// Returns the bytes of the slot, without the zeros that fill it.
+    /// Returns the bytes of the slot, without the zeros that fill it. With `last_bytes`, they may exceed a slot.
     ///
     /// # Panics
-    /// Panics if the path or the history exceeds its limit, which both were checked against.
+    /// Panics if the path, the history or the last bytes exceed their limit, which they were checked against.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {
         let mut out = Vec::with_capacity(256);
         let mut writer = Writer::new(&mut out);
         writer.put(&MAGIC);
-        writer.u32(VERSION);
+        writer.u32(if self.last_bytes.is_empty() { VERSION } else { VERSION_WITH_BYTES });
         writer.u32(u32::from(self.is_writer));
         writer.u64(self.number);
         writer.u64(self.copy.promised.epoch);
         writer.u64(self.copy.promised.node.0);
         self.copy.history.write(&mut writer).expect("a history has a bounded number of terms");
         writer.bytes(self.path.as_bytes(), PATH_BYTES_MAX).expect("a path has a bounded length");
+        if !self.last_bytes.is_empty() {
+            writer.bytes(&self.last_bytes, TAIL_SLOT_BYTES).expect("only few bytes are kept");
+        }
         let checksum = crc32fast::hash(&out);
         out.extend_from_slice(&checksum.to_le_bytes());
         out
@@ -50,7 +57,8 @@ impl TailRecord {
     #[must_use]
     pub fn decode(slot: &[u8]) -> Option<Self> {
         let mut reader = Reader::new(slot);
-        let is_ours = reader.array::<8>().ok()? == MAGIC && reader.u32().ok()? == VERSION;
+        let (magic, version) = (reader.array::<8>().ok()?, reader.u32().ok()?);
+        let is_ours = magic == MAGIC && [VERSION, VERSION_WITH_BYTES].contains(&version);
         let is_writer = match reader.u32().ok().filter(|_| is_ours)? {
             0 => false,
             1 => true,
@@ -60,11 +68,16 @@ impl TailRecord {
         let promised = Ballot { epoch: reader.u64().ok()?, node: NodeId(reader.u64().ok()?) };
         let history = History::read(&mut reader).ok()?;
         let path = std::str::from_utf8(reader.bytes(PATH_BYTES_MAX).ok()?).ok()?.to_owned();
+        let last_bytes = match version == VERSION_WITH_BYTES {
+            true => reader.bytes(TAIL_SLOT_BYTES).ok().filter(|bytes| !bytes.is_empty())?.to_vec(),
+            false => Vec::new(),
+        };
+        let is_within = last_bytes.len() as u64 <= history.len();
         let covered = slot.len() - reader.left();
         let is_whole = reader.u32().ok()? == crc32fast::hash(&slot[..covered]);
         let rest_is_zero = reader.take(reader.left()).ok()?.iter().all(|byte| *byte == 0);
         let copy = Copy { promised, history };
-        (is_whole && rest_is_zero).then_some(Self { number, copy, is_writer, path })
+        (is_whole && rest_is_zero && is_within).then_some(Self { number, copy, is_writer, path, last_bytes })
     }
 
     /// Returns the offset of the record's slot in its file.

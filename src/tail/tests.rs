@@ -4,7 +4,9 @@
 use crate::ids::NodeId;
 use crate::wire::{Reader, Writer};
 
-use super::{Ballot, Copy, Election, History, Progress, Resumed, TailPlace, TailRecord, Term, quorum};
+use super::{
+    Ballot, Copy, Election, History, Progress, Resumed, TailPlace, TailRecord, Term, Unflushed, quorum,
+};
 
 /// Numbers that follow from a seed.
 struct Chance(u64);
@@ -306,8 +308,14 @@ fn a_quorum_meets_every_set_that_makes_appends_durable_and_every_other_quorum() 
 #[test]
 fn a_torn_record_leaves_the_one_before() {
     let copy = Copy { promised: Ballot { epoch: 9, node: NodeId(2) }, history: history(&[(7, 0, 0)], 80) };
-    let first = TailRecord { number: 4, copy, is_writer: true, path: "wal/000007.log".to_owned() };
-    let second = TailRecord { number: 5, is_writer: false, ..first.clone() };
+    let first = TailRecord {
+        number: 4,
+        copy,
+        is_writer: true,
+        path: "wal/000007.log".to_owned(),
+        last_bytes: Vec::new(),
+    };
+    let second = TailRecord { number: 5, is_writer: false, last_bytes: vec![7; 30], ..first.clone() };
     let mut file = vec![0; 2 * crate::limits::TAIL_SLOT_BYTES];
     for record in [&first, &second] {
         let (at, bytes) = (record.offset() as usize, record.encode());
@@ -319,4 +327,32 @@ fn a_torn_record_leaves_the_one_before() {
     assert_eq!(TailRecord::latest(&file), Some(first));
     file[..at].fill(0);
     assert_eq!(TailRecord::latest(&file), None);
+}
+
+#[test]
+fn the_flushed_file_and_the_unflushed_bytes_are_the_whole_copy() {
+    let mut carried = 0;
+    for seed in 0..200 {
+        let mut chance = Chance(seed);
+        let (mut file, mut flushed, mut unflushed) = (Vec::new(), Vec::new(), Unflushed::None);
+        for _ in 0..60 {
+            let is_cut = chance.below(20) == 0;
+            let at = if is_cut { chance.below(file.len() as u64 + 1) } else { file.len() as u64 };
+            let most = [2, 300, 9000][chance.below(3) as usize];
+            let more: Vec<u8> = (0..=chance.below(most)).map(|_| chance.below(256) as u8).collect();
+            file.truncate(at as usize);
+            file.extend_from_slice(&more);
+            unflushed.written(at, &more);
+            let len = at + chance.below(more.len() as u64 + 1);
+            let Some(last) = unflushed.up_to(len) else {
+                (flushed, unflushed) = (file.clone(), Unflushed::None);
+                continue;
+            };
+            assert!(last.len() < crate::limits::TAIL_SLOT_BYTES, "seed {seed}");
+            let restored = [&flushed[..len as usize - last.len()], last].concat();
+            assert!(restored == file[..len as usize], "seed {seed}");
+            carried += 1;
+        }
+    }
+    assert!(carried > 5000, "{carried}");
 }

@@ -3,6 +3,8 @@
 //! majority has to be on every node once and in order, also after the file is sealed. Readers on every node get the
 //! same bytes.
 
+mod copies;
+
 use std::collections::BTreeMap;
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker};

@@ -146,6 +146,11 @@ async fn read_tail(tail: &Tail, place: TailPlace) -> Result<Option<TailBytes>, F
     loop {
         let (file, len, cuts) = {
             let state = tail.state.borrow();
+            let arriving = state.arriving.as_ref();
+            if let Some(arriving) = arriving.filter(|next| (next.from, next.cuts) == (place, state.cuts)) {
+                let (bytes, place) = (arriving.bytes.clone(), arriving.to);
+                return Ok(Some(TailBytes { bytes, place, ..TailBytes::default() }));
+            }
             match state.copy.history.resume(place) {
                 Resumed::Here => {}
                 Resumed::Behind => return Ok(None),

@@ -235,21 +235,29 @@ impl Inner {
     /// Fetches the bytes that this node's copy lacks, and sees to it that the engine finds the copy under its name.
     /// Returns false if the other node does not answer.
     async fn complete(&self, tail: &Tail, ballot: Ballot, best: &mut Best) -> Result<bool, TailError> {
-        let (own, is_writer, file) = {
+        let (own, is_writer) = {
             let state = tail.state.borrow();
-            (state.copy.history.clone(), state.is_writer, state.file.clone())
+            (state.copy.history.clone(), state.is_writer)
         };
-        let file = match (file, is_writer) {
-            (Some(file), _) => file,
-            (None, false) if own.is_empty() => {
+        // The engine of the last writer may have appended more than it has given. It finds those bytes again.
+        let is_last_writer = is_writer && own.last().0 == best.history.last().0;
+        let is_fresh = own.is_empty() && best.history.is_empty();
+        let mut at = own.common(&best.history);
+        if best.stream.is_some() && !is_last_writer && !is_fresh {
+            // Another writer's bytes go to a private copy. After an interruption, no engine finds a part of them.
+            self.have_copy(tail, at).await.map_err(disk)?;
+            tail.give_up_after(best.history.prefix(at)).await.map_err(disk)?;
+        }
+        let file = tail.state.borrow().file.clone();
+        let file = match file {
+            Some(file) => file,
+            None => {
                 // This node has had no copy. An engine may have written the file before it opened the tail.
                 let file = self.store.open_growing(&tail.path, true).await.map_err(disk)?;
                 tail.state.borrow_mut().is_writer = true;
                 file
             }
-            (None, _) => self.store.open_growing(&tail.path, true).await.map_err(disk)?,
         };
-        let mut at = own.common(&best.history);
         if let Some(stream) = &mut best.stream {
             while at < best.history.len() {
                 let Some(bytes) = read_piece(stream, ballot, at).await else { return Ok(false) };
@@ -258,10 +266,7 @@ impl Inner {
                 at += bytes.len() as u64;
             }
         }
-        // The engine of the last writer may have appended more than it has given. It finds those bytes again.
-        let is_last_writer = is_writer && own.last().0 == best.history.last().0;
-        let is_fresh = own.is_empty() && best.history.is_empty();
-        if !is_last_writer && !is_fresh {
+        if !tail.state.borrow().is_writer {
             file.truncate(best.history.len()).await.map_err(disk)?;
         }
         file.sync_data().await.map_err(disk)?;

@@ -2,10 +2,12 @@
 
 use std::rc::Rc;
 
+use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{
-    PATH_BYTES_MAX, TAIL_ANSWER_DELAY, TAIL_PIECE_BYTES, TAIL_SILENCE, TAIL_SYNC_INTERVAL, TAIL_WINDOW_BYTES,
+    PATH_BYTES_MAX, TAIL_ANSWER_DELAY, TAIL_EARLY_BYTES_MAX, TAIL_PIECE_BYTES, TAIL_SILENCE,
+    TAIL_SYNC_INTERVAL, TAIL_WINDOW_BYTES,
 };
 use crate::segment::{RelativePath, copy_start};
 use crate::tail::{Ballot, History};
@@ -14,7 +16,7 @@ use crate::uring::{Buffer, Core, Errno, timeout};
 use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailReply, TailStep, Writer};
 
 use crate::shard::context::{Inner, Shard};
-use crate::shard::tail::state::Tail;
+use crate::shard::tail::state::{Arriving, Tail};
 
 /// Answer to a step, with bytes of its own.
 pub(super) struct Answer {
@@ -156,7 +158,7 @@ impl Inner {
                 answer
             }
             TailStep::Append => match following {
-                Some(following) => following.append(step).await,
+                Some(following) => following.append(step, self.proposals.level.get()).await,
                 None => Answer::refused(),
             },
             TailStep::Read => match following {
@@ -177,6 +179,7 @@ impl Inner {
             return Ok(Answer::of(tail, TailAnswer::Superseded));
         }
         tail.end_writer(ballot.epoch);
+        tail.restore().await?;
         tail.claim_only_what_is_there().await?;
         tail.flush().await?;
         let mut answer = Answer::of(tail, TailAnswer::Done);
@@ -187,6 +190,7 @@ impl Inner {
 
     /// Begins to follow a writer, with the bytes that both have. The caller has the turn.
     async fn follow(&self, tail: &Tail, ballot: Ballot, writer: &History) -> Result<Answer, Errno> {
+        tail.restore().await?;
         tail.claim_only_what_is_there().await?;
         let before = tail.state.borrow().copy.clone();
         let mut copy = before.clone();
@@ -218,7 +222,7 @@ impl Inner {
     }
 
     /// Sees to it that this node has a copy of its own in the private folder, and not the engine's file.
-    async fn have_copy(&self, tail: &Tail, common: u64) -> Result<(), Errno> {
+    pub(super) async fn have_copy(&self, tail: &Tail, common: u64) -> Result<(), Errno> {
         let (is_writer, old) = {
             let state = tail.state.borrow();
             (state.is_writer, state.file.clone())
@@ -246,7 +250,7 @@ impl Following {
         state.copy.promised != self.ballot || state.cuts != self.number || self.tail.is_gone.get()
     }
 
-    async fn append(&mut self, step: &Step<'_>) -> Answer {
+    async fn append(&mut self, step: &Step<'_>, level: Level) -> Answer {
         let _turn = self.tail.turn().await;
         if self.is_over() {
             return Answer::of(&self.tail, TailAnswer::Superseded);
@@ -256,7 +260,9 @@ impl Following {
             return Answer::refused();
         };
         if !step.bytes.is_empty() {
+            self.show_early(step);
             let written = file.write_at(Buffer::from_bytes(step.bytes), 0..step.bytes.len(), step.at).await.0;
+            self.tail.state.borrow_mut().arriving = None;
             if let Err(errno) = written {
                 tracing::warn!(path = %self.tail.path, %errno, "a growing file cannot be written");
                 return Answer::refused();
@@ -269,6 +275,7 @@ impl Following {
             if let Some(hasher) = state.hasher.as_mut().filter(|hasher| hasher.len() == step.at) {
                 hasher.update(step.bytes);
             }
+            state.unflushed.written(step.at, step.bytes);
             state.coming = Some((self.ballot, self.writer.last().0, self.at));
             state.heard = Some(now);
             state.end = state.end.max(step.end);
@@ -285,13 +292,29 @@ impl Following {
             let is_behind = state.durable < state.copy.history.len();
             is_behind && (step.sync || now.since(state.flushed_at) >= TAIL_SYNC_INTERVAL)
         };
-        if is_flush_due && self.tail.flush().await.is_err() {
+        let may_carry = step.sync && level >= Level::TAIL_BYTES;
+        if is_flush_due && self.tail.flush_with(may_carry).await.is_err() {
             return Answer::refused();
         }
         self.tail.changed.notify();
         let mut answer = Answer::of(&self.tail, TailAnswer::Done);
         answer.received = self.at;
         answer
+    }
+
+    /// Offers a small, whole append to the readers while a worker writes it to the file.
+    fn show_early(&self, step: &Step<'_>) {
+        let mut state = self.tail.state.borrow_mut();
+        let is_whole = step.at == state.copy.history.len() && step.mark == step.at + step.bytes.len() as u64;
+        if !is_whole || step.bytes.len() > TAIL_EARLY_BYTES_MAX {
+            return;
+        }
+        let mut history = self.writer.clone();
+        history.extend(history.len().max(step.mark));
+        let (from, to) = (history.place(step.at), history.place(step.mark));
+        state.arriving = Some(Arriving { from, to, bytes: step.bytes.to_vec(), cuts: self.number });
+        drop(state);
+        self.tail.changed.notify();
     }
 
     /// Returns bytes of the copy for a new writer that has this node's promise.

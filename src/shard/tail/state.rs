@@ -4,11 +4,12 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 
+use crate::broken::{self, Broken};
 use crate::digest::{Kernel, TreeHasher, chunk_digest};
 use crate::ids::Nanos;
 use crate::limits::{CHUNK_BYTES, TAIL_MARKS_MAX, TAIL_SLOT_BYTES, TAILS_MAX};
 use crate::segment::{DiskError, RelativePath};
-use crate::tail::{Ballot, Copy, TailPlace, TailRecord, Term};
+use crate::tail::{Ballot, Copy, History, TailPlace, TailRecord, Term, Unflushed};
 use crate::uring::{Buffer, Core, Dir, Errno, File, Notify, OpenOptions, Permit, Semaphore, yield_now};
 
 use crate::shard::context::Inner;
@@ -52,16 +53,21 @@ pub(super) struct State {
     /// Whether the copy is the file of this node's engine.
     pub(super) is_writer: bool,
     pub(super) file: Option<File>,
+    /// Bytes of a replica's file that are not known to be durable there.
+    pub(super) unflushed: Unflushed,
+    /// File of a copy after a start, and the record's bytes that are yet to be written to it.
+    unrestored: Option<(File, Vec<u8>)>,
     record: Option<File>,
     /// Number of the last record.
     number: u64,
     /// Bytes that have come from this writer in this term, although readers may not see all of them yet.
     pub(super) coming: Option<(Ballot, Term, u64)>,
+    pub(super) arriving: Option<Arriving>,
     /// Hasher of the bytes that have come, while it has seen all of them.
     pub(super) hasher: Option<TreeHasher>,
     /// Number of times that bytes may have been replaced. It also numbers the writer's streams.
     pub(super) cuts: u64,
-    /// Whether an operation on the disk has failed. The copy then answers no step until the next start.
+    /// Whether a flush has failed. The copy then answers no step until the next start.
     pub(super) has_failed: bool,
     /// Length of the writer's file.
     pub(super) end: u64,
@@ -70,6 +76,15 @@ pub(super) struct State {
     /// Time at which the writer was last heard.
     pub(super) heard: Option<Nanos>,
     pub(super) flushed_at: Nanos,
+}
+
+/// Append that a replica is writing to its copy. Readers may have it already.
+pub(super) struct Arriving {
+    pub(super) from: TailPlace,
+    pub(super) to: TailPlace,
+    pub(super) bytes: Vec<u8>,
+    /// Value of `State::cuts` when the append came.
+    pub(super) cuts: u64,
 }
 
 impl State {
@@ -172,7 +187,11 @@ impl Inner {
         }
         if !record.is_writer {
             match folder.open(&tail.data(), options).await {
-                Ok(data) => tail.state.borrow_mut().file = Some(data),
+                Ok(data) => {
+                    tail.state.borrow_mut().unrestored = Some((data, record.last_bytes));
+                    // The next writer's first step tries again.
+                    let _logged = tail.restore().await;
+                }
                 // The copy had got the engine's name when the process ended, and its record has not followed.
                 Err(Errno::NOT_FOUND) => tail.state.borrow_mut().is_writer = true,
                 Err(errno) => return Err(errno),
@@ -238,42 +257,76 @@ impl Tail {
         state.copy.history.place(state.copy.history.len())
     }
 
+    /// Writes the bytes to the copy's file that a start has found in the record. The copy has no file until this has
+    /// succeeded. The next flush makes the bytes durable there. The caller has the turn.
+    pub(super) async fn restore(&self) -> Result<(), Errno> {
+        let Some((file, bytes)) = self.state.borrow().unrestored.clone() else { return Ok(()) };
+        let at = self.state.borrow().durable - bytes.len() as u64;
+        if !broken::is(Broken::TailBytesForgotten)
+            && let (Err(errno), _) = file.write_at(Buffer::from_bytes(&bytes), 0..bytes.len(), at).await
+        {
+            tracing::warn!(path = %self.path, %errno, "the copy of a growing file cannot be written; check the disk");
+            return Err(errno);
+        }
+        let mut state = self.state.borrow_mut();
+        (state.file, state.unrestored) = (Some(file), None);
+        Ok(())
+    }
+
     /// Makes the copy and its record durable. The caller has the turn.
     pub(super) async fn flush(&self) -> Result<(), Errno> {
-        let flushed = self.flush_all().await;
+        self.flush_with(false).await
+    }
+
+    /// Makes the copy durable. With `may_carry`, the record may carry a few unflushed bytes instead of a flush of the
+    /// copy's file. The caller has the turn.
+    pub(super) async fn flush_with(&self, may_carry: bool) -> Result<(), Errno> {
+        if self.state.borrow().has_failed {
+            return Err(Errno::IO); // A second flush would report success for bytes that are lost.
+        }
+        let flushed = self.flush_all(may_carry).await;
         if let Err(errno) = flushed {
-            // After a failed flush, the page cache may have bytes that the disk lacks.
-            self.state.borrow_mut().has_failed = true;
             tracing::error!(path = %self.path, %errno, "the copy of a growing file cannot be made durable");
         }
         flushed
     }
 
-    async fn flush_all(&self) -> Result<(), Errno> {
-        let (file, record_file, record) = {
+    async fn flush_all(&self, may_carry: bool) -> Result<(), Errno> {
+        let (file, record_file, record, carrying) = {
             let state = self.state.borrow();
-            let path = self.path.as_str().to_owned();
+            let (path, last_bytes) = (self.path.as_str().to_owned(), Vec::new());
             let (copy, is_writer, number) = (state.copy.clone(), state.is_writer, state.number + 1);
-            (state.file.clone(), state.record.clone(), TailRecord { number, copy, is_writer, path })
+            let record = TailRecord { number, copy, is_writer, path, last_bytes };
+            let carried = state.unflushed.up_to(record.copy.history.len()).filter(|_| may_carry);
+            let carrying = carried.map(|bytes| TailRecord { last_bytes: bytes.to_vec(), ..record.clone() });
+            (state.file.clone(), state.record.clone(), record, carrying)
         };
-        if let Some(file) = file {
-            file.sync_data().await?;
+        // After a failed flush, the page cache may have bytes that the disk lacks. A failed write may be repeated.
+        let distrust = |errno| {
+            self.state.borrow_mut().has_failed = true;
+            errno
+        };
+        let carrying = carrying.map(|record| record.encode()).filter(|bytes| bytes.len() <= TAIL_SLOT_BYTES);
+        if let Some(file) = file.filter(|_| carrying.is_none()) {
+            file.sync_data().await.map_err(distrust)?;
+            self.state.borrow_mut().unflushed = Unflushed::None;
         }
-        let (record_file, is_new) = match record_file {
-            Some(file) => (file, false),
-            None => (self.folder.create(&format!("{}.record", self.name), false, 0).await?, true),
+        let record_file = match record_file {
+            Some(file) => file,
+            None => self.folder.create(&format!("{}.record", self.name), false, 0).await?,
         };
-        let bytes = record.encode();
+        self.state.borrow_mut().record = Some(record_file.clone());
+        let bytes = carrying.unwrap_or_else(|| record.encode());
         let mut slot = vec![0; TAIL_SLOT_BYTES];
         slot[..bytes.len()].copy_from_slice(&bytes);
         let written = record_file.write_at(Buffer::from_bytes(&slot), 0..slot.len(), record.offset()).await;
         written.0?;
-        record_file.sync_data().await?;
-        if is_new {
-            self.folder.sync().await?;
+        record_file.sync_data().await.map_err(distrust)?;
+        if record.number == 1 {
+            self.folder.sync().await.map_err(distrust)?;
         }
         let mut state = self.state.borrow_mut();
-        (state.record, state.number) = (Some(record_file), record.number);
+        state.number = record.number;
         (state.durable, state.flushed_at) = (record.copy.history.len(), Core::current().now());
         drop(state);
         self.changed.notify();
@@ -296,6 +349,19 @@ impl Tail {
             state.cuts += 1;
         }
         Ok(())
+    }
+
+    /// Gives up the bytes after those of `kept`, durably. The caller may then overwrite them. After a crash, the record
+    /// would otherwise claim the new bytes as those of the earlier writer.
+    pub(super) async fn give_up_after(&self, kept: History) -> Result<(), Errno> {
+        {
+            let mut state = self.state.borrow_mut();
+            state.is_cut(kept.len());
+            state.durable = state.durable.min(kept.len());
+            (state.copy.history, state.coming) = (kept, None);
+            state.cuts += 1;
+        }
+        self.flush().await
     }
 
     /// Hashes the first `len` bytes of the copy again, after bytes were cut off or after a restart.

@@ -1,0 +1,50 @@
+//! Last bytes of a replica's copy, which the copy's file may not have durably. If they are few, the record stores them.
+//! One flush of the record then makes an append durable.
+
+use crate::limits::TAIL_SLOT_BYTES;
+
+/// Bytes that were written to a copy's file since the file's last flush.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub enum Unflushed {
+    /// The bytes are too many for a record, or they are not known.
+    #[default]
+    Unknown,
+    /// The whole file is durable.
+    None,
+    /// The file is durable up to `at`, and these bytes follow.
+    Kept {
+        /// Offset of the first byte.
+        at: u64,
+        /// The bytes.
+        bytes: Vec<u8>,
+    },
+}
+
+impl Unflushed {
+    /// Notes a write to the file.
+    pub fn written(&mut self, offset: u64, more: &[u8]) {
+        match self {
+            _ if more.is_empty() => {}
+            Self::None if more.len() < TAIL_SLOT_BYTES => {
+                *self = Self::Kept { at: offset, bytes: more.to_vec() };
+            }
+            Self::Kept { at, bytes }
+                if *at + bytes.len() as u64 == offset && bytes.len() + more.len() < TAIL_SLOT_BYTES =>
+            {
+                bytes.extend_from_slice(more);
+            }
+            Self::Unknown | Self::None | Self::Kept { .. } => *self = Self::Unknown,
+        }
+    }
+
+    /// Returns the unflushed bytes before the offset `len`. Returns `None` if only a flush of the file makes them
+    /// durable.
+    #[must_use]
+    pub fn up_to(&self, len: u64) -> Option<&[u8]> {
+        match self {
+            Self::Unknown => None,
+            Self::None => Some(&[]),
+            Self::Kept { at, bytes } => bytes.get(..usize::try_from(len.saturating_sub(*at)).ok()?),
+        }
+    }
+}
