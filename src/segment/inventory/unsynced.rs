@@ -8,7 +8,7 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::INLINE_UNSYNCED_MAX;
-use crate::uring::{Core, Dir, Errno, Notify, OpenOptions, Priority, sleep};
+use crate::uring::{Core, Dir, Errno, Notify, OpenOptions, Priority, timeout};
 
 use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::Record;
@@ -16,6 +16,8 @@ use crate::segment::landing::folder_sync::FolderSync;
 
 /// Time for which such files are gathered. Files that are flushed together share the flushes of the disk.
 const PAUSE: Nanos = Nanos::from_millis(200);
+/// Files that end the pause. Their flushes then run beside further registrations, before these have to wait.
+const ENOUGH: usize = INLINE_UNSYNCED_MAX / 4;
 /// Files that are flushed at a time.
 const FLUSHES_MAX: usize = 12;
 /// Files that are flushed between two writes of the inventory.
@@ -33,6 +35,8 @@ pub(super) struct Unsynced {
     is_refused: bool,
     /// Notified after each attempt.
     flushed: Rc<Notify>,
+    /// Notified when `has_enough` holds.
+    gathered: Rc<Notify>,
 }
 
 impl Unsynced {
@@ -47,6 +51,11 @@ impl Unsynced {
 
     pub(super) fn has(&self, id: SegmentId) -> bool {
         self.records.contains_key(&id)
+    }
+
+    /// Returns whether the files are flushed without a pause. A disk that refuses them gets its pause.
+    fn has_enough(&self) -> bool {
+        self.records.len() >= ENOUGH + self.failed.len() && !self.is_refused
     }
 
     /// Returns the records that are still to be flushed.
@@ -69,13 +78,18 @@ impl Inventory {
         let is_due = {
             let mut log = self.0.log.borrow_mut();
             log.unsynced.records.insert(record.id, record);
+            if log.unsynced.has_enough() {
+                log.unsynced.gathered.notify();
+            }
             std::mem::replace(&mut log.unsynced.is_due, true)
         };
         if !is_due {
             let inventory = self.clone();
             drop(Core::current().spawn(Priority::Bulk, async move {
+                let gathered = Rc::clone(&inventory.0.log.borrow().unsynced.gathered);
+                let has_enough = || inventory.0.log.borrow().unsynced.has_enough().then_some(());
                 while inventory.0.log.borrow().unsynced.is_due {
-                    sleep(PAUSE).await;
+                    let _either = timeout(PAUSE, gathered.until(has_enough)).await;
                     inventory.sync_files(&pins).await;
                 }
             }));

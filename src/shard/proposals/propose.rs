@@ -98,8 +98,11 @@ impl<'a> Preparing<'a> {
 
 impl Drop for Preparing<'_> {
     fn drop(&mut self) {
-        self.0.proposals.preparing.set(self.0.proposals.preparing.get() - 1);
-        self.0.changed.notify();
+        let left = self.0.proposals.preparing.get() - 1;
+        self.0.proposals.preparing.set(left);
+        if left == 0 {
+            self.0.changed.notify();
+        }
     }
 }
 
