@@ -139,6 +139,8 @@ pub(super) struct Inner {
     pub(super) durable_folders: RefCell<BTreeSet<String>>,
     pub(super) direct_refused: Cell<bool>,
     pub(super) links_refused: Cell<bool>,
+    /// Number of segments at the time when the index of `pins/` was last full.
+    pub(super) pins_full_at: Cell<Option<usize>>,
     pub(super) rename_flags_refused: Cell<bool>,
     /// File mode creation mask of the files and folders that get a final name. `None` if only the process may use them.
     pub(super) umask: Cell<Option<u32>>,

@@ -14,6 +14,7 @@ mod changing;
 mod damage;
 mod disk;
 mod full_disk;
+mod full_folder;
 mod hostile;
 mod hosts;
 mod interrupted;

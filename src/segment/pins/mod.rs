@@ -1,6 +1,7 @@
 //! Files of the storage engine that this node holds by a hard link, with or without a registration.
 
 pub(super) mod checkpoint_files;
+mod full;
 pub(super) mod inline;
 pub(super) mod listing;
 pub(super) mod replaced;

@@ -204,7 +204,9 @@ impl Store {
                     if errno == Errno::NOT_FOUND {
                         return Err(errno);
                     }
-                    self.0.links_refused.set(true);
+                    if !self.0.are_pins_full(errno).await {
+                        self.0.links_refused.set(true);
+                    }
                 }
             }
             break;
@@ -329,11 +331,25 @@ impl Inner {
 
     /// Makes a draft the segment's pin and records it. Nobody has to wait for the names and the record: either the
     /// content and the draft's name are durable already, or the log has the content.
-    async fn settle_pin(&self, want: &Want, draft: UnregisteredFile) -> Result<(), PinError> {
+    async fn settle_pin(&self, want: &Want, mut draft: UnregisteredFile) -> Result<(), PinError> {
         let stem = want.stem();
-        match &draft.name {
-            Some(name) => self.rename_pin(stem, name).await?,
-            None => drop(self.held_open.borrow_mut().insert(want.id, draft.file.clone())),
+        if let Some(name) = &draft.name
+            && let Err(error) = self.rename_pin(stem, name).await
+        {
+            if !self.are_pins_full(error.errno).await {
+                return Err(error.into());
+            }
+            // The entry is committed, so the file is held open instead.
+            if !draft.is_synced {
+                self.check_link(want, name, draft.identity).await?;
+                self.sync_draft(&draft.file, &want.path).await?;
+            }
+            self.folders.pins.remove(name).await.map_err(failed(Doing::Unlink, name))?;
+            self.draft_names.borrow_mut().remove(name);
+            (draft.name, draft.is_synced) = (None, true);
+        }
+        if draft.name.is_none() {
+            self.held_open.borrow_mut().insert(want.id, draft.file.clone());
         }
         if draft.chunks.chunk_count() > 1 {
             self.write_list(stem, &draft.chunks).await?;
@@ -370,6 +386,8 @@ pub enum DigestError {
     },
     /// The path for a checkpoint's file has a file that Ringway did not put there.
     Occupied,
+    /// The file system takes no more names in `pins/`, although it has space.
+    PinsFull,
     /// A disk operation failed. The error is `NOT_FOUND` if there is no such file.
     Disk(DiskError),
 }
@@ -426,6 +444,10 @@ impl fmt::Display for DigestError {
                 write!(f, "the file changed while it was read: it was {expected}, it is {found}")
             }
             Self::Occupied => f.write_str("the name is taken by a file that is not Ringway's"),
+            Self::PinsFull => f.write_str(
+                "the file system takes no more names in .ringway/pins; delete segments or use more shards, or run \
+                 `tune2fs -O large_dir` for ext4 and restart the node",
+            ),
             Self::Disk(error) => error.fmt(f),
         }
     }

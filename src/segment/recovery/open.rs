@@ -125,6 +125,7 @@ impl LockedStore {
             durable_folders: RefCell::new(BTreeSet::new()),
             direct_refused: Cell::new(false),
             links_refused: Cell::new(false),
+            pins_full_at: Cell::new(None),
             rename_flags_refused: Cell::new(false),
             umask: Cell::new(None),
             hooks,

@@ -126,6 +126,8 @@ impl Inner {
         drafts: &mut Vec<(RelativePath, Digest)>,
     ) -> Result<Digested, ProposalError> {
         let relative = check_path(path)?;
+        let refused = |error| ProposalError::Digest { path: path.to_owned(), error };
+        self.store.check_pins_have_room().map_err(refused)?;
         let digested = match content {
             Content::File => self.store.digest_file(&relative).await,
             Content::Captured(name) => self.store.digest_taken(&relative, name).await,
@@ -141,7 +143,7 @@ impl Inner {
                 })
             }
         };
-        let digested = digested.map_err(|error| ProposalError::Digest { path: path.to_owned(), error })?;
+        let digested = digested.map_err(refused)?;
         drafts.push((relative, digested.root));
         Ok(digested)
     }
