@@ -86,7 +86,7 @@ pub(crate) enum Command {
     Follow(Follow),
     /// Register complete files in a shard's directory, so that every replica gets them.
     Register(Register),
-    /// Delete registered files on every replica.
+    /// Delete registered files on every replica. The node that registered a file leaves it to its engine.
     Delete(Delete),
     /// Replace segments by their compaction: register the new files and delete the old ones in one step.
     Compact(Compact),
@@ -319,13 +319,13 @@ pub(crate) struct Members {
     #[command(subcommand)]
     pub(crate) command: Option<MembersCommand>,
     /// Admin address of the node to ask.
-    #[arg(long, required = true)]
+    #[arg(long, required = true, env = "RINGWAY_ENDPOINT", hide_env_values = true)]
     pub(crate) endpoint: Option<Address>,
     /// File with the authority of the node's certificate, for an admin address with TLS.
-    #[arg(long)]
+    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
     pub(crate) authority_file: Option<PathBuf>,
     /// File with the cluster's secret or a token, for a node that asks for it.
-    #[arg(long)]
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
     pub(crate) secret_file: Option<PathBuf>,
 }
 

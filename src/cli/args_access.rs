@@ -78,7 +78,7 @@ fn peer_name(text: &str) -> Result<String, String> {
 #[derive(Args, Debug)]
 pub(crate) struct Token {
     /// File with the cluster's secret.
-    #[arg(long)]
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
     pub(crate) secret_file: PathBuf,
     /// Permit only to read.
     #[arg(long)]

@@ -45,10 +45,10 @@ pub(crate) struct CreateBackup {
     /// Shard to back up; all shards without it. Can be repeated.
     #[arg(long)]
     pub(crate) shard: Vec<u32>,
-    /// Keep this number of backups, and remove older ones with the files that only they need.
+    /// Keep this number of backups of each shard, and remove older ones with the files that only they need.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep: Option<u32>,
-    /// Keep the backups of this number of days, and remove older ones. The newest backup always stays.
+    /// Keep the backups of this number of days, and remove older ones. The newest backup of each shard stays.
     #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=36_500))]
     pub(crate) keep_days: Option<u32>,
 }

@@ -27,6 +27,9 @@ pub(crate) struct Replicas {
     /// Change nothing, and show which shards would move.
     #[arg(long)]
     pub(crate) dry_run: bool,
+    /// Do not ask before the number of copies is lowered.
+    #[arg(short, long)]
+    pub(crate) yes: bool,
 }
 
 /// Number of copies; 0 for one on every node.

@@ -60,6 +60,11 @@ impl Trouble {
         self.status == Some(404)
     }
 
+    /// Whether the node asks for a token.
+    pub(super) fn is_unauthorized(&self) -> bool {
+        self.status == Some(401)
+    }
+
     /// Whether the request is being carried out and has to be repeated.
     pub(super) fn is_locked(&self) -> bool {
         self.status == Some(423)
@@ -327,7 +332,9 @@ fn write_shard(out: &mut dyn Write, status: &NodeStatus, shard: &ShardStatus, al
         status.groups.iter().find(|group| group.group == shard.shard + 1).and_then(|group| group.leader);
     let leader = leader.map_or_else(|| "no leader".to_owned(), |node| format!("node {node} leads"));
     let (segments, size) = (count(shard.segments, "segment"), bytes(shard.bytes));
-    let (complete, members) = (complete(status, shard), status.members.len());
+    let has_seat = |member: &&MemberStatus| member.seats.iter().any(|seat| seat.group == shard.shard + 1);
+    let replicas = Some(status.members.iter().filter(has_seat).count()).filter(|count| *count > 0);
+    let (complete, members) = (complete(status, shard), replicas.unwrap_or(status.members.len()));
     write!(
         out,
         "shard {}: {segments} of {size}, {leader}, complete on {complete} of {members} nodes",

@@ -45,7 +45,10 @@ pub(crate) fn delete(asked: &Delete, output: Output) -> Result<(), Failure> {
         return would_delete(asked, output);
     }
     let what = count(asked.paths.len() as u64, "path");
-    confirm(&format!("Delete {what} of shard {} on every node?", asked.shard.id), asked.yes)?;
+    confirm(
+        &format!("Delete {what} of shard {} from the manifest and the replicas?", asked.shard.id),
+        asked.yes,
+    )?;
     let body = ChangeBody {
         shard: asked.shard.id,
         kind: "delete".to_owned(),

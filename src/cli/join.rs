@@ -34,7 +34,8 @@ pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
         let text = fs::read_to_string(&asked.token_file)
             .map_err(|error| Failure::from(error).at(asked.token_file.display()))?;
         let token = JoinToken::parse(&text).map_err(|error| Failure::new(Exit::Config, error))?;
-        write_config(asked, &config, &invited(&seeds(asked), &token)?)?;
+        let seeds = seeds(asked);
+        write_config(asked, &config, &invited(&seeds, &token)?, seeds.iter().any(guards_reads))?;
     }
     let number = crate::daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
     let (number, secret) = (number.node.node.0, token(&asked.root.join("secret"))?);
@@ -77,7 +78,18 @@ fn invited(seeds: &[args::Endpoint], token: &JoinToken) -> Result<Invitation, Fa
     Err(last)
 }
 
-fn write_config(asked: &Join, config: &Path, invitation: &Invitation) -> Result<(), Failure> {
+/// Returns whether a seed asks for a token before it answers a request that only reads.
+fn guards_reads(seed: &args::Endpoint) -> bool {
+    let answer = asked_within(seed, ANSWER_TIME).map(|seed| seed.text("/v1/status"));
+    answer.is_ok_and(|answer| answer.is_err_and(|trouble| trouble.is_unauthorized()))
+}
+
+fn write_config(
+    asked: &Join,
+    config: &Path,
+    invitation: &Invitation,
+    guards_reads: bool,
+) -> Result<(), Failure> {
     let at = |path: &Path| {
         let path = path.display().to_string();
         move |error: std::io::Error| Failure::from(error).at(path)
@@ -94,7 +106,8 @@ fn write_config(asked: &Join, config: &Path, invitation: &Invitation) -> Result<
     let address = asked.address.unwrap_or(asked.listen);
     let members = invitation.members.iter().filter(|(node, _)| node.0 != number);
     let members: String = members.map(|(node, address)| format!("{node} = \"{address}\"\n")).collect();
-    let admin = asked.admin.map(|admin| format!("admin = \"{admin}\"\n")).unwrap_or_default();
+    let guard = if guards_reads { "admin_read_token = true\n" } else { "" };
+    let admin = asked.admin.map(|admin| format!("admin = \"{admin}\"\n{guard}")).unwrap_or_default();
     let tls = asked.certs.as_deref().map(|dir| tls(dir, number)).transpose()?.unwrap_or_default();
     let (cluster, listen, shards) = (&invitation.cluster, asked.listen, invitation.shards);
     let text = format!(

@@ -8,6 +8,7 @@ use ringway::engine::{PlacedShard, PlacementReport, PlannedMove};
 use super::args::{Output, Reading};
 use super::args_placement::Replicas;
 use super::ask::{reading, steered_within, token};
+use super::confirm::confirm;
 use super::exit::Failure;
 use super::output::print;
 use crate::daemon::PlacementBody;
@@ -28,6 +29,15 @@ pub(super) fn replicas(asked: &Replicas, output: Output) -> Result<(), Failure> 
         timeout_millis: COMMIT_MILLIS,
     };
     let endpoint = steered_within(&asked.asked, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
+    if let Some(copies) = body.copies.filter(|copies| *copies > 0 && !asked.dry_run) {
+        let present = endpoint.get::<PlacementReport>("/v1/placement")?.copies;
+        if present.is_none_or(|present| copies < present) {
+            confirm(
+                &format!("Keep each shard on {copies} of the nodes, and delete its other copies?"),
+                asked.yes,
+            )?;
+        }
+    }
     let report: PlacementReport = endpoint.post("/v1/placement", &token(&asked.asked.secret_file)?, &body)?;
     print(output, &report, |out| {
         write_rules(out, &report)?;

@@ -255,6 +255,34 @@ fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
     assert_eq!(running.wait().code(), Some(0));
 }
 
+/// A node that joined answered reads without a token, although all other members asked for one.
+#[test]
+fn k7_a_node_that_joins_guards_its_reads_as_its_seed_does() {
+    let (place, at) = (alone(), loopback(2));
+    let mut fleet = Fleet::new(&place.root, &at[..1]);
+    fleet.found();
+    let config = fleet.root.join("node-1/node.toml");
+    let text = std::fs::read_to_string(&config).expect("written");
+    std::fs::write(&config, format!("admin_read_token = true\n{text}")).expect("written");
+    assert!(fleet.run(1, &["reload"]).status.success());
+    let asked = |args: &[&str], at: &str| {
+        let mut command = ringway();
+        command.env("RINGWAY_ENDPOINT", at).env("RINGWAY_SECRET_FILE", fleet.root.join("secret"));
+        command.args(args).output().expect("it runs")
+    };
+    let (seed, own) =
+        (admin(&fleet.root, 1).to_string(), SocketAddr::new(at[1].ip(), at[1].port() + 1).to_string());
+    assert!(asked(&["token", "--read-only"], &seed).status.success());
+    let made = json(&asked(&["cluster", "token", "-o", "json"], &seed));
+    write(&fleet.root, "token", made["token"].as_str().expect("a text").as_bytes());
+    let mut join = ringway();
+    join.args(["join", "--seed", &seed, "--listen", &at[1].to_string(), "--admin", &own]);
+    join.arg("--token-file").arg(fleet.root.join("token")).arg("--root").arg(fleet.root.join("node-2"));
+    let _running = Running::start(join);
+    fleet.wait("the new node answers with a token", |_| asked(&["members"], &own).status.success());
+    assert_eq!(run(&["status", "--endpoint", &own]).status.code(), Some(4));
+}
+
 #[test]
 fn k5_a_compaction_replaces_segments_over_http_and_by_command() {
     let place = alone();

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
@@ -254,6 +255,8 @@ fn n2_every_command_works_without_the_shard_or_names_its_nodes() {
     let created = fleet.run(other, &["backup", "create", dir, "-o", "json"]);
     assert!(created.status.success(), "{}", errors(&created));
     assert_eq!(json(&created)["files"], placed.len());
+    let said = String::from_utf8_lossy(&fleet.run(other, &["status"]).stdout).into_owned();
+    assert!(said.contains(" of 2 nodes") && !said.contains(" of 3 nodes"), "{said}");
 
     // Each node of the new cluster restores its own shards.
     let mut new = partial(&place.root.join("new"), &at[3..]);
@@ -271,14 +274,58 @@ fn n2_every_command_works_without_the_shard_or_names_its_nodes() {
         let fetched = new.run(1, &["fetch", "--shard", &shard.to_string(), &file]);
         assert!(fetched.stdout == content(*shard, BYTES), "{}", errors(&fetched));
     }
+}
 
-    // A node that leaves first gives its shards up.
-    let left = fleet.run(3, &["cluster", "leave", "--yes"]);
+/// A node that left under held moves waited without an end. Afterwards it advised to recover the healthy cluster.
+#[test]
+fn n2_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed() {
+    let place = alone();
+    let mut fleet = partial(&place.root, &loopback(3));
+    let placed = found(&mut fleet);
+    fill(&fleet, &placed);
+    let hold =
+        |is_held: &str| assert!(fleet.run(1, &["cluster", "replicas", "--hold", is_held]).status.success());
+    let leave = |node: u64| fleet.run(node, &["cluster", "leave", "--yes"]);
+    hold("true");
+    fleet
+        .wait("node 3 knows of the hold", |fleet| placement(fleet, 3).is_some_and(|now| now["held"] == true));
+    assert!(errors(&leave(3)).contains("moves are held"));
+    hold("false");
+    fleet
+        .wait("node 3 knows of its end", |fleet| placement(fleet, 3).is_some_and(|now| now["held"] == false));
+    let left = leave(3);
     assert!(left.status.success(), "{}", errors(&left));
     let after = holders(&placement(&fleet, 1).expect("it runs"));
     assert!(after.values().all(|nodes| *nodes == BTreeSet::from([1, 2])), "{after:?}");
-    let left = fleet.run(2, &["cluster", "leave", "--yes"]);
-    assert!(errors(&left).contains("each shard has 2 copies"), "{}", errors(&left));
+    assert!(errors(&leave(2)).contains("each shard has 2 copies"));
+    fleet.wait("node 3 says why it has no leader", |fleet| fleet.log(3).contains("this node was removed"));
+    assert!(!fleet.log(3).contains("ringway recover"), "{}", fleet.log(3));
+}
+
+/// A backup of one shard with `--keep 1` removed the only backups of all other shards.
+#[test]
+fn o2_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
+    let place = alone();
+    let mut fleet = partial(&place.root, &loopback(3));
+    let placed = found(&mut fleet);
+    fill(&fleet, &placed);
+    let dir = place.root.join("backups");
+    let create = |more: &[&str]| {
+        let args = ["backup", "create", dir.to_str().expect("utf-8"), "--keep", "1", "-o", "json"];
+        let done = json(&fleet.run(1, &[&args, more].concat()));
+        (done["backup"].clone(), done["removed"].as_array().expect("a list").clone())
+    };
+    let (full, _) = create(&[]);
+    assert_eq!(fs::metadata(&dir).expect("it exists").mode() & 0o777, 0o700);
+    let (part, removed) = create(&["--shard", "1"]);
+    assert!(removed.is_empty(), "{removed:?}");
+    let (later, removed) = create(&["--shard", "1"]);
+    assert_eq!(removed, [part]);
+    let to = place.root.join("restored");
+    let restored =
+        run(&["backup", "restore", dir.to_str().expect("utf-8"), "--to", to.to_str().expect("utf-8")]);
+    assert!(errors(&restored).contains(full.as_str().expect("a name")), "{}", errors(&restored));
+    assert_eq!(create(&[]).1, [full, later]);
 }
 
 #[test]

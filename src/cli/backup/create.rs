@@ -237,14 +237,22 @@ fn name_of(at: UtcDateTime) -> String {
     format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
 }
 
-/// Returns the backups that are older than those to keep. The names have the order of time.
+/// Returns the backups that are older than those to keep. The rules apply to each shard: backups of some shards do not
+/// replace those of the others.
 fn outdated(asked: &CreateBackup, locked: &Locked) -> Result<Vec<String>, Failure> {
-    let mut names: Vec<String> = locked.store.backups()?.into_iter().map(|(name, _)| name).collect();
-    let newest = names.pop();
-    let first_kept = asked.keep.map_or(0, |keep| (names.len() + 1).saturating_sub(keep as usize));
-    let days = asked.keep_days.map(|days| name_of(UtcDateTime::now() - time::Duration::days(days.into())));
-    let is_outdated =
-        |(at, name): &(usize, String)| *at < first_kept || days.as_ref().is_some_and(|oldest| name < oldest);
-    let outdated = names.into_iter().enumerate().filter(is_outdated).map(|(_, name)| name);
-    Ok(outdated.filter(|name| Some(name) != newest.as_ref()).collect())
+    let oldest = asked.keep_days.map(|days| name_of(UtcDateTime::now() - time::Duration::days(days.into())));
+    let (mut outdated, mut newer) = (Vec::new(), BTreeMap::<u32, u32>::new());
+    // The names have the order of time.
+    for (name, backup) in locked.store.backups()?.into_iter().rev() {
+        let shards = || backup.shards.iter().map(|shard| shard.shard);
+        let fewest = shards().map(|shard| newer.get(&shard).copied().unwrap_or(0)).min().unwrap_or(0);
+        let is_old = oldest.as_ref().is_some_and(|oldest| name < *oldest);
+        if asked.keep.is_some_and(|keep| fewest >= keep) || (is_old && fewest > 0) {
+            outdated.push(name);
+        } else {
+            shards().for_each(|shard| *newer.entry(shard).or_default() += 1);
+        }
+    }
+    outdated.reverse();
+    Ok(outdated)
 }

@@ -72,7 +72,13 @@ pub(super) fn run(asked: &RestoreBackup, output: Output) -> Result<(), Failure> 
 fn chosen(store: &Store, name: Option<&str>) -> Result<(String, Backup), Failure> {
     let mut backups = store.backups()?;
     let found = match name {
-        None => backups.pop(),
+        None => backups.pop().inspect(|(name, newest)| {
+            if let Some((fuller, _)) =
+                backups.iter().rfind(|(_, older)| older.shards.len() > newest.shards.len())
+            {
+                eprintln!("the newest backup {name} lacks shards; `--backup {fuller}` restores more of them");
+            }
+        }),
         Some(name) => backups.into_iter().find(|(known, _)| known == name),
     };
     found

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, BufRead, BufReader, Write};
+use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use ringway::engine::flat_digest;
@@ -139,6 +140,8 @@ impl Locked {
     pub(super) fn open(dir: &Path) -> Result<Self, Failure> {
         let at = |error: io::Error| Failure::from(error).at(dir.display());
         let files = dir.join(FILES);
+        // A new directory is as private as the data root whose files it gets.
+        fs::DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(at)?;
         fs::create_dir_all(dir.join(BACKUPS)).and_then(|()| fs::create_dir_all(&files)).map_err(at)?;
         let copied = OpenOptions::new().create(true).append(true).open(dir.join(COPIED)).map_err(at)?;
         copied.try_lock().map_err(|error| match error {

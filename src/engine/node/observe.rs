@@ -22,6 +22,9 @@ const LOOK_INTERVAL: Nanos = Nanos::from_millis(500);
 const LOST_AFTER: Nanos = Nanos::from_secs(3);
 /// Time for which segments are missing before that is reported. New segments arrive sooner.
 const FILLING_AFTER: Nanos = Nanos::from_secs(2);
+/// Warning of a node that hears no leader because it is no member.
+const NO_MEMBER: &str =
+    "this node was removed from the cluster, or is not added yet; stop it, or run `ringway members add`";
 
 #[derive(Default)]
 struct GroupSeen {
@@ -77,7 +80,8 @@ impl Observer {
             if !*is_told && now.since(*since) >= LOST_AFTER {
                 *is_told = true;
                 let Leaderless { voters, lost, .. } = Leaderless::new(node, group);
-                tracing::warn!("{}", describe(&[id], &voters, &lost, &node.transport.unproven()));
+                let why = || describe(&[id], &voters, &lost, &node.transport.unproven());
+                tracing::warn!("{}", if is_no_member(node) { NO_MEMBER.to_owned() } else { why() });
             }
             node.leaderless.borrow_mut().insert(id, *since);
             return;
@@ -143,6 +147,11 @@ impl Leaderless {
     }
 }
 
+/// Returns whether the cluster's state, as this node knows it, lacks this node.
+fn is_no_member(node: &CoreNode) -> bool {
+    node.admission.placement().is_some_and(|placement| !placement.nodes.contains_key(&node.parts.config.node))
+}
+
 /// Describes groups without a leader that have the same voters: which of these are lost, and what to do.
 fn describe(
     groups: &[GroupId],
@@ -193,6 +202,9 @@ pub(in crate::engine) fn warnings(node: &CoreNode) -> Vec<String> {
     unproven.retain(|member| node.heard.borrow().get(member).is_some_and(|known| !known.is_heard));
     let mut warnings: Vec<String> =
         alike.iter().map(|((voters, lost), groups)| describe(groups, voters, lost, &unproven)).collect();
+    if !warnings.is_empty() && is_no_member(node) {
+        warnings = vec![NO_MEMBER.to_owned()];
+    }
     let rejecting: Vec<String> = unproven.iter().map(ToString::to_string).collect();
     if warnings.is_empty() && !rejecting.is_empty() {
         warnings.push(format!(

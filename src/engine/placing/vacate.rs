@@ -27,11 +27,17 @@ pub(in crate::engine) async fn vacate(
     if held() == 0 || !check_member(node, leaving, CHECK_TIMEOUT).await {
         return Ok(());
     }
-    let (copies, others) = {
+    let (rules, others) = {
         let machine = group.machine();
         let state = machine.borrow();
-        (state.placements().rules().0.copies as usize, takers(&state, leaving).len())
+        (state.placements().rules().0, takers(&state, leaving).len())
     };
+    if rules.is_held {
+        let why =
+            "the node has copies of shards, and moves are held; run `ringway cluster replicas --hold false`";
+        return Err(MemberError::Refused { why: why.to_owned() });
+    }
+    let copies = rules.copies as usize;
     if others < copies {
         let why = format!(
             "each shard has {copies} copies, and {others} nodes would be left for them; add a node first, or lower \
