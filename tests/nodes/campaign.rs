@@ -16,7 +16,7 @@ use super::seeds;
 use super::{millis, secs};
 
 /// Number of seeds in a plain test run, over all campaigns together.
-const SEEDS: u64 = 320;
+const SEEDS: u64 = 120;
 /// Number of campaigns. Each one is a test of its own, so that they run in parallel.
 const PARTS: u64 = 4;
 

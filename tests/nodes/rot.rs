@@ -10,7 +10,7 @@ use super::broken::{first_found, is_quiet};
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::ledger::file;
+use super::ledger::{Wish, file};
 use super::{millis, secs};
 
 /// Unit in which a disk loses or misdirects writes.
@@ -98,8 +98,12 @@ impl Cluster {
             });
             own.map(|entry| entry.path().as_str().to_owned()).collect()
         };
+        // An engine repeats a request without an answer. A file that has rotted meanwhile is rightly refused then.
+        let open = self.ledger.tasks.iter().filter(|task| (task.node, task.shard) == (node, shard));
+        let wishes: Vec<&Wish> = open.flat_map(|task| &task.wishes).collect();
         let is_safe = |path: &String| {
             !self.ledger.kept.contains_key(&(node, shard, path.clone()))
+                && !wishes.iter().any(|wish| matches!(wish, Wish::Put { path: put, .. } if put == path))
                 && self.sound_copies(node, &(shard, path.clone())) >= SOUND_MIN
         };
         let paths: Vec<String> = paths.into_iter().filter(is_safe).collect();

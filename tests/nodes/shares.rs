@@ -48,7 +48,8 @@ pub fn look_at_limits(host: &Host, now: Nanos, checks: &mut Checks) {
         checks.hold("shares_respected", verdict);
         let is_under = |other: &Shard| shard.is_none_or(|shard| shard == other.id());
         let moved = seats.iter().flat_map(Seat::shards).filter(is_under).map(|shard| match direction {
-            Direction::Receive => shard.stats().bytes_fetched.get(),
+            // Small files that come in the log pass no limit, and count for no peer.
+            Direction::Receive => shard.stats().peers.map(|_, peer| peer.bytes_fetched.get()).iter().sum(),
             Direction::Serve => shard.stats().bytes_served.get(),
         });
         let verdict = checks.shares.moved(of, moved.sum());
