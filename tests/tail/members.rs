@@ -49,7 +49,9 @@ fn w1_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
     nodes.open(3);
     append_until(&mut log, "node 3 votes again, with its new disk", || {
         let groups = nodes.engine(3).status().wait().expect("it runs").groups;
-        groups.len() == 2 && groups.iter().all(|group| ["follower", "leader"].contains(&group.role.as_str()))
+        let follows = groups.iter().all(|group| ["follower", "leader"].contains(&group.role.as_str()));
+        // A node follows as soon as a change of the voters has begun. The change needs node 1 until it is committed.
+        groups.len() == 2 && follows && voting(&nodes) == [1, 3, 4]
     });
 
     // The writer is lost. The others have come one after the other, and have every record.
