@@ -406,7 +406,7 @@ fn the_checker_finds_a_writer_that_begins_without_promises() {
 /// Lets the writer and one replica have acknowledged records that the third node lacks. Then the replica loses its
 /// disk, and nobody writes. If that node voted again without the records, the third one could begin without them.
 ///
-/// It once did, with the promise of the emptied node, whose former incarnation was still a voter.
+/// The promise of the emptied node once counted, because its former incarnation was still a voter.
 fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
     let mut tails = Tails::with_nodes(3, seed)?;
     while tails.acknowledged.is_empty() {
