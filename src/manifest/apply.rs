@@ -13,7 +13,7 @@ use super::command::{
     self, ArchivedBatch, ArchivedCommand, ArchivedOperation, ArchivedRegistration, Command, Tier,
 };
 use super::conditional::ArchivedCondition;
-use super::entry::Entry;
+use super::entry::{Entry, Extras};
 use super::outcome::{Outcome, Reason, Refusal};
 use super::path::SafePath;
 use super::session::Admission;
@@ -161,19 +161,19 @@ impl State {
         path: Arc<str>,
         version: u32,
     ) -> Entry {
-        let labels = sorted(&registration.labels);
+        let labels = sorted(&registration.labels).into_iter();
+        let labels = labels.map(|(name, value)| self.labels.share(name, value)).collect();
         Entry {
             id,
             path,
             bytes: registration.bytes.to_native(),
             root: registration.root.native(),
-            flat: registration.flat.as_ref().map(|flat| flat.native()),
             tier: Tier(registration.tier.0),
             version,
             origin: registration.origin.native(),
             sealed_at: registration.sealed_at.native(),
             proposed_at,
-            labels: labels.into_iter().map(|(name, value)| self.labels.share(name, value)).collect(),
+            extras: Extras::new(registration.flat.as_ref().map(|flat| flat.native()), labels),
         }
     }
 
@@ -194,7 +194,7 @@ impl State {
     /// Inserts an entry that was removed. Its labels are shared anew, because the index may have dropped them since.
     fn put_back(&mut self, entry: &Entry) {
         let labels = entry.labels().map(|(name, value)| self.labels.share(name, value)).collect();
-        self.insert(Rc::new(Entry { labels, ..entry.clone() }));
+        self.insert(Rc::new(Entry { extras: Extras::new(entry.flat(), labels), ..entry.clone() }));
     }
 }
 

@@ -18,8 +18,6 @@ pub struct Entry {
     pub bytes: u64,
     /// Root of the digest tree.
     pub root: Digest,
-    /// SHA-256 of the whole file, if known.
-    pub flat: Option<Digest>,
     /// Storage tier that the engine chose.
     pub tier: Tier,
     /// Version of the path's content: 1 at registration, one more with each update.
@@ -30,10 +28,36 @@ pub struct Entry {
     pub sealed_at: UnixNanos,
     /// Time of the proposal by the proposer's clock.
     pub proposed_at: UnixNanos,
-    pub(super) labels: Box<[LabelRef]>,
+    pub(super) extras: Option<Box<Extras>>,
+}
+
+const _: () = assert!(size_of::<Entry>() <= 120, "an entry and its two counts fit 144 bytes of the heap");
+
+/// Parts of an entry that an engine may leave out. An entry without them is a fifth smaller.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) struct Extras {
+    flat: Option<Box<Digest>>,
+    labels: Box<[LabelRef]>,
+}
+
+impl Extras {
+    /// Returns `None` if there is neither a digest nor a label.
+    pub(super) fn new(flat: Option<Digest>, labels: Box<[LabelRef]>) -> Option<Box<Self>> {
+        (flat.is_some() || !labels.is_empty()).then(|| Box::new(Self { flat: flat.map(Box::new), labels }))
+    }
 }
 
 impl Entry {
+    /// Returns the SHA-256 of the whole file, if it is known.
+    #[must_use]
+    pub fn flat(&self) -> Option<Digest> {
+        self.extras.as_ref()?.flat.as_deref().copied()
+    }
+
+    pub(super) fn label_refs(&self) -> &[LabelRef] {
+        self.extras.as_ref().map_or(&[], |extras| &extras.labels)
+    }
+
     /// Returns the path relative to the shard's directory.
     #[must_use]
     pub fn path(&self) -> SafePath<'_> {
@@ -48,7 +72,7 @@ impl Entry {
 
     /// Returns the names and values of the engine's labels, in order.
     pub fn labels(&self) -> impl ExactSizeIterator<Item = (&str, &str)> {
-        self.labels.iter().map(|label| (label.name(), label.value()))
+        self.label_refs().iter().map(|label| (label.name(), label.value()))
     }
 
     /// Returns the value of the first label with this name.
@@ -62,14 +86,14 @@ impl Entry {
         let flat = registration.flat.as_ref().map(|flat| flat.native());
         self.bytes == registration.bytes.to_native()
             && self.root == registration.root.native()
-            && (self.flat.is_none() || flat.is_none() || self.flat == flat)
+            && (self.flat().is_none() || flat.is_none() || self.flat() == flat)
     }
 
     /// Whether the registration adds nothing to this entry. Origin and times do not count: a registration that is
     /// repeated after a restart, or by another node, moves no bytes.
     pub(super) fn is_said_by(&self, registration: &ArchivedRegistration) -> bool {
         self.has_content_of(registration)
-            && (registration.flat.is_none() || self.flat.is_some())
+            && (registration.flat.is_none() || self.flat().is_some())
             && self.tier.0 == registration.tier.0
             && self.labels().eq(sorted(&registration.labels))
     }

@@ -130,7 +130,7 @@ impl EntryRecord {
             path: entry.path.to_string(),
             bytes: entry.bytes,
             root: entry.root,
-            flat: entry.flat,
+            flat: entry.flat(),
             tier: entry.tier.0,
             version: entry.version,
             origin: entry.origin,

@@ -4,7 +4,7 @@
 //! order, counts, paths and sessions. The caller may pass the parts one by one, with other work in between. The state
 //! exists only after the last part.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::rc::Rc;
 
@@ -14,7 +14,7 @@ use rkyv::rancor;
 use rkyv::util::AlignedVec;
 
 use super::command::Tier;
-use super::entry::Entry;
+use super::entry::{Entry, Extras};
 use super::fence::Fence;
 use super::format::{
     ArchivedEntryRecord, ArchivedHead, ArchivedLabelRecord, ArchivedPart, ArchivedSessionRecord,
@@ -23,6 +23,7 @@ use super::format::{
     ArchivedHeadWithChange, ArchivedHeadWithFence, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE,
     SNAPSHOT_VERSION, SessionRecord,
 };
+use super::keys::{ById, ByPath};
 use super::labels::{Carriers, LabelIndex, LabelRef};
 use super::path::{PathError, SafePath};
 use super::session::{Session, Sessions};
@@ -244,9 +245,9 @@ impl Installer {
         check("sessions", self.declared.sessions, self.found.sessions)?;
         let mut of_ids = self.of_ids;
         of_ids.sort_unstable_by_key(|(id, _)| id.number());
-        let by_id: BTreeMap<_, _> = of_ids.into_iter().collect();
+        let by_id: BTreeSet<_> = of_ids.into_iter().map(|(_, entry)| ById(entry)).collect();
         check("distinct segment ids", self.found.entries, by_id.len() as u64)?;
-        let by_path = self.entries.into_iter().map(|entry| (entry.shared_path(), entry)).collect();
+        let by_path = self.entries.into_iter().map(ByPath).collect();
         Ok(State {
             applied: self.index,
             last_change: self.last_change,
@@ -336,7 +337,7 @@ impl Installer {
             let entry = self.read_entry(record, &shared, &mut carried)?;
             self.found.bytes += entry.bytes; // ENTRIES_MAX * SEGMENT_BYTES_MAX fits
             self.found.entries += 1;
-            self.carriers.note(entry.id, &entry.labels);
+            self.carriers.note(entry.id, entry.label_refs());
             let entry = Rc::new(entry);
             self.of_ids.push((entry.id, Rc::clone(&entry)));
             self.entries.push(entry);
@@ -386,13 +387,12 @@ impl Installer {
             path: path.as_str().into(),
             bytes: record.bytes.to_native(),
             root: record.root.native(),
-            flat: record.flat.as_ref().map(|flat| flat.native()),
             tier: Tier(record.tier),
             version: record.version.to_native(),
             origin: record.origin.native(),
             sealed_at: record.sealed_at.native(),
             proposed_at: record.proposed_at.native(),
-            labels: labels.into(),
+            extras: Extras::new(record.flat.as_ref().map(|flat| flat.native()), labels.into()),
         })
     }
 

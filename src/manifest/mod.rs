@@ -21,6 +21,7 @@ mod fence;
 mod format;
 mod inline;
 mod install;
+mod keys;
 mod labels;
 #[cfg(test)]
 mod model;

@@ -247,7 +247,7 @@ fn note(entry: &super::entry::Entry) -> Note {
         path: entry.path().to_string(),
         bytes: entry.bytes,
         root: entry.root,
-        flat: entry.flat,
+        flat: entry.flat(),
         origin: entry.origin,
         sealed_at: entry.sealed_at,
         tier: entry.tier,

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::command::Tier;
-use super::entry::Entry;
+use super::entry::{Entry, Extras};
 use super::labels::LabelIndex;
 use super::validate::label_is_valid;
 use crate::ids::{Digest, LogIndex, NodeId, SegmentId, UnixNanos};
@@ -57,7 +57,7 @@ impl ReadableVersion {
             path: entry.path.to_string(),
             bytes: entry.bytes,
             root: entry.root,
-            flat: entry.flat,
+            flat: entry.flat(),
             tier: entry.tier.0,
             version: entry.version,
             origin: entry.origin,
@@ -77,18 +77,18 @@ impl ReadableVersion {
         let mut labels = LabelIndex::default();
         let retired = record.retired.into_iter().map(|record| {
             let valid = record.labels.iter().filter(|(name, value)| label_is_valid(name, value));
+            let shared = valid.map(|(name, value)| labels.share(name, value)).collect();
             let entry = Entry {
                 id: record.id,
                 path: record.path.into(),
                 bytes: record.bytes,
                 root: record.root,
-                flat: record.flat,
                 tier: Tier(record.tier),
                 version: record.version,
                 origin: record.origin,
                 sealed_at: record.sealed_at,
                 proposed_at: record.proposed_at,
-                labels: valid.map(|(name, value)| labels.share(name, value)).collect(),
+                extras: Extras::new(record.flat, shared),
             };
             (Rc::new(entry), record.until)
         });

@@ -177,7 +177,7 @@ impl SnapshotWriter {
     fn entries_part(&mut self, state: &State, after: Option<Arc<str>>) -> Part {
         let gone = self.gone.borrow();
         let start = after.as_deref().map_or(Unbounded, Excluded);
-        let here = state.by_path.range::<str, _>((start, Unbounded)).map(|(_, entry)| entry);
+        let here = state.after_path(after.as_deref());
         let gone = gone.range::<str, _>((start, Unbounded)).map(|(_, entry)| entry);
         let mut view = View {
             here: here.filter(|entry| entry.id.index <= self.index).peekable(),
@@ -192,7 +192,7 @@ impl SnapshotWriter {
                 self.step = Step::Entries { after: last };
                 break;
             }
-            let places = entry.labels.iter().map(|label| labels.place(label)).collect();
+            let places = entry.label_refs().iter().map(|label| labels.place(label)).collect();
             records.push(EntryRecord::new(entry, places));
             last = Some(entry.shared_path());
             view.pass();

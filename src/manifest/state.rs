@@ -6,13 +6,13 @@
 //! Entries never change, and their ids grow with the log. A snapshot of one index is therefore this state without the
 //! entries added later, plus those removed since (see `snapshot`). A write copies nothing but references to the latter.
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::ops::Bound::{Excluded, Unbounded};
 use std::rc::Rc;
-use std::sync::Arc;
 
 use super::entry::Entry;
 use super::fence::Fence;
+use super::keys::{ById, ByPath};
 use super::labels::LabelIndex;
 use super::path::SafePath;
 use super::session::{Session, Sessions};
@@ -30,8 +30,8 @@ pub struct State {
     /// Rights to change the manifest, and the log index since which they hold. 0 before the first fence.
     pub(super) fence: Fence,
     pub(super) fenced_at: LogIndex,
-    pub(super) by_path: BTreeMap<Arc<str>, Rc<Entry>>,
-    pub(super) by_id: BTreeMap<SegmentId, Rc<Entry>>,
+    pub(super) by_path: BTreeSet<ByPath>,
+    pub(super) by_id: BTreeSet<ById>,
     pub(super) labels: LabelIndex,
     pub(super) bytes_total: u64,
     pub(super) sessions: Sessions,
@@ -115,20 +115,20 @@ impl State {
     /// Returns the segment with this id. Returns `None` if the segment was deleted or updated.
     #[must_use]
     pub fn entry(&self, id: &SegmentId) -> Option<&Rc<Entry>> {
-        self.by_id.get(id)
+        self.by_id.get(id).map(|ById(entry)| entry)
     }
 
     /// Returns whether the applied entries have removed a segment. After a start, the disk may have segments of
     /// entries that are not applied yet. They are not listed, and not removed either.
     #[must_use]
     pub fn has_removed(&self, id: &SegmentId) -> bool {
-        id.index <= self.applied && !self.by_id.contains_key(id)
+        id.index <= self.applied && !self.by_id.contains(id)
     }
 
     /// Returns the segment at this path.
     #[must_use]
     pub fn by_path(&self, path: &str) -> Option<&Rc<Entry>> {
-        self.by_path.get(path)
+        self.by_path.get(path).map(|ByPath(entry)| entry)
     }
 
     /// Returns the segments after the path `after`, in byte order of their paths. A page has at most
@@ -141,7 +141,7 @@ impl State {
     /// Returns the segments after a path, in byte order of their paths.
     pub fn after_path(&self, after: Option<&str>) -> impl Iterator<Item = &Rc<Entry>> {
         let start = after.map_or(Unbounded, Excluded);
-        self.by_path.range::<str, _>((start, Unbounded)).map(|(_, entry)| entry)
+        self.by_path.range::<str, _>((start, Unbounded)).map(|ByPath(entry)| entry)
     }
 
     /// Returns the segments that carry a label, after an id and in order of ids.
@@ -152,7 +152,7 @@ impl State {
         after: Option<SegmentId>,
     ) -> impl Iterator<Item = &Rc<Entry>> {
         let found = self.labels.find(name, value, after);
-        found.map(|id| self.by_id.get(&id).expect("a carrier of a label is in the state"))
+        found.map(|id| self.entry(&id).expect("a carrier of a label is in the state"))
     }
 
     /// Returns the segments that carry a label, after the id `after` and in order of ids. A page has at most
@@ -171,7 +171,7 @@ impl State {
     /// Returns the segments after the id `after`, in order of their ids.
     pub fn entries(&self, after: Option<SegmentId>) -> impl Iterator<Item = &Rc<Entry>> {
         let start = after.map_or(Unbounded, Excluded);
-        self.by_id.range((start, Unbounded)).map(|(_, entry)| entry)
+        self.by_id.range::<SegmentId, _>((start, Unbounded)).map(|ById(entry)| entry)
     }
 
     /// Returns the open sessions.
@@ -188,18 +188,17 @@ impl State {
     pub(super) fn insert(&mut self, entry: Rc<Entry>) {
         self.bytes_total += entry.bytes;
         self.sum.add(&entry);
-        self.labels.add(entry.id, &entry.labels);
-        let other = self.by_id.insert(entry.id, Rc::clone(&entry));
-        assert!(other.is_none(), "segment {} is registered twice", entry.id);
-        let other = self.by_path.insert(entry.shared_path(), entry);
-        assert!(other.is_none(), "the path of {other:?} is taken");
+        self.labels.add(entry.id, entry.label_refs());
+        assert!(self.by_id.insert(ById(Rc::clone(&entry))), "segment {} is registered twice", entry.id);
+        let id = entry.id;
+        assert!(self.by_path.insert(ByPath(entry)), "the path of segment {id} is taken");
     }
 
     pub(super) fn remove(&mut self, entry: &Entry) {
         self.bytes_total -= entry.bytes;
         self.sum.remove(entry);
-        self.labels.remove(entry.id, &entry.labels);
-        let known = self.by_id.remove(&entry.id).is_some() && self.by_path.remove(&entry.path).is_some();
+        self.labels.remove(entry.id, entry.label_refs());
+        let known = self.by_id.remove(&entry.id) && self.by_path.remove(&*entry.path);
         assert!(known, "segment {} is not in the state", entry.id);
     }
 
@@ -211,22 +210,21 @@ impl State {
     pub(super) fn obstacle(&self, path: SafePath<'_>) -> Option<SegmentId> {
         let path = path.as_str();
         let below = self.by_path.range::<str, _>((Unbounded, Excluded(path))).next_back();
-        if let Some((below, _)) = below {
-            let shared = below.bytes().zip(path.bytes()).take_while(|(a, b)| a == b).count();
+        if let Some(ByPath(below)) = below {
+            let shared = below.path.bytes().zip(path.bytes()).take_while(|(a, b)| a == b).count();
             if path.as_bytes().get(shared) == Some(&b'/')
-                && let Some(entry) = self.by_path.get(&path[..shared])
+                && let Some(entry) = self.by_path(&path[..shared])
             {
                 return Some(entry.id);
             }
         }
-        let (above, entry) = self.by_path.range::<str, _>((Excluded(path), Unbounded)).next()?;
-        match above.strip_prefix(path)?.as_bytes() {
-            [b'/', ..] => Some(entry.id),
+        let above = self.after_path(Some(path)).next()?;
+        match above.path.strip_prefix(path)?.as_bytes() {
+            [b'/', ..] => Some(above.id),
             [byte, ..] if *byte < b'/' => {
                 let directory = format!("{path}/");
-                let (inside, entry) =
-                    self.by_path.range::<str, _>((Excluded(&*directory), Unbounded)).next()?;
-                inside.starts_with(&directory).then_some(entry.id)
+                let inside = self.after_path(Some(&directory)).next()?;
+                inside.path.starts_with(&directory).then_some(inside.id)
             }
             _ => None,
         }

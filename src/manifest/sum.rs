@@ -4,13 +4,13 @@
 //! The digest is the sum of one SHA-256 for each entry, so a change costs the same in a manifest of any size. It finds
 //! faults, and resists no attack: a peer that lies about it only harms itself.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
 use std::ops::Bound::{Excluded, Unbounded};
-use std::rc::Rc;
 
 use ring::digest::{SHA256, digest};
 
 use super::entry::Entry;
+use super::keys::ById;
 use super::state::State;
 use crate::ids::{Digest, LogIndex, SegmentId};
 
@@ -46,12 +46,13 @@ impl ManifestSum {
     }
 
     /// Adds up to `count` entries that the digest lacks.
-    fn add_unsummed(&mut self, by_id: &BTreeMap<SegmentId, Rc<Entry>>, count: usize) {
+    fn add_unsummed(&mut self, by_id: &BTreeSet<ById>, count: usize) {
         let Some((mut after, to)) = self.unsummed.take() else { return };
-        let mut left = by_id.range((Excluded(after), Unbounded)).take_while(|(id, _)| id.index <= to);
-        for (id, entry) in left.by_ref().take(count) {
+        let later = by_id.range::<SegmentId, _>((Excluded(after), Unbounded));
+        let mut left = later.take_while(|ById(entry)| entry.id.index <= to);
+        for ById(entry) in left.by_ref().take(count) {
             self.add(entry);
-            after = *id;
+            after = entry.id;
         }
         self.unsummed = left.next().map(|_| (after, to));
     }
@@ -145,13 +146,13 @@ fn lanes(entry: &Entry, bytes: &mut Vec<u8>) -> [u64; 4] {
         entry.tier.0.into(),
         entry.sealed_at.0,
         entry.proposed_at.0,
-        entry.flat.is_some().into(),
+        entry.flat().is_some().into(),
         entry.path.len() as u64,
-        entry.labels.len() as u64,
+        entry.labels().len() as u64,
     ];
     bytes.extend_from_slice(numbers.map(u64::to_le_bytes).as_flattened());
     bytes.extend_from_slice(&entry.root.0);
-    bytes.extend_from_slice(&entry.flat.unwrap_or_default().0);
+    bytes.extend_from_slice(&entry.flat().unwrap_or_default().0);
     bytes.extend_from_slice(entry.path.as_bytes());
     for (name, value) in entry.labels() {
         for text in [name, value] {

@@ -45,7 +45,7 @@ mod timer;
 mod wake_batch;
 mod write_scheduler;
 
-pub use beside::beside;
+pub use beside::{beside, release_freed_memory};
 pub use buffer::{Buffer, Slab, Span};
 pub use core::{Core, Turn, WeakCore};
 pub use errno::Errno;

@@ -410,7 +410,7 @@ fn segments(shard: &Shard, after: Option<&str>, limit: usize) -> SegmentPage {
         path: entry.path().as_str().to_owned(),
         bytes: entry.bytes,
         root: entry.root.to_string(),
-        sha256: entry.flat.map(|flat| flat.to_string()),
+        sha256: entry.flat().map(|flat| flat.to_string()),
         origin: entry.origin.0,
         version: entry.version,
         here: shard.is_here(entry),

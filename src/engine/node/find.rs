@@ -57,7 +57,7 @@ fn find_in(
         path: entry.path().as_str().to_owned(),
         bytes: entry.bytes,
         root: entry.root,
-        sha256: entry.flat,
+        sha256: entry.flat(),
         tier: entry.tier.0,
         labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
         version: entry.version,

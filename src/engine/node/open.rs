@@ -16,7 +16,7 @@ use crate::segment::{Ownership, StoreOptions};
 use crate::shard::{Addresses, HealthOptions, Shard, ShardParts};
 use crate::transfer::{Helper, ServeLimiter};
 use crate::transport::Transport;
-use crate::uring::{Core, Dir, MailReceiver, Notify, Priority};
+use crate::uring::{Core, Dir, MailReceiver, Notify, Priority, release_freed_memory};
 
 use crate::engine::capabilities;
 use crate::engine::generation::{GenerationSeat, enter, watch};
@@ -38,6 +38,9 @@ use crate::engine::root::layout::{beside, folder, group_place, text};
 use crate::engine::types::error::OpenError;
 use crate::engine::types::reply::Replier;
 use crate::engine::types::request::Request;
+
+/// Segments of a core from which the memory is released that its start has freed. That is about 40 bytes a segment.
+const LARGE_START_SEGMENTS: u64 = 100_000;
 
 /// Result of opening a core.
 #[derive(Debug)]
@@ -111,6 +114,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
         begin_shard(&parts, &admission, &shard);
         shards.insert(shard);
     }
+    release_after_large_start(&shards);
     let own = Rc::clone(&shards);
     let fetches = move || own.values().any(|shard| shard.is_fetching());
     let (cluster, helper) = (None, Rc::new(Helper::unless(fetches)));
@@ -154,6 +158,14 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
         }
     }
     Ok((node, address))
+}
+
+/// Releases the memory that a start with many segments has freed.
+fn release_after_large_start(shards: &OpenShards) {
+    let counts = shards.values().filter_map(|shard| shard.store().last_and_count());
+    if counts.map(|(_, count)| count).sum::<u64>() >= LARGE_START_SEGMENTS {
+        release_freed_memory();
+    }
 }
 
 /// Returns the identity and the generation of the root, both made or changed if that is due. The first core is open

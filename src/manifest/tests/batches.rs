@@ -73,7 +73,7 @@ fn m1_an_entry_has_all_that_was_said_and_is_found_by_path_id_and_label() {
     let id = SegmentId { index: LogIndex(2), ordinal: 0 };
     assert_eq!(effect.changes.ids().collect::<Vec<_>>(), [Some(id)]);
     let entry = shard.state.entry(&id).expect("registered");
-    assert_eq!((entry.bytes, entry.version, entry.flat), (300, 1, Some(Digest([9; 32]))));
+    assert_eq!((entry.bytes, entry.version, entry.flat()), (300, 1, Some(Digest([9; 32]))));
     assert_eq!(entry.labels().collect::<Vec<_>>(), [("database", "db"), ("measurement", "cpu")]);
     assert_eq!(entry.label("measurement"), Some("cpu"));
     assert_eq!(shard.state.by_path("db/cpu/1.parquet"), Some(entry));

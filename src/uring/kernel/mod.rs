@@ -12,6 +12,7 @@
 //! why. See kernel-notes/ring-setup.md and kernel-notes/cancellation.md.
 
 mod address;
+mod allocator;
 mod blocking;
 mod call;
 mod descriptors;
@@ -31,6 +32,7 @@ mod thread_ring;
 mod waits;
 mod wake;
 
+pub(super) use allocator::trim_heaps;
 pub use error::RingError;
 pub(crate) use mapped::flush_mappings;
 pub use ring::KernelRing;
