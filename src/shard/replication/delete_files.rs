@@ -68,6 +68,29 @@ impl Inner {
         }
     }
 
+    /// Lists the pins of a store that has opened without them, and removes those of deleted segments.
+    pub(in crate::shard) async fn remove_left_pins(self: Rc<Self>) {
+        if !self.wait_for_pins().await {
+            return;
+        }
+        let mut left = self.store.kept();
+        left.retain(|id| self.group().machine().borrow().has_removed(id));
+        left.into_iter().for_each(|id| self.remove(id));
+    }
+
+    /// Waits until the store knows the pins of earlier processes. Returns false if the shard stops first.
+    pub(in crate::shard) async fn wait_for_pins(&self) -> bool {
+        let mut rest = BACKOFF_FIRST;
+        while let Err(error) = self.store.list_pins().await {
+            tracing::warn!(%error, shard = %self.id, "the pins could not be listed yet");
+            if self.stops_within(rest).await {
+                return false;
+            }
+            rest.0 = BACKOFF_MAX.0.min(rest.0 * 2);
+        }
+        true
+    }
+
     /// Starts a task that removes a segment's file.
     pub(in crate::shard) fn remove_file(self: &Rc<Self>, id: SegmentId) {
         if self.replication.removing.borrow_mut().insert(id) {
