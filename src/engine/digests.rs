@@ -1,7 +1,7 @@
 //! Digests of files, read by ordinary system calls. The command line uses them, and engines that need a digest before
 //! they register a file.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{self, Read};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -37,8 +37,12 @@ pub(super) fn kernel_of(config: DigestConfig) -> Result<Kernel, OpenError> {
 /// # Errors
 /// The file cannot be read.
 pub fn tree_digest(path: &Path) -> io::Result<(Digest, u64)> {
+    tree_digest_of(open_regular(path)?)
+}
+
+pub(super) fn tree_digest_of(mut content: impl Read) -> io::Result<(Digest, u64)> {
     let mut hasher = TreeHasher::new(kernel());
-    each_chunk(path, |bytes| hasher.update(bytes))?;
+    each_chunk_of(&mut content, |bytes| hasher.update(bytes))?;
     let tree = hasher.finish();
     Ok((tree.root, tree.len))
 }
@@ -49,20 +53,20 @@ pub fn tree_digest(path: &Path) -> io::Result<(Digest, u64)> {
 /// The file cannot be read.
 pub fn flat_digest(path: &Path) -> io::Result<(Digest, u64)> {
     let (mut hasher, mut count) = (FlatHasher::new(), 0);
-    each_chunk(path, |bytes| {
+    each_chunk_of(&mut open_regular(path)?, |bytes| {
         count += bytes.len() as u64;
         hasher.update(bytes);
     })?;
     Ok((hasher.finish(), count))
 }
 
-fn each_chunk(path: &Path, take: impl FnMut(&[u8])) -> io::Result<()> {
+pub(super) fn open_regular(path: &Path) -> io::Result<File> {
     // Without `O_NONBLOCK`, opening a FIFO would wait for its other end. A device has no end.
-    let mut file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
+    let file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
     if !file.metadata()?.is_file() {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
     }
-    each_chunk_of(&mut file, take)
+    Ok(file)
 }
 
 pub(super) fn each_chunk_of(file: &mut impl Read, mut take: impl FnMut(&[u8])) -> io::Result<()> {

@@ -1,8 +1,9 @@
 //! Tests the errors of functions that work without a node: serving, pulling, verifying and rejoining.
 
 use std::fs::{self, OpenOptions};
+use std::io::IoSliceMut;
 use std::net::{SocketAddr, TcpListener};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;
 use std::thread;
@@ -12,6 +13,8 @@ use ringway::engine::{
     pull, rejoin, serve, verify_segments,
 };
 use ringway::ids::{NodeId, ShardId};
+use rustix::fs::{Advice, fadvise};
+use rustix::io::{ReadWriteFlags, preadv2};
 
 use crate::nodes::{Nodes, PATIENCE, SECRET, register, until};
 
@@ -168,4 +171,32 @@ fn a_root_that_cannot_rejoin_is_told_why_and_nothing_is_set_aside() {
     nodes.open(1);
     let is_ready = || nodes.engine(1).status().wait().expect("it runs").ready;
     until("all of it did no harm", is_ready);
+}
+
+/// Returns the segments' folder of a stopped node that has these files.
+fn stopped_with(nodes: &mut Nodes, names: &[String], content: &[u8]) -> PathBuf {
+    let shard = nodes.shard(1);
+    let last = names.iter().map(|name| register(&shard, name, content).index).max().expect("a file");
+    shard.wait_installed(last, PATIENCE).wait().expect("they are pinned");
+    nodes.stop(1);
+    shard.directory().to_owned()
+}
+
+#[test]
+fn verifying_leaves_no_pages_in_the_cache() {
+    const BYTES: usize = 8 << 20;
+    let mut nodes = Nodes::new(1);
+    let segments = stopped_with(&mut nodes, &["large".to_owned()], &vec![7; BYTES]);
+    let file = fs::File::open(segments.join("large")).expect("it is there");
+    let read = |at: usize, flags| preadv2(&file, &mut [IoSliceMut::new(&mut [0])], at as u64, flags);
+    if read(0, ReadWriteFlags::from_bits_retain(0x80)).is_err() {
+        return eprintln!("skipped: this kernel or file system lacks RWF_DONTCACHE");
+    }
+    fadvise(&file, 0, None, Advice::DontNeed).expect("advice is taken");
+    let found = verify_segments(&segments, |_| ()).expect("a directory");
+    assert_eq!((found.bytes, found.damaged), (BYTES as u64, Vec::new()));
+    // A read that misses the cache may load the pages after it, so the reads go backwards.
+    let mebibytes = (1..8).rev().map(|number| number << 20);
+    let cached = mebibytes.filter(|at| read(*at, ReadWriteFlags::NOWAIT).is_ok()).count();
+    assert!(cached < 4, "{cached} of 7 pages are cached");
 }

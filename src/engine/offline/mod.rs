@@ -6,4 +6,5 @@ pub(super) mod applied_index;
 pub(super) mod rejoin;
 pub(super) mod seal;
 pub(super) mod stopped_root;
+mod uncached;
 pub(super) mod verify;

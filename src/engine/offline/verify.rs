@@ -12,7 +12,8 @@ use std::path::{Path, PathBuf};
 use crate::ids::Digest;
 use crate::segment::{INVENTORY, Ownership, PRIVATE_FOLDER, Record, SegmentVersion, records_in};
 
-use crate::engine::digests::tree_digest;
+use crate::engine::digests::{open_regular, tree_digest_of};
+use crate::engine::offline::uncached::Uncached;
 use crate::engine::root::identity;
 use crate::engine::root::layout::beside;
 
@@ -185,7 +186,7 @@ fn look(segments: &Path, private: &Path, record: &Record) -> Option<Damage> {
         Ok(_) => {}
         Err(error) => return Some(unreadable(error)),
     }
-    match tree_digest(&path) {
+    match open_regular(&path).and_then(|file| tree_digest_of(Uncached::new(file))) {
         Ok((root, _)) if root == record.root => None,
         Ok((root, _)) => Some(Damage::Content { expected: record.root, found: root }),
         Err(error) => Some(unreadable(error)),
