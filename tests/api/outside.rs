@@ -200,3 +200,21 @@ fn verifying_leaves_no_pages_in_the_cache() {
     let cached = mebibytes.filter(|at| read(*at, ReadWriteFlags::NOWAIT).is_ok()).count();
     assert!(cached < 4, "{cached} of 7 pages are cached");
 }
+
+/// Regression test: the inventory was read again for each damaged file, so the time grew with the square of the files.
+#[test]
+fn verifying_many_damaged_files_reads_the_inventory_twice() {
+    let mut nodes = Nodes::new(1);
+    let names: Vec<String> = (0..40).map(|number| number.to_string()).collect();
+    let segments = stopped_with(&mut nodes, &names, b"content");
+    names.iter().for_each(|name| fs::write(segments.join(name), b"").expect("emptied"));
+    let inventory = fs::metadata(segments.with_file_name(".ringway/inventory")).expect("it is there").len();
+    let bytes_read = || {
+        let counts = fs::read_to_string("/proc/thread-self/io").ok()?;
+        counts.lines().next()?.strip_prefix("rchar: ")?.parse::<u64>().ok()
+    };
+    let Some(before) = bytes_read() else { return eprintln!("skipped: this kernel counts no reads") };
+    assert_eq!(verify_segments(&segments, |_| ()).expect("a directory").damaged.len(), names.len());
+    let read = bytes_read().expect("counted") - before;
+    assert!((inventory..3 * inventory).contains(&read), "{read} bytes; the inventory has {inventory}");
+}

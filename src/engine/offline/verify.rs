@@ -110,17 +110,15 @@ pub fn verify_segments(segments: &Path, mut tell: impl FnMut(u64)) -> io::Result
     let private = beside(segments).join(PRIVATE_FOLDER);
     let (records, cut) = inventory(&private)?;
     let mut verified = Verified::default();
-    let mut named = BTreeSet::new();
+    let (mut named, mut damaged) = (BTreeSet::new(), Vec::new());
     for record in records {
-        let found = look(segments, &private, &record);
-        if let Some(why) = found.filter(|_| is_still_held(&private, &record)) {
-            verified.damaged.push(Damaged { path: record.path.as_str().to_owned(), why });
-        }
+        damaged.extend(look(segments, &private, &record).map(|why| (record.clone(), why)));
         verified.segments += 1;
         verified.bytes += record.len;
         tell(record.len);
         named.insert(PathBuf::from(record.path.as_str()));
     }
+    verified.damaged = still_held(&private, damaged);
     if let Some(Cut { why, is_gone }) = cut {
         match count_others(segments, &named)? {
             0 if !is_gone => verified.inventory_cut = Some(why),
@@ -203,13 +201,19 @@ fn file_of(segments: &Path, private: &Path, record: &Record) -> Option<PathBuf> 
     pin.or(Some(named).filter(is_file))
 }
 
-/// Returns whether the inventory, read again, still has the record. A running node may have removed it meanwhile.
-fn is_still_held(private: &Path, record: &Record) -> bool {
-    match inventory(private) {
-        Ok((records, None)) => records.iter().any(|now| now.id == record.id && now.root == record.root),
-        // A damaged inventory does not tell that the segment was removed.
-        Ok((_, Some(_))) | Err(_) => true,
+/// Returns the damage of the segments that the inventory, read again, still has. A running node may have removed the
+/// others meanwhile.
+fn still_held(private: &Path, mut damaged: Vec<(Record, Damage)>) -> Vec<Damaged> {
+    // A damaged inventory does not tell that a segment was removed.
+    if !damaged.is_empty()
+        && let Ok((now, None)) = inventory(private)
+    {
+        let is_held = |record: &Record| {
+            now.binary_search_by_key(&record.id, |now| now.id).is_ok_and(|at| now[at].root == record.root)
+        };
+        damaged.retain(|(record, _)| is_held(record));
     }
+    damaged.into_iter().map(|(record, why)| Damaged { path: record.path.as_str().to_owned(), why }).collect()
 }
 
 impl fmt::Display for Damage {
