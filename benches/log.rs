@@ -2,12 +2,13 @@
 //! entries that share a flush.
 //!
 //! `cargo bench --features sim --bench log`. `RINGWAY_BENCH_DIR` chooses the directory, and with it the disk. A group
-//! of one member runs on the kernel's ring: append, write, fdatasync, commit and apply, without a network. The baseline
-//! of the same run is a plain file with one write and one fdatasync for each entry. The first line of the output
-//! describes the machine.
+//! of one member runs on the kernel's ring: append, write, fdatasync, commit and apply, without a network. The
+//! baselines of the same run have one write and one fdatasync for each entry: at the end of a plain file, and on blocks
+//! that are written already. The first line of the output describes the machine.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -101,6 +102,26 @@ fn plain_file(criterion: &mut Criterion, folder: &Path) {
     }
 }
 
+/// Measures the least that a commit can cost: no block has to be allocated, and the file's size stays.
+fn written_blocks(criterion: &mut Criterion, folder: &Path) {
+    const FILE_BYTES: usize = 16 << 20;
+    let file = File::create(folder.join("written")).expect("made");
+    // Larger writes would leave large pages in the cache, each of which a flush writes whole.
+    (0..FILE_BYTES as u64).step_by(4096).for_each(|at| file.write_all_at(&[0; 4096], at).expect("room"));
+    file.sync_all().expect("a sound disk");
+    for bytes in SIZES {
+        let (entry, mut offsets) = (vec![7; bytes], (0..FILE_BYTES as u64).step_by(bytes).cycle());
+        let mut benches = criterion.benchmark_group(format!("written blocks, entries of {bytes} bytes"));
+        benches.sample_size(10).measurement_time(Duration::from_secs(3)).throughput(Throughput::Elements(1));
+        benches.bench_function("write and fdatasync", |bench| {
+            bench.iter(|| {
+                file.write_all_at(&entry, offsets.next().expect("they repeat")).expect("room");
+                file.sync_data().expect("a sound disk");
+            });
+        });
+    }
+}
+
 fn main() {
     machine::print();
     let above = std::env::var_os("RINGWAY_BENCH_DIR").map_or_else(std::env::temp_dir, PathBuf::from);
@@ -108,6 +129,7 @@ fn main() {
     println!("directory: {}", above.display());
     let mut criterion = Criterion::default().configure_from_args();
     plain_file(&mut criterion, folder.path());
+    written_blocks(&mut criterion, folder.path());
     let group = folder.path().join("group");
     std::fs::create_dir(&group).expect("made");
     group_commit(&mut criterion, &group);

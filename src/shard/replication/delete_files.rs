@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::segment::DiskError;
-use crate::uring::{Core, Priority, sleep, timeout};
+use crate::uring::{Core, Priority, release_freed_memory, sleep, timeout};
 
 use crate::shard::context::{Inner, Shard};
 
@@ -73,6 +73,7 @@ impl Inner {
         if !self.wait_for_pins().await {
             return;
         }
+        release_freed_memory();
         let mut left = self.store.kept();
         left.retain(|id| self.group().machine().borrow().has_removed(id));
         left.into_iter().for_each(|id| self.remove(id));
