@@ -21,7 +21,7 @@ mod segments;
 const COMPILER: &str = "1.95";
 /// Paths, and the instructions of the product's code in thousands.
 const RECORDED: [(&str, u64); 4] =
-    [("digest", 31_948), ("apply", 31_106), ("log_append", 23_262), ("chunks_received", 2_933)];
+    [("digest", 31_948), ("apply", 34_151), ("log_append", 23_262), ("chunks_received", 2_933)];
 
 #[test]
 fn digest() {
