@@ -1,9 +1,10 @@
-//! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, and 6 is 9ccd269. Every root opens with all of its
-//! content, and its nodes continue from their last state.
+//! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, and 8 is 74a73b1. Every root opens
+//! with all of its content, and its nodes continue from their last state.
 
 use std::fs;
 use std::io::Read;
 use std::path::Path;
+use std::time::Duration;
 
 use ringway::engine::{
     BootstrapError, Engine, Event, EventCursor, EventKind, SegmentRef, Shard, Ticket, block_on,
@@ -11,25 +12,28 @@ use ringway::engine::{
 };
 
 use super::make::{
-    LARGE_BYTES, PATIENCE, PULLED, SECRET, config, content, holds, manifest, never, open, pull_to, seal,
-    served, shard, until,
+    APPEND_BYTES, GROWING, LARGE_BYTES, PATIENCE, PULLED, SECRET, config, content, holds, manifest, never,
+    open, pull_to, seal, served, shard, until,
 };
 use super::unpacked::Unpacked;
 
-const ONE: [&[u8]; 3] = [
+const ONE: [&[u8]; 4] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
+    include_bytes!("roots/8/one.roots"),
 ];
-const THREE: [&[u8]; 3] = [
+const THREE: [&[u8]; 4] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
+    include_bytes!("roots/8/three.roots"),
 ];
-const PULL: [&[u8]; 3] = [
+const PULL: [&[u8]; 4] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
+    include_bytes!("roots/8/pull.roots"),
 ];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.
@@ -167,6 +171,39 @@ fn continues(packed: &[u8]) {
     }
     let fetched = engines[2].status().wait().expect("it runs").shards[0].bytes_fetched;
     assert!(fetched < LARGE_BYTES as u64 - 1024 * 1024, "what had come is not fetched again: {fetched}");
+    engines.into_iter().for_each(Engine::shut_down);
+}
+
+/// Removes the bytes that only the logs and the records of growing files have made durable, as a power cut may.
+fn lose_unflushed(shard: &Path) {
+    let _landed_or_not = fs::remove_file(shard.join("segments/small"));
+    let files =
+        |folder: &str| fs::read_dir(shard.join(folder)).expect("readable").flatten().map(|it| it.path());
+    files(".ringway/staging").for_each(|path| fs::remove_file(path).expect("removed"));
+    let copy = files(".ringway/tails").find(|path| path.extension().is_some_and(|end| end == "data"));
+    let copy = fs::File::options().write(true).open(copy.expect("a replica has a copy")).expect("opened");
+    copy.set_len(19 * APPEND_BYTES as u64).expect("cut");
+}
+
+#[test]
+fn small_files_come_from_the_log_and_last_appends_from_their_records() {
+    let scene = Unpacked::new(include_bytes!("roots/8/unflushed.roots"), 3);
+    // Node 1 has written both files, and stays down.
+    let engines = [2, 3].map(|node| {
+        lose_unflushed(&scene.path().join(format!("node-{node}/shard-0000")));
+        open(config(scene.path(), node, 3))
+    });
+    for engine in &engines {
+        let first = shard(engine, 0);
+        until("the small file is here", || holds(&first, 1));
+        whole(&first);
+        let (mut reader, mut found) = (first.follow_tail(GROWING), Vec::new());
+        until("the reader has all appends", || {
+            found.extend(block_on(reader.next(Duration::from_millis(100))).expect("no gap").bytes);
+            found.len() >= 20 * APPEND_BYTES
+        });
+        assert!(found == content(GROWING, 20 * APPEND_BYTES));
+    }
     engines.into_iter().for_each(Engine::shut_down);
 }
 

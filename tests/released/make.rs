@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write;
 use std::fs;
-use std::io::{self, Read};
+use std::io::{self, Read, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream};
 use std::num::NonZeroU16;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use std::time::{Duration, Instant};
 use ringway::config::{NodeConfig, RaftConfig, Rates};
 use ringway::engine::{
     Ask, Change, Durability, Engine, EventCursor, PullError, PullOptions, Sealed, ServeOptions, Shard,
-    flat_digest, pull, serve,
+    TailOptions, flat_digest, pull, serve,
 };
 use ringway::ids::{ClusterId, NodeId, ShardId};
 
@@ -32,9 +32,13 @@ pub const LARGE_BYTES: usize = 5 * 1024 * 1024 + 77;
 /// Files of the pulled directory, with their sizes.
 pub const PULLED: [(&str, usize); 5] =
     [("empty", 0), ("a/small", 100), ("a/page", 4096), ("b/c/ü 漢字", 70_000), ("large", LARGE_BYTES)];
+/// Path of the growing file. Each of its appends has `APPEND_BYTES`.
+pub const GROWING: &str = "wal/1.log";
+/// See `GROWING`.
+pub const APPEND_BYTES: usize = 100;
 
 type Scene = (&'static str, fn(&Path));
-const SCENES: [Scene; 3] = [("one", one), ("three", three), ("pull", pulled)];
+const SCENES: [Scene; 4] = [("one", one), ("three", three), ("pull", pulled), ("unflushed", unflushed)];
 /// Environment variable that tells the child process the name of its scene and its folder.
 const SCENE: &str = "RELEASED_SCENE";
 /// Environment variable with the folder for the packed scenes.
@@ -210,6 +214,24 @@ fn three(dir: &Path) {
     first.enqueue(Change::Update(sealed(&first, "from-1/0", 2))).wait().expect("queued");
     first.enqueue(Change::delete("from-1/1", "compacted")).wait().expect("queued");
     assert_eq!(first.registrar().wait().expect("it runs").depth, 6);
+}
+
+/// Runs three nodes of level 8 or higher. Their logs have a small file, and their records the end of a growing one.
+fn unflushed(dir: &Path) {
+    let nodes: Vec<_> = (1..=3).map(|node| open(config(dir, node, 3))).collect();
+    nodes[0].bootstrap().wait().expect("founded");
+    let is_raised = |engine: &Engine| engine.level().wait().is_ok_and(|found| found.level >= 8);
+    until("all know the level", || nodes.iter().all(is_raised));
+    let first = shard(&nodes[0], 0);
+    let tail = first.open_tail(GROWING, TailOptions::default().within(PATIENCE)).wait().expect("a quorum");
+    let mut file = fs::File::options().append(true).open(first.directory().join(GROWING)).expect("opened");
+    for (count, append) in (1..).zip(content(GROWING, 20 * APPEND_BYTES).chunks(APPEND_BYTES)) {
+        file.write_all(append).expect("written");
+        tail.advance(count * APPEND_BYTES as u64);
+        assert_eq!(tail.wait_durable(3, PATIENCE).wait(), Ok(3));
+    }
+    first.register(sealed(&first, "small", 1), ask(Durability::Committed)).wait().expect("committed");
+    std::process::exit(0);
 }
 
 /// Creates a served directory with the source's cache, a complete destination, and one whose pull was interrupted.

@@ -2,7 +2,7 @@
 //!
 //! Unpacked files have other inode numbers than the released build recorded. A node would refuse the root as a copy,
 //! and would read every segment again. So this module writes the present numbers to the two kinds of files that have
-//! them. Its layout is that of levels 1 to 5 (docs/formats.md, 9 and 10).
+//! them. Its layout is that of levels 1 to 8 (docs/formats.md, 9 and 10).
 //!
 //! One number stays as it was, in the map of a partly landed segment. That map also names the boot of the machine. So a
 //! node never trusts it after the machine has restarted, and does not trust it here either.
@@ -82,6 +82,9 @@ fn rebind_inventory(path: &PathBuf, inodes: &Inodes) {
     let device = fs::metadata(path).expect("it exists").dev();
     let device = u64::from(libc::major(device)) << 32 | u64::from(libc::minor(device));
     let mut bytes = fs::read(path).expect("readable");
+    if bytes.is_empty() {
+        return; // the node had recorded nothing yet
+    }
     assert!(bytes.starts_with(b"RWINVENT\x02\0\0\0"), "an inventory of version 2");
     let mut rest = &mut bytes[16..];
     while !rest.is_empty() {
