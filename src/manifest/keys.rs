@@ -1,7 +1,7 @@
 //! Entries as members of ordered sets.
 //!
-//! A member finds its key in the entry, so a tree needs 8 bytes for it. A map with a key of its own needs 24. Trees that
-//! grow at their end are half empty, which doubles both figures.
+//! A member finds its key in the entry, so a tree needs 8 bytes for it. A map with a key of its own needs 24. Trees
+//! that grow at their end are half empty, which doubles both figures.
 
 use std::borrow::Borrow;
 use std::cmp::Ordering;
