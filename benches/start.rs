@@ -11,7 +11,7 @@
 //! - write: a new file is registered
 //!
 //! The starts alternate between those after an orderly stop and those after a process that ended without one. The
-//! memory is read when it no longer changes, because a node lists its pins after it has opened.
+//! memory is read when it no longer changes.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader};

@@ -3,8 +3,6 @@
 
 use std::rc::Rc;
 
-use futures_util::future::join;
-
 use crate::ids::Nanos;
 use crate::limits::READY_LAG;
 use crate::uring::{sleep, timeout};
@@ -43,8 +41,8 @@ impl Inner {
                     self.replication.due.set(Some(index));
                     self.readers.borrow_mut().begin_at(index);
                     self.changed.notify();
-                    join(self.sweep_drafts(), self.keep_due()).await;
-                    return;
+                    self.sweep_drafts().await;
+                    return self.keep_due().await;
                 }
                 Err(error) => tracing::trace!(%error, shard = %self.id, "not caught up yet"),
             }
@@ -67,9 +65,6 @@ impl Inner {
     /// Releases the files that an earlier process has digested and not registered. By now, all committed proposals of
     /// that process are applied, and their files are pinned. Waits for a moment without a registration first.
     async fn sweep_drafts(&self) {
-        if !self.wait_for_pins().await {
-            return;
-        }
         let is_quiet = || {
             (self.proposals.preparing.get() == 0 && self.replication.pinning.borrow().is_empty())
                 .then_some(())
