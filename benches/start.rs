@@ -1,17 +1,14 @@
 //! Measures how soon a node with many files answers after its start, and how much memory it takes.
 //!
-//! `cargo bench --bench start -- --files 1000000 [--bytes 64] [--rounds 5] [--dir DIR] [--first N]`
+//! `cargo bench --bench start -- --files 1000000 [--bytes 64] [--rounds 5] [--dir DIR]`
 //!
 //! One node with one shard registers the files, a thousand at a time, and stops. A DIR that has the node's root already
-//! is used again. With `--first`, that root gets the files from this number on.
-//!
-//! Each start is a new process, whose time runs from before the process is created:
+//! is used again. Each start is a new process, whose time runs from before the process is created:
 //! - open: the call that opens the node has returned
 //! - read: a file was opened by its path
 //! - write: a new file is registered
 //!
-//! The starts alternate between those after an orderly stop and those after a process that ended without one. The
-//! memory is read when it no longer changes.
+//! The starts alternate between those after an orderly stop and those after a process that ended without one.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader};
@@ -41,13 +38,11 @@ fn main() -> Result<(), Failure> {
     let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
     let temporary = tempfile::tempdir()?;
     let (mut dir, mut files, mut bytes, mut rounds) = (temporary.path().to_owned(), 10_000, 64, 5);
-    let mut first = None;
     while let Some(argument) = arguments.next() {
         let value = arguments.next().ok_or(format!("{argument} wants a value"))?;
         match argument.as_str() {
             "--dir" => dir = PathBuf::from(value),
             "--files" => files = value.parse()?,
-            "--first" => first = Some(value.parse()?),
             "--bytes" => bytes = value.parse()?,
             "--rounds" => rounds = value.parse()?,
             // The benchmark gives this to the processes that it starts.
@@ -59,8 +54,8 @@ fn main() -> Result<(), Failure> {
         }
     }
     machine::print();
-    if first.is_some() || !dir.join("node-1").exists() {
-        fill(&dir, first.unwrap_or(0), files, bytes)?;
+    if !dir.join("node-1").exists() {
+        fill(&dir, files, bytes)?;
     }
     let (mut stopped, mut crashed) = (Vec::new(), Vec::new());
     for _ in 0..rounds {
@@ -87,30 +82,25 @@ fn options() -> ChangeOptions {
     ChangeOptions { timeout: PATIENCE, ..ChangeOptions::default() }
 }
 
-/// Founds the node unless it exists, and registers files. Prints time and memory after each tenth of them.
-fn fill(dir: &Path, from: usize, files: usize, bytes: usize) -> Result<(), Failure> {
-    let is_new = !dir.join("node-1").exists();
-    if is_new {
-        std::fs::create_dir_all(dir)?;
-        std::fs::write(dir.join("address"), cluster::addresses(1)?[0].to_string())?;
-    }
+/// Founds the node and registers its files. Prints time and memory after each tenth of them.
+fn fill(dir: &Path, files: usize, bytes: usize) -> Result<(), Failure> {
+    std::fs::create_dir_all(dir)?;
+    std::fs::write(dir.join("address"), cluster::addresses(1)?[0].to_string())?;
     let (engine, shard) = open(dir)?;
-    if is_new {
-        engine.bootstrap().wait()?;
-    }
-    for number in from..files {
+    engine.bootstrap().wait()?;
+    for number in 0..files {
         let file = shard.directory().join(path(number));
-        if let Some(folder) = file.parent().filter(|_| number % BATCH == 0 || number == from) {
+        if let Some(folder) = file.parent().filter(|_| number % BATCH == 0) {
             std::fs::create_dir_all(folder)?;
         }
         std::fs::write(file, cluster::noise(number as u64, bytes))?;
     }
     rustix::fs::syncfs(std::fs::File::open(dir)?)?;
     let begun = Instant::now();
-    for first in (from..files).step_by(BATCH) {
+    for first in (0..files).step_by(BATCH) {
         let end = files.min(first + BATCH);
         let changes = (first..end).map(|number| Change::register(path(number))).collect();
-        let done = shard.batch(changes, options()).wait().map_err(|error| error.to_string())?;
+        let done = shard.batch(changes, options()).wait()?;
         if end * 10 / files > first * 10 / files {
             shard.wait_installed(done.index, PATIENCE).wait()?;
             println!("{end} files after {:.1} s, {}", begun.elapsed().as_secs_f64(), memory()?);
@@ -131,7 +121,7 @@ fn start(dir: &Path, stops: bool) -> Result<(), Failure> {
     let done = shard.register(NewSegment::at(new), options()).wait()?;
     println!();
     shard.wait_installed(done.index, PATIENCE).wait()?;
-    println!("{}", settled_memory()?);
+    println!("{}", memory()?);
     if stops {
         engine.shut_down();
     }
@@ -160,17 +150,6 @@ fn print(what: &str, starts: &[(Vec<Duration>, String)]) {
         print!(" {step} {:.0} ({:.0}) ms,", quantile::millis(&times, 0.5), quantile::millis(&times, 1.0));
     }
     println!(" {memory}");
-}
-
-/// Returns the memory once it has stayed the same for two seconds.
-fn settled_memory() -> Result<String, Failure> {
-    loop {
-        let before = memory()?;
-        std::thread::sleep(Duration::from_secs(2));
-        if memory()? == before {
-            return Ok(before);
-        }
-    }
 }
 
 fn memory() -> Result<String, Failure> {
