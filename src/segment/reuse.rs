@@ -3,7 +3,8 @@
 //!
 //! The source is digested again first. Its identity shows that no process has written to it, but not that the disk
 //! still returns the written bytes. So the store that lands a file has verified it, and one damaged file does not
-//! become two. A large source is read with direct I/O, because the page cache may have content that the disk has lost.
+//! become two. The source is read with direct I/O whatever its size, because the page cache may have content that the
+//! disk has lost. Otherwise two damaged names of one file would each count as repaired by a link to the other.
 
 use std::fmt;
 use std::rc::Rc;
@@ -65,6 +66,34 @@ struct Source {
     direct: bool,
 }
 
+impl Source {
+    /// Opens the file again so that reads bypass the page cache, unless the file system does not allow that.
+    async fn uncached(self) -> Result<Self, ReadError> {
+        if self.direct {
+            return Ok(self);
+        }
+        let options = OpenOptions { direct: true, ..OpenOptions::default() };
+        let opened = async { self.folder().await?.open(self.path.name(), options).await };
+        let file = match opened.await {
+            Ok(file) => file,
+            Err(Errno::INVALID | Errno::NOT_SUPPORTED) => return Ok(self),
+            Err(errno) => return Err(failed(Doing::Open, &self.path)(errno).into()),
+        };
+        let found = identity_of(&file, self.path.as_str()).await?;
+        if found != self.identity {
+            return Err(ReadError::Changed { expected: self.identity, found: Some(found) });
+        }
+        Ok(Self { file, direct: true, ..self })
+    }
+
+    async fn folder(&self) -> Result<Dir, Errno> {
+        match self.path.folder() {
+            "" => Ok(self.root.clone()),
+            folder => self.root.open_dir(folder).await,
+        }
+    }
+}
+
 impl Store {
     /// Returns a file of this store that should have this content, and that Ringway owns.
     #[must_use]
@@ -87,9 +116,11 @@ impl Store {
         let Some(record) = self.source_of(want) else { return Ok(None) };
         let (file, direct) = self.open_checked(&record, false).await?;
         let Record { path, identity, .. } = record.clone();
-        let source = Source { root: self.0.segments.clone(), path, identity, file, direct };
+        let source =
+            Source { root: self.0.segments.clone(), path, identity, file, direct }.uncached().await?;
         let chunks = self.0.digested(want, &source).await;
-        if matches!(chunks, Err(ReadError::Damaged { .. })) {
+        let is_unreadable = matches!(&chunks, Err(ReadError::Disk(error)) if error.errno.is_unreadable());
+        if is_unreadable || matches!(chunks, Err(ReadError::Damaged { .. })) {
             self.suspect(&record);
         }
         let chunks = chunks?;
@@ -115,7 +146,7 @@ impl Store {
         if found != identity {
             return Err(ReadError::Changed { expected: identity, found: Some(found) }.into());
         }
-        let source = Source { root, path, identity, file, direct };
+        let source = Source { root, path, identity, file, direct }.uncached().await?;
         let chunks = self.0.digested(want, &source).await?;
         self.share(want, chunks, source).await
     }
@@ -217,11 +248,7 @@ impl Inner {
         }
         drop(file);
         self.unlink_staged(stem).await?;
-        let folder = match source.path.folder() {
-            "" => Ok(source.root.clone()),
-            folder => source.root.open_dir(folder).await,
-        };
-        let folder = folder.map_err(failed(Doing::Open, &source.path))?;
+        let folder = source.folder().await.map_err(failed(Doing::Open, &source.path))?;
         if folder.link(source.path.name(), staging, &name).await.is_err() {
             return Ok(None); // too many links, another file system, links are refused, or the name is gone
         }

@@ -126,3 +126,41 @@ fn p10_content_that_has_rotted_or_was_changed_is_shared_with_nobody_and_counts_n
         assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty());
     }
 }
+
+/// A small file is read through the page cache, which keeps the content that the disk has lost.
+#[test]
+fn p10_damage_beneath_the_page_cache_is_not_shared_and_repairs_nothing() {
+    for (is_unreadable, is_repair) in [(false, false), (false, true), (true, false), (true, true)] {
+        let disk = DiskOptions { reflink: false, ..DiskOptions::default() };
+        let (mut sim, node, core, store) =
+            store_on(22, SimOptions { disk, ..SimOptions::default() }, Ownership::Ours);
+        let first = segment(1, "a.seg", 5000);
+        let second = of_bytes(2, "deep/b.seg", first.bytes.to_vec());
+        let (ours, one, other) = (store.clone(), first.clone(), second.clone());
+        sim.block_on(&core, async move {
+            land(&ours, &one).await;
+            if is_repair {
+                let shared = link(&ours, &other.want).await.expect("sound").expect("held");
+                assert_eq!(shared.1, Some(Shared::Linked));
+            }
+            assert!(reads_as(&ours, &one).await);
+        });
+        match is_unreadable {
+            true => sim.host(node).disk.make_unreadable(&first.file(), 5),
+            false => assert!(sim.host(node).disk.rot(&first.file(), 5, 4)),
+        }
+        let (ours, wanted) = (store.clone(), second.want.clone());
+        let spare = store.spare(first.want.root, first.want.len).expect("held");
+        let refused = sim.block_on(&core, async move {
+            assert!(reads_as(&ours, &first).await, "the cache hides the damage");
+            if is_repair {
+                ours.stage_damaged(wanted.id).await.expect("nothing is copied");
+            }
+            [ours.link_spare(&wanted, &spare).await.map(drop), link(&ours, &wanted).await.map(drop)]
+        });
+        for refused in refused {
+            assert!(matches!(refused, Err(LinkError::Read(_))), "{is_unreadable} {is_repair}: {refused:?}");
+        }
+        assert_eq!(store.held().count(), 0, "the source counts no more");
+    }
+}
