@@ -4,6 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 
+mod cargo;
+
 const ROOT: &str = env!("CARGO_MANIFEST_DIR");
 
 fn told(output: &Output) -> String {
@@ -25,7 +27,7 @@ fn has(program: &str) -> bool {
 fn library() -> PathBuf {
     let test = std::env::current_exe().expect("this test");
     let target = test.ancestors().nth(3).expect("the folder of all profiles");
-    let done = Command::new(env!("CARGO"))
+    let done = cargo::command()
         .current_dir(ROOT)
         .args(["rustc", "--lib", "--crate-type", "cdylib", "--features", "capi"])
         .args(["--config", "profile.dev.package.ringway.opt-level=0", "--target-dir"])

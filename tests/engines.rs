@@ -2,6 +2,7 @@
 //! skipped.
 
 mod binary;
+mod cargo;
 #[path = "engines/parquet.rs"]
 mod parquet;
 #[path = "engines/rocksdb.rs"]

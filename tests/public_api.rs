@@ -14,6 +14,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
+mod cargo;
 #[path = "public_api/listing.rs"]
 mod listing;
 #[path = "public_api/types.rs"]
@@ -37,7 +38,7 @@ fn listed(command: &mut Command, json: &Path) -> Listing {
 
 fn today() -> Listing {
     let target = Path::new(env!("CARGO_TARGET_TMPDIR")).parent().expect("the target folder");
-    let mut command = Command::new(env!("CARGO"));
+    let mut command = cargo::command();
     command.args(["rustdoc", "--quiet", "--lib", "--target-dir"]).arg(target).arg("--").args(JSON);
     listed(command.env("RUSTDOC", rustdoc()), &target.join("doc/ringway.json"))
 }

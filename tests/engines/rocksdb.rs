@@ -16,7 +16,7 @@ fn rocksdb_opens_the_copy_of_a_checkpoint_that_a_replica_has() {
     let database = dir.path().join("database");
     // With these features, the library is the one that the tests have built already.
     let package = ["run", "-q", "-p", "ringway-rocksdb-example", "--features", "ringway/sim,ringway/daemon"];
-    let mut example = Command::new(env!("CARGO"));
+    let mut example = crate::cargo::command();
     example.args(package).arg("--").arg(&database).current_dir(env!("CARGO_MANIFEST_DIR"));
     let output = example.output().expect("cargo runs");
     let text = String::from_utf8_lossy(&output.stdout);
