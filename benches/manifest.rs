@@ -3,13 +3,17 @@
 //! `cargo bench --features sim --bench manifest` uses 100,000 entries, and with `RINGWAY_BENCH_MILLION=1` a million
 //! too. The entries look like Arc's: a path of about 70 bytes, three labels, a flat digest. The first line of the
 //! output describes the machine.
+//!
+//! With `RINGWAY_BENCH_FULL=1`, a manifest is only filled up to its limit, which takes some 6 GiB of memory. The run
+//! fails unless the manifest refuses one more entry.
 
 use std::hint::black_box;
 use std::time::{Duration, Instant};
 
 use criterion::{BatchSize, BenchmarkId, Criterion, Throughput};
 use ringway::ids::{Digest, LogIndex, SegmentId, SessionId, UnixNanos};
-use ringway::manifest::{Batch, Command, Installer, Operation, State, difference};
+use ringway::limits::ENTRIES_MAX;
+use ringway::manifest::{Batch, Command, Installer, Operation, Outcome, Reason, Refusal, State, difference};
 
 use segments::registration;
 
@@ -146,8 +150,33 @@ fn measure(criterion: &mut Criterion, count: u64) {
     group.finish();
 }
 
+/// Checks that a full manifest refuses a batch with a new path as a whole, and still takes all other changes.
+fn at_the_limit() {
+    let full = ENTRIES_MAX as u64;
+    let mut state = figures(full);
+    let mut apply = |operations| {
+        let index = state.applied().0 + 1;
+        let outcome = state.apply(LogIndex(index), &batch(index - 2, operations)).outcome;
+        assert_eq!(state.len(), ENTRIES_MAX);
+        outcome
+    };
+    let register = |number| Operation::Register(registration(number));
+    let delete = || Operation::Delete { path: registration(0).path, reason: String::new() };
+    let refusal = Refusal::Operation { ordinal: 2, reason: Reason::ManifestFull };
+    assert_eq!(apply(vec![delete(), register(full), register(full + 1)]), Outcome::Refused(refusal));
+    println!("{full} entries: one more is refused: {refusal}");
+    let mut update = registration(1);
+    update.root = Digest([1; 32]);
+    let outcome = apply(vec![register(2), Operation::Update(update), delete(), register(full)]);
+    assert!(matches!(outcome, Outcome::Applied { changed: 3, unchanged: 1, .. }), "{outcome:?}");
+    println!("{full} entries: a repetition, an update, and a new entry after a deletion are applied");
+}
+
 fn main() {
     machine::print();
+    if std::env::var_os("RINGWAY_BENCH_FULL").is_some() {
+        return at_the_limit();
+    }
     let mut criterion = Criterion::default().configure_from_args();
     measure(&mut criterion, 100_000);
     if std::env::var_os("RINGWAY_BENCH_MILLION").is_some() {
