@@ -8,7 +8,8 @@
 //! - read: a file was opened by its path
 //! - write: a new file is registered
 //!
-//! The starts alternate between those after an orderly stop and those after a process that ended without one.
+//! The starts alternate between those after an orderly stop and those after a process that ended without one. The
+//! memory is read when it no longer changes, because a node lists its pins after it has opened.
 
 use std::error::Error;
 use std::io::{BufRead, BufReader};
@@ -121,7 +122,7 @@ fn start(dir: &Path, stops: bool) -> Result<(), Failure> {
     let done = shard.register(NewSegment::at(new), options()).wait()?;
     println!();
     shard.wait_installed(done.index, PATIENCE).wait()?;
-    println!("{}", memory()?);
+    println!("{}", settled_memory()?);
     if stops {
         engine.shut_down();
     }
@@ -150,6 +151,17 @@ fn print(what: &str, starts: &[(Vec<Duration>, String)]) {
         print!(" {step} {:.0} ({:.0}) ms,", quantile::millis(&times, 0.5), quantile::millis(&times, 1.0));
     }
     println!(" {memory}");
+}
+
+/// Returns the memory once it has stayed the same for two seconds.
+fn settled_memory() -> Result<String, Failure> {
+    loop {
+        let before = memory()?;
+        std::thread::sleep(Duration::from_secs(2));
+        if memory()? == before {
+            return Ok(before);
+        }
+    }
 }
 
 fn memory() -> Result<String, Failure> {

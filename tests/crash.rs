@@ -13,6 +13,7 @@ mod crash {
     mod failing_disk;
     mod held;
     mod landing;
+    mod late_listing;
     mod owned;
     mod partial;
     mod pins;

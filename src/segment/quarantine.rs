@@ -335,6 +335,7 @@ impl Inner {
     /// Removes all pins of a segment.
     pub(super) async fn drop_pins(&self, id: SegmentId) -> Result<(), DiskError> {
         self.held_open.borrow_mut().remove(&id);
+        self.list_pins().await?;
         let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
         for stem in pinned {
             self.folders.pins.remove(&stem.to_string()).await.map_err(failed(Doing::Unlink, stem))?;

@@ -30,6 +30,7 @@ use super::landing::folder_sync::FolderSync;
 use super::landing::land::Step;
 use super::locks::Locks;
 use super::path::{PRIVATE_FOLDER, RelativePath};
+use super::pins::listing::PinListing;
 use super::pins::unregistered::Drafts;
 use super::private_names::SegmentVersion;
 use super::staging::staging_file::Staging;
@@ -107,6 +108,7 @@ pub(super) struct Inner {
     pub(super) segments: Dir,
     pub(super) folders: PrivateFolders,
     pub(super) inventory: Inventory,
+    pub(super) pin_listing: PinListing,
     /// Versions that have data in `staging/`.
     pub(super) staged: RefCell<BTreeSet<SegmentVersion>>,
     /// Open files of the engine for which no link could be made.
@@ -281,7 +283,7 @@ impl Store {
         let places = match record.owner {
             Ownership::Engine => vec![pin(), named],
             // An engine may have put its next file under the name of a deleted segment that is kept for readers.
-            Ownership::Ours if self.0.inventory.table().is_pinned(&record.stem()) => vec![pin(), named],
+            Ownership::Ours if self.0.may_be_pinned(&record.stem()) => vec![pin(), named],
             Ownership::Ours => vec![named],
         };
         Some((places, record.identity))

@@ -40,7 +40,7 @@ impl Shard {
     /// Opens a shard. It waits for its group until [`start`](Self::start) is called.
     ///
     /// # Errors
-    /// The event files cannot be read or written.
+    /// The event files cannot be read or written, or the pins cannot be listed.
     pub async fn open(parts: ShardParts) -> Result<Self, StartError> {
         let ShardParts { id, node, incarnation, store, transport, addresses, desk, .. } = parts;
         let ShardParts { journal, gate, derive_page, health, .. } = parts;
@@ -52,6 +52,10 @@ impl Shard {
         let health = HealthState::new(health, load_times(&journal).await);
         let readable = record::load(&journal).await;
         let was_readable = readable.is_some();
+        if readable.as_ref().is_some_and(|readable| !readable.retired.is_empty()) {
+            // The files that readers still need may have nothing but their pins.
+            store.list_pins().await.map_err(StartError::Segments)?;
+        }
         let readers = readable.map(|readable| record::restore(readable, &store)).unwrap_or_default();
         Ok(Self(Rc::new(Inner {
             id,
@@ -227,5 +231,8 @@ impl Inner {
         drop(core.spawn(Priority::Bulk, Rc::clone(self).write_times_forever()));
         drop(core.spawn(Priority::Bulk, Rc::clone(self).heal_found()));
         drop(core.spawn(Priority::Bulk, Rc::clone(self).look_forever()));
+        if !self.store.knows_pins() {
+            drop(core.spawn(Priority::Bulk, Rc::clone(self).remove_left_pins()));
+        }
     }
 }

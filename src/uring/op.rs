@@ -290,6 +290,9 @@ pub trait NameFilter: fmt::Debug + Send + Sync {
 
     /// Ends the listing.
     fn end(&self);
+
+    /// Returns whether the names are no longer needed. The listing may then fail with `CANCELED`.
+    fn is_given_up(&self) -> bool;
 }
 
 impl fmt::Debug for Completion {

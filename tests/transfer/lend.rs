@@ -256,7 +256,7 @@ fn p6_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
 #[test]
 fn p6_nothing_lands_while_a_helper_may_still_write() {
     let mut waited = 0;
-    for skip in [10, 12, 16] {
+    for skip in 10..=17 {
         let mut rig = Rig::new(skip, &[BYTES]);
         let slow = Rule::new(Fault::Slow(Nanos::from_secs(10))).on(OpKind::Write).path("staging").skip(skip);
         let (node, slow) = (rig.target, rig.sim.fault(rig.target, slow));

@@ -77,15 +77,26 @@ pub(in crate::engine) async fn answer_view(shard: &Shard, request: ViewRequest) 
             on_held(held.map_err(|readable| ViewError::NotReadable { readable }));
         }
         ViewRequest::Find(version, filter, after, replier) => {
+            find_replaced(shard).await;
             replier.answer(match version.has_ended() {
                 true => Err(ViewError::Ended),
                 false => Ok(find_in(shard, version.index(), &filter, after)),
             });
         }
         ViewRequest::Locate(version, which, replier) => {
+            find_replaced(shard).await;
             replier.answer(locate_in(shard, &version, &which));
         }
     }
+}
+
+/// Waits for the list of pins if files of a view may have been replaced. Only their pins keep such files.
+async fn find_replaced(shard: &Shard) {
+    if shard.store().knows_pins() || shard.leaving() == 0 {
+        return;
+    }
+    // Without the list, a replaced file counts as not here yet.
+    let _logged_by_the_shard = shard.store().list_pins().await;
 }
 
 fn locate_in(shard: &Shard, version: &Arc<HeldVersion>, which: &SegmentRef) -> Result<Located, LocateError> {

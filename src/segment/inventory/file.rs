@@ -195,8 +195,8 @@ impl Inventory {
         self.0.table.borrow_mut().believe_all();
     }
 
-    /// Sets all pins that have segments' names in `pins/`.
-    pub(in crate::segment) fn set_pins(&self, stems: Vec<SegmentVersion>) {
+    /// Notes pins that were found in `pins/`. They come in the order of their ids.
+    pub(in crate::segment) fn set_pins(&self, stems: &[SegmentVersion]) {
         self.0.table.borrow_mut().set_pins(stems);
     }
 

@@ -52,10 +52,8 @@ type Beginning = u64;
 /// instead of being searched a million times.
 #[derive(Default)]
 struct Replay {
-    /// Puts, and drops as `None`.
-    by_id: Vec<(SegmentId, Option<Box<Row>>)>,
-    /// Paths of the puts, with their positions in `by_id`.
-    by_path: Vec<(RelativePath, usize)>,
+    /// Ids, each with its position among these changes, and with the row of a put.
+    by_id: Vec<(SegmentId, usize, Option<Box<Row>>)>,
     intents: Intents,
 }
 
@@ -110,10 +108,11 @@ impl Table {
         }
     }
 
-    /// Sets all pins that have segments' names in `pins/`. They come in the order of their ids.
-    pub(in crate::segment) fn set_pins(&mut self, stems: Vec<SegmentVersion>) {
-        let mut rows = self.by_id.iter_mut().peekable();
-        for stem in stems {
+    /// Notes pins that were found in `pins/`. They come in the order of their ids.
+    pub(in crate::segment) fn set_pins(&mut self, stems: &[SegmentVersion]) {
+        let Some(first) = stems.first() else { return };
+        let mut rows = self.by_id.range_mut(first.id..).peekable();
+        for &stem in stems {
             while rows.next_if(|(id, _)| **id < stem.id).is_some() {}
             match rows.peek_mut() {
                 Some((_, row)) if row.record.stem() == stem => row.is_pinned = true,
@@ -222,6 +221,11 @@ impl Table {
         self.by_id.len() + self.intents().count()
     }
 
+    /// Returns the number of records of the engine's files.
+    pub(in crate::segment) fn engine_files(&self) -> usize {
+        self.by_id.len() - self.by_root.len()
+    }
+
     /// Returns the number of records, held or suspect.
     pub(in crate::segment) fn len(&self) -> usize {
         self.by_id.len()
@@ -238,15 +242,14 @@ impl Replay {
     fn apply(&mut self, change: Change) {
         match change {
             Change::Drop(id) => {
-                self.by_id.push((id, None));
+                self.by_id.push((id, self.by_id.len(), None));
                 drop_intents(&mut self.intents, id);
             }
             Change::Intend(record) => intend(&mut self.intents, record),
             Change::Put(record) => {
                 self.intents.remove(&record.path);
-                self.by_path.push((record.path.clone(), self.by_id.len()));
                 let row = Row { record, standing: RecordState::Suspect, is_pinned: false };
-                self.by_id.push((row.record.id, Some(Box::new(row))));
+                self.by_id.push((row.record.id, self.by_id.len(), Some(Box::new(row))));
                 grow_ahead(self.by_id.len());
             }
         }
@@ -254,27 +257,32 @@ impl Replay {
 
     /// Builds the table. A put counts only if no later change has its id, and no later put has its path.
     fn into_table(self) -> Table {
-        let Self { mut by_id, mut by_path, intents } = self;
-        // Both sorts are stable: equal keys keep the order of the file.
-        by_path.sort_by(|(one, _), (other, _)| one.cmp(other));
+        let Self { mut by_id, intents } = self;
+        by_id.sort_unstable_by_key(|(id, position, _)| (id.number(), *position));
+        // Engines number their files, so the paths mostly ascend with the ids. Sorting them is then a single pass.
+        let puts = by_id.iter().zip(0..).filter_map(|((.., row), at)| Some((row.as_ref()?, at)));
+        let mut by_path: Vec<(RelativePath, usize)> =
+            puts.map(|(row, at)| (row.record.path.clone(), at)).collect();
+        by_path.sort_by(|one, other| one.0.cmp(&other.0).then_with(|| by_id[one.1].1.cmp(&by_id[other.1].1)));
         by_path.dedup_by(|later, kept| {
             let is_alike = later.0 == kept.0;
             if is_alike {
-                by_id[std::mem::replace(&mut kept.1, later.1)].1 = None;
+                by_id[std::mem::replace(&mut kept.1, later.1)].2 = None;
             }
             is_alike
         });
-        let mut by_path: BTreeMap<_, _> = by_path.into_iter().map(|(path, at)| (path, by_id[at].0)).collect();
-        by_id.sort_by_key(|(id, _)| id.number());
+        let is_last = |at: usize| by_id.get(at + 1).is_none_or(|next| next.0 != by_id[at].0);
+        let by_path = by_path.into_iter().filter(|(_, at)| is_last(*at));
+        let by_path = by_path.map(|(path, at)| (path, by_id[at].0)).collect();
         by_id.dedup_by(|later, kept| {
             let is_alike = later.0 == kept.0;
-            if is_alike && let Some(replaced) = std::mem::replace(&mut kept.1, later.1.take()) {
-                by_path.remove(&replaced.record.path);
+            if is_alike {
+                kept.2 = later.2.take();
             }
             is_alike
         });
-        let by_root = by_id.iter().filter_map(|(_, row)| root_key(&row.as_ref()?.record)).collect();
-        let by_id = by_id.into_iter().filter_map(|(id, row)| Some((id, row?))).collect();
+        let by_root = by_id.iter().filter_map(|(.., row)| root_key(&row.as_ref()?.record)).collect();
+        let by_id = by_id.into_iter().filter_map(|(id, _, row)| Some((id, row?))).collect();
         Table { by_id, by_path, by_root, intents, loose_pins: BTreeSet::new() }
     }
 }
@@ -441,7 +449,7 @@ mod tests {
                 (*id, Box::new(Row { is_pinned: false, record: row.record.clone(), ..**row }))
             });
             let mut told = Table { by_id: rows.collect(), ..Table::default() };
-            told.set_pins(pins.into_iter().collect());
+            Vec::from_iter(pins).chunks(2).for_each(|page| told.set_pins(page));
             assert_eq!((&told.by_id, &told.loose_pins), (&table.by_id, &table.loose_pins), "case {case}");
         }
     }

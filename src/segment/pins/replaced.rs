@@ -13,7 +13,8 @@ use crate::segment::private_names::SegmentVersion;
 use crate::segment::store::{Inner, Store};
 
 impl Store {
-    /// Returns the absolute path of a version that has a pin and no record.
+    /// Returns the absolute path of a version that has a pin and no record. `list_pins` finds those of earlier
+    /// processes.
     #[must_use]
     pub fn place_of_kept(&self, id: SegmentId, root: Digest) -> Option<String> {
         let stem = SegmentVersion { id, root };
@@ -96,7 +97,9 @@ impl Inner {
             Err(errno) => return Err(failed(Doing::Link, &record.path)(errno)),
         }
         if look_at(pins, &name, &name).await? != Some(record.identity) {
+            self.list_pins().await?;
             pins.remove(&name).await.map_err(failed(Doing::Unlink, &name))?;
+            self.inventory.set_pin(stem, false);
             return Ok(false);
         }
         self.inventory.set_pin(stem, true);

@@ -1,7 +1,7 @@
 //! Drafts: files that were digested and are kept until their segments have ids.
 //!
-//! A draft has a second name in `pins/` if a link can be made. The store knows all these names from its start on, as it
-//! knows those of pins, so the folder is never listed again.
+//! A draft has a second name in `pins/` if a link can be made. The store lists that folder once (`listing`), and keeps
+//! track of these names from then on.
 
 use std::collections::BTreeSet;
 
@@ -72,7 +72,8 @@ impl Store {
     }
 
     /// Drops all drafts that no caller has claimed: files that an earlier process has digested and not registered. This
-    /// may only be called when no file waits to be registered any more. Returns the number of dropped drafts.
+    /// may only be called after `list_pins`, and when no file waits to be registered any more. Returns the number of
+    /// dropped drafts.
     pub async fn sweep_drafts(&self) -> usize {
         let unclaimed = self.0.unclaimed();
         for name in &unclaimed {
@@ -129,6 +130,7 @@ impl Inner {
         &self,
         want: &Want,
     ) -> Result<Option<UnregisteredFile>, DiskError> {
+        self.list_pins().await?;
         let names = self.draft_names.borrow().iter().filter(|name| !is_taken(name)).cloned().collect();
         self.find_among(names, want).await
     }
@@ -138,6 +140,7 @@ impl Inner {
         &self,
         want: &Want,
     ) -> Result<Option<UnregisteredFile>, DiskError> {
+        self.list_pins().await?;
         let names = self.unclaimed().into_iter().filter(|name| is_taken(name)).collect();
         self.find_among(names, want).await
     }
@@ -191,6 +194,7 @@ impl Inner {
     /// Returns whether the engine has proposed this file for registration. Such a file is kept as a draft, or pinned
     /// and not recorded yet.
     pub(in crate::segment) async fn is_proposed(&self, found: &Identity) -> Result<bool, DiskError> {
+        self.list_pins().await?;
         let names: Vec<String> = {
             let (drafts, table) = (self.draft_names.borrow(), self.inventory.table());
             let drafts = drafts.iter().filter(|name| is_draft_of(name, found)).cloned();
@@ -212,7 +216,7 @@ impl Inner {
         want: &Want,
     ) -> Result<Option<UnregisteredFile>, DiskError> {
         let stem = want.stem();
-        if !self.inventory.is_pinned(&stem) {
+        if !self.may_be_pinned(&stem) {
             return Ok(None);
         }
         self.open_draft(stem.to_string(), want).await

@@ -6,12 +6,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
-use futures_util::future::join;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{LOOK_NAMES_MAX, LOOK_PAGES, LOOK_SAMPLE_SHARE, STORE_LOCK_ATTEMPTS};
-use crate::uring::{Dir, Errno, File, Name, Notify, OpenOptions, sleep};
+use crate::uring::{Dir, Errno, File, Notify, OpenOptions, sleep};
 
 use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
 use crate::segment::file::stat::Folders;
@@ -22,8 +21,8 @@ use crate::segment::inventory::table::RecordState;
 use crate::segment::landing::folder_sync::FolderSync;
 use crate::segment::locks::Locks;
 use crate::segment::path::PRIVATE_FOLDER;
-use crate::segment::pins::listing::list_pins;
-use crate::segment::private_names::{SegmentVersion, StagingName, is_captured, is_draft, staging_name};
+use crate::segment::pins::listing::PinListing;
+use crate::segment::private_names::{SegmentVersion, StagingName, is_captured, staging_name};
 use crate::segment::store::{Inner, PrivateFolders, Store, StoreOptions};
 
 /// Pause between two attempts to take the lock. The io_uring instance of a killed process releases its files only a
@@ -41,7 +40,8 @@ pub struct Recovery {
     pub staged: Vec<SegmentVersion>,
     /// Position from which the inventory was unreadable. Files whose records were lost there are hashed again.
     pub inventory_cut: Option<InventoryCut>,
-    /// Names in the private folders that Ringway did not choose. These files are left alone.
+    /// Names in the private folders that Ringway did not choose. These files are left alone. A large store may
+    /// open before it knows those in `pins/`.
     pub strangers: Vec<String>,
 }
 
@@ -99,14 +99,14 @@ impl LockedStore {
     /// A disk operation fails.
     pub async fn open(self) -> Result<(Store, Recovery), OpenError> {
         let Self { options, segments, folders, hooks } = self;
-        let (loaded, pins) = join(Inventory::load(folders.private.clone()), list_pins(&folders.pins)).await;
-        let (inventory, inventory_cut) = loaded?;
-        let pins = pins.map_err(failed(Doing::List, "pins"))?;
+        let (inventory, inventory_cut) = Inventory::load(folders.private.clone()).await?;
+        let has_many_pins = inventory.table().engine_files() > options.looks_first;
         let inner = Inner {
             options,
             segments,
             folders,
             inventory,
+            pin_listing: PinListing::default(),
             staged: RefCell::default(),
             held_open: RefCell::new(BTreeMap::new()),
             draft_names: RefCell::default(),
@@ -120,7 +120,7 @@ impl LockedStore {
             found_damaged: RefCell::default(),
             damage_found: Notify::default(),
             repairs_ended: Cell::new(false),
-            has_engine: Cell::new(false),
+            has_engine: Cell::new(has_many_pins),
             folder_removal: Locks::default(),
             durable_folders: RefCell::new(BTreeSet::new()),
             direct_refused: Cell::new(false),
@@ -133,7 +133,9 @@ impl LockedStore {
         let store = Store(Rc::new(inner));
         let mut recovery = Recovery { inventory_cut, ..Recovery::default() };
         store.find_staged(&mut recovery).await?;
-        store.find_pins(pins, &mut recovery);
+        if !has_many_pins {
+            store.find_pins(&mut recovery).await?;
+        }
         store.empty_checkpoints(&mut recovery).await?;
         store.0.settle_intents().await?;
         store.look_at_records(&mut recovery).await?;
@@ -174,15 +176,10 @@ impl Store {
         Ok(())
     }
 
-    fn find_pins(&self, (stems, others): (Vec<SegmentVersion>, Vec<Name>), recovery: &mut Recovery) {
-        for name in others {
-            match std::str::from_utf8(&name.bytes) {
-                Ok(text) if is_draft(text) => drop(self.0.draft_names.borrow_mut().insert(text.to_owned())),
-                Ok(_) | Err(_) => recovery.strangers.push(stranger("pins", &name.bytes)),
-            }
-        }
-        self.0.has_engine.set(!stems.is_empty());
-        self.0.inventory.set_pins(stems);
+    async fn find_pins(&self, recovery: &mut Recovery) -> Result<(), DiskError> {
+        let strangers = self.0.list_pins().await?;
+        recovery.strangers.extend(strangers.iter().map(|name| stranger("pins", &name.bytes)));
+        Ok(())
     }
 
     /// Removes the files that a checkpoint had linked or copied when its process ended. They are of no use any more.
@@ -227,6 +224,7 @@ impl Store {
             recovery.held = count;
             return Ok(());
         }
+        self.find_pins(recovery).await?;
         let folders = Folders::default();
         let mut last = None;
         let pages = std::iter::from_fn(|| {

@@ -33,7 +33,7 @@ impl Inner {
         folders: &Folders,
     ) -> Result<Option<Identity>, DiskError> {
         let stem = want.stem();
-        if self.inventory.is_pinned(&stem) {
+        if self.may_be_pinned(&stem) {
             let name = stem.to_string();
             if let Some(found) = look_at(&self.folders.pins, &name, &name).await? {
                 return Ok(Some(found));
@@ -81,9 +81,8 @@ impl Inner {
         stem: SegmentVersion,
         path: &RelativePath,
     ) -> Result<Option<(File, bool)>, DiskError> {
-        let is_pinned = self.inventory.is_pinned(&stem);
         let pins = self.folders.pins.clone();
-        let pin = match is_pinned {
+        let pin = match self.may_be_pinned(&stem) {
             true => self.open_best(&pins, &stem.to_string(), u64::MAX, false).await?,
             false => None,
         };
@@ -102,6 +101,7 @@ impl Inner {
     ) -> Result<(), DiskError> {
         let stem = record.stem();
         self.keep_name(&record.path).await?;
+        self.list_pins().await?;
         if record.owner == Ownership::Engine && !self.inventory.is_pinned(&stem) {
             self.link_pin(stem, &record.path).await?;
         }
@@ -178,6 +178,7 @@ impl Inner {
         old: SegmentVersion,
         new: SegmentVersion,
     ) -> Result<(), DiskError> {
+        self.list_pins().await?;
         let (from, to) = (old.to_string(), new.to_string());
         let file = self.held_open.borrow_mut().remove(&old.id);
         if let Some(file) = file {

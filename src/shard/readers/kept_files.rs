@@ -66,9 +66,9 @@ impl Inner {
             for entry in kept {
                 let (id, root, store) = (entry.id, entry.root, &shard.store);
                 let is_here = match store.pin_deleted(id).await {
-                    Ok(is_here) => {
-                        is_here && (store.is_held(id, root) || store.place_of_kept(id, root).is_some())
-                    }
+                    Ok(false) => false,
+                    Ok(true) if store.is_held(id, root) => true,
+                    Ok(true) => !shard.wait_for_pins().await || store.place_of_kept(id, root).is_some(),
                     Err(error) => {
                         tracing::debug!(%error, segment = %id, "a deleted segment has its name only");
                         true

@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::segment::DiskError;
-use crate::uring::{Core, Priority, sleep, timeout};
+use crate::uring::{Core, Priority, release_freed_memory, sleep, timeout};
 
 use crate::shard::context::{Inner, Shard};
 
@@ -66,6 +66,30 @@ impl Inner {
         if self.readers.borrow_mut().leaves(id) {
             self.remove_file(id);
         }
+    }
+
+    /// Lists the pins of a store that has opened without them, and removes those of deleted segments.
+    pub(in crate::shard) async fn remove_left_pins(self: Rc<Self>) {
+        if !self.wait_for_pins().await {
+            return;
+        }
+        release_freed_memory();
+        let mut left = self.store.kept();
+        left.retain(|id| self.group().machine().borrow().has_removed(id));
+        left.into_iter().for_each(|id| self.remove(id));
+    }
+
+    /// Waits until the store knows the pins of earlier processes. Returns false if the shard stops first.
+    pub(in crate::shard) async fn wait_for_pins(&self) -> bool {
+        let mut rest = BACKOFF_FIRST;
+        while let Err(error) = self.store.list_pins().await {
+            tracing::warn!(%error, shard = %self.id, "the pins could not be listed yet");
+            if self.stops_within(rest).await {
+                return false;
+            }
+            rest.0 = BACKOFF_MAX.0.min(rest.0 * 2);
+        }
+        true
     }
 
     /// Starts a task that removes a segment's file.

@@ -3,6 +3,8 @@
 
 use std::rc::Rc;
 
+use futures_util::future::join;
+
 use crate::ids::Nanos;
 use crate::limits::READY_LAG;
 use crate::uring::{sleep, timeout};
@@ -41,8 +43,8 @@ impl Inner {
                     self.replication.due.set(Some(index));
                     self.readers.borrow_mut().begin_at(index);
                     self.changed.notify();
-                    self.sweep_drafts().await;
-                    return self.keep_due().await;
+                    join(self.sweep_drafts(), self.keep_due()).await;
+                    return;
                 }
                 Err(error) => tracing::trace!(%error, shard = %self.id, "not caught up yet"),
             }
@@ -65,6 +67,9 @@ impl Inner {
     /// Releases the files that an earlier process has digested and not registered. By now, all committed proposals of
     /// that process are applied, and their files are pinned. Waits for a moment without a registration first.
     async fn sweep_drafts(&self) {
+        if !self.wait_for_pins().await {
+            return;
+        }
         let is_quiet = || {
             (self.proposals.preparing.get() == 0 && self.replication.pinning.borrow().is_empty())
                 .then_some(())

@@ -182,6 +182,9 @@ fn list(dir: i32, filter: Option<&dyn NameFilter>) -> Result<Vec<Name>, Errno> {
     let (mut listed, mut text) = (Vec::new(), Vec::new());
     let mut records = vec![0; RECORDS_BYTES];
     loop {
+        if filter.is_some_and(NameFilter::is_given_up) {
+            return Err(Errno::CANCELED);
+        }
         let filled = sys::read_directory(own.as_raw_fd(), &mut records)?;
         if filled == 0 {
             break;
