@@ -292,6 +292,10 @@ impl Core {
         self.0.ring.borrow_mut().adopt(raw);
     }
 
+    pub(crate) fn flushes_writes(&self) -> bool {
+        self.0.ring.borrow().flushes_writes()
+    }
+
     pub(crate) fn congestion(&self, raw: i32) -> Result<String, Errno> {
         self.0.ring.borrow().congestion(raw)
     }

@@ -126,12 +126,38 @@ impl File {
     }
 
     /// Writes the whole of `buffer[span]` at `offset`.
-    pub async fn write_at(&self, mut buffer: Buffer, span: Span, offset: u64) -> (Result<(), Errno>, Buffer) {
+    pub async fn write_at(&self, buffer: Buffer, span: Span, offset: u64) -> (Result<(), Errno>, Buffer) {
+        self.write(buffer, span, offset, false).await
+    }
+
+    /// Writes as `write_at` does, and makes these bytes durable. Earlier writes need not become durable. Where the ring
+    /// can, this is one request, which needs no worker (kernel-notes/direct-io.md). After an error the file's content
+    /// must not be trusted again.
+    pub async fn write_durably(
+        &self,
+        buffer: Buffer,
+        span: Span,
+        offset: u64,
+    ) -> (Result<(), Errno>, Buffer) {
+        let flushed = Core::current().flushes_writes();
+        match self.write(buffer, span, offset, flushed).await {
+            (Ok(()), buffer) if !flushed => (self.sync_data().await, buffer),
+            ended => ended,
+        }
+    }
+
+    async fn write(
+        &self,
+        mut buffer: Buffer,
+        span: Span,
+        offset: u64,
+        flushed: bool,
+    ) -> (Result<(), Errno>, Buffer) {
         let mut count = 0;
         while count < span.len() {
             let rest = span.start + count..span.end;
-            let op =
-                Op::Write { file: Rc::clone(&self.0), buffer, span: rest, offset: offset + count as u64 };
+            let (file, offset) = (Rc::clone(&self.0), offset + count as u64);
+            let op = Op::Write { file, buffer, span: rest, offset, flushed };
             let (result, back) = counted(op).await;
             buffer = back;
             match result {

@@ -49,8 +49,9 @@ pub enum Op {
     Close { raw: i32, aside: bool },
     /// Reads into `buffer[span]` at `offset`. The read is short at the end of the file. -> `Count`, buffer
     Read { file: Rc<Handle>, buffer: Buffer, span: Span, offset: u64 },
-    /// Writes `buffer[span]` at `offset`. The write may be short. -> `Count`, buffer
-    Write { file: Rc<Handle>, buffer: Buffer, span: Span, offset: u64 },
+    /// Writes `buffer[span]` at `offset`. The write may be short. With `flushed`, the written bytes are durable
+    /// (RWF_DSYNC); only a ring that `flushes_writes` is asked for that. -> `Count`, buffer
+    Write { file: Rc<Handle>, buffer: Buffer, span: Span, offset: u64, flushed: bool },
     /// Flushes a file or directory with fdatasync (`data_only`) or fsync. -> `Done`
     Sync { file: Rc<Handle>, data_only: bool },
     /// Allocates blocks and extends the size (fallocate(2) mode 0). -> `Done`

@@ -52,6 +52,11 @@ pub trait Ring {
         16
     }
 
+    /// Returns whether a write can include its flush.
+    fn flushes_writes(&self) -> bool {
+        false
+    }
+
     /// Returns the number of zero-copy sends whose buffer the kernel still holds, on one connection or on all.
     fn sends_held(&self, _socket: Option<i32>) -> usize {
         0

@@ -1,6 +1,8 @@
 //! Tests files, directories and memory mappings on the real kernel.
 
-use ringway::uring::{Buffer, Core, Dir, Errno, FileKind, KernelOptions, OpenOptions, open_ring};
+use ringway::uring::{
+    Buffer, Core, Dir, Errno, FileKind, KernelOptions, OpenOptions, RingError, ThreadRing, open_ring,
+};
 
 use super::{core_with, drive, on_core, open, scratch, skip};
 
@@ -280,4 +282,30 @@ fn space_locks_residency_mappings_and_clones_answer_truly() {
         drop((file, mapping));
         folder
     });
+}
+
+#[test]
+fn a_durable_write_leaves_nothing_for_the_page_cache_to_write() {
+    let refused = RingError::Refused { call: "io_uring_setup", errno: Errno(libc::EPERM), disabled: None };
+    let threads = Box::new(ThreadRing::open(refused).expect("openat2 is there"));
+    for core in [core_with(KernelOptions::default()), Core::new(threads, 8, 64 * 1024)] {
+        let folder = scratch();
+        drive(&core, async move {
+            let file = open(&folder).await.open("a", NEW).await.expect("a new name");
+            let (written, buffer) = file.write_at(Buffer::from_bytes(&[7; 5000]), 0..5000, 0).await;
+            written.and(file.sync_data().await).expect("a healthy disk");
+            if !file.is_written().await {
+                return skip("the kernel does not count unwritten pages");
+            }
+            let (written, buffer) = file.write_at(buffer, 0..5000, 0).await;
+            written.expect("the disk has room");
+            if file.is_written().await {
+                return skip("this file system has no unwritten pages");
+            }
+            file.write_durably(buffer, 0..5000, 100).await.0.expect("a healthy disk");
+            assert!(file.is_written().await);
+            assert_eq!(std::fs::read(folder.path().join("a")).expect("it is there"), [7; 5100]);
+        });
+        core.shut_down();
+    }
 }

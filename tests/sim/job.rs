@@ -202,7 +202,11 @@ fn files(op: Op) -> Parts {
         Op::Read { file, buffer, span, offset } => {
             (OpKind::Read, Ask::Read { file: file.raw(), offset }, vec![file], Some((buffer, span)))
         }
-        Op::Write { file, buffer, span, offset } => {
+        Op::Write { file, buffer, span, offset, flushed } => {
+            assert!(
+                !flushed,
+                "the write and its flush are two requests here, so that a fault can meet either"
+            );
             (OpKind::Write, Ask::Write { file: file.raw(), offset }, vec![file], Some((buffer, span)))
         }
         Op::Sync { file, data_only: _ } => {

@@ -4,7 +4,7 @@
 //! memory and in a mapping. The checksum covers header and payload. It starts from the file's own salt, so neither a
 //! record of another file nor the bytes of a command can pass for a record of this file.
 //!
-//! Records are grouped in batches. One write and one fdatasync make a batch durable. A batch begins on a block
+//! Records are grouped in batches. One write with its flush makes a batch durable. A batch begins on a block
 //! boundary, with a record that holds its number. The writer never writes a durable block again.
 
 use crate::ids::{GroupId, LogIndex, Term};

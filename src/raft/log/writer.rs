@@ -283,18 +283,17 @@ impl Writer {
         let core = Core::current();
         let begun = core.now();
         let permit = self.log.gate.as_ref().map(crate::uring::WriteScheduler::urgent);
-        let (written, buffer) = active.file.write_at(buffer, 0..padded, active.offset).await;
-        let result = match written {
-            Ok(()) if is_left_in_cache(lines) => Ok(()),
-            Ok(()) => active.file.sync_data().await.map_err(|errno| ("flush", errno)),
-            Err(errno) => Err(("write", errno)),
+        // All earlier bytes of the file are durable: those of a batch, of the head, and of a repair at the start.
+        let (written, buffer) = match is_left_in_cache(lines) {
+            true => active.file.write_at(buffer, 0..padded, active.offset).await,
+            false => active.file.write_durably(buffer, 0..padded, active.offset).await,
         };
         drop(permit);
         if buffer.capacity() == BUFFER_BYTES {
             self.buffer = Some(buffer);
         }
-        if let Err((doing, errno)) = result {
-            return Err(failed(doing, active.number, errno));
+        if let Err(errno) = written {
+            return Err(failed("write", active.number, errno));
         }
         let took = core.now().since(begun);
         let base = active.offset;

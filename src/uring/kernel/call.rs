@@ -79,7 +79,8 @@ impl Call {
             Op::Read { file, buffer, span, offset } => {
                 Self::Read(file.raw(), Memory::of(buffer, span), *offset)
             }
-            Op::Write { file, buffer, span, offset } => {
+            Op::Write { file, buffer, span, offset, flushed } => {
+                assert!(!*flushed, "a ring of threads is not asked to flush in a write");
                 Self::Write(file.raw(), Memory::of(buffer, span), *offset)
             }
             Op::Sync { file, data_only } => Self::Sync { file: file.raw(), data_only: *data_only },

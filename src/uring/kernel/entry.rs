@@ -212,14 +212,15 @@ fn content(op: &mut Op, registered: &Registration) -> squeue::Entry {
                 None => opcode::Read::new(Fd(file.raw()), start, bytes).offset(*offset).build(),
             }
         }
-        Op::Write { file, buffer, span, offset } => {
+        Op::Write { file, buffer, span, offset, flushed } => {
             let slot = registered.index(buffer);
             let (start, bytes) = place(buffer, span);
+            let (file, flags) = (Fd(file.raw()), if *flushed { libc::RWF_DSYNC } else { 0 });
             match slot {
                 Some(slot) => {
-                    opcode::WriteFixed::new(Fd(file.raw()), start, bytes, slot).offset(*offset).build()
+                    opcode::WriteFixed::new(file, start, bytes, slot).offset(*offset).rw_flags(flags).build()
                 }
-                None => opcode::Write::new(Fd(file.raw()), start, bytes).offset(*offset).build(),
+                None => opcode::Write::new(file, start, bytes).offset(*offset).rw_flags(flags).build(),
             }
         }
         Op::Sync { file, data_only } => {

@@ -253,6 +253,10 @@ impl Ring for KernelRing {
         }
     }
 
+    fn flushes_writes(&self) -> bool {
+        true
+    }
+
     fn push(&mut self, token: u64, op: Op) {
         match route(&op, self.abilities) {
             Route::Now(result) => {
