@@ -12,6 +12,7 @@ mod crash {
     mod exchange;
     mod failing_disk;
     mod held;
+    mod hidden_damage;
     mod landing;
     mod late_listing;
     mod owned;

@@ -18,7 +18,7 @@ use super::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
 use super::file::chunked::{ChunkUnread, ChunkedFile};
 use super::file::hash::identity_of;
 use super::file::identity::Identity;
-use super::file::reader::ReadError;
+use super::file::reader::{ReadError, open_past_cache};
 use super::file::stat::Folders;
 use super::inventory::record::{Change, Ownership, Record};
 use super::landing::land::Landed;
@@ -72,18 +72,13 @@ impl Source {
         if self.direct {
             return Ok(self);
         }
-        let options = OpenOptions { direct: true, ..OpenOptions::default() };
-        let opened = async { self.folder().await?.open(self.path.name(), options).await };
-        let file = match opened.await {
-            Ok(file) => file,
-            Err(Errno::INVALID | Errno::NOT_SUPPORTED) => return Ok(self),
-            Err(errno) => return Err(failed(Doing::Open, &self.path)(errno).into()),
-        };
+        let opened = async { open_past_cache(&self.folder().await?, self.path.name()).await }.await;
+        let Some((file, direct)) = opened.map_err(failed(Doing::Open, &self.path))? else { return Ok(self) };
         let found = identity_of(&file, self.path.as_str()).await?;
         if found != self.identity {
             return Err(ReadError::Changed { expected: self.identity, found: Some(found) });
         }
-        Ok(Self { file, direct: true, ..self })
+        Ok(Self { file, direct, ..self })
     }
 
     async fn folder(&self) -> Result<Dir, Errno> {

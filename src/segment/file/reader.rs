@@ -159,6 +159,19 @@ impl Inner {
     }
 }
 
+/// Opens a file so that reads bypass the page cache, whatever its size and the store's options. The cache may have
+/// content that the disk has lost. Returns `None` if the file system does not allow that, or if the name is gone.
+pub(in crate::segment) async fn open_past_cache(
+    folder: &Dir,
+    name: &str,
+) -> Result<Option<(File, bool)>, Errno> {
+    match folder.open(name, OpenOptions { direct: true, ..OpenOptions::default() }).await {
+        Ok(file) => Ok(Some((file, true))),
+        Err(Errno::INVALID | Errno::NOT_FOUND | Errno::NOT_SUPPORTED) => Ok(None),
+        Err(errno) => Err(errno),
+    }
+}
+
 impl Reader {
     /// Returns the segment's record.
     #[must_use]

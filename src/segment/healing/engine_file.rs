@@ -10,6 +10,7 @@ use crate::uring::{Dir, Errno, File, FileKind, OpenOptions};
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::identity::Identity;
+use crate::segment::file::reader::open_past_cache;
 use crate::segment::file::stat::{absent, look_at};
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::inventory::table::RecordState;
@@ -202,6 +203,9 @@ impl Inner {
             return Ok(false);
         }
         let Some(file) = self.open_named(path, record.len, false).await? else { return Ok(false) };
+        // The name may still have the damaged file whose pin was repaired.
+        let uncached = open_past_cache(folder, path.name()).await.map_err(failed(Doing::Open, path))?;
+        let file = uncached.unwrap_or(file);
         let tree = match self.tree(&file, path.as_str(), record.len).await {
             Ok(tree) => tree,
             Err(error) if error.errno.is_unreadable() => return Ok(false),

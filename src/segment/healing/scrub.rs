@@ -5,12 +5,12 @@ use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, chunk_digest, chunk_offset};
 use crate::ids::{Digest, SegmentId};
 use crate::limits::CHUNK_BYTES;
-use crate::uring::{Buffer, Dir, Errno, File, OpenOptions, yield_now};
+use crate::uring::{Buffer, Errno, File, yield_now};
 
 use crate::segment::disk_error::{DiskError, Doing, failed, failed_at};
 use crate::segment::file::chunked::{ChunkUnread, ChunkedFile};
 use crate::segment::file::hash::identity_of;
-use crate::segment::file::reader::ReadError;
+use crate::segment::file::reader::{ReadError, open_past_cache};
 use crate::segment::inventory::record::{Ownership, Record};
 use crate::segment::path::RelativePath;
 use crate::segment::store::{Inner, Store};
@@ -100,22 +100,18 @@ impl Inner {
 
     /// Opens a record's file so that reads bypass the page cache, whatever its size. Returns `None` if the file system
     /// does not allow that.
-    async fn open_uncached(&self, record: &Record) -> Result<Option<(File, bool)>, DiskError> {
+    pub(in crate::segment) async fn open_uncached(
+        &self,
+        record: &Record,
+    ) -> Result<Option<(File, bool)>, DiskError> {
         let opened = match record.owner {
-            Ownership::Engine => open_direct(&self.folders.pins, &record.stem().to_string()).await,
+            Ownership::Engine => open_past_cache(&self.folders.pins, &record.stem().to_string()).await,
             Ownership::Ours => match self.folder_of(&record.path).await {
-                Ok(folder) => open_direct(&folder, record.path.name()).await,
+                Ok(folder) => open_past_cache(&folder, record.path.name()).await,
+                Err(Errno::NOT_FOUND) => Ok(None),
                 Err(errno) => Err(errno),
             },
         };
-        match opened {
-            Ok(file) => Ok(Some((file, true))),
-            Err(Errno::INVALID | Errno::NOT_FOUND | Errno::NOT_SUPPORTED) => Ok(None),
-            Err(errno) => Err(failed(Doing::Open, &record.path as &RelativePath)(errno)),
-        }
+        opened.map_err(failed(Doing::Open, &record.path))
     }
-}
-
-async fn open_direct(folder: &Dir, name: &str) -> Result<File, Errno> {
-    folder.open(name, OpenOptions { direct: true, ..OpenOptions::default() }).await
 }

@@ -55,6 +55,11 @@ impl Inner {
         };
         let Some(file) = self.open_either(stem, path).await? else { return Ok(Hashed::Gone) };
         let before = identity_of(&file.0, path.as_str()).await?;
+        // A file with the metadata of its record is in doubt because of its content on the disk.
+        let file = match record.filter(|record| !file.1 && record.identity == before) {
+            Some(record) => self.open_uncached(record).await?.unwrap_or(file),
+            None => file,
+        };
         let tree = match self.tree(&file, path.as_str(), before.bytes).await {
             Ok(tree) => tree,
             Err(error) => return Ok(Hashed::Neither(before, Why::Unreadable(error))),

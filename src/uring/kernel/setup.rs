@@ -42,7 +42,7 @@ const _: () = assert!(COMPLETIONS as usize > 2 * OPERATIONS_IN_FLIGHT_MAX);
 /// Limits on the kernel's workers for requests that would block: on files, and all others. The limits are low, so that
 /// a hung disk does not cost hundreds of threads.
 ///
-/// Flushes of segments take at most three quarters of the file workers (`Core::new`), so that the log's fdatasync finds
+/// Flushes of segments take at most three quarters of the file workers (`Core::new`), so that the log's flush finds
 /// one free.
 pub(super) const WORKERS: [u32; 2] = [16, 4];
 
