@@ -242,6 +242,7 @@ impl Cluster {
     fn spoil(&mut self, node: NodeId, rest: Nanos) -> Option<()> {
         let (shard, path) = self.replica_on(node)?;
         let name = file(shard, &path);
+        let shards = self.shards();
         self.kill(node, rest);
         let removes = self.sim.draw(2) == 0;
         let disk = &mut self.sim.host(node).disk;
@@ -254,12 +255,14 @@ impl Cluster {
             let inode = disk.absolute(name.as_bytes()).ok()?;
             self.ledger.readings.retain(|reading| !reading.is_of(node, inode));
             disk.overwrite(&name, OVERWRITTEN);
-            // Segments with the same content may share one file.
-            let folder = file(shard, "");
-            let all = disk.paths(folder.trim_end_matches('/'));
-            let names = all.iter().filter(|name| disk.absolute(name.as_bytes()).ok() == Some(inode));
-            let paths = names.filter_map(|name| name.strip_prefix(&folder));
-            self.ledger.overwritten.extend(paths.map(|path| (node, shard, path.to_owned())));
+            // Segments with the same content may share one file, also across shards.
+            for shard in shards {
+                let folder = file(shard, "");
+                let all = disk.paths(folder.trim_end_matches('/'));
+                let names = all.iter().filter(|name| disk.absolute(name.as_bytes()).ok() == Some(inode));
+                let paths = names.filter_map(|name| name.strip_prefix(&folder));
+                self.ledger.overwritten.extend(paths.map(|path| (node, shard, path.to_owned())));
+            }
         }
         Some(())
     }
