@@ -136,7 +136,7 @@ fn path(way: Way, rate: u64) -> HostCheck {
     }
 }
 
-/// Times durable writes of one block, each followed by fdatasync. Every commit of the log waits for such a write.
+/// Times durable writes of one block, each followed by fdatasync. A commit of the log waits about as long, or less.
 async fn syncs(file: &File) -> Result<HostCheck, Errno> {
     let core = Core::current();
     let mut buffer = Buffer::heap(4096);
