@@ -23,13 +23,9 @@ use std::time::{Duration, Instant};
 use ringway::engine::{Change, ChangeOptions, Engine, NewSegment, SegmentStatus, Shard, block_on};
 use ringway::ids::{Nanos, NodeId, ShardId};
 
-#[path = "cluster/mod.rs"]
 mod cluster;
-#[path = "machine/mod.rs"]
 mod machine;
-#[path = "quantile/mod.rs"]
 mod quantile;
-#[path = "taken/mod.rs"]
 mod taken;
 
 type Failure = Box<dyn Error + Send + Sync>;

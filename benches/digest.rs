@@ -17,7 +17,6 @@ use ringway::digest::{
 use ringway::ids::{Digest, Nanos};
 use ringway::limits::{CHUNK_BYTES, LEAF_BYTES};
 
-#[path = "machine/mod.rs"]
 mod machine;
 
 fn content(len: usize) -> Vec<u8> {

@@ -16,11 +16,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use h2::client::SendRequest;
 use tokio::net::TcpStream;
 
-#[path = "machine/mod.rs"]
 mod machine;
-#[path = "quantile/mod.rs"]
 mod quantile;
-#[path = "taken/mod.rs"]
 mod taken;
 
 type Failure = Box<dyn Error + Send + Sync>;

@@ -13,7 +13,6 @@ use ringway::wire::{
     Announce, Body, Chunk, ChunkList, Envelope, HEADER_BYTES, Header, Kind, Ping, RaftRequest,
 };
 
-#[path = "machine/mod.rs"]
 mod machine;
 
 fn encoded(body: &Body<'_>, payload_bytes: usize) -> Vec<u8> {

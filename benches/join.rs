@@ -17,11 +17,8 @@ use std::time::{Duration, Instant};
 use ringway::engine::{Change, ChangeOptions, Engine, MemberRole, NewSegment, Shard};
 use ringway::ids::{Nanos, NodeId, ShardId};
 
-#[path = "cluster/mod.rs"]
 mod cluster;
-#[path = "machine/mod.rs"]
 mod machine;
-#[path = "quantile/mod.rs"]
 mod quantile;
 
 type Failure = Box<dyn Error + Send + Sync>;

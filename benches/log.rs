@@ -19,9 +19,7 @@ use ringway::manifest::State;
 use ringway::raft::{CommandBytes, Group, GroupConfig, GroupRole};
 use ringway::uring::{Core, KernelOptions, KernelRing, Priority};
 
-#[path = "group/mod.rs"]
 mod group;
-#[path = "machine/mod.rs"]
 mod machine;
 
 const PATIENCE: Nanos = Nanos::from_secs(30);

@@ -17,9 +17,7 @@ use ringway::manifest::{Batch, Command, Installer, Operation, Outcome, Reason, R
 
 use segments::registration;
 
-#[path = "machine/mod.rs"]
 mod machine;
-#[path = "segments/mod.rs"]
 mod segments;
 
 const SESSION: SessionId = SessionId([7; 16]);

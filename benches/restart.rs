@@ -19,13 +19,9 @@ use ringway::manifest::{Batch, Command, Operation, State, difference};
 use ringway::raft::{Group, GroupConfig, GroupRole};
 use ringway::uring::{Core, KernelOptions, KernelRing};
 
-#[path = "group/mod.rs"]
 mod group;
-#[path = "machine/mod.rs"]
 mod machine;
-#[path = "quantile/mod.rs"]
 mod quantile;
-#[path = "segments/mod.rs"]
 mod segments;
 
 type Failure = Box<dyn Error + Send + Sync>;

@@ -23,7 +23,6 @@ use ringway::limits::CHUNK_BYTES;
 use ringway::uring::{Core, Dir, File, KernelOptions, KernelRing, OpenOptions, Priority, Turn};
 use tempfile::TempDir;
 
-#[path = "machine/mod.rs"]
 mod machine;
 
 const CHUNKS: usize = 64;

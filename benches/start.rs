@@ -22,11 +22,8 @@ use ringway::engine::{Change, ChangeOptions, Engine, NewSegment, Shard};
 use ringway::ids::{Nanos, ShardId};
 
 #[allow(dead_code, reason = "the benchmarks of segments use the rest")]
-#[path = "cluster/mod.rs"]
 mod cluster;
-#[path = "machine/mod.rs"]
 mod machine;
-#[path = "quantile/mod.rs"]
 mod quantile;
 
 type Failure = Box<dyn Error + Send + Sync>;

@@ -20,7 +20,6 @@ use criterion::{BenchmarkId, Criterion, Throughput, criterion_group};
 use ringway::engine::{PullOptions, ServeOptions, pull, serve};
 use tempfile::TempDir;
 
-#[path = "machine/mod.rs"]
 mod machine;
 
 const SECRET: &str = "3f1c9a7e5b2d486098f7e6d5c4b3a2910f1e2d3c4b5a69788796a5b4c3d2e1f0";

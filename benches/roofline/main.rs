@@ -184,12 +184,11 @@ struct Product {
 impl Product {
     fn serve(dir: &Path, source: &Path) -> Result<Self, Failure> {
         let secret = dir.join("secret");
-        let made =
-            Command::new(env!("CARGO_BIN_EXE_ringway")).args(["secret", "new"]).arg(&secret).status()?;
+        let made = Command::new(support::binary::program()).args(["secret", "new"]).arg(&secret).status()?;
         if !made.success() {
             return Err("no secret".into());
         }
-        let mut server = Command::new(env!("CARGO_BIN_EXE_ringway"));
+        let mut server = Command::new(support::binary::program());
         server.arg("serve").arg(source).args([
             "--listen",
             "127.0.0.1:0",
@@ -209,7 +208,7 @@ impl Product {
     }
 
     fn pull(&self, target: &Path, more: &[&str]) -> Result<(), Failure> {
-        let mut pull = Command::new(env!("CARGO_BIN_EXE_ringway"));
+        let mut pull = Command::new(support::binary::program());
         // `more` may limit the number of cores to one, as the bare pipeline has.
         pull.args(["pull", &self.address, "-q"])
             .args(more)

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use clap::{Arg, Command, CommandFactory};
 
 use super::args::Cli;
-use crate::daemon::page::{lines, same};
+use support::page::{lines, same};
 
 /// Returns an argument as the page writes it: with its possible values if they are a closed list, else with their name.
 fn argument(arg: &Arg) -> String {

@@ -31,9 +31,6 @@ mod http;
 mod labelled;
 mod metrics;
 pub(crate) mod names;
-#[cfg(test)]
-#[path = "../../tests/binary/page.rs"]
-pub(crate) mod page;
 mod placement;
 pub(crate) mod recent;
 #[cfg(test)]

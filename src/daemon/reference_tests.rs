@@ -20,12 +20,12 @@ use super::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 use super::file::{NodeFile, load};
 use super::health::{RestoreBody, RestoreReport, ScrubBody};
 use super::metrics::{self, HostFacts, Sources};
-use super::page::{fields, lines, same, table};
 use super::placement::PlacementBody;
 use super::recent::LogReport;
 use super::sample::sample;
 use super::tails::{TailBody, TailHead};
 use super::views::{ViewBody, ViewPage};
+use support::page::{fields, lines, same, table};
 
 /// Returns each field of a type, with the type of its value in JSON.
 fn fields_of<T: Serialize + DeserializeOwned>() -> BTreeSet<String> {

@@ -4,17 +4,17 @@
 
 #![expect(missing_docs, reason = "a test binary has no readers of its items")]
 
-#[path = "../binary/again.rs"]
-mod again;
-#[path = "../transport/certificates.rs"]
+// The simulator runs the same scenes of connections, with the same certificates.
+#[path = "../sim/transport/certificates.rs"]
 mod certificates;
 mod distance;
+mod executors;
 mod files;
 mod guests;
 mod hazards;
 mod hosts;
 mod refusals;
-#[path = "../transport/scenes.rs"]
+#[path = "../sim/transport/scenes.rs"]
 #[allow(dead_code, reason = "the simulated tests use the rest")]
 mod scenes;
 mod segments;
@@ -22,8 +22,6 @@ mod sockets;
 mod tls;
 mod transport;
 mod waits;
-#[path = "../binary/without.rs"]
-mod without;
 
 use std::cell::RefCell;
 use std::future::Future;

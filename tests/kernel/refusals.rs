@@ -14,9 +14,9 @@ use ringway::engine::{
 use ringway::ids::{ClusterId, NodeId};
 use ringway::uring::{Core, Errno, KernelOptions, KernelRing, OpenOptions, REGISTERED_BUFFERS, RingError};
 
-use super::again::without_io_uring;
-use super::without::{Forbidden, REGISTER_BUFFERS, give_up_rights, memlock};
 use super::{drive, open, scratch, skip};
+use support::again::without_io_uring;
+use support::without::{Forbidden, REGISTER_BUFFERS, give_up_rights, memlock};
 
 const SETUP: Forbidden = Forbidden::always(libc::SYS_io_uring_setup, libc::EPERM);
 
@@ -112,7 +112,8 @@ fn node(root: &Path) -> Builder {
 #[test]
 fn files_and_connections_do_the_same_without_io_uring() {
     // These tests are about io_uring itself.
-    let left_out = ["refusals::", "guests::", "rings_of_older_kernels", "a_core_that_cannot_be_made"];
+    let left_out =
+        ["refusals::", "guests::", "executors::", "rings_of_older_kernels", "a_core_that_cannot_be_made"];
     without_io_uring(&[], &left_out);
 }
 

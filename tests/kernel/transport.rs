@@ -19,7 +19,7 @@ use ringway::wire::Chunk;
 
 use super::drive;
 use super::scenes::{self, GROUP, call, fetch};
-use super::without::Forbidden;
+use support::without::Forbidden;
 
 fn any() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))

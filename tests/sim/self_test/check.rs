@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use ringway::config::Direction;
 use ringway::ids::{Digest, GroupId, LogIndex, Nanos, NodeId, ShardId, Term};
 
-use crate::sim::check::{
+use crate::simulator::check::{
     AppliedOnce, Bounded, Converges, Limit, ManifestAgreement, NeverOlder, NoLostCommit, NoUnverifiedByte,
     OneLeader, Passed, SharesRespected, WatermarkOrder, Watermarks,
 };

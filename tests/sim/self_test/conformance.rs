@@ -8,7 +8,7 @@ use ringway::uring::{
     RingError, Socket, SocketOptions, Stat, ThreadRing, Turn, sleep,
 };
 
-use crate::sim::{Chance, Sim, SimOptions};
+use crate::simulator::{Chance, Sim, SimOptions};
 
 const READ: OpenOptions =
     OpenOptions { write: false, create: false, exclusive: false, direct: false, directory: false };

@@ -5,7 +5,7 @@ use std::rc::Rc;
 use ringway::ids::Nanos;
 use ringway::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
-use crate::sim::{
+use crate::simulator::{
     Chance, Crash, DiskOptions, Fault, How, Loss, OpKind, Rule, Sim, SimOptions, each_seed, twice,
 };
 

@@ -6,7 +6,7 @@ use ringway::uring::{
     timeout,
 };
 
-use crate::sim::{Chance, NetOptions, Sim, SimOptions, each_seed, twice};
+use crate::simulator::{Chance, NetOptions, Sim, SimOptions, each_seed, twice};
 
 const PORT: u16 = 7000;
 

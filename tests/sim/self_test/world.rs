@@ -9,7 +9,7 @@ use ringway::uring::{
     timeout, yield_now,
 };
 
-use crate::sim::{Chance, Ended, Fault, OpKind, Rule, Sim, SimOptions, each_seed, twice};
+use crate::simulator::{Chance, Ended, Fault, OpKind, Rule, Sim, SimOptions, each_seed, twice};
 
 const NODES: u64 = 3;
 const PORT: u16 = 7000;

@@ -1,0 +1,376 @@
+//! Connects the checkers with the product. Each process of a node reports every entry that it applies, every watermark
+//! and every change of its role.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+use std::rc::Rc;
+
+use ringway::cluster::Level;
+use ringway::engine::{Seat, Watch};
+use ringway::ids::{Digest, GroupId, LogIndex, NodeId, SegmentId, ShardId};
+use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, PROPOSALS_IN_FLIGHT_MAX};
+use ringway::manifest::{Change, Entry, State};
+use ringway::raft::{Applied, Group, GroupConfig, GroupRole, Machine};
+use ringway::segment::Sabotage;
+use ringway::shard::Shard;
+use ringway::uring::{Core, Priority};
+
+use crate::simulator::check::{
+    AppliedOnce, Bounded, Converges, ManifestAgreement, NeverOlder, NoLostCommit, NoUnverifiedByte,
+    OneLeader, SharesRespected, Verdict, WatermarkOrder, Watermarks,
+};
+use crate::simulator::trace::hash;
+
+use super::fetched::Budget;
+use super::follow::{Follower, follow};
+use super::readers::read_versions;
+use super::secs;
+
+/// Fewest bytes with which each content is different. Checks that need different contents skip smaller files.
+const TELLING_BYTES: u64 = 8;
+
+/// One change of the manifest, in the checkers' own types.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Fact {
+    pub path: String,
+    /// Segment that the path has now; `None` after a delete.
+    pub content: Option<(SegmentId, Digest, u64)>,
+}
+
+/// Violation that a checker found.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Found {
+    pub checker: &'static str,
+    pub what: String,
+}
+
+/// All checkers and the facts that they have seen.
+pub struct Checks {
+    pub leaders: OneLeader,
+    pub commits: NoLostCommit,
+    pub manifests: ManifestAgreement,
+    pub bytes: NoUnverifiedByte,
+    pub marks: WatermarkOrder,
+    pub bounds: Bounded,
+    pub converges: Converges,
+    pub once: AppliedOnce,
+    pub older: NeverOlder,
+    pub shares: SharesRespected,
+    /// Replicas whose file the node's own engine has replaced with a new version.
+    pub overlaid: BTreeSet<(NodeId, GroupId, SegmentId)>,
+    /// First violation.
+    pub found: Option<Found>,
+    /// Changes by every committed entry.
+    pub log: BTreeMap<(GroupId, LogIndex), Vec<Fact>>,
+    /// Entries that each process has applied: the index of its snapshot, and the entries after it.
+    pub applied: BTreeMap<(NodeId, GroupId), (LogIndex, BTreeMap<LogIndex, u64>)>,
+    /// Number of snapshots that a leader sent.
+    pub installed: u64,
+    /// Consumer of events on each node.
+    pub followers: BTreeMap<(NodeId, GroupId), Follower>,
+    /// Whether readers take complete versions on every node.
+    pub reads_versions: bool,
+    /// Number of looks at complete versions.
+    pub versions_read: u64,
+    /// Bytes that each process may fetch.
+    pub budgets: BTreeMap<(NodeId, GroupId), Budget>,
+}
+
+pub type SharedChecks = Rc<RefCell<Checks>>;
+
+impl Default for Checks {
+    fn default() -> Self {
+        Self {
+            leaders: OneLeader::default(),
+            commits: NoLostCommit::default(),
+            manifests: ManifestAgreement::default(),
+            bytes: NoUnverifiedByte::default(),
+            marks: WatermarkOrder::default(),
+            bounds: Bounded::default()
+                .gauge("fetches of a shard", FETCHES_MAX as u64)
+                .gauge("fetches of a shard that are not live", FETCHES_BEHIND_MAX as u64)
+                .gauge("proposals of a shard", PROPOSALS_IN_FLIGHT_MAX as u64)
+                .gauge("entries of a log behind its snapshot", 200),
+            converges: Converges::within(secs(90)),
+            once: AppliedOnce::default(),
+            older: NeverOlder::default(),
+            shares: SharesRespected::default(),
+            overlaid: BTreeSet::new(),
+            found: None,
+            log: BTreeMap::new(),
+            applied: BTreeMap::new(),
+            installed: 0,
+            followers: BTreeMap::new(),
+            reads_versions: false,
+            versions_read: 0,
+            budgets: BTreeMap::new(),
+        }
+    }
+}
+
+impl Checks {
+    /// Records the violation of a verdict, if it is the first one.
+    pub fn hold(&mut self, checker: &'static str, verdict: Verdict) {
+        if let (Err(violation), None) = (verdict, &self.found) {
+            self.found = Some(Found { checker, what: violation.0 });
+        }
+    }
+
+    fn command(&mut self, node: NodeId, shard: ShardId, index: LogIndex, changes: &[Change], entry: u64) {
+        let group = shard.group();
+        let verdict = self.commits.committed(node, group, index, entry);
+        self.hold("no_lost_commit", verdict);
+        let own = self.applied.entry((node, group)).or_default();
+        own.1.insert(index, entry);
+        let facts: Vec<Fact> = changes.iter().filter_map(fact).collect();
+        for fact in
+            facts.iter().filter(|fact| fact.content.is_none_or(|(_, _, bytes)| bytes >= TELLING_BYTES))
+        {
+            let verdict = self.once.changed(group, index, &fact.path, fact.content.map(|(_, root, _)| root));
+            self.hold("applied_once", verdict);
+        }
+        self.log.entry((group, index)).or_insert(facts);
+        for change in changes {
+            if let Change::Registered(entry) | Change::Updated { entry, .. } = change {
+                self.bytes.committed(shard, entry.path().as_str(), entry.root, entry.bytes);
+                if entry.bytes >= TELLING_BYTES {
+                    self.older.committed(shard, index, entry.path().as_str(), entry.root);
+                }
+            }
+        }
+    }
+
+    /// Checks a node's manifest at its last index.
+    pub fn state(&mut self, node: NodeId, shard: ShardId, state: &State) {
+        let verdict = self.manifests.applied(node, shard.group(), state.applied(), digest_of(state));
+        self.hold("manifest_agreement", verdict);
+    }
+
+    fn begins_with(&mut self, node: NodeId, shard: ShardId, state: &State) {
+        self.applied.insert((node, shard.group()), (state.applied(), BTreeMap::new()));
+        self.state(node, shard, state);
+    }
+}
+
+fn fact(change: &Change) -> Option<Fact> {
+    let (entry, is_there) = match change {
+        Change::Registered(entry) | Change::Updated { entry, .. } => (entry, true),
+        Change::Deleted { entry, .. } => (entry, false),
+        Change::Unchanged { .. } => return None,
+    };
+    let content = is_there.then_some((entry.id, entry.root, entry.bytes));
+    Some(Fact { path: entry.path().as_str().to_owned(), content })
+}
+
+/// Returns a digest of all parts of a manifest on which replicas must agree.
+pub fn digest_of(state: &State) -> u64 {
+    // This function runs at every index of every node. Formatting all entries as text would take longer than the nodes'
+    // own work.
+    let mut all = Vec::new();
+    for entry in state.entries(None) {
+        let path = entry.path().as_str();
+        let numbers = [
+            entry.id.index.0,
+            u64::from(entry.id.ordinal),
+            entry.bytes,
+            u64::from(entry.version),
+            entry.origin.0,
+            u64::from(entry.tier.0),
+            path.len() as u64,
+        ];
+        numbers.iter().for_each(|number| all.extend(number.to_le_bytes()));
+        all.extend(path.bytes());
+        all.extend(entry.root.0);
+    }
+    for session in state.sessions() {
+        write!(all, "{session:?}").expect("it is memory");
+    }
+    hash(&all)
+}
+
+/// Observer of one process of a node.
+pub struct Watcher {
+    pub node: NodeId,
+    pub life: u32,
+    pub checks: SharedChecks,
+    pub seats: Rc<RefCell<Vec<Seat>>>,
+    pub sabotage: Sabotage,
+    /// Size of a log file, and the most entries that a leader sends at once.
+    pub log: (u64, usize),
+    /// Whether the process is a build of level 1.
+    pub is_old: bool,
+    /// Whether the process takes part at the level of duties and leases.
+    pub has_duties: bool,
+    /// Whether the process takes part at the level of placement.
+    pub has_placement: bool,
+}
+
+impl Watch for Watcher {
+    fn applied(&self, shard: ShardId, applied: &Applied<'_, State>) {
+        let mut checks = self.checks.borrow_mut();
+        match applied {
+            Applied::Command { index, effect, state } => {
+                // `repeated` is not compared: a process may keep or forget the outcome of an earlier command.
+                let entry = hash(format!("{:?} {:?}", effect.outcome, effect.changes).as_bytes());
+                checks.command(self.node, shard, *index, &effect.changes.0, entry);
+                checks.state(self.node, shard, state);
+                let seats = self.seats.borrow();
+                let here = seats.iter().flat_map(Seat::shards).find(|here| here.id() == shard);
+                let is_here = |entry: &Entry| {
+                    here.as_ref().is_some_and(|shard| shard.store().is_held(entry.id, entry.root))
+                };
+                let budget = checks.budgets.entry((self.node, shard.group())).or_default();
+                for change in &effect.changes.0 {
+                    if let Change::Registered(entry) | Change::Updated { entry, .. } = change
+                        && !is_here(entry)
+                    {
+                        budget.came(self.life, entry);
+                    }
+                }
+            }
+            Applied::Passed { .. } => {}
+            Applied::Installed { state, .. } => {
+                checks.installed += 1;
+                checks.begins_with(self.node, shard, state);
+            }
+        }
+    }
+
+    fn opened(&self, seat: Seat) {
+        let core = Core::current();
+        if let Some(group) = seat.cluster() {
+            watch_group(&core, self.node, GroupId::CLUSTER, group, &self.checks);
+        }
+        for shard in seat.shards() {
+            watch_group(&core, self.node, shard.id().group(), shard.group().clone(), &self.checks);
+            let follower = follow(self.node, shard.clone(), Rc::clone(&self.checks));
+            drop(core.spawn(Priority::Urgent, follower));
+            if self.checks.borrow().reads_versions {
+                let reader = read_versions(self.node, shard.clone(), Rc::clone(&self.checks));
+                drop(core.spawn(Priority::Urgent, reader));
+            }
+            drop(
+                core.spawn(
+                    Priority::Urgent,
+                    watch_shard(self.node, self.life, shard, Rc::clone(&self.checks)),
+                ),
+            );
+        }
+        self.seats.borrow_mut().push(seat);
+    }
+
+    fn opens_shard(&self, shard: ShardId) {
+        begins(&self.checks, self.node, shard);
+    }
+
+    fn supported_level(&self) -> Level {
+        match self.is_old {
+            true => Level::FIRST,
+            false if self.has_placement || self.has_duties => Level::READ,
+            false => Level::BUILD,
+        }
+    }
+
+    /// Conditions and the record of the readable version need a raised level.
+    fn raises_new_level(&self) -> bool {
+        self.has_duties || self.has_placement || self.checks.borrow().reads_versions
+    }
+
+    fn sabotage(&self) -> Sabotage {
+        self.sabotage
+    }
+
+    fn group_config(&self, config: GroupConfig) -> GroupConfig {
+        let (log_file_bytes, append_entries) = self.log;
+        GroupConfig { log_file_bytes, append_entries, ..config }
+    }
+
+    /// Nodes with an odd number open with a look at a single file, as large stores do.
+    fn looks_first(&self) -> usize {
+        if self.node.0 % 2 == 1 { 3 } else { usize::MAX }
+    }
+
+    /// Number of manifest entries that are checked in one turn. It is so small that most walks have several turns.
+    fn derive_page(&self) -> usize {
+        7
+    }
+}
+
+/// Records the start of a process. The entries that its disk restores come before those that it applies.
+pub fn begins(checks: &SharedChecks, node: NodeId, shard: ShardId) {
+    checks.borrow_mut().applied.insert((node, shard.group()), (LogIndex(0), BTreeMap::new()));
+}
+
+fn watch_group<M: Machine>(core: &Core, node: NodeId, id: GroupId, group: Group<M>, checks: &SharedChecks) {
+    let checks = Rc::clone(checks);
+    drop(core.spawn(Priority::Urgent, async move {
+        loop {
+            let changed = group.changed().notified();
+            let marks = group.watermarks();
+            if marks.role == GroupRole::Stopped {
+                return;
+            }
+            // A log that waits for its admission has promised nothing. It may be killed during the admission, and then
+            // begins anew.
+            if !group.is_log_lost() {
+                let mut checks = checks.borrow_mut();
+                let verdict = match marks.role {
+                    GroupRole::Leader => checks.leaders.leads(id, marks.term, node),
+                    GroupRole::Learner | GroupRole::Follower | GroupRole::Candidate | GroupRole::Stopped => {
+                        checks.leaders.in_term(id, marks.term, node)
+                    }
+                };
+                checks.hold("one_leader", verdict);
+            }
+            changed.await;
+        }
+    }));
+}
+
+async fn watch_shard(node: NodeId, life: u32, shard: Shard, checks: SharedChecks) {
+    loop {
+        {
+            let mut checks = checks.borrow_mut();
+            observe(node, life, &shard, &mut checks);
+            let budget = checks.budgets.entry((node, shard.id().group())).or_default();
+            let verdict = budget.look(life, &shard);
+            checks.hold("fetched_once", verdict);
+        }
+        shard.changed().await;
+    }
+}
+
+/// Checks a shard's present watermarks and gauges on one node.
+pub fn observe(node: NodeId, life: u32, shard: &Shard, checks: &mut Checks) {
+    let group = shard.id().group();
+    let marks = shard.watermarks();
+    let leads = shard.group().watermarks().role == GroupRole::Leader;
+    let now = Watermarks {
+        proposed: leads.then_some(marks.proposed),
+        committed: marks.committed,
+        applied: marks.applied,
+        installed: marks.installed,
+    };
+    let verdict = checks.marks.observe(node, life, group, now);
+    checks.hold("watermark_order", verdict);
+    let machine = shard.group().machine();
+    let machine = machine.borrow();
+    let lacks = machine.entries(None).find(|entry| {
+        !shard.store().is_held(entry.id, entry.root)
+            && !shard.is_damaged(entry.id)
+            && !checks.overlaid.contains(&(node, group, entry.id))
+    });
+    if let Some(entry) = lacks {
+        let verdict = checks.marks.lacks(node, group, marks.installed, entry.id.index);
+        checks.hold("watermark_order", verdict);
+    }
+    let transfers = shard.transfers(0);
+    for (gauge, value) in [
+        ("fetches of a shard", transfers.in_flight),
+        ("fetches of a shard that are not live", transfers.in_flight_behind),
+    ] {
+        let verdict = checks.bounds.observe(node, gauge, value);
+        checks.hold("bounded", verdict);
+    }
+}

@@ -1,0 +1,263 @@
+//! The writer lease in simulation. Primaries die, freeze, lose their power or their connections, and hand their lease
+//! over. An engine writes only while its node holds the lease, and names each file after the epoch that it knew. So the
+//! epochs of the files in a shard's log must never fall: two epochs never both write.
+
+use std::collections::BTreeMap;
+
+use ringway::broken::Broken;
+use ringway::engine::{
+    ChangeError, ChangeOptions, Committed, Durability, DutyError, LeaseKind, LeaseMode, LeaseRule,
+    NewSegment, Reply,
+};
+use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+
+use crate::simulator::SimOptions;
+
+use super::broken::{first_found, is_quiet};
+use super::campaign::three;
+use super::checks::Found;
+use super::cluster::Cluster;
+use super::host::{Shape, poll};
+use super::workload::content;
+use super::{millis, secs, seeds};
+
+/// Number of seeds in a plain test run.
+const SEEDS: u64 = 24;
+/// Longest time from the end of a primary to the next accepted write, with the default settings.
+const FAILOVER_MAX: Nanos = secs(3);
+/// Longest time for the same after any fault.
+const WRITES_WITHIN: Nanos = secs(10);
+/// Most changes that the engine of one node has outstanding.
+const OUTSTANDING_MAX: usize = 3;
+
+/// Cluster whose engines write under the writer lease.
+struct Leases {
+    cluster: Cluster,
+    outstanding: Vec<(NodeId, Reply<Committed, ChangeError>)>,
+    next: u64,
+    accepted: u64,
+    /// Number of refused changes, by the text of the error.
+    refused: BTreeMap<String, u64>,
+}
+
+impl Leases {
+    fn begin(seed: u64) -> Result<Self, Found> {
+        let shape = Shape {
+            nodes: if seed.is_multiple_of(3) { 5 } else { 3 },
+            shards: 1 + u32::from(seed.is_multiple_of(2)),
+            cores: 1 + u16::from(seed.is_multiple_of(5)),
+            snapshot_entries: if seed.is_multiple_of(4) { 30 } else { 1000 },
+            has_duties: true,
+            ..three()
+        };
+        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
+        cluster.working = false;
+        cluster.until(secs(20), |cluster| cluster.is_founded())?;
+        let (outstanding, refused) = (Vec::new(), BTreeMap::new());
+        let mut this = Self { cluster, outstanding, next: 0, accepted: 0, refused };
+        this.asked("the lease is on", |engine| {
+            let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
+            engine.set_lease(LeaseKind::Writer, rule, secs(5))
+        })?;
+        this.takes_writes(WRITES_WITHIN, "the lease was switched on")?;
+        Ok(this)
+    }
+
+    /// Repeats a request to some node until it succeeds.
+    fn asked(
+        &mut self,
+        what: &'static str,
+        ask: impl Fn(&ringway::engine::Engine) -> Reply<(), DutyError>,
+    ) -> Result<(), Found> {
+        for _ in 0..100 {
+            let engine = self.cluster.hosts.iter().find_map(|host| host.engine());
+            if let Some(mut reply) = engine.map(&ask) {
+                let mut answer = None;
+                self.cluster.until(secs(6), |_| {
+                    answer = poll(&mut reply);
+                    answer.is_some()
+                })?;
+                if matches!(answer, Some(Ok(()))) {
+                    return Ok(());
+                }
+            }
+            self.work(millis(100))?;
+        }
+        Err(Found { checker: "answers", what: format!("nobody has seen to it that {what}") })
+    }
+
+    /// Returns the nodes whose engines take their node for the primary writer, with the epoch.
+    fn primaries(&self) -> Vec<(NodeId, u64)> {
+        let held = |host: &super::host::Host| Some((host.node, host.engine()?.primary_writer()?));
+        self.cluster.hosts.iter().filter_map(held).collect()
+    }
+
+    fn write(&mut self, node: NodeId, epoch: u64) {
+        self.next += 1;
+        let shard = ShardId(self.cluster.sim.draw(u64::from(self.cluster.shape.shards)) as u32);
+        let path = format!("epoch-{epoch}/{}", self.next);
+        let bytes = content(self.next, 9 + self.cluster.sim.draw(5000) as usize);
+        self.cluster.seal_bytes(node, shard, path.clone(), &bytes, false);
+        let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(8) };
+        let engine = self.cluster.host(node).engine().expect("it runs");
+        let reply = engine.shard(shard).expect("it is there").register(NewSegment::at(path), ask);
+        self.outstanding.push((node, reply));
+    }
+
+    /// Lets the engines write for this long.
+    fn work(&mut self, length: Nanos) -> Result<(), Found> {
+        let end = self.cluster.sim.now().plus(length);
+        while self.cluster.sim.now() < end {
+            for (node, epoch) in self.primaries() {
+                let busy = self.outstanding.iter().filter(|(of, _)| *of == node).count();
+                if busy < OUTSTANDING_MAX && self.cluster.sim.draw(4) == 0 {
+                    self.write(node, epoch);
+                }
+            }
+            self.cluster.go_on(millis(10))?;
+            for (node, mut reply) in std::mem::take(&mut self.outstanding) {
+                match poll(&mut reply) {
+                    None => self.outstanding.push((node, reply)),
+                    Some(Ok(_)) => self.accepted += 1,
+                    Some(Err(error)) => *self.refused.entry(error.to_string()).or_default() += 1,
+                }
+            }
+        }
+        self.check()
+    }
+
+    /// Checks that the epochs of the files never fall in any shard's log.
+    fn check(&self) -> Result<(), Found> {
+        let checks = self.cluster.checks.borrow();
+        let mut latest: BTreeMap<GroupId, u64> = BTreeMap::new();
+        for ((group, index), facts) in &checks.log {
+            for fact in facts {
+                let epoch = fact.path.strip_prefix("epoch-").and_then(|rest| rest.split_once('/'));
+                let epoch: u64 = epoch.and_then(|(epoch, _)| epoch.parse().ok()).expect("every file has one");
+                let before = latest.insert(*group, epoch).unwrap_or(0);
+                if epoch < before {
+                    let what =
+                        format!("group {group} has a write of epoch {epoch} at {index}, after {before}");
+                    return Err(Found { checker: "one_epoch", what });
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until a write is accepted that was begun from now on, and returns the time that it took.
+    fn takes_writes(&mut self, within: Nanos, after: &str) -> Result<Nanos, Found> {
+        let begun = self.cluster.sim.now();
+        let first = self.next;
+        let is_new = |leases: &Self| {
+            let checks = leases.cluster.checks.borrow();
+            let paths = checks.log.values().flatten().filter_map(|fact| fact.path.rsplit('/').next());
+            paths.filter_map(|number| number.parse::<u64>().ok()).any(|number| number > first)
+        };
+        while !is_new(self) {
+            if self.cluster.sim.now().since(begun) > within {
+                let what = format!("no write is accepted after {after}; {:?}", self.primaries());
+                return Err(Found { checker: "writes_resume", what });
+            }
+            self.work(millis(20))?;
+        }
+        Ok(self.cluster.sim.now().since(begun))
+    }
+
+    /// Lets a fault strike the primary, or hands its lease over.
+    fn event(&mut self) -> Result<(), Found> {
+        let Some((primary, _)) = self.primaries().first().copied() else { return Ok(()) };
+        let others: Vec<NodeId> = self.cluster.nodes().into_iter().filter(|node| *node != primary).collect();
+        let length = millis(200 + self.cluster.sim.draw(5000));
+        match self.cluster.sim.draw(7) {
+            0 => self.cluster.kill(primary, length),
+            1 => self.cluster.power_cut(primary, length),
+            2 | 3 => self.cluster.sim.pause(primary, length),
+            4 => {
+                self.cluster.sim.partition(&[primary], &others);
+                self.work(length)?;
+                self.cluster.sim.heal();
+            }
+            5 => {
+                let node = others[self.cluster.sim.draw(others.len() as u64) as usize];
+                self.cluster.sim.pause(node, length);
+            }
+            _ => {
+                let to = others[self.cluster.sim.draw(others.len() as u64) as usize];
+                self.asked("the lease is handed over", |engine| {
+                    engine.hand_lease_over(LeaseKind::Writer, Some(to), secs(5))
+                })?;
+            }
+        }
+        // A process that has ended answers nothing.
+        let hosts = &self.cluster.hosts;
+        let runs = |node: NodeId| hosts.iter().any(|host| host.node == node && host.engine().is_some());
+        self.outstanding.retain(|(node, _)| runs(*node));
+        let rest = millis(self.cluster.sim.draw(3000));
+        self.work(rest)
+    }
+}
+
+fn scene(seed: u64) -> Result<(), Found> {
+    let mut leases = Leases::begin(seed)?;
+    for _ in 0..4 {
+        leases.event()?;
+    }
+    leases.takes_writes(WRITES_WITHIN, "the last fault")?;
+    // Whoever was paused has woken up by then, and its old calls have come.
+    leases.work(secs(6))
+}
+
+#[test]
+fn k3_two_epochs_never_both_write() {
+    seeds::campaign(SEEDS, (0, 1), scene);
+}
+
+#[test]
+fn one_epoch_finds_a_manifest_that_ignores_its_fence() {
+    is_quiet(1..=2, scene);
+    first_found(Broken::FenceIgnored, scene, "one_epoch");
+}
+
+#[test]
+fn k3_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
+    let longest = std::cell::Cell::new(Nanos(0));
+    seeds::campaign(24, (0, 1), |seed| {
+        let mut leases = Leases::begin(seed)?;
+        leases.work(secs(2))?;
+        let (primary, before) = leases.primaries()[0];
+        leases.cluster.kill(primary, secs(60));
+        leases.outstanding.retain(|(node, _)| *node != primary);
+        let took = leases.takes_writes(FAILOVER_MAX, "the primary was killed")?;
+        assert!(leases.primaries()[0].1 > before, "seed {seed}");
+        longest.set(longest.get().max(took));
+        Ok(())
+    });
+    eprintln!("the longest failover took {} ms", longest.get().0 / Nanos::MILLISECOND.0);
+}
+
+#[test]
+fn k3_a_switchover_by_hand_refuses_no_write() {
+    seeds::campaign(12, (0, 1), |seed| {
+        let mut leases = Leases::begin(seed)?;
+        leases.work(secs(1))?;
+        leases.refused.clear();
+        for _ in 0..4 {
+            let (primary, before) = leases.primaries()[0];
+            let engine = leases.cluster.host(primary).engine().expect("it runs");
+            let mut reply = engine.hand_lease_over(LeaseKind::Writer, None, secs(5));
+            let mut answer = None;
+            while answer.is_none() {
+                leases.work(millis(10))?;
+                answer = poll(&mut reply);
+            }
+            assert_eq!(answer, Some(Ok(())), "seed {seed}");
+            leases.takes_writes(secs(1), "the switchover")?;
+            let (now, epoch) = leases.primaries()[0];
+            assert!(now != primary && epoch == before + 1, "seed {seed}");
+        }
+        leases.work(secs(1))?;
+        assert_eq!(leases.refused, BTreeMap::new(), "seed {seed}");
+        Ok(())
+    });
+}

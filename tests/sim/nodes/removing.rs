@@ -1,0 +1,81 @@
+//! Removal of members while another member has lost its log.
+
+use ringway::broken::Broken;
+use ringway::ids::{NodeId, ShardId};
+
+use crate::simulator::{Loss, SimOptions};
+
+use super::broken::{first_found, is_quiet};
+use super::campaign::three;
+use super::checks::Found;
+use super::cluster::Cluster;
+use super::host::Shape;
+use super::losses::Losses;
+use super::{millis, secs};
+
+const SHARD: ShardId = ShardId(0);
+
+/// Returns a cluster in which all nodes vote.
+fn assembled(seed: u64, nodes: u64) -> Result<Cluster, Found> {
+    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { nodes, ..three() });
+    cluster.working = false;
+    cluster.until(secs(20), |cluster| cluster.is_founded())?;
+    cluster.until(secs(20), |cluster| cluster.is_assembled())?;
+    Ok(cluster)
+}
+
+/// Checks that within 20 seconds the shard's group has a leader and has completed the removal of `leaver`.
+fn goes_on(cluster: &mut Cluster, leaver: NodeId) -> Result<(), Found> {
+    let has_left = |cluster: &mut Cluster| {
+        let leader = cluster.leader_of(SHARD.group());
+        let view = leader.and_then(|leader| cluster.view(leader, SHARD.group()));
+        view.is_some_and(|view| view.sets.len() == 1 && !view.sets[0].contains(&leaver))
+    };
+    match cluster.until(secs(20), has_left)? {
+        true => Ok(()),
+        false => Err(Found { checker: "takes_writes", what: cluster.unsettled() }),
+    }
+}
+
+/// One of three nodes loses its disk, and a healthy one is removed. The two remaining nodes would include the empty
+/// one.
+fn beside_an_emptied_one(seed: u64) -> Result<(), Found> {
+    let mut cluster = assembled(seed, 3)?;
+    let leader = cluster.leader_of(SHARD.group()).expect("all vote");
+    let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
+    let (lost, leaver) = (others[0], others[1]);
+    cluster.until(secs(5), |cluster| Losses::default().empty(cluster, lost).is_some())?;
+    cluster.remove(leader, leaver);
+    goes_on(&mut cluster, leaver)
+}
+
+/// One of four nodes has lost its log of the shard. The shard's leader is away for longer than a removed node stays. A
+/// third node is removed, although the shard still needs its vote once.
+fn while_the_leader_is_away(seed: u64) -> Result<(), Found> {
+    let mut cluster = assembled(seed, 4)?;
+    let leader = cluster.leader_of(SHARD.group()).expect("all vote");
+    let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
+    let (lost, leaver, asked) = (others[0], others[1], others[2]);
+    cluster.power_cut_with(leader, Loss::Nothing, secs(12));
+    cluster.power_cut_with(lost, Loss::Nothing, millis(50));
+    cluster.sim.host(lost).disk.remove("/data/node/shard-0000/raft");
+    cluster.checks.borrow_mut().leaders.emptied(lost);
+    cluster.until(secs(5), |cluster| cluster.leader_of(ringway::ids::GroupId::CLUSTER).is_some())?;
+    cluster.remove(asked, leaver);
+    cluster.go_on(secs(12))?;
+    goes_on(&mut cluster, leaver)
+}
+
+/// A healthy member is removed only when the remaining members have a majority of their own that answers.
+#[test]
+fn a_healthy_member_is_removed_once_those_that_stay_are_a_majority_by_themselves() {
+    is_quiet(1..=4, beside_an_emptied_one);
+    first_found(Broken::ChangeUnanswered, beside_an_emptied_one, "takes_writes");
+}
+
+/// A removed member stays connected until no group needs its vote.
+#[test]
+fn a_removed_member_stays_until_no_group_needs_its_vote() {
+    is_quiet(1..=4, while_the_leader_is_away);
+    first_found(Broken::VoterDismissed, while_the_leader_is_away, "takes_writes");
+}

@@ -1,0 +1,176 @@
+//! Damage on the medium of a running node, which the file system does not notice: flipped bits, writes that were lost,
+//! and writes that went to another place. Replicas, origins and chunk lists are damaged alike.
+
+use ringway::broken::Broken;
+use ringway::ids::{NodeId, ShardId};
+
+use crate::simulator::SimOptions;
+
+use super::broken::{first_found, is_quiet};
+use super::campaign::three;
+use super::checks::Found;
+use super::cluster::Cluster;
+use super::ledger::{Wish, file};
+use super::{millis, secs};
+
+/// Unit in which a disk loses or misdirects writes.
+const BLOCK: usize = 4096;
+/// Number of sound copies on other nodes that allow the damage of one more.
+const SOUND_MIN: usize = 2;
+
+impl Cluster {
+    /// Damages one file of a node. Returns the name of the fault.
+    pub(super) fn rot(&mut self, node: NodeId) -> Option<&'static str> {
+        if self.sim.draw(5) == 0 {
+            return self.rot_chunk_list(node);
+        }
+        let (shard, path) = match self.sim.draw(3) {
+            0 => self.own_on(node)?,
+            _ => self.replica_on(node)?,
+        };
+        let name = file(shard, &path);
+        let inode = self.sim.host(node).disk.absolute(name.as_bytes()).ok()?;
+        let names = self.names_of(node, inode);
+        let is_known = |name: &(ShardId, String)| {
+            self.ledger.rotten.iter().any(|(_, of, path)| (of, path) == (&name.0, &name.1))
+        };
+        if names.iter().any(|name| is_known(name) && self.sound_copies(node, name) < SOUND_MIN) {
+            return None;
+        }
+        let what = self.damage(node, &name)?;
+        self.ledger.rotten.extend(names.into_iter().map(|(shard, path)| (node, shard, path)));
+        self.ledger.rotten_files.insert((node, inode));
+        Some(what)
+    }
+
+    /// Damages the first, a middle or the last block of a file.
+    pub(super) fn damage(&mut self, node: NodeId, name: &str) -> Option<&'static str> {
+        let bytes = self.sim.host(node).disk.file(name)?;
+        let last = bytes.len().checked_sub(1)? / BLOCK;
+        let block = match self.sim.draw(3) {
+            0 => 0,
+            1 => last,
+            _ => self.sim.draw(last as u64 + 1) as usize,
+        };
+        let at = block * BLOCK..bytes.len().min((block + 1) * BLOCK);
+        let other = (block + 1) % (last + 1) * BLOCK;
+        let (what, wanted): (_, Vec<u8>) = match self.sim.draw(5) {
+            2 => {
+                self.sim.host(node).disk.make_unreadable(name, at.start as u64);
+                return Some("unreadable block");
+            }
+            0 => ("lost write", vec![0; at.len()]),
+            1 => ("misdirected write", bytes[other..].iter().copied().cycle().take(at.len()).collect()),
+            _ => {
+                let mut flipped = bytes[at.clone()].to_vec();
+                let place = self.sim.draw(flipped.len() as u64) as usize;
+                flipped[place] ^= 0x10;
+                ("bit rot", flipped)
+            }
+        };
+        let disk = &mut self.sim.host(node).disk;
+        let mut has_changed = false;
+        for (offset, wanted) in at.zip(wanted).filter(|(offset, wanted)| bytes[*offset] != *wanted) {
+            has_changed |= disk.rot(name, offset as u64, bytes[offset] ^ wanted);
+        }
+        has_changed.then_some(what)
+    }
+
+    /// Damages the list of a segment's chunk digests. It can be computed again, so no copy has to be sound.
+    fn rot_chunk_list(&mut self, node: NodeId) -> Option<&'static str> {
+        let shard = ShardId(self.sim.draw(u64::from(self.shape.shards)) as u32);
+        let segments = file(shard, "");
+        let above = segments.trim_end_matches('/').rsplit_once('/')?.0.to_owned();
+        let lists = self.sim.host(node).disk.paths(&format!("{above}/.ringway/digests"));
+        let list = lists.get(self.sim.draw(lists.len().max(1) as u64) as usize)?.clone();
+        self.damage(node, &list).map(|_| "damaged chunk list")
+    }
+
+    /// Returns a file that the node's own engine has registered and that every node holds.
+    fn own_on(&mut self, node: NodeId) -> Option<(ShardId, String)> {
+        let shard = ShardId(self.sim.draw(u64::from(self.shape.shards)) as u32);
+        let paths: Vec<String> = {
+            let running = self.shard(node, shard)?;
+            let machine = running.group().machine();
+            let machine = machine.borrow();
+            let own = machine.entries(None).filter(|entry| {
+                entry.origin == node && entry.bytes > 0 && running.store().is_held(entry.id, entry.root)
+            });
+            own.map(|entry| entry.path().as_str().to_owned()).collect()
+        };
+        // An engine repeats a request without an answer. A file that has rotted meanwhile is rightly refused then.
+        let open = self.ledger.tasks.iter().filter(|task| (task.node, task.shard) == (node, shard));
+        let wishes: Vec<&Wish> = open.flat_map(|task| &task.wishes).collect();
+        let is_safe = |path: &String| {
+            !self.ledger.kept.contains_key(&(node, shard, path.clone()))
+                && !wishes.iter().any(|wish| matches!(wish, Wish::Put { path: put, .. } if put == path))
+                && self.sound_copies(node, &(shard, path.clone())) >= SOUND_MIN
+        };
+        let paths: Vec<String> = paths.into_iter().filter(is_safe).collect();
+        let path = paths.get(self.sim.draw(paths.len().max(1) as u64) as usize)?.clone();
+        let stands = self.sim.host(node).disk.file(&file(shard, &path)).is_some();
+        stands.then_some((shard, path))
+    }
+
+    /// Returns the number of other nodes that hold a sound file of a segment.
+    fn sound_copies(&self, except: NodeId, (id, path): &(ShardId, String)) -> usize {
+        let holds = |node: &NodeId| {
+            let Some(shard) = self.shard(*node, *id) else { return false };
+            let machine = shard.group().machine();
+            let machine = machine.borrow();
+            let entry = machine.by_path(path);
+            entry.is_some_and(|entry| shard.store().is_held(entry.id, entry.root))
+                && !self.ledger.rotten.contains(&(*node, *id, path.clone()))
+        };
+        self.nodes().into_iter().filter(|node| *node != except).filter(holds).count()
+    }
+
+    /// Returns the segments that share one file of a node, because their equal content was linked.
+    pub(super) fn names_of(&self, node: NodeId, inode: u64) -> Vec<(ShardId, String)> {
+        let mut names = Vec::new();
+        for shard in self.shards() {
+            let Some(running) = self.shard(node, shard) else { continue };
+            let machine = running.group().machine();
+            let machine = machine.borrow();
+            let host = self.sim.host(node);
+            let paths = machine.entries(None).map(|entry| entry.path().as_str().to_owned());
+            let is_it =
+                |path: &String| host.disk.absolute(file(shard, path).as_bytes()).is_ok_and(|at| at == inode);
+            names.extend(paths.filter(is_it).map(|path| (shard, path)));
+        }
+        names
+    }
+}
+
+/// Damages several nodes, and runs until all of it is repaired.
+fn damaged(seed: u64) -> Result<(), Found> {
+    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
+    cluster.until(secs(20), |cluster| cluster.is_founded())?;
+    cluster.go_on(millis(900))?;
+    for node in [1, 2, 3, 2, 1].map(NodeId) {
+        cluster.rot(node);
+        cluster.go_on(millis(50))?;
+    }
+    cluster.settle()
+}
+
+#[test]
+fn x4_a_scrub_that_passes_over_damage_is_found_and_a_sound_one_repairs_it() {
+    first_found(Broken::DamagePassedOver, damaged, "no_unverified_byte");
+    is_quiet(1..=20, damaged);
+}
+
+/// Nobody opens the file, and the node still notices that it is gone.
+#[test]
+fn a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
+    let mut cluster = Cluster::new(5, SimOptions::default(), three());
+    let founded = cluster.until(secs(20), |cluster| cluster.is_founded());
+    assert!(founded.is_ok_and(|founded| founded) && cluster.go_on(millis(900)).is_ok());
+    cluster.working = false;
+    assert!(cluster.go_on(secs(3)).is_ok());
+    let (shard, path) = cluster.replica_on(NodeId(2)).expect("one has landed");
+    let name = file(shard, &path);
+    cluster.sim.host(NodeId(2)).disk.remove(&name);
+    let back = cluster.until(secs(90), |cluster| cluster.sim.host(NodeId(2)).disk.file(&name).is_some());
+    assert!(back.is_ok_and(|back| back), "{name}");
+}

@@ -1,0 +1,9 @@
+//! Code that the test programs share. It does not depend on the library, so the library's unit tests can use it.
+
+#![allow(missing_docs, reason = "only tests read these items")]
+
+pub mod again;
+pub mod binary;
+pub mod page;
+pub mod seeds;
+pub mod without;

@@ -1,0 +1,7 @@
+//! Tests of encrypted connections and of access that changes while nodes run. The nodes are processes, and relays
+//! record what passes between them.
+
+mod changes;
+mod fleet;
+mod markers;
+mod relay;

@@ -1,0 +1,119 @@
+//! Views: a replica is readable at every moment, also while a merged file is on its way.
+
+use std::io::Read;
+use std::time::{Duration, Instant};
+
+use futures_util::StreamExt;
+use ringway::config::Rates;
+use ringway::engine::{Change, Durability, SegmentFilter, Shard, View, ViewError, block_on};
+use ringway::ids::LogIndex;
+
+use crate::nodes::{Nodes, PATIENCE, patient, register, seal, until};
+
+const MIB: usize = 1 << 20;
+
+/// Reads all files of a view, and returns their paths and sizes.
+fn read(view: &View) -> Vec<(String, usize)> {
+    let page = view.find(SegmentFilter::All, None).wait().expect("it runs");
+    assert_eq!((page.index, page.next), (view.index(), None));
+    let read = page.segments.into_iter().map(|segment| {
+        assert!(segment.here, "{segment:?}");
+        let mut content = Vec::new();
+        let mut opened = block_on(view.open(segment.id)).expect("it is in the view");
+        opened.file.read_to_end(&mut content).expect("readable");
+        assert_eq!(content.len() as u64, segment.bytes);
+        (segment.path, content.len())
+    });
+    read.collect()
+}
+
+fn view(shard: &Shard, index: LogIndex) -> View {
+    shard.view_from(index, PATIENCE).wait().expect("its files come")
+}
+
+/// A replica had no readable file from the commit of a compaction until the merged file had come.
+#[test]
+fn a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
+    let mut nodes = Nodes::new(2);
+    let (writer, replica) = (nodes.shard(1), nodes.shard(2));
+    let sources = ["a", "b"].map(|path| register(&writer, path, &vec![1; MIB]));
+    let before = view(&replica, sources[1].index);
+    let files = vec![("a".to_owned(), MIB), ("b".to_owned(), MIB)];
+    assert_eq!(read(&before), files);
+
+    let rates = Rates { receive: Some(2 << 20), ..Rates::default() };
+    assert_eq!(nodes.engine(2).set_rates(rates).wait(), Ok(()));
+    seal(&writer, "merged", &vec![2; 8 * MIB]);
+    let changes = [Change::register("merged"), Change::delete("a", "merged"), Change::delete("b", "merged")];
+    let merged = writer.apply(changes, patient(Durability::Committed)).wait().expect("committed");
+    until("the replica has applied it", || {
+        replica.find(SegmentFilter::All, None).wait().expect("it runs").index >= merged.index
+    });
+    let late = replica.view_from(merged.index, Duration::from_millis(10)).wait();
+    assert!(
+        matches!(late, Err(ViewError::NotReadable { readable: Some(at) }) if at < merged.index),
+        "{late:?}"
+    );
+    let meanwhile = replica.view().wait().expect("the version before");
+    assert_eq!(read(&meanwhile), files);
+    assert!(replica.directory().join("a").exists());
+
+    // A restart in the middle changes nothing for readers.
+    std::thread::sleep(Duration::from_millis(1200));
+    drop((before, meanwhile, replica));
+    nodes.stop(2);
+    nodes.open_as(2, |builder| builder.rates(rates));
+    let replica = nodes.shard(2);
+    let restarted = replica.view().wait().expect("the version before");
+    assert!(restarted.index() < merged.index, "{} {}", restarted.index(), merged.index);
+    assert_eq!(read(&restarted), files);
+
+    let after = view(&replica, merged.index);
+    assert_eq!(read(&after), [("merged".to_owned(), 8 * MIB)]);
+    assert_eq!(read(&restarted), files, "a view keeps its files");
+    drop(restarted);
+    until("the sources go with their last reader", || !replica.directory().join("a").exists());
+}
+
+#[test]
+fn a_view_keeps_the_content_that_a_path_had_and_the_file_whose_name_became_a_folder() {
+    let nodes = Nodes::new(2);
+    let (writer, replica) = (nodes.shard(1), nodes.shard(2));
+    register(&writer, "path", b"old");
+    let first = register(&writer, "x", b"file");
+    let old = view(&replica, first.index);
+    seal(&writer, "path", b"newer");
+    std::fs::remove_file(writer.directory().join("x")).expect("the engine's own");
+    seal(&writer, "x/y", b"below");
+    let changes = [Change::update("path"), Change::delete("x", "test"), Change::register("x/y")];
+    let second = writer.apply(changes, patient(Durability::Landed(2))).wait().expect("committed");
+    for (shard, index) in [(&replica, second.index), (&writer, second.index)] {
+        let new = view(shard, index);
+        assert_eq!(read(&new), [("path".to_owned(), 5), ("x/y".to_owned(), 5)]);
+        assert!(block_on(new.open("x")).is_err());
+    }
+    assert_eq!(read(&old), [("path".to_owned(), 3), ("x".to_owned(), 4)]);
+    let labelled = SegmentFilter::label("kind", "none");
+    assert_eq!(old.find(labelled, None).wait().expect("it runs").segments, []);
+    let prefix = old.find(SegmentFilter::prefix("x"), None).wait().expect("it runs").segments;
+    assert_eq!(prefix.iter().map(|segment| segment.path.as_str()).collect::<Vec<_>>(), ["x"]);
+}
+
+#[test]
+fn new_views_come_as_a_stream_and_a_node_that_has_no_files_yet_has_none() {
+    let nodes = Nodes::new(1);
+    let shard = nodes.shard(1);
+    let mut views = shard.views();
+    let mut next = || block_on(views.next()).expect("it goes on").expect("it runs");
+    let first = next();
+    let begun = Instant::now();
+    let done = register(&shard, "a", b"a");
+    let newer = std::iter::repeat_with(next).find(|view| view.index() >= done.index).expect("it comes");
+    assert!(newer.index() > first.index() && begun.elapsed() < PATIENCE);
+    assert_eq!(read(&newer), [("a".to_owned(), 1)]);
+
+    let mut alone = Nodes::unfounded(2, 1);
+    alone.open(1);
+    let none = alone.shard(1).view_from(LogIndex(0), Duration::from_millis(20)).wait();
+    assert!(matches!(none, Err(ViewError::NotReadable { readable: None })), "{none:?}");
+}

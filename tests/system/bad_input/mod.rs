@@ -1,0 +1,18 @@
+//! Tests bad input through the binary. Each case ends with a clear message and its exit code, and loses nothing.
+//! `tests/cluster/bad_input.rs` and `tests/pull.rs` test other refusals at a start, `tests/transport` those on the
+//! wire.
+//!
+//! If the machine lacks a feature, its test is skipped, and a line names the feature: `skipped: …`.
+
+mod asking;
+mod changing;
+mod damage;
+mod full_disk;
+mod full_folder;
+mod hostile;
+mod hosts;
+mod interrupted;
+mod joining;
+mod rejoin;
+mod silent;
+mod tools;

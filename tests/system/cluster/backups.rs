@@ -1,0 +1,130 @@
+//! `ringway backup` with real nodes: incremental backups while writes go on, damage, old backups, and restoration.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Output;
+use std::time::Duration;
+
+use serde_json::Value;
+
+use crate::bench::alone;
+use crate::cluster::fleet::{Fleet, loopback};
+use support::binary::{content, errors, files, json, run, write};
+
+const WITHIN: Duration = Duration::from_secs(10);
+
+/// Names that people and engines really use.
+const NAMES: [&str; 5] = ["000001.sst", "db/Ordner mit Umlaut ü/1", "a'b \"c\" $d.log", "empty", "large"];
+
+fn create(fleet: &Fleet, node: u64, dir: &Path, more: &[&str]) -> Value {
+    let dir = dir.to_str().expect("utf-8");
+    let done = fleet.run(node, &[&["backup", "create", dir, "-o", "json"], more].concat());
+    assert!(done.status.success(), "{}", errors(&done));
+    json(&done)
+}
+
+fn on(dir: &Path, command: &str, more: &[&str]) -> Output {
+    run(&[&["backup", command, dir.to_str().expect("utf-8"), "-o", "json"], more].concat())
+}
+
+/// Returns the files of a shard's directory without Ringway's own.
+fn segments(dir: &Path) -> BTreeMap<String, Vec<u8>> {
+    files(dir).into_iter().filter(|(name, _)| !name.contains(".ringway")).collect()
+}
+
+fn kept(dir: &Path) -> Vec<PathBuf> {
+    files(&dir.join("files")).into_keys().map(|name| dir.join("files").join(name)).collect()
+}
+
+#[test]
+fn o2_backups_are_incremental_and_restore_a_new_cluster() {
+    let (place, at) = (alone(), loopback(4));
+    let mut fleet = Fleet::new(&place.root.join("old"), &at[..3]);
+    fleet.found();
+    for (number, name) in (1..).zip(NAMES) {
+        let bytes = [70_000, 10, 5000, 0, 3_500_000][number - 1];
+        write(&fleet.segments(1), name, &content(number as u64, bytes));
+        fleet.register(1, name, WITHIN).expect("registered");
+    }
+    let dir = place.root.join("backups");
+    let first = create(&fleet, 2, &dir, &[]);
+    assert_eq!((&first["files"], &first["files_copied"]), (&5.into(), &5.into()));
+    let before = segments(&fleet.segments(1));
+
+    // The same content under another name is copied once, and what has not changed is not copied at all.
+    write(&fleet.segments(3), "again", &content(1, 70_000));
+    write(&fleet.segments(3), "new", &content(9, 100));
+    for name in ["again", "new"] {
+        fleet.register(3, name, WITHIN).expect("registered");
+    }
+    assert!(fleet.run(1, &["delete", "empty"]).status.success());
+    fleet.at_rest();
+    let second = create(&fleet, 3, &dir, &[]);
+    assert_eq!((&second["files"], &second["files_copied"]), (&6.into(), &1.into()));
+    assert_eq!(json(&on(&dir, "list", &[]))["backups"].as_array().map(Vec::len), Some(2));
+
+    // Every file has the name of its content, as `sha256sum` prints it.
+    for file in kept(&dir) {
+        let (digest, _) = ringway::engine::flat_digest(&file).expect("readable");
+        assert_eq!(file.file_name().and_then(|name| name.to_str()), Some(digest.to_string().as_str()));
+    }
+
+    let plain = place.root.join("plain");
+    let name = first["backup"].as_str().expect("a name");
+    let done = on(&dir, "restore", &["--backup", name, "--to", plain.to_str().expect("utf-8")]);
+    assert!(done.status.success(), "{}", errors(&done));
+    assert!(files(&plain.join("shard-0000")) == before, "the first backup is as the shard was then");
+
+    let mut new = Fleet::new(&place.root.join("new"), &at[3..]);
+    new.found();
+    let config = new.root.join("node-1/node.toml");
+    let done = on(&dir, "restore", &["--config", config.to_str().expect("utf-8")]);
+    assert!(done.status.success(), "{}", errors(&done));
+    fs::remove_file(fleet.segments(1).join("empty")).expect("the engine's file");
+    assert!(
+        segments(&new.segments(1)) == segments(&fleet.segments(1)),
+        "the new cluster has the newest version"
+    );
+    let listed = |fleet: &Fleet| {
+        let all = json(&fleet.run(1, &["segments", "-o", "json"]));
+        let one = |one: &Value| (one["path"].to_string(), one["root"].to_string());
+        all["segments"].as_array().expect("a list").iter().map(one).collect::<Vec<_>>()
+    };
+    assert_eq!(listed(&new), listed(&fleet));
+
+    let third = create(&fleet, 1, &dir, &["--keep", "1"]);
+    assert_eq!(third["removed"].as_array().map(Vec::len), Some(2));
+    assert_eq!(kept(&dir).len(), 5, "a file that only removed backups needed is gone");
+}
+
+#[test]
+fn o2_damage_in_a_backup_is_found_and_never_restored() {
+    let place = alone();
+    let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
+    fleet.found();
+    for name in ["a", "b"] {
+        write(&fleet.segments(1), name, &content(u64::from(name.as_bytes()[0]), 5000));
+        fleet.register(1, name, WITHIN).expect("registered");
+    }
+    let dir = place.root.join("backups");
+    assert_eq!(on(&dir, "list", &[]).status.code(), Some(2));
+    create(&fleet, 1, &dir, &[]);
+    assert_eq!(on(&dir, "check", &[]).status.code(), Some(0));
+    let file = kept(&dir).remove(0);
+    let mut bytes = fs::read(&file).expect("readable");
+    bytes[17] ^= 1;
+    fs::write(&file, bytes).expect("written");
+    let checked = on(&dir, "check", &[]);
+    assert_eq!(
+        (checked.status.code(), json(&checked)["damaged"].as_array().map(Vec::len)),
+        (Some(1), Some(1))
+    );
+    let to = place.root.join("plain");
+    let restored = on(&dir, "restore", &["--to", to.to_str().expect("utf-8")]);
+    assert_eq!(restored.status.code(), Some(7), "{}", errors(&restored));
+    // The next backup after the removal of the damaged file copies it again.
+    fs::remove_file(file).expect("removed");
+    assert_eq!(create(&fleet, 1, &dir, &[])["files_copied"], 1);
+    assert_eq!(on(&dir, "check", &[]).status.code(), Some(0));
+}

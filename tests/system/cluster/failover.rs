@@ -1,0 +1,303 @@
+//! Tests of the writer lease with real processes: the primary is killed, frozen or cut off under a writing load.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+use std::time::{Duration, Instant};
+
+use serde_json::Value;
+
+use crate::bench::{admin, alone, ask};
+use crate::cluster::asked::Asked;
+use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::space::Net;
+use support::binary::{Running, content, errors, json, ringway, run, write};
+
+/// Longest time from the failure of a primary to the first accepted write of its successor, on a machine that is not
+/// busy.
+const FAILOVER_MAX: Duration = Duration::from_secs(3);
+/// Time limit of one registration.
+const WITHIN: Duration = Duration::from_secs(10);
+/// Variable with the number of failures in each of these tests. With it, each failover has to keep the limit.
+/// `scripts/failovers.sh` sets it.
+const ROUNDS: &str = "RINGWAY_FAILOVERS";
+
+/// Write that was accepted.
+struct Accepted {
+    at: Instant,
+    node: u64,
+    path: String,
+}
+
+/// One writer at each node, which waits until a quorum has each file. A node that does not hold the lease refuses the
+/// writes of its own.
+struct Load {
+    stop: Arc<AtomicBool>,
+    accepted: Arc<Mutex<Vec<Accepted>>>,
+    writers: Vec<JoinHandle<()>>,
+}
+
+impl Load {
+    fn start(asked: &Arc<Asked>) -> Self {
+        let (stop, accepted) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<Accepted>>>::default());
+        let writers = asked.numbers().map(|node| {
+            let (asked, stop, accepted) = (Arc::clone(asked), Arc::clone(&stop), Arc::clone(&accepted));
+            thread::spawn(move || {
+                for number in 0.. {
+                    if stop.load(Ordering::Relaxed) {
+                        return;
+                    }
+                    let path = format!("of-{node}/{number}");
+                    write(&asked.segments(node), &path, &content(number, 2000));
+                    // A refused file is registered again, because thousands of files take long to remove.
+                    let register = || asked.register_to(node, &path, "quorum", WITHIN);
+                    while register().is_err() && !stop.load(Ordering::Relaxed) {
+                        thread::sleep(Duration::from_millis(10));
+                    }
+                    if !stop.load(Ordering::Relaxed) {
+                        accepted.lock().expect("sound").push(Accepted { at: Instant::now(), node, path });
+                    }
+                    thread::sleep(Duration::from_millis(5));
+                }
+            })
+        });
+        Self { writers: writers.collect(), stop, accepted }
+    }
+
+    /// Returns the time from `since` to the first write that another node than `before` accepts.
+    fn first_elsewhere(&self, fleet: &Asked, before: u64, since: Instant) -> Duration {
+        let first = || {
+            let accepted = self.accepted.lock().expect("sound");
+            accepted.iter().find(|one| one.at > since && one.node != before).map(|one| one.at)
+        };
+        fleet.wait("another node accepts writes", |_| first().is_some());
+        first().expect("there is one") - since
+    }
+
+    /// Returns the paths of all accepted files.
+    fn end(mut self) -> BTreeSet<String> {
+        self.stop.store(true, Ordering::Relaxed);
+        self.writers.drain(..).for_each(|writer| writer.join().expect("it ends well"));
+        self.accepted.lock().expect("sound").drain(..).map(|one| one.path).collect()
+    }
+}
+
+fn cluster(fleet: &Asked, node: u64) -> Value {
+    json(&fleet.run(node, &["cluster", "-o", "json"]))
+}
+
+/// Returns the primary writer, as a node knows it.
+fn primary(fleet: &Asked, node: u64) -> Option<u64> {
+    fleet.status(node)?;
+    let report = cluster(fleet, node);
+    report["leases"].as_array()?.iter().find(|lease| lease["lease"] == "writer")?["holder"].as_u64()
+}
+
+/// Waits until a node knows a primary other than `before`, and returns it. A node that has just started may know none.
+fn next_primary(fleet: &Asked, node: u64, before: Option<u64>) -> u64 {
+    let known = || primary(fleet, node).filter(|known| Some(*known) != before);
+    fleet.wait("there is a primary", |_| known().is_some());
+    known().expect("it is still there")
+}
+
+/// Founds a cluster whose writer lease is on.
+fn founded(mut fleet: Fleet) -> Fleet {
+    fleet.found();
+    fleet.wait("the cluster knows duties", |fleet| {
+        fleet.status(1).is_some_and(|status| status["level"]["level"].as_u64() >= Some(5))
+    });
+    let done = fleet.run(2, &["cluster", "lease", "writer", "--mode", "automatic"]);
+    assert!(done.status.success(), "{}", errors(&done));
+    next_primary(&fleet, 1, None);
+    fleet
+}
+
+/// Returns the segments of a node, in the order of the log: their paths, and the nodes that wrote them.
+fn log_of(fleet: &Asked, node: u64) -> Vec<(String, u64)> {
+    let all = json(&fleet.run(node, &["segments", "-o", "json"]));
+    let place = |segment: &Value| {
+        let (index, ordinal) = segment["segment"].as_str()?.split_once('.')?;
+        Some((index.parse::<u64>().ok()?, ordinal.parse::<u64>().ok()?))
+    };
+    let segments = all["segments"].as_array().expect("a list").iter();
+    let one = |one: &Value| {
+        let path = one["path"].as_str().expect("a path").to_owned();
+        (place(one).expect("an id"), (path, one["origin"].as_u64().expect("a node")))
+    };
+    segments.map(one).collect::<BTreeMap<_, _>>().into_values().collect()
+}
+
+/// Makes the primary fail under load, again and again. Each time another node has to take over soon. In the end, every
+/// node has every accepted file, and each primary wrote without a break: when the next one had begun, no call of an
+/// earlier one was accepted.
+fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back: impl Fn(&mut Fleet, u64)) {
+    let wanted = std::env::var(ROUNDS).ok().map(|rounds| rounds.parse().expect("a number"));
+    let load = Load::start(&fleet.asked());
+    let mut primaries = vec![next_primary(&fleet, 1, None)];
+    let mut times = Vec::new();
+    for _ in 0..wanted.unwrap_or(rounds) {
+        thread::sleep(Duration::from_millis(700));
+        let before = *primaries.last().expect("there is one");
+        let since = Instant::now();
+        fail(&mut fleet, before);
+        times.push(load.first_elsewhere(&fleet, before, since));
+        back(&mut fleet, before);
+        primaries.push(next_primary(&fleet, before, Some(before)));
+        fleet.all_ready();
+    }
+    let accepted = load.end();
+    eprintln!("from the failure to the first write of the next primary: {times:?}");
+    let longest = times.iter().max().expect("there is one");
+    eprintln!("{} failovers, the longest took {longest:?}, {} files accepted", times.len(), accepted.len());
+    // A busy machine delays elections. The simulated clusters hold every failover to the limit.
+    let has_kept = |time: &Duration| *time < FAILOVER_MAX;
+    assert!(
+        if wanted.is_some() { times.iter().all(has_kept) } else { times.iter().any(has_kept) },
+        "{times:?}"
+    );
+    fleet.at_rest();
+    for node in fleet.numbers() {
+        let log = log_of(&fleet, node);
+        let paths: BTreeSet<String> = log.iter().map(|(path, _)| path.clone()).collect();
+        let lost: Vec<_> = accepted.difference(&paths).collect();
+        assert!(lost.is_empty(), "node {node} lacks {lost:?}");
+        assert!(
+            paths.iter().all(|path| fleet.segments(node).join(path).is_file()),
+            "node {node} has every file"
+        );
+        let mut writers: Vec<u64> = log.into_iter().map(|(_, writer)| writer).collect();
+        writers.dedup();
+        assert_eq!(writers, primaries, "the log of node {node}");
+    }
+}
+
+#[test]
+fn k3_a_primary_killed_under_load_is_followed_within_three_seconds() {
+    let place = alone();
+    let fleet = founded(Fleet::new(&place.root, &loopback(3)));
+    fail_over(fleet, 4, Fleet::kill, Fleet::start);
+}
+
+/// When the frozen primary continues, it takes itself for the primary still, and requests wait in its sockets.
+#[test]
+fn k3_a_frozen_primary_that_wakes_up_is_refused() {
+    let place = alone();
+    let fleet = founded(Fleet::new(&place.root, &loopback(3)));
+    let wake = |fleet: &mut Fleet, node| {
+        thread::sleep(Duration::from_millis(500));
+        fleet.signal(node, 18);
+        thread::sleep(Duration::from_secs(1));
+    };
+    fail_over(fleet, 3, |fleet, node| fleet.signal(node, 19), wake);
+}
+
+#[test]
+fn k3_a_primary_that_is_cut_off_is_followed_and_refused() {
+    let place = alone();
+    let (net, spaces) = match Net::new(3) {
+        Ok(made) => made,
+        Err(why) => return println!("skipped: network namespaces with veth links and a bridge ({why})"),
+    };
+    let at = net.addresses();
+    let fleet = founded(Fleet::known_as(&place.root, &at, &at, spaces));
+    fail_over(fleet, 3, |_, node| net.cut(node), |_, node| net.heal(node));
+}
+
+#[test]
+fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
+    let (place, at) = (alone(), loopback(4));
+    let fleet = founded(Fleet::new(&place.root, &at[..3]));
+    let secret = fleet.root.join("secret");
+    let secret = secret.to_str().expect("utf-8");
+    let token = |valid: &str| {
+        let made = ask(&["cluster", "token", "--secret-file", secret, "--valid", valid]);
+        write(&fleet.root, "token", made["token"].as_str().expect("a text").as_bytes());
+    };
+    let (root, at) = (fleet.root.join("node-4"), at[3]);
+    let admin_at = SocketAddr::new(at.ip(), at.port() + 1);
+    let join = || {
+        let mut command = ringway();
+        command.args(["join", "-v", "--seed", "127.0.0.1:9", "--seed"]);
+        command.arg(admin(&fleet.root, 2)).arg("--token-file").arg(fleet.root.join("token"));
+        command.arg("--root").arg(&root).args([
+            "--listen",
+            &at.to_string(),
+            "--admin",
+            &admin_at.to_string(),
+        ]);
+        command
+    };
+    token("1");
+    thread::sleep(Duration::from_millis(1100));
+    let late = join().output().expect("it runs");
+    assert_eq!(late.status.code(), Some(4), "{}", errors(&late));
+    assert!(errors(&late).contains("expired"), "{}", errors(&late));
+    token("600");
+    let mut running = Running::start(join());
+    fleet.wait("the new node is a voter", |fleet| {
+        cluster(fleet, 1)["members"].as_array().is_some_and(|members| {
+            members.len() == 4
+                && members.iter().all(|one| one["role"] == "voter" && one["state"] == "healthy")
+        })
+    });
+    let table = run(&["cluster", "--endpoint", &admin_at.to_string()]);
+    let table = String::from_utf8(table.stdout).expect("utf-8");
+    assert_eq!(table.lines().filter(|line| line.contains("healthy")).count(), 4, "{table}");
+    assert!(table.contains("writer lease (automatic): node "), "{table}");
+    let leave = ["cluster", "leave", "--endpoint", &admin_at.to_string(), "--secret-file", secret];
+    assert!(run(&leave).status.success());
+    fleet.wait("the node has left", |fleet| {
+        cluster(fleet, 1)["members"].as_array().is_some_and(|members| members.len() == 3)
+    });
+    running.signal(15);
+    assert_eq!(running.wait().code(), Some(0));
+}
+
+/// A node that joined answered reads without a token, although all other members asked for one.
+#[test]
+fn k7_a_node_that_joins_guards_its_reads_as_its_seed_does() {
+    let (place, at) = (alone(), loopback(2));
+    let mut fleet = Fleet::new(&place.root, &at[..1]);
+    fleet.found();
+    let config = fleet.root.join("node-1/node.toml");
+    let text = std::fs::read_to_string(&config).expect("written");
+    std::fs::write(&config, format!("admin_read_token = true\n{text}")).expect("written");
+    assert!(fleet.run(1, &["reload"]).status.success());
+    let asked = |args: &[&str], at: &str| {
+        let mut command = ringway();
+        command.env("RINGWAY_ENDPOINT", at).env("RINGWAY_SECRET_FILE", fleet.root.join("secret"));
+        command.args(args).output().expect("it runs")
+    };
+    let (seed, own) =
+        (admin(&fleet.root, 1).to_string(), SocketAddr::new(at[1].ip(), at[1].port() + 1).to_string());
+    assert!(asked(&["token", "--read-only"], &seed).status.success());
+    let made = json(&asked(&["cluster", "token", "-o", "json"], &seed));
+    write(&fleet.root, "token", made["token"].as_str().expect("a text").as_bytes());
+    let mut join = ringway();
+    join.args(["join", "--seed", &seed, "--listen", &at[1].to_string(), "--admin", &own]);
+    join.arg("--token-file").arg(fleet.root.join("token")).arg("--root").arg(fleet.root.join("node-2"));
+    let _running = Running::start(join);
+    fleet.wait("the new node answers with a token", |_| asked(&["members"], &own).status.success());
+    assert_eq!(run(&["status", "--endpoint", &own]).status.code(), Some(4));
+}
+
+#[test]
+fn k5_a_compaction_replaces_segments_over_http_and_by_command() {
+    let place = alone();
+    let mut fleet = Fleet::new(&place.root, &loopback(1));
+    fleet.found();
+    for name in ["a", "b", "ab"] {
+        write(&fleet.segments(1), name, &content(1, 3000));
+    }
+    for name in ["a", "b"] {
+        fleet.register(1, name, WITHIN).expect("registered");
+    }
+    let compact = ["compact", "--job", "7", "--source", "a", "--source", "b", "ab"];
+    let done = fleet.run(1, &compact);
+    assert!(done.status.success(), "{}", errors(&done));
+    let all = ask(&["segments", "--endpoint", &admin(&fleet.root, 1)]);
+    let paths: Vec<_> = all["segments"].as_array().expect("a list").iter().map(|one| &one["path"]).collect();
+    assert_eq!(paths, ["ab"]);
+}

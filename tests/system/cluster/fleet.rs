@@ -1,0 +1,135 @@
+//! Nodes that a test starts and stops one by one. Each is a process at an address that the test has chosen.
+
+use std::fs;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::ops::Deref;
+use std::path::Path;
+use std::process;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use crate::cluster::asked::Asked;
+use crate::cluster::space::Space;
+use support::binary::{Running, secret, write};
+
+/// Port of a node on its own address. The admin endpoint has the next port.
+pub const PORT: u16 = 7400;
+
+/// Nodes of a cluster with one shard, numbered from 1. Their roots have the same names as those that `ringway up`
+/// creates.
+pub struct Fleet {
+    asked: Arc<Asked>,
+    processes: Vec<Option<Running>>,
+}
+
+impl Deref for Fleet {
+    type Target = Asked;
+
+    fn deref(&self) -> &Asked {
+        &self.asked
+    }
+}
+
+/// Returns an address of loopback for each node. While a node is down, no outgoing connection can get its port.
+pub fn loopback(count: u8) -> Vec<SocketAddr> {
+    let [.., high, low] = process::id().to_be_bytes();
+    let at = |node| SocketAddr::from((Ipv4Addr::new(127, high | 0x80, low, node), PORT));
+    let all: Vec<_> = (1..=count).map(at).collect();
+    // The io_uring instance of a killed node releases its sockets a little after the process has ended.
+    let until = Instant::now() + Duration::from_secs(10);
+    loop {
+        let bound: io::Result<Vec<_>> = all.iter().map(TcpListener::bind).collect();
+        match bound {
+            Ok(_free) => return all,
+            Err(error) if Instant::now() >= until => panic!("{all:?} are not free: {error}"),
+            Err(_) => thread::sleep(Duration::from_millis(20)),
+        }
+    }
+}
+
+impl Fleet {
+    /// Prepares nodes that listen at these addresses.
+    pub fn new(root: &Path, listen: &[SocketAddr]) -> Self {
+        Self::known_as(root, listen, listen, Vec::new())
+    }
+
+    /// Prepares nodes that listen at one set of addresses and know each other under another set. If there are network
+    /// namespaces, each node runs in one of them.
+    pub fn known_as(root: &Path, listen: &[SocketAddr], known: &[SocketAddr], spaces: Vec<Space>) -> Self {
+        fs::create_dir_all(root).expect("made");
+        let secret_file = secret(root, "secret");
+        let members: String =
+            (1..).zip(known).map(|(node, at): (u64, _)| format!("{node} = \"{at}\"\n")).collect();
+        let mut admin = Vec::new();
+        for (number, listen) in (1..).zip(listen) {
+            let own = if spaces.is_empty() { listen.ip() } else { Ipv4Addr::LOCALHOST.into() };
+            let at = SocketAddr::from((own, PORT + 1));
+            let text = format!(
+                "cluster = \"{:032x}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\nadmin = \"{at}\"\n\
+                 secret_file = \"../secret\"\nshards = 1\n[members]\n{members}[cores]\nslab_buffers = 16\n",
+                0xa5
+            );
+            write(root, &format!("node-{number}/node.toml"), text.as_bytes());
+            admin.push(at);
+        }
+        let asked = Asked::new(root, secret_file, admin, spaces);
+        Self { asked: Arc::new(asked), processes: listen.iter().map(|_| None).collect() }
+    }
+
+    /// Returns a handle for requests from other threads.
+    pub fn asked(&self) -> Arc<Asked> {
+        Arc::clone(&self.asked)
+    }
+
+    /// Starts all nodes, bootstraps the cluster, and waits until they are ready.
+    #[track_caller]
+    pub fn found(&mut self) {
+        for number in self.numbers() {
+            self.launch(number, &["--bootstrap"][..usize::from(number == 1)]);
+        }
+        self.all_ready();
+    }
+
+    /// Starts one of the first nodes. `founds` is for the one that bootstraps the cluster.
+    pub fn launch_first(&mut self, number: u64, founds: bool) {
+        self.launch(number, &["--bootstrap"][..usize::from(founds)]);
+    }
+
+    /// Starts a node.
+    pub fn start(&mut self, number: u64) {
+        self.launch(number, &[]);
+    }
+
+    fn launch(&mut self, number: u64, more: &[&str]) {
+        let home = self.root.join(format!("node-{number}"));
+        let log = fs::File::options().create(true).append(true).open(home.join("log")).expect("made");
+        let mut command = self.command(number);
+        command.args(["node", "-v", "--config"]).arg(home.join("node.toml")).args(more).stderr(log);
+        let before = self.process(number).replace(Running::start(command));
+        assert!(before.is_none(), "node {number} runs already");
+    }
+
+    fn process(&mut self, number: u64) -> &mut Option<Running> {
+        &mut self.processes[usize::try_from(number).expect("few") - 1]
+    }
+
+    /// Kills a node with SIGKILL.
+    pub fn kill(&mut self, number: u64) {
+        self.process(number).take().expect("it runs").kill();
+    }
+
+    /// Stops a node with SIGTERM and checks for a clean end.
+    #[track_caller]
+    pub fn stop(&mut self, number: u64) {
+        let mut process = self.process(number).take().expect("it runs");
+        process.signal(15);
+        assert_eq!(process.wait().code(), Some(0), "{}", self.log(number));
+    }
+
+    /// Sends SIGSTOP (19) or SIGCONT (18) to a node.
+    pub fn signal(&mut self, number: u64, signal: i32) {
+        self.process(number).as_ref().expect("it runs").signal(signal);
+    }
+}

@@ -1,0 +1,192 @@
+//! Tests of `ringway up` and of the commands for a running cluster, from outside: the nodes are processes, their roots
+//! are on a disk.
+
+mod asked;
+mod backups;
+mod bad_input;
+mod commands;
+mod corruption;
+mod corruptor;
+mod failover;
+mod first_cluster;
+mod first_start;
+mod fleet;
+mod members;
+mod metrics;
+mod moves;
+mod outages;
+mod overwritten;
+mod page;
+mod partitions;
+mod placed;
+mod recoveries;
+mod returns;
+mod seven;
+mod space;
+mod watched;
+mod without_io_uring;
+mod writers;
+
+use std::fs;
+use std::os::unix::fs::{MetadataExt, symlink};
+
+use crate::bench::{Cluster, Place, admin, alone, ask, pids_of, same_on_every_node, up, wait_until};
+use support::binary::{awkward_tree, content, errors, json, run, write};
+
+#[test]
+fn an_imported_tree_stands_on_every_node_and_a_second_start_moves_nothing() {
+    let Place { source, root, .. } = &alone();
+    awkward_tree(source, 200);
+    symlink("/etc/passwd", source.join("link")).expect("made");
+    let import = ["--import", source.to_str().expect("utf-8")];
+    let first = up(root, &import);
+    assert!(first.status.success(), "{}", errors(&first));
+    let report = json(&first);
+    assert_eq!((&report["version"], &report["nodes"], &report["shards"]), (&1.into(), &3.into(), &2.into()));
+    assert_eq!(
+        (&report["segments"], &report["skipped"], &report["synced"]),
+        (&211.into(), &1.into(), &true.into())
+    );
+    assert_eq!(report["bytes_fetched"].as_u64(), report["bytes"].as_u64().map(|bytes| 2 * bytes));
+    fs::remove_file(source.join("link")).expect("removed");
+    same_on_every_node(root, 3, 2, source);
+    let ours = fs::metadata(source.join("size-1")).expect("there").ino();
+    for shard in ["shard-0000", "shard-0001"] {
+        let copy = fs::metadata(root.join("node-1").join(shard).join("segments/size-1"));
+        assert!(copy.is_err() || copy.expect("there").ino() != ours, "never a link");
+    }
+    for more in [&[][..], &import[..]] {
+        let again = json(&up(root, more));
+        assert_eq!((&again["bytes_fetched"], &again["synced"]), (&0.into(), &true.into()));
+        assert_eq!(again["segments"], 211);
+    }
+    let clean = run(&["verify", "--root", root.to_str().expect("utf-8"), "-o", "json"]);
+    assert!(clean.status.success(), "{}", errors(&clean));
+    assert_eq!((&json(&clean)["nodes"], &json(&clean)["segments"]), (&3.into(), &(3 * 211).into()));
+}
+
+#[test]
+fn without_an_import_there_is_a_sample_and_verify_finds_a_flipped_bit() {
+    let Place { root, .. } = &alone();
+    let report = json(&up(root, &[]));
+    assert_eq!((&report["segments"], &report["bytes"]), (&32.into(), &(64 << 20).into()));
+    let all = support::binary::files(&root.join("node-2/shard-0000/segments"));
+    let name = all.keys().next().expect("both shards have some");
+    let path = root.join("node-2/shard-0000/segments").join(name);
+    let mut bytes = all[name].clone();
+    bytes[77_777] ^= 4;
+    fs::write(&path, bytes).expect("written");
+    let found = run(&["verify", "--root", root.to_str().expect("utf-8"), "-o", "json"]);
+    assert_eq!(found.status.code(), Some(1), "{}", errors(&found));
+    let report = json(&found);
+    assert_eq!(report["damaged"].as_array().map(Vec::len), Some(1));
+    assert_eq!(report["damaged"][0]["path"], name.as_str());
+    let clean = run(&["verify", "--root", root.join("node-1").to_str().expect("utf-8")]);
+    assert!(clean.status.success(), "{}", errors(&clean));
+    fs::rename(root.join("node-1/shard-0000"), root.join("elsewhere")).expect("moved");
+    let gone = run(&["verify", "--root", root.join("node-1").to_str().expect("utf-8"), "-o", "json"]);
+    assert_eq!(gone.status.code(), Some(1), "{}", errors(&gone));
+    assert_eq!(json(&gone)["damaged"][0]["path"], ".ringway/inventory");
+}
+
+/// Bit rot changes neither the size nor the mtime of a file. `verify` tells it on a stopped node, and a scrub repairs
+/// it.
+#[test]
+fn x4_a_segment_that_rots_is_told_by_verify_and_repaired_by_a_scrub() {
+    let Place { root, .. } = &alone();
+    let text = root.to_str().expect("utf-8");
+    assert!(up(root, &[]).status.success());
+    let mut rotten = Vec::new();
+    for node in ["node-1", "node-2"] {
+        let segments = root.join(node).join("shard-0000/segments");
+        let (name, sound) = support::binary::files(&segments).pop_last().expect("both shards have some");
+        let path = segments.join(name);
+        let modified = fs::metadata(&path).and_then(|facts| facts.modified()).expect("a time");
+        let mut bytes = sound.clone();
+        bytes[77_777] ^= 4;
+        fs::write(&path, &bytes).expect("written");
+        fs::File::options()
+            .write(true)
+            .open(&path)
+            .and_then(|file| file.set_modified(modified))
+            .expect("ours");
+        rotten.push((path, sound));
+    }
+    let found = run(&["verify", "--root", text, "-o", "json"]);
+    assert_eq!(json(&found)["damaged"].as_array().map(Vec::len), Some(2), "{}", errors(&found));
+    let mut cluster = Cluster::start(root, &[]);
+    cluster.report();
+    let secret = root.join("secret");
+    for node in 1..=2 {
+        let of = ["--endpoint", &admin(root, node), "--secret-file", secret.to_str().expect("utf-8")];
+        let scrubbed = run(&[&["scrub", "-q"], &of[..]].concat());
+        assert!(scrubbed.status.success(), "{}", errors(&scrubbed));
+        // The node may have found the damage by itself before.
+        wait_until("one chunk was damaged, and its segment is repaired", || {
+            let status = ask(&["status", "--endpoint", &admin(root, node)]);
+            let health = status["health"].as_array().expect("a list");
+            let sum = |name: &str| health.iter().filter_map(|shard| shard[name].as_u64()).sum::<u64>();
+            (sum("damaged_chunks"), sum("repaired_segments")) == (1, 1)
+        });
+    }
+    assert_eq!(cluster.stop().code(), Some(0));
+    let healed = run(&["verify", "--root", text]);
+    assert!(healed.status.success(), "{}", errors(&healed));
+    rotten.iter().for_each(|(path, sound)| assert!(fs::read(path).expect("there") == *sound));
+}
+
+#[test]
+fn what_has_changed_in_the_source_is_changed_on_every_node() {
+    let Place { source, root, .. } = &alone();
+    for index in 0..20 {
+        write(source, &format!("dir/{index}"), &content(index, 100_000));
+    }
+    let import = ["--import", source.to_str().expect("utf-8")];
+    assert!(up(root, &import).status.success());
+    // The size stays the same, so that size alone does not show the change.
+    write(source, "dir/7", &content(77, 100_000));
+    write(source, "dir/new", &content(78, 5));
+    let second = up(root, &import);
+    assert!(second.status.success(), "{}", errors(&second));
+    assert_eq!(json(&second)["bytes_fetched"], 2 * 100_005);
+    same_on_every_node(root, 3, 2, source);
+}
+
+#[test]
+fn a_node_killed_in_the_middle_and_started_by_hand_catches_up() {
+    let Place { source, root, .. } = &alone();
+    for index in 0..24 {
+        write(source, &format!("segment-{index}"), &content(index, 8 << 20));
+    }
+    let mut cluster = Cluster::start(root, &["--import", source.to_str().expect("utf-8")]);
+    wait_until("node 3 is receiving", || {
+        root.join("node-3/node.toml").exists() && cluster.fetched_by(root, 3).is_some_and(|bytes| bytes > 0)
+    });
+    let third = pids_of(&root.join("node-3/node.toml"));
+    assert_eq!(third.len(), 1, "one process");
+    let status = std::process::Command::new("kill").args(["-9", &third[0].to_string()]).status();
+    assert!(status.expect("kill runs").success());
+    let mut command = support::binary::ringway();
+    command.arg("node").arg("--config").arg(root.join("node-3/node.toml"));
+    let mut by_hand = support::binary::Running::start(command);
+    assert_eq!(cluster.report()["synced"], true);
+    by_hand.signal(15);
+    assert_eq!(by_hand.wait().code(), Some(0), "SIGTERM is a clean end");
+    assert_eq!(cluster.stop().code(), Some(0), "Ctrl-C is a clean end");
+    same_on_every_node(root, 3, 2, source);
+}
+
+#[test]
+fn the_nodes_end_with_the_process_that_started_them_however_it_ends() {
+    let Place { root, .. } = &alone();
+    let mut cluster = Cluster::start(root, &[]);
+    assert_eq!(cluster.report()["synced"], true);
+    assert_eq!(pids_of(root).len(), 4);
+    let second = up(root, &[]);
+    assert_eq!(second.status.code(), Some(1), "{}", errors(&second));
+    assert!(errors(&second).contains("another `ringway up`"), "{}", errors(&second));
+    cluster.kill();
+    wait_until("the nodes have gone", || pids_of(root).is_empty());
+    let again = json(&up(root, &[]));
+    assert_eq!((&again["synced"], &again["bytes_fetched"]), (&true.into(), &0.into()));
+}

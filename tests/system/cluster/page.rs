@@ -1,0 +1,55 @@
+//! Tests the status page in a browser.
+
+use std::process::Command;
+
+use crate::bench::{Cluster, Place, admin, alone, pids_of, wait_until};
+use support::binary::{Running, ringway};
+
+/// Returns the text of a node's page.
+fn text_of(address: &str) -> Option<String> {
+    let mut browser = Command::new("chromium");
+    browser.args(["--headless", "--no-sandbox", "--disable-gpu", "--virtual-time-budget=3000", "--dump-dom"]);
+    let page = browser.arg(format!("http://{address}/")).output().ok()?;
+    let page = String::from_utf8(page.stdout).ok().filter(|page| page.contains("</html>"))?;
+    // The text of the script is not visible.
+    page.split("<script>").next().map(str::to_owned)
+}
+
+#[test]
+fn a_node_that_is_killed_is_seen_down_on_the_page_and_up_when_it_is_back() {
+    let Place { root, .. } = &alone();
+    let mut cluster = Cluster::start(root, &[]);
+    assert_eq!(cluster.report()["synced"], true);
+    let at = admin(root, 1);
+    let Some(page) = text_of(&at) else {
+        println!("skipped: chromium is missing, or does not run here");
+        return;
+    };
+    assert!(page.contains("Node <span id=\"node\">1</span>") && page.contains(">ready</span>"), "{page}");
+    assert!(page.contains("3 of 3 nodes") && page.matches("up for ").count() == 2, "{page}");
+    let version = format!("<td>{}</td>", env!("CARGO_PKG_VERSION"));
+    wait_until("every member has said what it runs", || {
+        text_of(&at).is_some_and(|page| page.matches(&version).count() == 3)
+    });
+    let config = root.join("node-2/node.toml");
+    let second = pids_of(&config);
+    let killed = Command::new("kill").args(["-9", &second[0].to_string()]).status();
+    assert!(killed.expect("kill runs").success());
+    let begun = std::time::Instant::now();
+    wait_until("the page says that node 2 is down", || {
+        text_of(&at).is_some_and(|page| page.contains("down for "))
+    });
+    assert!(begun.elapsed().as_secs() < 5, "{:?}", begun.elapsed());
+    wait_until("the page says what to do, and has it among the events", || {
+        text_of(&at).is_some_and(|page| {
+            let texts = ["Node 2 has not answered for ", "2 of 3 nodes", "a member does not answer member=2"];
+            texts.iter().all(|text| page.contains(text))
+        })
+    });
+    let mut command = ringway();
+    command.arg("node").arg("-q").arg("--config").arg(config);
+    let _again = Running::start(command);
+    wait_until("the page says that it is back", || {
+        text_of(&at).is_some_and(|page| page.matches("up for ").count() == 2)
+    });
+}

@@ -1,0 +1,363 @@
+//! Test of placement with real processes: a cluster of three nodes grows to five under a writing load, keeps three
+//! copies of each shard, and replaces a node that is killed for good.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, Mutex};
+use std::thread::{self, JoinHandle};
+
+use serde_json::Value;
+
+use crate::bench::{Place, alone};
+use crate::cluster::asked::Asked;
+use crate::cluster::fleet::{Fleet, loopback};
+use support::binary::{content, errors, json, run, write};
+
+const SHARDS: u64 = 8;
+/// Size of each registered file in bytes.
+const BYTES: usize = 20_000;
+
+pub fn segments(fleet: &Asked, node: u64, shard: u64) -> PathBuf {
+    fleet.root.join(format!("node-{node}/shard-{shard:04}/segments"))
+}
+
+pub fn placement(fleet: &Asked, node: u64) -> Option<Value> {
+    let answer = fleet.run(node, &["cluster", "shards", "-o", "json"]);
+    answer.status.success().then(|| json(&answer))
+}
+
+/// Returns the nodes with a complete copy of each shard.
+pub fn holders(placement: &Value) -> BTreeMap<u64, BTreeSet<u64>> {
+    let present = |shard: &Value| -> BTreeSet<u64> {
+        let replicas = shard["replicas"].as_array().expect("a list").iter();
+        let present = replicas.filter(|replica| replica["state"] == "present");
+        present.filter_map(|replica| replica["node"].as_u64()).collect()
+    };
+    let shards = placement["shards"].as_array().expect("a list").iter();
+    shards.map(|shard| (shard["shard"].as_u64().expect("a number"), present(shard))).collect()
+}
+
+/// Writer that registers files of all shards, each at a node that holds the shard.
+struct Load {
+    stop: Arc<AtomicBool>,
+    /// Registered paths of each shard, with the seeds of their contents.
+    registered: Arc<Mutex<Vec<(u64, u64)>>>,
+    writer: JoinHandle<()>,
+}
+
+impl Load {
+    fn start(fleet: &Arc<Asked>, avoided: Arc<Mutex<Option<u64>>>) -> Self {
+        let (stop, registered) = (Arc::<AtomicBool>::default(), Arc::<Mutex<Vec<(u64, u64)>>>::default());
+        let (fleet, ended, done) = (Arc::clone(fleet), Arc::clone(&stop), Arc::clone(&registered));
+        let writer = thread::spawn(move || {
+            for number in 0.. {
+                if ended.load(Ordering::Relaxed) {
+                    return;
+                }
+                let shard = number % SHARDS;
+                let avoided = *avoided.lock().expect("sound");
+                let asked = fleet.numbers().find(|node| Some(*node) != avoided).expect("some node runs");
+                let Some(placement) = placement(&fleet, asked) else { continue };
+                let nodes = holders(&placement).remove(&shard).unwrap_or_default();
+                let Some(node) = nodes.into_iter().find(|node| Some(*node) != avoided) else { continue };
+                let path = format!("file-{number}");
+                write(&segments(&fleet, node, shard), &path, &content(number, BYTES));
+                let (shard_text, durable) = (shard.to_string(), ["--durability", "quorum"]);
+                let args =
+                    ["register", "--shard", &shard_text, "--timeout", "20", durable[0], durable[1], &path];
+                if fleet.run(node, &args).status.success() {
+                    done.lock().expect("sound").push((shard, number));
+                }
+            }
+        });
+        Self { stop, registered, writer }
+    }
+
+    fn end(self) -> Vec<(u64, u64)> {
+        self.stop.store(true, Ordering::Relaxed);
+        self.writer.join().expect("it ends well");
+        self.registered.lock().expect("sound").clone()
+    }
+}
+
+/// Prepares five nodes, of which the first three found the cluster.
+fn fleet(place: &Place) -> Fleet {
+    let at = loopback(5);
+    let fleet = Fleet::new(&place.root, &at);
+    for node in 1..=5 {
+        let file = place.root.join(format!("node-{node}/node.toml"));
+        let mut text = fs::read_to_string(&file).expect("written").replace("shards = 1\n", "shards = 8\n");
+        if node <= 3 {
+            for later in 4..=5_usize {
+                text = text.replace(&format!("{later} = \"{}\"\n", at[later - 1]), "");
+            }
+        }
+        fs::write(&file, text).expect("written");
+    }
+    fleet
+}
+
+/// Waits until every shard has three complete copies and nobody waits for anything.
+#[track_caller]
+fn settled(fleet: &Asked, asked: u64, without: Option<u64>) -> BTreeMap<u64, BTreeSet<u64>> {
+    let mut found = BTreeMap::new();
+    let is_settled = |fleet: &Asked| {
+        let Some(placement) = placement(fleet, asked) else { return false };
+        found = holders(&placement);
+        let is_here =
+            |nodes: &BTreeSet<u64>| nodes.iter().filter(|node| Some(**node) != without).count() == 3;
+        let shards = placement["shards"].as_array().expect("a list");
+        let is_quiet = without.is_some() || shards.iter().all(|shard| shard["waits_for"].is_null());
+        is_quiet && found.values().all(is_here)
+    };
+    fleet.wait("each shard has three copies", is_settled);
+    found
+}
+
+#[test]
+fn n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
+    let place = alone();
+    let mut fleet = fleet(&place);
+    for node in 1..=3 {
+        fleet.launch_first(node, node == 1);
+    }
+    fleet.wait("three are ready", |fleet| (1..=3).all(|node| fleet.is_ready(node)));
+    fleet.wait("the cluster has the level", |fleet| {
+        fleet.status(1).is_some_and(|status| status["level"]["level"].as_u64() >= Some(6))
+    });
+    let avoided = Arc::<Mutex<Option<u64>>>::default();
+    let load = Load::start(&fleet.asked(), Arc::clone(&avoided));
+    // A busy machine may elect another leader meanwhile.
+    fleet.wait("the rules are committed", |fleet| {
+        fleet.run(2, &["cluster", "replicas", "3", "--replace-after", "5"]).status.success()
+    });
+    for node in 4..=5 {
+        fleet.start(node);
+        let at = loopback_of(&fleet, node);
+        let number = node.to_string();
+        let added = fleet.run(1, &["members", "add", "--node", &number, "--address", &at, "--within", "0"]);
+        assert!(added.status.success(), "{}", errors(&added));
+    }
+    fleet.wait("five are ready", |fleet| fleet.numbers().all(|node| fleet.is_ready(node)));
+    fleet.wait("the new nodes hold shards", |fleet| {
+        let now = placement(fleet, 1).map(|placement| holders(&placement)).unwrap_or_default();
+        (4..=5).all(|node| now.values().any(|nodes| nodes.contains(&node)))
+    });
+    let before = settled(&fleet, 1, None);
+    // A node that holds shards and is not asked any more is lost for good.
+    let lost = (2..=5).max_by_key(|node| before.values().filter(|nodes| nodes.contains(node)).count());
+    let lost = lost.expect("four nodes");
+    *avoided.lock().expect("sound") = Some(lost);
+    fleet.kill(lost);
+    let asked = 1;
+    let after = settled(&fleet, asked, Some(lost));
+    let registered = load.end();
+    eprintln!("{} files were registered; node {lost} was lost", registered.len());
+    assert!(registered.len() > 8, "the load went on");
+    fleet.wait("every file is on every holder", |fleet| {
+        registered.iter().all(|(shard, number)| {
+            let nodes = after[shard].iter().filter(|node| **node != lost);
+            let file = |node: &u64| segments(fleet, *node, *shard).join(format!("file-{number}"));
+            nodes.map(file).all(|file| fs::read(file).is_ok_and(|found| found == content(*number, BYTES)))
+        })
+    });
+    // The nodes close a shard soon after its last move.
+    fleet.wait("nobody else runs a shard", |fleet| {
+        let runs = |node: u64, shard: u64| {
+            let status = fleet.status(node)?;
+            Some(status["shards"].as_array()?.iter().any(|open| open["shard"] == shard))
+        };
+        let others = |nodes: &BTreeSet<u64>| {
+            let nodes = nodes.clone();
+            fleet.others(lost).filter(move |node| !nodes.contains(node))
+        };
+        after.iter().all(|(shard, nodes)| others(nodes).all(|node| runs(node, *shard) == Some(false)))
+    });
+}
+
+/// Prepares three nodes with 8 shards, of which each node holds some.
+fn partial(root: &std::path::Path, at: &[std::net::SocketAddr]) -> Fleet {
+    let fleet = Fleet::new(root, at);
+    for node in fleet.numbers() {
+        let file = root.join(format!("node-{node}/node.toml"));
+        let text = fs::read_to_string(&file).expect("written");
+        fs::write(&file, text.replace("shards = 1\n", "shards = 8\ncopies = 2\n")).expect("written");
+    }
+    fleet
+}
+
+/// Founds the cluster, and waits until each shard has two complete copies.
+#[track_caller]
+fn found(fleet: &mut Fleet) -> BTreeMap<u64, BTreeSet<u64>> {
+    fleet.found();
+    let mut found = BTreeMap::new();
+    fleet.wait("each shard has two copies", |fleet| {
+        let Some(placement) = placement(fleet, 1) else { return false };
+        found = holders(&placement);
+        let is_still = |shard: &Value| shard["replicas"].as_array().map(Vec::len) == Some(2);
+        let all_still = placement["shards"].as_array().expect("a list").iter().all(is_still);
+        all_still && found.values().all(|nodes| nodes.len() == 2)
+    });
+    found
+}
+
+/// Registers a file in each shard, at a node that holds it.
+fn fill(fleet: &Fleet, placed: &BTreeMap<u64, BTreeSet<u64>>) {
+    for (shard, nodes) in placed {
+        let (node, path) = (*nodes.first().expect("two"), format!("file-{shard}"));
+        write(&segments(fleet, node, *shard), &path, &content(*shard, BYTES));
+        let shard = shard.to_string();
+        let done = fleet.run(node, &["register", "--shard", &shard, "--durability", "all", &path]);
+        assert!(done.status.success(), "{}", errors(&done));
+    }
+}
+
+#[test]
+fn n2_every_command_works_without_the_shard_or_names_its_nodes() {
+    let (place, at) = (alone(), loopback(6));
+    let mut fleet = partial(&place.root.join("old"), &at[..3]);
+    let placed = found(&mut fleet);
+    fill(&fleet, &placed);
+    // A shard, and a node without it.
+    let (shard, nodes) = placed.iter().next().expect("a shard");
+    let other = fleet.numbers().find(|node| !nodes.contains(node)).expect("there are three");
+    let (text, file) = (shard.to_string(), format!("file-{shard}"));
+    let listed = json(&fleet.run(other, &["segments", "--shard", &text, "-o", "json"]));
+    assert_eq!(listed["segments"][0]["path"], file.as_str());
+    let fetched = fleet.run(other, &["fetch", "--shard", &text, &file]);
+    assert!(fetched.stdout == content(*shard, BYTES), "{}", errors(&fetched));
+    let named = nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+    let refused: [&[&str]; 6] = [
+        &["register", "--shard", &text, "new"],
+        &["delete", "--shard", &text, &file],
+        &["compact", "--shard", &text, "--job", "1", "--source", &file, "new"],
+        &["sync", "--shard", &text],
+        &["scrub", "--shard", &text],
+        &["repair", "--shard", &text, "--restore", &file],
+    ];
+    for args in refused {
+        let answer = fleet.run(other, args);
+        let told = format!("{}{}", errors(&answer), String::from_utf8_lossy(&answer.stdout));
+        assert!(!answer.status.success() && told.contains(&named), "{args:?}: {told}");
+    }
+    for args in [&["status", "-v"][..], &["sync"], &["scrub"], &["cluster"], &["members"], &["drain"]] {
+        let answer = fleet.run(other, args);
+        assert!(answer.status.success(), "{args:?}: {}", errors(&answer));
+    }
+    assert!(fleet.run(other, &["drain", "--undo"]).status.success());
+
+    // A backup has every shard, whichever node is asked.
+    let dir = place.root.join("backups");
+    let dir = dir.to_str().expect("utf-8");
+    let created = fleet.run(other, &["backup", "create", dir, "-o", "json"]);
+    assert!(created.status.success(), "{}", errors(&created));
+    assert_eq!(json(&created)["files"], placed.len());
+    let said = String::from_utf8_lossy(&fleet.run(other, &["status"]).stdout).into_owned();
+    assert!(said.contains(" of 2 nodes") && !said.contains(" of 3 nodes"), "{said}");
+
+    // Each node of the new cluster restores its own shards.
+    let mut new = partial(&place.root.join("new"), &at[3..]);
+    found(&mut new);
+    let restore = |node: u64| {
+        let config = new.root.join(format!("node-{node}/node.toml"));
+        run(&["backup", "restore", dir, "--config", config.to_str().expect("utf-8"), "-o", "json"])
+    };
+    let done: Vec<_> = new.numbers().map(restore).collect();
+    assert_eq!(done[0].status.code(), Some(1), "shards are left: {}", errors(&done[0]));
+    assert!(json(&done[0])["left"].as_array().is_some_and(|left| !left.is_empty()));
+    assert_eq!(done[2].status.code(), Some(0), "all are restored: {}", errors(&done[2]));
+    for shard in placed.keys() {
+        let file = format!("file-{shard}");
+        let fetched = new.run(1, &["fetch", "--shard", &shard.to_string(), &file]);
+        assert!(fetched.stdout == content(*shard, BYTES), "{}", errors(&fetched));
+    }
+}
+
+/// A node that left under held moves waited without an end. Afterwards it advised to recover the healthy cluster.
+#[test]
+fn n2_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed() {
+    let place = alone();
+    let mut fleet = partial(&place.root, &loopback(3));
+    let placed = found(&mut fleet);
+    fill(&fleet, &placed);
+    let hold =
+        |is_held: &str| assert!(fleet.run(1, &["cluster", "replicas", "--hold", is_held]).status.success());
+    let leave = |node: u64| fleet.run(node, &["cluster", "leave", "--yes"]);
+    hold("true");
+    fleet
+        .wait("node 3 knows of the hold", |fleet| placement(fleet, 3).is_some_and(|now| now["held"] == true));
+    assert!(errors(&leave(3)).contains("moves are held"));
+    hold("false");
+    fleet
+        .wait("node 3 knows of its end", |fleet| placement(fleet, 3).is_some_and(|now| now["held"] == false));
+    let left = leave(3);
+    assert!(left.status.success(), "{}", errors(&left));
+    let after = holders(&placement(&fleet, 1).expect("it runs"));
+    assert!(after.values().all(|nodes| *nodes == BTreeSet::from([1, 2])), "{after:?}");
+    assert!(errors(&leave(2)).contains("each shard has 2 copies"));
+    fleet.wait("node 3 says why it has no leader", |fleet| fleet.log(3).contains("this node was removed"));
+    assert!(!fleet.log(3).contains("ringway recover"), "{}", fleet.log(3));
+}
+
+/// A backup of one shard with `--keep 1` removed the only backups of all other shards.
+#[test]
+fn o2_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
+    let place = alone();
+    let mut fleet = partial(&place.root, &loopback(3));
+    let placed = found(&mut fleet);
+    fill(&fleet, &placed);
+    let dir = place.root.join("backups");
+    let create = |more: &[&str]| {
+        let args = ["backup", "create", dir.to_str().expect("utf-8"), "--keep", "1", "-o", "json"];
+        let done = json(&fleet.run(1, &[&args, more].concat()));
+        (done["backup"].clone(), done["removed"].as_array().expect("a list").clone())
+    };
+    let (full, _) = create(&[]);
+    assert_eq!(fs::metadata(&dir).expect("it exists").mode() & 0o777, 0o700);
+    let (part, removed) = create(&["--shard", "1"]);
+    assert!(removed.is_empty(), "{removed:?}");
+    let (later, removed) = create(&["--shard", "1"]);
+    assert_eq!(removed, [part]);
+    let to = place.root.join("restored");
+    let restored =
+        run(&["backup", "restore", dir.to_str().expect("utf-8"), "--to", to.to_str().expect("utf-8")]);
+    assert!(errors(&restored).contains(full.as_str().expect("a name")), "{}", errors(&restored));
+    assert_eq!(create(&[]).1, [full, later]);
+}
+
+#[test]
+fn n2_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
+    let place = alone();
+    let mut fleet = partial(&place.root, &loopback(3));
+    let placed = found(&mut fleet);
+    fill(&fleet, &placed);
+    (1..=3).for_each(|node| fleet.kill(node));
+    let config = place.root.join("node-1/node.toml");
+    let recover =
+        |more: &[&str]| run(&[&["recover", "--config", config.to_str().expect("utf-8")], more].concat());
+    let alone = recover(&[]);
+    assert!(errors(&alone).contains("name a copy of the root of one of these nodes"), "{}", errors(&alone));
+    let other = place.root.join("node-2");
+    let done = recover(&["--root", other.to_str().expect("utf-8"), "--yes"]);
+    assert!(done.status.success(), "{}", errors(&done));
+    (1..=3).for_each(|node| fleet.start(node));
+    fleet.wait("each shard has two copies again", |fleet| {
+        let Some(placement) = placement(fleet, 1) else { return false };
+        let is_still = |shard: &Value| {
+            let replicas = shard["replicas"].as_array().expect("a list");
+            replicas.len() == 2 && replicas.iter().all(|one| one["state"] == "present")
+        };
+        placement["shards"].as_array().expect("a list").iter().all(is_still)
+    });
+    for shard in placed.keys() {
+        let fetched = fleet.run(1, &["fetch", "--shard", &shard.to_string(), &format!("file-{shard}")]);
+        assert!(fetched.stdout == content(*shard, BYTES), "{}", errors(&fetched));
+    }
+}
+
+fn loopback_of(fleet: &Asked, node: u64) -> String {
+    crate::bench::setting(&fleet.root, node, "listen")
+}

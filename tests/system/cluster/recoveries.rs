@@ -1,0 +1,220 @@
+//! Tests `ringway recover`: a majority is lost forever, and the cluster continues from one node.
+
+use std::path::Path;
+use std::process::Output;
+
+use crate::bench::{Place, admin, alone, ask, node, segments_of, setting, up, wait_until};
+use support::binary::{Running, content, errors, files, json, ringway, run, write};
+
+fn config(root: &Path, node: u64) -> String {
+    root.join(format!("node-{node}/node.toml")).to_str().expect("utf-8").to_owned()
+}
+
+fn start(root: &Path, node: u64) -> Running {
+    let mut command = ringway();
+    command.arg("node").arg("-q").arg("--config").arg(config(root, node));
+    let mut running = Running::start(command);
+    running.first_line();
+    running
+}
+
+fn is_ready(root: &Path, node: u64) -> bool {
+    run(&["status", "--check", "--endpoint", &admin(root, node)]).status.success()
+}
+
+/// Registers a new file on a node.
+#[track_caller]
+fn register(root: &Path, node: u64, path: &str) {
+    write(&root.join(format!("node-{node}/shard-0000/segments")), path, &content(node, 5000));
+    let secret = root.join("secret");
+    let secret = secret.to_str().expect("utf-8");
+    let done = run(&["register", "--endpoint", &admin(root, node), "--secret-file", secret, path]);
+    assert!(done.status.success(), "{}", errors(&done));
+}
+
+/// Returns the paths in a node's manifest of shard 0.
+fn manifest(root: &Path, node: u64) -> Vec<String> {
+    let listed = ask(&["segments", "--endpoint", &admin(root, node)]);
+    let segments = listed["segments"].as_array().expect("a list");
+    segments.iter().map(|segment| segment["path"].as_str().expect("a path").to_owned()).collect()
+}
+
+fn recover(root: &Path, node: u64, more: &[&str]) -> Output {
+    run(&[&["recover", "--config", &config(root, node), "-o", "json"], more].concat())
+}
+
+/// Nodes 2 and 3 have changes that node 1 lacks. They stop when they learn of the recovery, and join the cluster again
+/// after `recover --yes`.
+fn join_late(root: &Path) {
+    let mut others = [start(root, 2), start(root, 3)];
+    for (number, other) in (2..).zip(&mut others) {
+        assert_eq!(other.wait().code(), Some(3));
+        let again = node(Path::new(&config(root, number)));
+        assert!(errors(&again).contains("`ringway recover --config FILE` lists them"), "{}", errors(&again));
+        let listed = recover(root, number, &[]);
+        assert_eq!(
+            json(&listed)["only_here"][0]["paths"],
+            serde_json::json!(["theirs", "both"]),
+            "{}",
+            errors(&listed)
+        );
+        assert!(recover(root, number, &["--yes"]).status.success());
+    }
+}
+
+/// Checks that node 1 alone reports which voters are lost, and which command helps.
+fn names_what_is_lost(root: &Path) {
+    let mut first = start(root, 1);
+    wait_until("node 1 names what is lost, and the command that helps", || {
+        let status = ask(&["status", "--endpoint", &admin(root, 1)]);
+        let warnings = status["warnings"].as_array().expect("a list");
+        warnings.iter().any(|warning| {
+            let warning = warning.as_str().expect("text");
+            warning.contains("lost their log: 2, 3") && warning.contains("ringway recover")
+        })
+    });
+    first.signal(15);
+    first.wait();
+}
+
+#[test]
+fn a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority() {
+    let Place { root, source, .. } = &alone();
+    for index in 0..4 {
+        write(source, &format!("old-{index}"), &content(index, 3000));
+    }
+    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+
+    // Two of three nodes are a majority. They commit changes that node 1 never receives.
+    let mut others = [start(root, 2), start(root, 3)];
+    wait_until("the two are ready", || is_ready(root, 2) && is_ready(root, 3));
+    register(root, 2, "theirs");
+    register(root, 2, "both");
+    let refused = recover(root, 1, &["--yes"]);
+    assert_eq!(refused.status.code(), Some(1), "{}", errors(&refused));
+    assert!(errors(&refused).contains("nodes 2, 3 of the cluster still run"), "{}", errors(&refused));
+    for other in &mut others {
+        other.signal(15);
+        other.wait();
+    }
+
+    names_what_is_lost(root);
+    let plan = recover(root, 1, &[]);
+    assert!(plan.status.success(), "{}", errors(&plan));
+    let plan = json(&plan);
+    assert_eq!(
+        (&plan["done"], &plan["generation"], &plan["silent"]),
+        (&false.into(), &1.into(), &serde_json::json!([2, 3]))
+    );
+    let done = recover(root, 1, &["--yes"]);
+    assert!(done.status.success(), "{}", errors(&done));
+    assert_eq!(json(&done)["groups"], plan["groups"]);
+    let _first = start(root, 1);
+    wait_until("node 1 is ready", || is_ready(root, 1));
+    register(root, 1, "ours");
+    register(root, 1, "both");
+
+    join_late(root);
+    assert!(!manifest(root, 1).contains(&"theirs".to_owned()));
+    let _others = [start(root, 2), start(root, 3)];
+    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    wait_until("three nodes vote", || {
+        let status = ask(&["status", "--endpoint", &admin(root, 1)]);
+        status["groups"]
+            .as_array()
+            .expect("a list")
+            .iter()
+            .all(|group| group["voters"] == serde_json::json!([1, 2, 3]))
+    });
+    let expected = ["both", "old-0", "old-1", "old-2", "old-3", "ours"];
+    for number in 1..=3 {
+        assert_eq!(manifest(root, number), expected, "node {number}");
+        assert_eq!(setting(root, number, "cluster"), setting(root, 1, "cluster"));
+    }
+    let kept = segments_of(root, 2, 1);
+    assert_eq!(kept.get("theirs"), Some(&content(2, 5000)), "the file stays where it is");
+    assert!(expected.iter().all(|path| kept.contains_key(*path)));
+    assert_eq!(kept.get("both"), Some(&content(1, 5000)));
+    let kept = files(&root.join("node-2/shard-0000/.ringway/quarantine"));
+    let kept: Vec<_> = kept.iter().filter(|(name, _)| !name.ends_with(".why")).collect();
+    assert_eq!(kept.len(), 1, "only the other content of one path is in the way: {:?}", kept);
+    assert_eq!(*kept[0].1, content(2, 5000));
+}
+
+/// This includes nodes that have lost their disks and no longer know any voters.
+#[test]
+fn every_node_names_the_command_that_helps_within_ten_seconds() {
+    let Place { root, source, .. } = &alone();
+    write(source, "old", &content(1, 3000));
+    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    for node in [2, 3] {
+        let folder = root.join(format!("node-{node}"));
+        let text = std::fs::read(folder.join("node.toml")).expect("there");
+        std::fs::remove_dir_all(&folder).expect("ours");
+        std::fs::create_dir(&folder).expect("made");
+        std::fs::write(folder.join("node.toml"), text).expect("written");
+    }
+    let _three = [1, 2, 3].map(|node| start(root, node));
+    let begun = std::time::Instant::now();
+    let names_it = |node: u64| {
+        let status = ask(&["status", "--endpoint", &admin(root, node)]);
+        status["warnings"].to_string().contains("ringway recover --config FILE")
+            && !status["not_ready"].to_string().contains("--bootstrap")
+    };
+    wait_until("every node names the command", || (1..=3).all(names_it));
+    assert!(begun.elapsed().as_secs() < 10, "{:?}", begun.elapsed());
+}
+
+/// For each group, the longest log counts, wherever it is.
+#[test]
+fn a_node_that_has_less_takes_over_the_log_of_a_copied_root() {
+    let Place { root, source, dir, .. } = &alone();
+    write(source, "old", &content(1, 3000));
+    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    let mut others = [start(root, 2), start(root, 3)];
+    wait_until("the two are ready", || is_ready(root, 2) && is_ready(root, 3));
+    register(root, 2, "late");
+    for other in &mut others {
+        other.signal(15);
+        other.wait();
+    }
+    let copy = dir.path().join("copy");
+    copy_root(&root.join("node-2"), &copy);
+    let done = recover(root, 1, &["--yes", "--root", copy.to_str().expect("utf-8")]);
+    assert!(done.status.success(), "{}", errors(&done));
+    assert_eq!(json(&done)["groups"][1]["root"], copy.to_str().expect("utf-8"));
+    let _three = [1, 2, 3].map(|node| start(root, node));
+    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    assert_eq!(manifest(root, 1), ["late", "old"]);
+    assert_eq!(segments_of(root, 1, 1)["late"], content(2, 5000));
+}
+
+#[test]
+fn a_cluster_goes_on_from_the_copied_root_of_a_node_without_a_vote() {
+    let Place { root, source, .. } = &alone();
+    write(source, "old", &content(1, 3000));
+    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    let mut three = [1, 2, 3].map(|node| start(root, node));
+    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    let secret = root.join("secret");
+    let steer = ["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")];
+    ask(&[&["members", "role", "--node", "3", "--role", "non-voter"], &steer[..]].concat());
+    for node in &mut three {
+        node.signal(15);
+        node.wait();
+    }
+    std::fs::rename(root.join("node-3"), root.join("lost")).expect("moved");
+    copy_root(&root.join("lost"), &root.join("node-3"));
+    assert_eq!(node(Path::new(&config(root, 3))).status.code(), Some(3), "a copy does not start");
+    let done = recover(root, 3, &["--yes"]);
+    assert!(done.status.success(), "{}", errors(&done));
+    let _third = start(root, 3);
+    wait_until("node 3 is ready", || is_ready(root, 3));
+    register(root, 3, "new");
+    assert_eq!(manifest(root, 3), ["new", "old"]);
+}
+
+fn copy_root(from: &Path, to: &Path) {
+    let copied = std::process::Command::new("cp").arg("-a").args([from, to]).status();
+    assert!(copied.expect("cp runs").success());
+}

@@ -1,0 +1,123 @@
+//! Tests directories that are replicated without code: the configuration names them, and the node registers their
+//! files.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use crate::bench::{Place, alone, up, wait_until};
+use support::binary::{Running, content, ringway, write};
+
+fn start(root: &Path, node: u64) -> Running {
+    let mut command = ringway();
+    command.arg("node").arg("-q").arg("--config").arg(root.join(format!("node-{node}/node.toml")));
+    let mut running = Running::start(command);
+    running.first_line();
+    running
+}
+
+fn segments(root: &Path, node: u64) -> PathBuf {
+    root.join(format!("node-{node}/shard-0000/segments"))
+}
+
+#[test]
+fn what_is_sealed_in_a_watched_directory_is_everywhere_and_what_is_gone_goes() {
+    let Place { root, source, .. } = &alone();
+    write(source, "imported", &content(1, 1000));
+    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    let config = root.join("node-1/node.toml");
+    let text = fs::read_to_string(&config).expect("there");
+    let rule = "\n[register.0]\nquiet_seconds = 1\nexclude = [\"*.tmp\"]\n";
+    fs::write(&config, text + rule).expect("written");
+    let (ours, theirs) = (segments(root, 1), segments(root, 2));
+    let is_there = |name: &str, bytes: &[u8]| fs::read(theirs.join(name)).is_ok_and(|found| found == bytes);
+
+    let mut first = start(root, 1);
+    let _others = [start(root, 2), start(root, 3)];
+    write(&ours, "a.sst", &content(2, 5000));
+    write(&ours, "log.tmp", &content(3, 5000));
+    wait_until("a new file is on node 2", || is_there("a.sst", &content(2, 5000)));
+    write(&ours, "a.new", &content(4, 6000));
+    fs::rename(ours.join("a.new"), ours.join("a.sst")).expect("renamed");
+    wait_until("its new content too", || is_there("a.sst", &content(4, 6000)));
+    fs::remove_file(ours.join("a.sst")).expect("removed");
+    wait_until("and then it is gone", || !theirs.join("a.sst").exists());
+
+    // Changes that happen while the node is down are registered at its next start.
+    first.signal(15);
+    first.wait();
+    write(&ours, "late", &content(5, 700));
+    fs::remove_file(ours.join("imported")).expect("removed");
+    let _first = start(root, 1);
+    wait_until("a file of the meantime is on node 2", || is_there("late", &content(5, 700)));
+    wait_until("one that went is gone", || !theirs.join("imported").exists());
+    assert!(!theirs.join("log.tmp").exists() && ours.join("log.tmp").exists(), "it is excluded");
+
+    // An unmounted disk leaves an empty directory like this one.
+    fs::rename(&ours, root.join("elsewhere")).expect("moved");
+    fs::create_dir(&ours).expect("made");
+    std::thread::sleep(std::time::Duration::from_secs(3));
+    assert!(is_there("late", &content(5, 700)), "an empty directory deletes nothing");
+}
+
+/// Regression test: each scan read the whole manifest as long as there was a file of another node.
+#[test]
+fn files_of_other_nodes_are_looked_up_once() {
+    let Place { root, source, dir, .. } = &alone();
+    write(source, "imported", &content(1, 1000));
+    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    let config = root.join("node-2/node.toml");
+    let text = fs::read_to_string(&config).expect("there");
+    fs::write(&config, text + "\n[register.0]\nquiet_seconds = 1\n").expect("written");
+    let _others = [start(root, 1), start(root, 3)];
+    let log = dir.path().join("log");
+    let mut command = ringway();
+    command.arg("node").arg("--config").arg(&config).env("RUST_LOG", "ringway::daemon=debug");
+    let _watching = Running::start({
+        command.stderr(fs::File::create(&log).expect("made"));
+        command
+    });
+    let count = || fs::read_to_string(&log).expect("there").matches("reads the manifest").count();
+    wait_until("the node has looked", || count() > 0);
+    std::thread::sleep(std::time::Duration::from_secs(4));
+    assert_eq!(count(), 1);
+    assert_eq!(fs::read(segments(root, 1).join("imported")).expect("it stays"), content(1, 1000));
+}
+
+/// Regression test: the node fetched its files into the empty directory again, and deleted those that were not there
+/// yet on every node.
+#[test]
+fn a_node_that_starts_without_its_disk_deletes_nothing() {
+    let Place { root, source, .. } = &alone();
+    write(source, "small", &content(1, 1000));
+    write(source, "large", &content(2, 12 << 20));
+    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    let config = root.join("node-1/node.toml");
+    let text = fs::read_to_string(&config).expect("there");
+    let rule = "\n[register.0]\nquiet_seconds = 1\n";
+    fs::write(&config, text.clone() + rule).expect("written");
+    let _others = [start(root, 2), start(root, 3)];
+    let mut first = start(root, 1);
+    let known = root.join("node-1/registered-0000.json");
+    wait_until("the node knows its files", || {
+        fs::read_to_string(&known).is_ok_and(|all| all.contains("large"))
+    });
+    first.signal(15);
+    first.wait();
+
+    let (shard, elsewhere) = (root.join("node-1/shard-0000"), root.join("elsewhere"));
+    fs::create_dir(&elsewhere).expect("made");
+    for name in ["segments", ".ringway"] {
+        fs::rename(shard.join(name), elsewhere.join(name)).expect("moved");
+    }
+    let slow = text.replace("[transfer]", "[transfer]\nreceive_bytes_per_second = 2000000");
+    assert_ne!(slow, text);
+    fs::write(&config, slow + rule).expect("written");
+    let _first = start(root, 1);
+    let is_at = |node: u64, name: &str| segments(root, node).join(name).exists();
+    wait_until("the small file is back", || is_at(1, "small"));
+    assert!(!is_at(1, "large"), "the other one takes longer");
+    wait_until("the large file is back, too", || is_at(1, "large") || !is_at(2, "large"));
+    for name in ["small", "large"] {
+        assert!((1..=3).all(|node| is_at(node, name)), "{name} is on every node");
+    }
+}

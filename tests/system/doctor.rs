@@ -1,0 +1,75 @@
+//! Tests of `ringway doctor` from outside.
+
+use std::fs;
+use std::process::Command;
+
+use support::binary::{errors, json, ringway};
+
+#[test]
+fn a_host_is_looked_at_and_nothing_is_left_in_the_directory() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let done =
+        ringway().arg("doctor").arg(dir.path()).args(["-o", "json"]).output().expect("the binary runs");
+    assert!(done.status.success(), "{}", errors(&done));
+    let report = json(&done);
+    assert_eq!(report["version"], 1);
+    let checks = report["checks"].as_array().expect("a list");
+    for name in
+        ["kernel", "sha-256", "disk space", "direct I/O", "durable write", "congestion control", "open files"]
+    {
+        let check = checks
+            .iter()
+            .find(|check| check["name"] == name)
+            .unwrap_or_else(|| panic!("no {name} in {report}"));
+        assert!(check["found"].as_str().is_some_and(|found| !found.is_empty()), "{check}");
+    }
+    for check in checks {
+        let is_good = check["standing"] != "slower";
+        assert_eq!(
+            check["change"].as_str().map(str::is_empty),
+            Some(is_good),
+            "what to change where something is: {check}"
+        );
+    }
+    assert_eq!(fs::read_dir(dir.path()).expect("readable").count(), 0, "the trial is gone");
+}
+
+#[test]
+fn a_directory_that_is_none_is_an_error_that_names_it() {
+    let done = ringway().args(["doctor", "/nowhere/at/all"]).output().expect("the binary runs");
+    assert_eq!(done.status.code(), Some(1));
+    assert!(errors(&done).contains("/nowhere/at/all: no file can be tried there"), "{}", errors(&done));
+}
+
+/// A file system may accept O_DIRECT and still copy through the page cache.
+#[test]
+fn direct_io_that_is_accepted_and_not_done_is_told() {
+    for (make, options) in [("mkfs.ext4", "loop,data=journal"), ("mkfs.btrfs", "loop")] {
+        match direct_io_on(make, options) {
+            Some(check) => {
+                let found = check["found"].as_str().unwrap_or_default();
+                assert!(check["standing"] == "slower" && found.contains("accepted and not done"), "{check}");
+            }
+            None => println!("skipped: {make} is missing, or its image cannot be mounted here"),
+        }
+    }
+}
+
+/// Returns the result of `doctor` for direct I/O on a new file system, or none if it cannot be created here.
+fn direct_io_on(make: &str, options: &str) -> Option<serde_json::Value> {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (image, mount) = (dir.path().join("image"), dir.path().join("mount"));
+    fs::create_dir(&mount).expect("made");
+    fs::File::create(&image).and_then(|file| file.set_len(512 << 20)).expect("made");
+    let succeeds = |command: &mut Command| command.output().is_ok_and(|done| done.status.success());
+    let is_mounted = succeeds(Command::new(make).arg("-q").arg(&image))
+        && succeeds(Command::new("mount").args(["-o", options]).arg(&image).arg(&mount));
+    is_mounted.then(|| {
+        let done =
+            ringway().arg("doctor").arg(&mount).args(["-o", "json"]).output().expect("the binary runs");
+        assert!(succeeds(Command::new("umount").arg(&mount)));
+        let report = json(&done);
+        let checks = report["checks"].as_array().expect("a list");
+        checks.iter().find(|check| check["name"] == "direct I/O").expect("it is tried").clone()
+    })
+}

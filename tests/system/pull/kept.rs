@@ -1,0 +1,160 @@
+//! Checks that `pull --delete` deletes the files that the source no longer has, and nothing else.
+
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::os::unix::fs::{PermissionsExt, symlink};
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::{self, JoinHandle};
+
+use super::pulled;
+use support::binary::{content, errors, files, json, ringway, same, secret, serve, write};
+
+/// Appends to a file without a pause until this value is dropped.
+struct Writer {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl Writer {
+    fn start(path: &Path) -> Self {
+        let mut file = OpenOptions::new().append(true).open(path).expect("it exists");
+        let stop = Arc::new(AtomicBool::new(false));
+        let theirs = Arc::clone(&stop);
+        let thread = thread::spawn(move || {
+            while !theirs.load(Ordering::Relaxed) {
+                file.write_all(b"more").expect("written");
+            }
+        });
+        Self { stop, thread: Some(thread) }
+    }
+}
+
+impl Drop for Writer {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        self.thread.take().expect("joined once").join().expect("it ends");
+    }
+}
+
+struct Rig {
+    dir: tempfile::TempDir,
+    source: PathBuf,
+    dest: PathBuf,
+    secret: PathBuf,
+}
+
+impl Rig {
+    /// Creates these files at the source and pulls them once.
+    fn pulled(names: &[&str]) -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+        names.iter().for_each(|name| write(&source, name, &content(name.len() as u64, 300_000)));
+        let secret = secret(dir.path(), "secret");
+        let rig = Self { dir, source, dest, secret };
+        let (_server, address) = rig.serve();
+        let first = pulled(address, &rig.dest, &rig.secret, &[]);
+        assert!(first.status.success(), "{}", errors(&first));
+        rig
+    }
+
+    fn serve(&self) -> (support::binary::Running, std::net::SocketAddr) {
+        serve(&self.source, &self.secret, &self.dir.path().join("cache"))
+    }
+}
+
+/// Regression test: `serve` silently left each of these files out of its list, and the pull deleted the copy. The
+/// source still had the file.
+#[test]
+fn what_the_source_has_and_does_not_serve_is_never_deleted_and_is_named() {
+    let names = ["busy.log", "fifo", "folder/deep/1", "folder/2", "gone", "kept", "link", "secret"];
+    let rig = Rig::pulled(&names);
+    let (source, outside) = (&rig.source, rig.dir.path().join("outside"));
+    for name in ["fifo", "gone", "link"] {
+        fs::remove_file(source.join(name)).expect("removed");
+    }
+    assert!(Command::new("mkfifo").arg(source.join("fifo")).status().expect("it runs").success());
+    symlink("kept", source.join("link")).expect("made");
+    fs::rename(source.join("folder"), &outside).expect("moved");
+    symlink(&outside, source.join("folder")).expect("made");
+    fs::set_permissions(source.join("secret"), fs::Permissions::from_mode(0o000)).expect("ours");
+    let is_readable = fs::read(source.join("secret")).is_ok(); // root can read it
+    let before = files(&rig.dest);
+    let writer = Writer::start(&source.join("busy.log"));
+    let (_server, address) = rig.serve();
+    let done = pulled(address, &rig.dest, &rig.secret, &["--delete"]);
+    drop(writer);
+    assert!(done.status.success(), "{}", errors(&done));
+    let (report, mut expected) = (json(&done), before.clone());
+    expected.remove("gone");
+    assert_eq!(report["removed"], 1, "{report}");
+    assert_eq!(files(&rig.dest).keys().collect::<Vec<_>>(), expected.keys().collect::<Vec<_>>());
+    let left_out = report["left_out"].as_array().expect("a list");
+    let mut named: Vec<_> = left_out.iter().map(|one| one["path"].as_str().expect("a path")).collect();
+    assert_eq!(report["skipped"], named.len(), "{report}");
+    // `busy.log` can be copied if it is not written to for a moment, and root can read `secret`.
+    let is_carried = |name: &str| fs::read(rig.dest.join(name)).ok() != before.get(name).cloned();
+    assert!(named.contains(&"busy.log") || is_carried("busy.log"), "{report}");
+    assert!(named.contains(&"secret") || is_readable, "{report}");
+    named.retain(|name| !["busy.log", "secret"].contains(name));
+    assert_eq!(named, ["fifo", "folder", "link"], "{report}");
+    let mut plain = ringway();
+    plain.arg("pull").arg(address.to_string()).arg(&rig.dest).arg("--secret-file").arg(&rig.secret).arg("-q");
+    let text = plain.output().expect("it runs");
+    let text = String::from_utf8(text.stdout).expect("utf-8");
+    assert!(text.contains("not carried: fifo"), "{text}");
+}
+
+/// Regression test: the source's disk was not mounted, `serve` offered the empty mount point, and the pull emptied the
+/// replica.
+#[test]
+fn a_source_without_any_file_empties_no_replica_unless_told_to() {
+    let rig = Rig::pulled(&["one", "folder/two"]);
+    let before = files(&rig.dest);
+    fs::rename(&rig.source, rig.dir.path().join("unmounted")).expect("moved");
+    fs::create_dir(&rig.source).expect("made");
+    let (_server, address) = rig.serve();
+    let refused = pulled(address, &rig.dest, &rig.secret, &["--delete"]);
+    assert_eq!(refused.status.code(), Some(1), "{}", errors(&refused));
+    assert!(errors(&refused).contains("--delete-all"), "{}", errors(&refused));
+    assert!(files(&rig.dest) == before, "nothing was deleted");
+    let kept = pulled(address, &rig.dest, &rig.secret, &[]);
+    assert!(kept.status.success() && files(&rig.dest) == before, "{}", errors(&kept));
+    let emptied = pulled(address, &rig.dest, &rig.secret, &["--delete-all"]);
+    assert!(emptied.status.success(), "{}", errors(&emptied));
+    assert_eq!(json(&emptied)["removed"], 2);
+    same(&rig.source, &rig.dest);
+    let again = pulled(address, &rig.dest, &rig.secret, &["--delete"]);
+    assert!(again.status.success(), "an empty replica has nothing to lose: {}", errors(&again));
+}
+
+/// A file that existed before the first pull and had the content of the source was once deleted with `--delete`.
+#[test]
+fn a_file_that_no_pull_created_is_updated_with_the_source_and_stays_when_the_source_drops_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+    for name in ["mine", "changed", "theirs"] {
+        write(&source, name, &content(1, 300_000));
+    }
+    write(&dest, "mine", &content(1, 300_000));
+    write(&dest, "changed", &content(1, 300_000));
+    let rig = Rig { secret: secret(dir.path(), "secret"), dir, source, dest };
+    let pull = |more: &[&str]| {
+        let (_server, address) = rig.serve();
+        let done = pulled(address, &rig.dest, &rig.secret, more);
+        assert!(done.status.success(), "{}", errors(&done));
+        json(&done)
+    };
+    assert_eq!(pull(&[])["bytes_fetched"], 300_000, "one file of three");
+    assert_eq!(pull(&[])["bytes_fetched"], 0, "all are known now");
+    fs::remove_file(rig.source.join("mine")).expect("there");
+    fs::remove_file(rig.source.join("theirs")).expect("there");
+    write(&rig.source, "changed", &content(2, 300_000));
+    let last = pull(&["--delete"]);
+    assert_eq!((&last["removed"], &last["bytes_fetched"]), (&1.into(), &300_000.into()), "{last}");
+    assert!(!rig.dest.join("theirs").exists());
+    assert_eq!(fs::read(rig.dest.join("mine")).expect("it stays"), content(1, 300_000));
+    assert_eq!(fs::read(rig.dest.join("changed")).expect("there"), content(2, 300_000));
+}

@@ -1,0 +1,144 @@
+//! Compares the JSON output of the commands with docs/reference.md, in both directions.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use serde_json::Value;
+use support::binary::{Running, errors, json, pull, ringway, run, secret, serve, write};
+use support::page::{fields, table};
+
+/// Compares a document with the rows of a table whose first cell is `name`. An empty list does not show the fields of
+/// its items, so it matches all of their rows.
+#[track_caller]
+fn as_told(heading: &str, name: &str, mut document: Value) {
+    let object = document.as_object_mut().expect("a document");
+    assert_eq!(object.remove("version"), Some(1.into()), "{name}");
+    let rows = table(heading).into_iter().filter(|row| row[0] == name);
+    let mut rows: BTreeMap<String, String> = rows.map(|row| (row[1].clone(), row[2].clone())).collect();
+    for line in fields(&document) {
+        let (field, kind) = line.split_once(" | ").expect("a field and its type");
+        if kind == "empty" {
+            let before = rows.len();
+            rows.retain(|row, _| !row.starts_with(&format!("{field}[]")));
+            assert!(rows.len() < before, "{name}: the list {field} is not on the page");
+            continue;
+        }
+        let told = rows.remove(field).unwrap_or_else(|| panic!("{name}: {field} is not on the page"));
+        let is_told = told.split(" or ").any(|one| one == kind);
+        assert!(is_told, "{name}: {field} is {kind}, and the page says {told}");
+    }
+    assert!(rows.is_empty(), "{name} does not print {rows:?}");
+}
+
+/// Runs a command with JSON output and returns its document.
+#[track_caller]
+fn told(args: &[&str]) -> Value {
+    let output = run(&[args, &["-o", "json", "-q"]].concat());
+    assert!(output.status.success(), "{args:?}: {}", errors(&output));
+    json(&output)
+}
+
+fn text(path: &Path) -> &str {
+    path.to_str().expect("utf-8")
+}
+
+#[test]
+fn commands_without_a_node_print_what_the_page_says() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+    write(&source, "file", b"content");
+    as_told("Command output", "digest", told(&["digest", text(&source)]));
+    as_told("Command output", "doctor", told(&["doctor", text(dir.path())]));
+    let made = dir.path().join("init");
+    let init = ["config", "init", text(&made), "--member", "127.0.0.1:7400"];
+    as_told("Command output", "config init", told(&init));
+    as_told("Command output", "secret new", told(&["secret", "new", text(&dir.path().join("made"))]));
+    let secret = secret(dir.path(), "secret");
+    as_told("Command output", "token", told(&["token", "--secret-file", text(&secret)]));
+    as_told("Command output", "certs", told(&["certs", text(&dir.path().join("certs")), "--node", "1"]));
+    let (server, address) = serve(&source, &secret, &dir.path().join("cache"));
+    let pulled = |more: &[&str]| json(&pull(address, &dest, &secret, more).output().expect("it runs"));
+    let plan = pulled(&["-q", "--dry-run", "--delete"])["plan"].take();
+    let mut done = pulled(&["-q"]);
+    done["plan"] = plan;
+    as_told("Command output", "pull", done);
+    drop(server);
+    let mut command = ringway();
+    command.args(["serve", text(&source), "--listen", "127.0.0.1:0", "-o", "json", "-q", "--secret-file"]);
+    let line = Running::start(command_with(command, &secret)).first_line();
+    as_told("Command output", "serve", serde_json::from_str(&line).expect("a document"));
+}
+
+fn command_with(mut command: Command, secret: &Path) -> Command {
+    command.arg(secret).env("XDG_CACHE_HOME", secret.parent().expect("a folder"));
+    command
+}
+
+#[test]
+fn commands_of_a_cluster_print_what_the_page_says() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let (root, import) = (dir.path().join("root"), dir.path().join("import"));
+    write(&import, "a", b"content");
+    let up = ["up", "--nodes", "1", "--shards", "1", "--exit-when-synced", "--root", text(&root), "--import"];
+    as_told("Command output", "up", told(&[&up[..], &[text(&import)]].concat()));
+    let (node, secret) = (root.join("node-1"), root.join("secret"));
+    let config = node.join("node.toml");
+    as_told("Command output", "config check", told(&["config", "check", "--config", text(&config)]));
+
+    let mut command = ringway();
+    command.args(["node", "-o", "json", "-q", "--config", text(&config)]);
+    let mut running = Running::start(command);
+    let ready: Value = serde_json::from_str(&running.first_line()).expect("a document");
+    as_told("Command output", "node", ready.clone());
+    let admin = ready["admin"].as_str().expect("an address");
+    let ask = |command: &[&str], more: &[&str]| told(&[command, &["--endpoint", admin], more].concat());
+    let change = ["--secret-file", text(&secret)];
+    as_told("Answers", "GET /v1/segments", page_of(ask(&["segments"], &[])));
+    write(&node.join("shard-0000/segments"), "b", b"new");
+    as_told("Answers", "POST /v1/change", ask(&["register", "b"], &change));
+    as_told("Answers", "POST /v1/change", ask(&["delete", "b"], &change));
+    as_told("Command output", "sync", ask(&["sync"], &change));
+    as_told("Command output", "scrub", ask(&["scrub"], &change));
+    let backups = dir.path().join("backups");
+    let support = dir.path().join("support");
+    as_told("Command output", "support", ask(&["support", text(&support)], &change));
+    as_told("Command output", "drain", ask(&["drain", "--undo"], &change));
+    as_told("Command output", "backup create", ask(&["backup", "create", text(&backups)], &change));
+    as_told("Command output", "backup list", told(&["backup", "list", text(&backups)]));
+    as_told("Command output", "backup check", told(&["backup", "check", text(&backups)]));
+    let restored = dir.path().join("restored");
+    let restore = ["backup", "restore", text(&backups), "--to", text(&restored)];
+    as_told("Command output", "backup restore", told(&restore));
+    as_told("Command output", "reload", ask(&["reload"], &change));
+    // Only a leader knows how a member catches up, and the cluster's group may still have no leader.
+    let leads = |status: &Value| {
+        let groups = status["groups"].as_array().expect("a list");
+        groups.iter().all(|group| group["role"] == "leader")
+    };
+    let status = std::iter::repeat_with(|| ask(&["status"], &[])).find(leads).expect("it leads at last");
+    let members = ask(&["members"], &[]);
+    assert_eq!(fields(&members["members"]), fields(&status["members"]));
+    running.signal(15);
+    assert!(running.wait().success());
+
+    let copy = dir.path().join("copy");
+    let copied = Command::new("cp").arg("-a").args([&node, &copy]).status().expect("cp runs");
+    assert!(copied.success());
+    let moved = fs::read_to_string(&config).expect("readable").replace(text(&node), text(&copy));
+    fs::write(copy.join("node.toml"), moved).expect("written");
+    let copy = copy.join("node.toml");
+    as_told("Command output", "adopt", told(&["adopt", "--node", "1", "--config", text(&copy)]));
+    as_told("Command output", "rejoin", told(&["rejoin", "--shard", "0", "--config", text(&config)]));
+    write(&node.join("shard-0000/segments"), "a", b"damaged");
+    let output = run(&["verify", "--root", text(&root), "-o", "json", "-q"]);
+    assert_eq!(output.status.code(), Some(1), "{}", errors(&output));
+    as_told("Command output", "verify", json(&output));
+}
+
+/// `ringway segments` joins all pages, so its output has no next page.
+fn page_of(mut all: Value) -> Value {
+    all["next"] = Value::Null;
+    all
+}
