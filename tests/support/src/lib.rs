@@ -6,4 +6,5 @@ pub mod again;
 pub mod binary;
 pub mod page;
 pub mod seeds;
+pub mod wait;
 pub mod without;
