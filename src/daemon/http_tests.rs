@@ -101,12 +101,15 @@ fn a_name_that_the_operator_allows_is_a_host_and_a_target_may_have_its_own() {
     assert!(absolute("evil.example").is_err(), "its host counts before the header");
 }
 
-fn serving(address: SocketAddr) -> Server {
-    let serve = |request: Result<&mut Request<'_>, Refusal>| match request.and_then(|it| it.body()) {
+fn echo(request: Result<&mut Request<'_>, Refusal>) -> Answer {
+    match request.and_then(Request::body) {
         Ok(body) => Answer::json(200, body),
         Err((code, why)) => Answer::json(code, why),
-    };
-    Server::start(address, Vec::new(), || None, serve).expect("a port is free")
+    }
+}
+
+fn serving(address: SocketAddr) -> Server {
+    Server::start(address, Vec::new(), || None, echo).expect("a port is free")
 }
 
 fn asked(address: SocketAddr, request: &str) -> String {
@@ -127,22 +130,38 @@ fn the_oldest_that_still_send_make_room_and_stopping_waits_for_none_of_them() {
     }
     let answer = asked(server.address(), &format!("{TOKEN}Content-Length: 2\r\n\r\nhi"));
     assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with("\r\n\r\nhi"), "{answer}");
-    let began = Instant::now();
     let eldest = silent[0].read(&mut [0; 10]);
     assert!(!eldest.is_ok_and(|count| count > 0), "it was shut down without a word");
     drop(server);
-    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+    // A server that waited for this request would have answered 408 in the end.
+    let youngest = silent.last_mut().expect("there are many").read(&mut [0; 10]);
+    assert!(!youngest.is_ok_and(|count| count > 0), "stopping shut it down without a word");
 }
 
 #[test]
 fn an_asker_who_waits_to_be_told_is_told_and_one_that_says_too_much_hears_why() {
     let server = serving(([127, 0, 0, 1], 0).into());
-    let answer =
-        asked(server.address(), &format!("{TOKEN}Content-Length: 9\r\nExpect: 100-continue\r\n\r\n"));
-    assert!(answer.starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 408"), "{answer}");
+    let mut stream = TcpStream::connect(server.address()).expect("it listens");
+    let head = format!("{TOKEN}Content-Length: 2\r\nExpect: 100-continue\r\n\r\n");
+    stream.write_all(head.as_bytes()).expect("it takes it");
+    let (mut told, mut answer) = ([0; 25], String::new());
+    stream.read_exact(&mut told).expect("it answers");
+    assert_eq!(String::from_utf8_lossy(&told), "HTTP/1.1 100 Continue\r\n\r\n");
+    stream.write_all(b"hi").expect("it takes it");
+    stream.read_to_string(&mut answer).expect("it answers");
+    assert!(answer.starts_with("HTTP/1.1 200 OK\r\n") && answer.ends_with("\r\n\r\nhi"), "{answer}");
     let much = "x".repeat(100_000);
     let answer = asked(server.address(), &format!("{TOKEN}Content-Length: 5000000\r\n\r\n{much}"));
     assert!(answer.starts_with("HTTP/1.1 413 "), "{answer}");
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_body_that_does_not_come_in_time_is_refused() {
+    let server = serving(([127, 0, 0, 1], 0).into());
+    let answer =
+        asked(server.address(), &format!("{TOKEN}Content-Length: 9\r\nExpect: 100-continue\r\n\r\n"));
+    assert!(answer.starts_with("HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 408"), "{answer}");
 }
 
 #[test]

@@ -272,7 +272,8 @@ mod tests {
         assert_eq!(text, expected.join("\n"));
     }
 
-    /// The names follow the conventions of Prometheus. `tests/cluster/metrics.rs` checks the output of a running node.
+    /// The names follow the conventions of Prometheus. `tests/system/cluster/metrics.rs` checks the output of a
+    /// running node.
     #[test]
     fn p9_names_follow_the_conventions_and_each_is_told_of_once() {
         let mut names = std::collections::BTreeSet::new();

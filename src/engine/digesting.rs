@@ -168,7 +168,6 @@ impl Read for UntilOver<'_> {
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::{FileExt, symlink};
-    use std::process::Command;
 
     use super::*;
 
@@ -202,7 +201,7 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let root = dir.path();
         fs::write(root.join("file"), "file").expect("written");
-        assert!(Command::new("mkfifo").arg(root.join("fifo")).status().expect("it runs").success());
+        rustix::fs::mkfifoat(rustix::fs::CWD, root.join("fifo"), 0o600.into()).expect("made");
         symlink("file", root.join("link")).expect("made");
         assert!(matches!(digested(root, "file"), Ok(Some(_))));
         assert!(matches!(digested(root, "gone"), Ok(None)));

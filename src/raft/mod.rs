@@ -35,6 +35,8 @@ mod state_store;
 #[cfg(test)]
 mod suite_tests;
 #[cfg(test)]
+mod test_clock;
+#[cfg(test)]
 mod testing;
 mod types;
 

@@ -16,7 +16,7 @@ pub(super) async fn open(folder: &tempfile::TempDir) -> Dir {
     Dir::open_root(folder.path().to_str().expect("a plain path")).await.expect("it exists")
 }
 
-/// Runs a test on a core of its own.
+/// Runs a test on a core of its own, with the clock of `test_clock`.
 pub(super) fn on_core<T>(test: impl Future<Output = T>) -> T {
     CoreRuntime::run(test)
 }

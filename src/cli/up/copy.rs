@@ -222,7 +222,6 @@ fn sync_folders(plan: &Plan, wanted: &[(&Item, PathBuf)]) -> Result<(), Failure>
 #[cfg(test)]
 mod tests {
     use std::os::unix::fs::symlink;
-    use std::process::Command;
 
     use super::*;
     use crate::cli::up::import::directory;
@@ -240,7 +239,7 @@ mod tests {
         fs::rename(source.join("link"), &outside).expect("moved");
         symlink(&outside, source.join("link")).expect("made");
         fs::remove_file(source.join("fifo")).expect("removed");
-        assert!(Command::new("mkfifo").arg(source.join("fifo")).status().expect("it runs").success());
+        rustix::fs::mkfifoat(rustix::fs::CWD, source.join("fifo"), 0o600.into()).expect("made");
         fs::write(source.join("longer"), "longer than it was").expect("written");
         let imported = items.iter().filter(|item| {
             let to = dir.path().join("dest").join(&item.path);

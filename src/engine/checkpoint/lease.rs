@@ -228,11 +228,15 @@ mod tests {
 
     #[test]
     fn s6_a_holder_that_never_comes_back_is_thawed_for_once() {
-        let (replier, waiting) = reply();
-        let (hooks, within) = (Arc::new(Counted::default()), Duration::from_millis(50));
-        let lease = Lease::new(Arc::clone(&hooks) as Arc<dyn ActiveFiles>, within, replier);
-        let stats = Arc::new(CheckpointStats::default());
-        lease.freeze(Arc::clone(&stats)).expect("frozen");
+        // On a busy machine a short lease may end before `freeze` returns. The next attempt has twice the time.
+        let frozen = (0..10).find_map(|attempt| {
+            let (replier, waiting) = reply();
+            let (hooks, within) = (Arc::new(Counted::default()), Duration::from_millis(50 << attempt));
+            let lease = Lease::new(Arc::clone(&hooks) as Arc<dyn ActiveFiles>, within, replier);
+            let stats = Arc::new(CheckpointStats::default());
+            lease.freeze(Arc::clone(&stats)).is_ok().then_some((lease, within, hooks, stats, waiting))
+        });
+        let (lease, within, hooks, stats, waiting) = frozen.expect("frozen");
         assert_eq!(waiting.wait(), Err(CheckpointError::LeaseExpired { after: within }));
         assert!(lease.is_over() && lease.thaw().is_err(), "it finds that when it comes back");
         lease.desert();
@@ -245,7 +249,7 @@ mod tests {
     #[test]
     fn s6_what_was_captured_for_nobody_does_not_count_whoever_thaws_first() {
         for _ in 0..200 {
-            let (replier, _waiting) = reply();
+            let (replier, waiting) = reply();
             let hooks = Arc::new(Counted::default());
             let hooked = Arc::clone(&hooks) as Arc<dyn ActiveFiles>;
             let lease = Lease::new(hooked, Duration::from_secs(60), replier);
@@ -256,6 +260,8 @@ mod tests {
             while hooks.0.load(Ordering::Relaxed) == 0 {
                 thread::yield_now();
             }
+            // The thread that answers counts the failure first.
+            assert_eq!(waiting.wait(), Err(CheckpointError::Stopped));
             assert_eq!(stats.get()[..2], [0, 1]);
         }
     }

@@ -17,6 +17,8 @@ use super::record::BLOCK_BYTES;
 use super::*;
 
 const GROUP: GroupId = GroupId(3);
+/// Time after which a wait counts as a hang.
+const PATIENCE: Nanos = Nanos::from_secs(120);
 
 pub(super) fn entry(term: u64, index: u64, bytes: usize) -> Entry {
     let id = point(term, index).log_id().expect("not the start");
@@ -127,7 +129,7 @@ fn files_rotate_are_mapped_and_go_when_purged() {
                 sleep(Nanos::MILLISECOND).await;
             }
         };
-        timeout(Nanos::from_secs(10), gone).await.expect("old files go");
+        timeout(PATIENCE, gone).await.expect("old files go");
         assert_eq!(held, [entry(1, 1, bytes)], "a mapping outlives its file");
         log.close().await.expect("closed");
         let mut log = opened(&folder).await;
@@ -211,7 +213,13 @@ fn a_log_that_rested_misses_even_a_last_batch_that_has_become_zeros() {
         for n in 1..=3 {
             log.blocking_append([entry(1, n, 5000)]).await.expect("appended");
         }
-        sleep(Nanos(LOG_MARK_AFTER.0 + LOG_MARK_AFTER.0 / 2)).await;
+        let marked = async {
+            while log.figures().batches < 4 {
+                sleep(Nanos(LOG_MARK_AFTER.0 / 10)).await;
+            }
+        };
+        timeout(PATIENCE, marked).await.expect("an idle log writes a mark");
+        sleep(Nanos(3 * LOG_MARK_AFTER.0)).await;
         assert_eq!(log.figures().batches, 4, "one mark, and no second one");
     });
     let path = folder.path().join(files::name(1));

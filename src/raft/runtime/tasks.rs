@@ -94,6 +94,8 @@ impl AsyncRuntime for CoreRuntime {
     fn new(_threads: usize) -> Self {
         let ring =
             KernelRing::open(KernelOptions::default()).expect("only tests make a runtime of their own");
+        #[cfg(test)]
+        let ring = crate::raft::test_clock::SimulatedClock::new(ring);
         Self(Core::new(Box::new(ring), 4, 4096))
     }
 

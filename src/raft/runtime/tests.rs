@@ -1,4 +1,5 @@
-//! Runs openraft's conformance suite on this runtime, on the kernel's ring.
+//! Runs openraft's conformance suite on this runtime, on the kernel's ring. The suite asserts upper bounds on
+//! times, which hold on a busy machine only with the clock of `test_clock`.
 
 use super::tasks::CoreRuntime;
 

@@ -55,11 +55,15 @@ mod tests {
         let pause = || sleep(Duration::from_millis(30));
         // SAFETY: nothing else uses the file.
         let mut mapping = unsafe { memmap2::MmapMut::map_mut(&file) }.expect("mapped");
-        mapping[0] = 1;
-        let first = changed();
-        pause();
-        mapping[0] = 2;
-        assert_eq!(changed(), first, "the page was writable already");
+        // The kernel's own writeback may flush the page during a pause, if other programs write much.
+        let unchanged = (0..100).find_map(|_| {
+            mapping[0] = 1;
+            let first = changed();
+            pause();
+            mapping[0] = 2;
+            (changed() == first).then_some(first)
+        });
+        let first = unchanged.expect("the page was writable already");
         assert!(flush_mappings(&file).expect("flushed"));
         pause();
         mapping[0] = 3;
