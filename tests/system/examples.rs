@@ -1,14 +1,20 @@
 //! Runs the examples of engines on three nodes.
+//!
+//! An example runs for a given time, and fails if it reads wrong data. If a busy machine gets too little done in that
+//! time, the test runs the example again with more.
 
 use std::process::Command;
+use std::time::Duration;
 
 use support::binary::built;
+use support::wait::{until, with_enough_time};
 
 /// Runs an example until it ends, and returns what it prints.
 fn run(example: &str, arguments: &[&str]) -> String {
     let done = Command::new(built(&format!("examples/{example}"))).args(arguments).output();
     let done = done.expect("the example runs");
     let told = String::from_utf8_lossy(&done.stdout).into_owned();
+    println!("{told}");
     assert!(done.status.success(), "{told}{}", String::from_utf8_lossy(&done.stderr));
     told
 }
@@ -20,27 +26,35 @@ fn number(told: &str, prefix: &str) -> Option<u64> {
 
 /// The engine compacts without a pause, and a reader on a slow replica opens every file of every view.
 #[test]
-fn a_reader_on_a_slow_replica_opens_every_file_of_every_view() {
-    let told = run("engine", &["6"]);
-    assert!(number(&told, "read ").is_some_and(|views| views > 10), "{told}");
+#[ignore = "CI tier"]
+fn slow_a_reader_on_a_slow_replica_opens_every_file_of_every_view() {
+    with_enough_time("the reader gets some views", Duration::from_secs(6), |time| {
+        let told = run("engine", &[&time.as_secs().to_string()]);
+        number(&told, "read ").filter(|views| *views > 10)
+    });
 }
 
 /// The primary is killed. The standby continues its series, and a reader finds every point once.
 #[test]
-fn a_standby_continues_the_series_of_a_killed_primary() {
-    let told = run("time_series", &["12"]);
-    let begins = |node: u64| number(&told, &format!("node {node} is the primary and writes from point "));
-    assert_eq!(begins(1), Some(1), "{told}");
-    assert!(begins(2).is_some_and(|first| first > 1), "{told}");
-    assert!(number(&told, "read ") > begins(2), "{told}");
+#[ignore = "CI tier"]
+fn slow_a_standby_continues_the_series_of_a_killed_primary() {
+    with_enough_time("both primaries write, and the reader sees it", Duration::from_secs(12), |time| {
+        let told = run("time_series", &[&time.as_secs().to_string()]);
+        let begins = |node: u64| number(&told, &format!("node {node} is the primary and writes from point "));
+        let continues = begins(1) == Some(1) && begins(2).is_some_and(|first| first > 1);
+        (continues && number(&told, "read ") > begins(2)).then_some(())
+    });
 }
 
 /// Three processes keep a write-ahead log, and the writing one fails again and again.
 #[test]
-fn w4_every_node_has_every_acknowledged_record_although_writers_are_killed_and_frozen() {
-    let told = run("wal", &["4", "1"]);
-    let numbers: Vec<u64> = told.split([' ', ',', '\n']).filter_map(|word| word.parse().ok()).collect();
-    let [4, 1, _, _, acknowledged] = numbers[..] else { panic!("{told}") };
-    assert!(acknowledged > 100, "{told}");
-    println!("{told}");
+#[ignore = "CI tier"]
+fn slow_w4_every_node_has_every_acknowledged_record_although_writers_are_killed_and_frozen() {
+    // The example chooses the lifetimes of its writers at random.
+    until("the writers get some records acknowledged", || {
+        let told = run("wal", &["4", "1"]);
+        let numbers: Vec<u64> = told.split([' ', ',', '\n']).filter_map(|word| word.parse().ok()).collect();
+        let [4, 1, _, _, acknowledged] = numbers[..] else { panic!("{told}") };
+        acknowledged > 100
+    });
 }

@@ -1,11 +1,20 @@
 //! Tests of the whole product on the real kernel: the program from outside, and the library from an embedder's side.
 //!
 //! If the machine lacks a feature, its test is skipped, and a line names the feature: `skipped: …`.
+//!
+//! All tests share this process and may run beside each other on a busy machine. So they wait for conditions
+//! (`support::wait`), assert no upper bound on a time, and take their ports from `support::ports`.
+//!
+//! | tier | names | command |
+//! |---|---|---|
+//! | quick | all others | `cargo test --test system` |
+//! | CI | `slow_` | `cargo test --test system -- --ignored ::slow_` |
+//! | long | `long_` | `cargo test --test system -- --ignored ::long_` |
 
-// Clusters of processes, clusters in this process, and small disks.
-mod bench;
+// Small disks, clusters in this process, and clusters of processes.
 mod disk;
 mod nodes;
+mod processes;
 
 mod access;
 mod api;

@@ -1,21 +1,25 @@
 //! Runs clusters in one process for the tests of this folder.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::Path;
-use std::time::{Duration, Instant};
 
 use ringway::config::NodeConfig;
 use ringway::engine::{
     BootstrapError, Builder, ChangeOptions, Committed, Durability, Engine, NewSegment, Shard,
 };
 use ringway::ids::{ClusterId, NodeId, ShardId};
+use ringway::limits::INLINE_FILE_BYTES_MAX;
 use tempfile::TempDir;
+
+use support::ports;
+use support::wait::{PATIENCE, until, until_some};
 
 pub const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 pub const CLUSTER: ClusterId = ClusterId([7; 16]);
-/// Time limit, long enough for a machine that is busy with other tests.
-pub const PATIENCE: Duration = Duration::from_secs(30);
+
+/// Size of the smallest file that is fetched from a source. Smaller files travel in the log.
+pub const FETCHED_BYTES: usize = INLINE_FILE_BYTES_MAX as usize + 1;
 
 /// Nodes with their roots in one temporary directory. A stopped node has no engine.
 pub struct Nodes {
@@ -38,10 +42,8 @@ impl Nodes {
         for node in 1..=count {
             nodes.open(node);
         }
-        match nodes.engine(1).bootstrap().wait() {
-            Ok(()) | Err(BootstrapError::AlreadyFounded) => nodes,
-            Err(error) => panic!("{error}"),
-        }
+        nodes.found();
+        nodes
     }
 
     /// Starts a cluster of the first `first` of `count` nodes. The others do not run yet. Each of them knows the
@@ -49,26 +51,38 @@ impl Nodes {
     pub fn with_more(first: usize, count: usize, shards: u32) -> Self {
         let mut nodes = Self { first, ..Self::unfounded(count, shards) };
         (1..=first).for_each(|node| drop(nodes.open(node).clone()));
-        assert_eq!(nodes.engine(1).bootstrap().wait(), Ok(()));
+        nodes.found();
         nodes
     }
 
     /// Prepares nodes without starting any.
     pub fn unfounded(count: usize, shards: u32) -> Self {
-        // The listeners choose free ports. They are closed before the nodes bind these ports.
-        let bind = || TcpListener::bind("127.0.0.1:0").expect("loopback");
-        let listeners: Vec<_> = (0..count).map(|_| bind()).collect();
-        let address = |listener: &TcpListener| listener.local_addr().expect("bound");
         Self {
             dir: tempfile::tempdir().expect("a directory"),
-            addresses: listeners.iter().map(address).collect(),
+            addresses: ports::addresses(count),
             first: count,
             shards,
             engines: (0..count).map(|_| None).collect(),
         }
     }
 
+    /// Founds the cluster from node 1, and waits until all running nodes know its final level.
+    ///
+    /// A bootstrap answers before the level has risen. Small files are fetched until then, and travel in the log
+    /// afterwards. Without this wait, the speed of the machine would choose what a test sees.
+    pub fn found(&self) {
+        match self.engine(1).bootstrap_within(PATIENCE).wait() {
+            Ok(()) | Err(BootstrapError::AlreadyFounded) => {}
+            Err(error) => panic!("{error}"),
+        }
+        let is_raised = |engine: &Engine| engine.level().wait().is_ok_and(|of| of.level == of.supported);
+        until("all know the cluster's level", || self.engines.iter().flatten().all(is_raised));
+    }
+
     pub fn builder(&self, node: usize) -> Builder {
+        if self.engines[node - 1].is_none() {
+            ports::until_free(self.address(node));
+        }
         let mut builder =
             Engine::builder().cluster(CLUSTER).root(self.root(node)).shards(self.shards).secret(SECRET);
         for (number, address) in (1..).zip(&self.addresses[..self.first.max(node)]) {
@@ -107,6 +121,7 @@ impl Nodes {
 
     pub fn stop(&mut self, node: usize) {
         self.engines[node - 1].take().expect("it runs").shut_down();
+        ports::until_free(self.address(node));
     }
 
     pub fn engine(&self, node: usize) -> &Engine {
@@ -128,19 +143,17 @@ impl Nodes {
 
     /// Waits until shard 0 has a leader, and returns that node.
     pub fn leader(&self) -> usize {
-        let mut leader = None;
-        until("a leader", || {
-            leader = self.engines.iter().flatten().find_map(|engine| {
+        let leader = until_some("a leader", || {
+            self.engines.iter().flatten().find_map(|engine| {
                 let status = engine.status().wait().expect("it runs");
                 status
                     .groups
                     .iter()
                     .find(|group| group.role == "leader" && group.group == 1)
                     .map(|_| status.node)
-            });
-            leader.is_some()
+            })
         });
-        usize::try_from(leader.expect("found")).expect("a few")
+        usize::try_from(leader).expect("a few")
     }
 }
 
@@ -164,13 +177,4 @@ pub fn register(shard: &Shard, path: &str, content: &[u8]) -> Committed {
 
 pub fn patient(durability: Durability) -> ChangeOptions {
     ChangeOptions::durable(durability).within(PATIENCE)
-}
-
-#[track_caller]
-pub fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !done() {
-        assert!(Instant::now() < end, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }

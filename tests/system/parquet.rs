@@ -7,7 +7,9 @@ use std::process::Command;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use support::binary::{Running, content, ringway, run, write};
+use crate::processes::{start, up};
+use support::binary::{content, write};
+use support::wait::{PATIENCE, until_or_tell};
 
 const HOURS: u64 = 6;
 const ROWS: u64 = 10_000;
@@ -38,16 +40,9 @@ fn copy(select: &str, to: &Path) {
     fs::rename(new, to).expect("renamed");
 }
 
-fn start(root: &Path, node: u64) -> Running {
-    let mut command = ringway();
-    command.args(["node", "-q", "--config"]).arg(root.join(format!("node-{node}/node.toml")));
-    let mut running = Running::start(command);
-    running.first_line();
-    running
-}
-
 #[test]
-fn a_replica_answers_queries_while_the_hours_are_merged_into_a_day() {
+#[ignore = "long tier"]
+fn long_a_replica_answers_queries_while_the_hours_are_merged_into_a_day() {
     if let Err(error) = duckdb("") {
         eprintln!("skipped: python3 lacks duckdb (pip install duckdb): {error}");
         return;
@@ -55,8 +50,7 @@ fn a_replica_answers_queries_while_the_hours_are_merged_into_a_day() {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, source) = (dir.path().join("root"), dir.path().join("source"));
     write(&source, "imported", &content(1, 1000));
-    let [from, to] = [&source, &root].map(|path| path.to_str().expect("utf-8"));
-    let made = run(&["up", "--root", to, "--shards", "1", "--import", from, "--exit-when-synced", "-q"]);
+    let made = up(&root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]);
     assert!(made.status.success(), "{made:?}");
     let config = root.join("node-1/node.toml");
     let text = fs::read_to_string(&config).expect("there");
@@ -74,11 +68,7 @@ fn a_replica_answers_queries_while_the_hours_are_merged_into_a_day() {
     }
     let expected = sum(1).expect("node 1 has the files");
     assert!(expected.starts_with(&format!("[({}, ", HOURS * ROWS)), "{expected}");
-    let until = Instant::now() + Duration::from_secs(30);
-    while sum(2).as_ref() != Ok(&expected) {
-        assert!(Instant::now() < until, "{:?}", sum(2));
-        thread::sleep(Duration::from_millis(100));
-    }
+    until_or_tell("node 2 has the hours", || sum(2).as_ref() == Ok(&expected), || format!("{:?}", sum(2)));
 
     // A compaction: one file for the day, and the files of the hours go.
     let day = "2026/12/24/cpu_day.parquet";
@@ -88,13 +78,15 @@ fn a_replica_answers_queries_while_the_hours_are_merged_into_a_day() {
     }
     let hours =
         || (0..HOURS).filter(|hour| tree(2).join(format!("2026/12/24/{hour:02}")).exists()).count() as u64;
+    // The pauses of `until` would miss a short time without the hours and the day.
+    let end = Instant::now() + PATIENCE;
     loop {
         match hours() {
             0 => break,
             HOURS => {}
             _ => assert!(tree(2).join(day).exists(), "an hour is gone, and the day is not here"),
         }
-        assert!(Instant::now() < until, "the hours are still there");
+        assert!(Instant::now() < end, "the hours are still there");
         thread::sleep(Duration::from_millis(1));
     }
     assert_eq!(sum(2), Ok(expected));

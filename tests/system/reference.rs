@@ -6,8 +6,9 @@ use std::path::Path;
 use std::process::Command;
 
 use serde_json::Value;
-use support::binary::{Running, errors, json, pull, ringway, run, secret, serve, write};
+use support::binary::{Running, copy_tree, errors, json, pull, ringway, run, secret, serve, write};
 use support::page::{fields, table};
+use support::wait::until_some;
 
 /// Compares a document with the rows of a table whose first cell is `name`. An empty list does not show the fields of
 /// its items, so it matches all of their rows.
@@ -117,15 +118,14 @@ fn commands_of_a_cluster_print_what_the_page_says() {
         let groups = status["groups"].as_array().expect("a list");
         groups.iter().all(|group| group["role"] == "leader")
     };
-    let status = std::iter::repeat_with(|| ask(&["status"], &[])).find(leads).expect("it leads at last");
+    let status = until_some("the node leads", || Some(ask(&["status"], &[])).filter(leads));
     let members = ask(&["members"], &[]);
     assert_eq!(fields(&members["members"]), fields(&status["members"]));
     running.signal(15);
     assert!(running.wait().success());
 
     let copy = dir.path().join("copy");
-    let copied = Command::new("cp").arg("-a").args([&node, &copy]).status().expect("cp runs");
-    assert!(copied.success());
+    copy_tree(&node, &copy);
     let moved = fs::read_to_string(&config).expect("readable").replace(text(&node), text(&copy));
     fs::write(copy.join("node.toml"), moved).expect("written");
     let copy = copy.join("node.toml");

@@ -6,7 +6,7 @@
 use std::path::Path;
 use std::process::{Command, Output};
 
-use crate::bench::{alone, up};
+use crate::processes::up;
 use support::binary::{awkward_tree, content, errors, json, ringway, secret, serve, write};
 
 const SMALL_FILES: usize = 10_000;
@@ -65,8 +65,8 @@ fn pull(address: &str, dest: &Path, secret: &Path) -> Output {
 }
 
 #[test]
-fn p5_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_moves() {
-    let _alone = alone();
+#[ignore = "CI tier"]
+fn slow_p5_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_moves() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let (segments, bytes) = tree(&source);
@@ -86,8 +86,8 @@ fn p5_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_moves
 }
 
 #[test]
-fn p5_ten_thousand_files_of_all_awkward_kinds_are_imported_to_every_node_and_again_nothing_moves() {
-    let _alone = alone();
+#[ignore = "CI tier"]
+fn slow_p5_ten_thousand_files_of_all_awkward_kinds_are_imported_to_every_node_and_again_nothing_moves() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, root) = (dir.path().join("source"), dir.path().join("root"));
     let (segments, bytes) = tree(&source);

@@ -48,6 +48,14 @@ pub fn errors(output: &Output) -> String {
     String::from_utf8_lossy(&output.stderr).into_owned()
 }
 
+/// Checks that a command failed with this code and these words, and did not panic.
+#[track_caller]
+pub fn refused(output: &Output, code: i32, words: &str) {
+    assert_eq!(output.status.code(), Some(code), "{}", errors(output));
+    assert!(errors(output).contains(words), "{words:?} is not in: {}", errors(output));
+    assert!(!errors(output).contains("panicked"), "{}", errors(output));
+}
+
 /// Process that is killed when the test drops this value.
 pub struct Running {
     child: Child,
@@ -78,8 +86,7 @@ impl Running {
 
     /// Sends a signal.
     pub fn signal(&self, signal: i32) {
-        let status = Command::new("kill").arg(format!("-{signal}")).arg(self.id().to_string()).status();
-        assert!(status.expect("kill runs").success());
+        send_signal(self.id(), signal);
     }
 
     /// Returns the first line of standard output.
@@ -98,13 +105,22 @@ impl Drop for Running {
     }
 }
 
-/// Starts `ringway serve` on a free port of loopback and waits until it is ready.
+/// Sends a signal to a process. The program `kill` is missing on small systems.
+#[expect(unsafe_code, reason = "the standard library sends only SIGKILL")]
+#[track_caller]
+pub fn send_signal(process: u32, signal: i32) {
+    // SAFETY: the call takes no memory.
+    let result = unsafe { libc::kill(process.cast_signed(), signal) };
+    assert_eq!(result, 0, "process {process}: {}", std::io::Error::last_os_error());
+}
+
+/// Starts `ringway serve` on a port of its own and waits until it is ready.
 pub fn serve(dir: &Path, secret: &Path, cache: &Path) -> (Running, SocketAddr) {
     let mut command = ringway();
     command
         .arg("serve")
         .arg(dir)
-        .args(["--listen", "127.0.0.1:0", "-o", "json", "-q", "--secret-file"])
+        .args(["--listen", &crate::ports::address().to_string(), "-o", "json", "-q", "--secret-file"])
         .arg(secret);
     command.arg("--cache").arg(cache);
     let mut running = Running::start(command);
@@ -151,6 +167,12 @@ pub fn write(dir: &Path, path: &str, bytes: &[u8]) {
     let path = dir.join(path);
     fs::create_dir_all(path.parent().expect("a parent")).expect("made");
     fs::File::create(&path).and_then(|mut file| file.write_all(bytes)).expect("written");
+}
+
+/// Copies a directory with its hard links, modes and times.
+#[track_caller]
+pub fn copy_tree(from: &Path, to: &Path) {
+    assert!(Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs").success());
 }
 
 /// Creates a tree with the sizes and names that most often cause errors.

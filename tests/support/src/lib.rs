@@ -5,6 +5,7 @@
 pub mod again;
 pub mod binary;
 pub mod page;
+pub mod ports;
 pub mod seeds;
 pub mod wait;
 pub mod without;

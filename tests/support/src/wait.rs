@@ -1,5 +1,6 @@
 //! Waits for conditions. No test asserts how long anything takes, because a machine may be slow or busy.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -41,4 +42,25 @@ pub fn until_some<T>(what: &str, mut look: impl FnMut() -> Option<T>) -> T {
         found.is_some()
     });
     found.expect("the wait ends with a value")
+}
+
+/// Repeats an attempt with twice the time until it returns a value. This is for a scene in which some steps have to
+/// fit into a time that the test also waits out.
+#[track_caller]
+pub fn with_enough_time<T>(what: &str, first: Duration, mut attempt: impl FnMut(Duration) -> Option<T>) -> T {
+    let mut time = first;
+    until_some(what, || {
+        let found = attempt(time);
+        time *= 2;
+        found
+    })
+}
+
+/// Guard that sets a flag when it is dropped. A scope whose threads end at this flag then also ends at a panic.
+pub struct SetOnDrop<'a>(pub &'a AtomicBool);
+
+impl Drop for SetOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.store(true, Ordering::Relaxed);
+    }
 }

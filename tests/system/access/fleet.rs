@@ -1,16 +1,15 @@
 //! Three nodes whose connections and admin addresses lead through recording relays.
 
 use std::fs;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::thread;
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
 use crate::access::relay::{Recording, relay};
 use support::binary::{Running, errors, json, ringway, run, secret};
+use support::ports;
 
 pub const NODES: u64 = 3;
 
@@ -22,20 +21,8 @@ pub struct Fleet {
     /// Addresses of the relays in front of the admin endpoints.
     pub admins: Vec<SocketAddr>,
     pub recording: Recording,
-}
-
-fn free_address() -> SocketAddr {
-    TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("loopback")
-}
-
-/// Waits until a condition is true, for a minute.
-#[track_caller]
-pub fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    let until = Instant::now() + Duration::from_secs(60);
-    while !done() {
-        assert!(Instant::now() < until, "not in time: {what}");
-        thread::sleep(Duration::from_millis(50));
-    }
+    /// Addresses of the nodes behind their relays.
+    listens: Vec<SocketAddr>,
 }
 
 /// Makes certificates for all nodes and for the ends of `serve` and `pull`.
@@ -55,12 +42,13 @@ impl Fleet {
         let secret = secret(dir.path(), "secret");
         certs(dir.path(), &["--node", "1", "--node", "2", "--node", "3", "--peer", "puller"]);
         let recording = Recording::default();
-        let places: Vec<_> = (1..=NODES).map(|_| (free_address(), free_address())).collect();
+        let places: Vec<_> = (1..=NODES).map(|_| (ports::address(), ports::address())).collect();
         let relays: Vec<_> = places.iter().map(|(listen, _)| relay(*listen, &recording)).collect();
         let admins = places.iter().map(|(_, admin)| relay(*admin, &recording)).collect();
         let members: Vec<_> =
             (1..).zip(&relays).map(|(node, relay): (u64, _)| format!("{node} = \"{relay}\"\n")).collect();
-        let mut fleet = Self { dir, secret, nodes: Vec::new(), admins, recording };
+        let listens = places.iter().map(|(listen, _)| *listen).collect();
+        let mut fleet = Self { dir, secret, nodes: Vec::new(), admins, recording, listens };
         for (node, (listen, admin)) in (1..).zip(places) {
             let text = format!(
                 "cluster = \"{}\"\nnode = {node}\nroot = \"root-{node}\"\nlisten = \"{listen}\"\n\
@@ -96,6 +84,7 @@ impl Fleet {
     pub fn restart(&mut self, node: u64) {
         let place = usize::try_from(node).expect("few") - 1;
         self.nodes[place].kill();
+        ports::until_free(self.listens[place]);
         self.nodes[place] = self.run_node(node);
     }
 
@@ -146,7 +135,7 @@ impl Fleet {
         let file = self.segment(1, path);
         fs::create_dir_all(file.parent().expect("a folder")).expect("made");
         fs::write(&file, bytes).expect("written");
-        let args = [&["register", "--durability", "all", "--timeout", "60"], more, &[path]].concat();
+        let args = [&["register", "--durability", "all", "--timeout", "120"], more, &[path]].concat();
         let report = self.told(1, &args);
         assert_eq!(report["reached"], true, "{report}");
         for node in 2..=NODES {

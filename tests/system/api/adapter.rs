@@ -11,7 +11,8 @@ use ringway::engine::{
     block_on,
 };
 
-use crate::nodes::{Nodes, PATIENCE, patient, seal, until};
+use crate::nodes::{Nodes, patient, seal};
+use support::wait::{PATIENCE, until};
 
 fn paths(shard: &ringway::engine::Shard) -> Vec<(String, u32)> {
     let page = shard.segments(None, 1000).wait().expect("a page");

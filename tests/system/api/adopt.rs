@@ -2,7 +2,6 @@
 
 use std::fs::{self, File, FileTimes};
 use std::path::Path;
-use std::process::Command;
 
 use ringway::config::NodeConfig;
 use ringway::engine::{
@@ -11,14 +10,11 @@ use ringway::engine::{
 use ringway::ids::{ClusterId, LogIndex, NodeId, ShardId};
 
 use super::members::{add, holds, votes_everywhere};
-use crate::nodes::{Nodes, PATIENCE, register, until};
+use crate::nodes::{Nodes, register};
+use support::binary::copy_tree;
+use support::wait::{PATIENCE, until};
 
 const BYTES: usize = 100_000;
-
-fn copy(from: &Path, to: &Path) {
-    let done = Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs");
-    assert!(done.success());
-}
 
 /// Changes one byte of a file, but none of its metadata, as bit rot does.
 fn rot(path: &Path) {
@@ -50,7 +46,7 @@ fn fetched(nodes: &Nodes, node: usize) -> u64 {
 fn s7_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_later_or_is_damaged() {
     let mut nodes = written();
     nodes.stop(1);
-    copy(&nodes.root(1), &nodes.root(4));
+    copy_tree(&nodes.root(1), &nodes.root(4));
     nodes.open(1);
     let refused = nodes.builder(4).open().expect_err("it is another's").to_string();
     assert!(refused.contains("node 1") && refused.contains("ringway adopt"), "{refused}");

@@ -1,11 +1,13 @@
 //! Tests registrations, updates, deletions and batches, at every durability and from every node.
 
 use std::fs;
+use std::time::Duration;
 
 use ringway::engine::{Change, ChangeOptions, Durability, NewSegment};
 use ringway::ids::{LogIndex, SegmentId, ShardId};
 
-use crate::nodes::{Nodes, PATIENCE, patient, register, seal};
+use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::{PATIENCE, with_enough_time};
 
 #[test]
 fn a_registered_file_is_in_the_manifest_with_all_that_was_said_of_it() {
@@ -36,16 +38,19 @@ fn m2_updates_count_versions_and_deletes_may_be_repeated() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let first = register(&shard, "a", b"one");
-    let again =
-        shard.register(NewSegment::at("a"), ChangeOptions::default()).wait().expect("the same once more");
+    let again = shard
+        .register(NewSegment::at("a"), patient(Durability::Committed))
+        .wait()
+        .expect("the same once more");
     assert_eq!(again.segments, first.segments, "a repeated registration has the id that it had");
     seal(&shard, "a", b"two, longer");
-    let second = shard.update(NewSegment::at("a"), ChangeOptions::default()).wait().expect("committed");
+    let second = shard.update(NewSegment::at("a"), patient(Durability::Committed)).wait().expect("committed");
     assert_eq!(second.segments, [SegmentId { index: second.index, ordinal: 0 }]);
     let page = shard.segments(None, 10).wait().expect("a page");
     assert_eq!((page.segments[0].version, page.segments[0].bytes), (2, 11));
     for _ in 0..2 {
-        let gone = shard.delete("a", "compaction:17", ChangeOptions::default()).wait().expect("committed");
+        let gone =
+            shard.delete("a", "compaction:17", patient(Durability::Committed)).wait().expect("committed");
         assert_eq!(gone.segments, []);
     }
     assert!(shard.segments(None, 10).wait().expect("a page").segments.is_empty());
@@ -65,7 +70,7 @@ fn m2_a_batch_is_one_entry_and_its_segments_are_told_in_its_order() {
         Change::register("kept"),
         Change::register("new-2"),
     ];
-    let done = shard.batch(changes, ChangeOptions::default()).wait().expect("committed");
+    let done = shard.batch(changes, patient(Durability::Committed)).wait().expect("committed");
     let id = |ordinal| SegmentId { index: done.index, ordinal };
     assert_eq!(done.segments, [id(0), kept.segments[0], id(3)]);
     let page = shard.segments(None, 2).wait().expect("a page");
@@ -130,26 +135,22 @@ fn m4_many_proposals_at_once_from_every_node_happen_once_each() {
 fn d12_durability_is_waited_for_and_an_unreached_one_is_no_error() {
     let mut nodes = Nodes::new(3);
     let shard = nodes.shard(1);
-    let land = |path: &str, durability, millis| {
+    let land = |path: &str, durability, within: Duration| {
         seal(&shard, path, path.as_bytes());
-        let ask = ChangeOptions::durable(durability).within(std::time::Duration::from_millis(millis));
-        shard.register(NewSegment::at(path), ask).wait().expect("committed")
+        shard.register(NewSegment::at(path), ChangeOptions::durable(durability).within(within)).wait()
     };
-    let all = land("all", Durability::Landed(3), 30_000);
+    let all = land("all", Durability::Landed(3), PATIENCE).expect("committed");
     assert_eq!((all.landed, all.reached), (3, true));
-    let quorum = land("quorum", Durability::LandedQuorum, 30_000);
+    let quorum = land("quorum", Durability::LandedQuorum, PATIENCE).expect("committed");
     assert!(quorum.landed >= 2 && quorum.reached, "{quorum:?}");
     nodes.stop(3);
-    let shard = nodes.shard(1);
     nodes.leader();
-    let land = |path: &str, durability, millis| {
-        seal(&shard, path, path.as_bytes());
-        let ask = ChangeOptions::durable(durability).within(std::time::Duration::from_millis(millis));
-        shard.register(NewSegment::at(path), ask).wait().expect("committed")
-    };
-    let two = land("two", Durability::Landed(2), 30_000);
+    let two = land("two", Durability::Landed(2), PATIENCE).expect("committed");
     assert_eq!((two.landed, two.reached), (2, true));
-    let three = land("three", Durability::Landed(u32::MAX), 2_000);
+    let three =
+        with_enough_time("two nodes have it when the time ends", Duration::from_millis(500), |time| {
+            land("three", Durability::Landed(u32::MAX), time).ok().filter(|done| done.landed >= 2)
+        });
     assert_eq!((three.landed, three.replicas, three.reached), (2, 3, false), "committed all the same");
     assert!(shard.segments(None, 10).wait().expect("a page").segments.iter().any(|one| one.path == "three"));
 }

@@ -3,7 +3,8 @@
 use ringway::engine::{Change, ChangeError, Condition, Durability};
 use ringway::ids::LogIndex;
 
-use crate::nodes::{Nodes, PATIENCE, patient, register, seal};
+use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::PATIENCE;
 
 #[test]
 fn of_two_writers_that_compact_the_same_files_one_succeeds_and_the_other_is_told() {

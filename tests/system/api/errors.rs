@@ -9,7 +9,8 @@ use ringway::engine::{Engine, IdentityError, OpenError, RejoinError, RootError, 
 use ringway::ids::{ClusterId, GroupId, NodeId, ShardId};
 
 use crate::disk::Disk;
-use crate::nodes::{Nodes, PATIENCE, register, until};
+use crate::nodes::{Nodes, register};
+use support::wait::{PATIENCE, until};
 
 /// Returns a stopped node with a few entries in the log of its shard.
 fn stopped() -> (Nodes, NodeConfig) {

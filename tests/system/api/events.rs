@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use ringway::engine::{
-    Change, ChangeOptions, Event, EventCursor, EventKind, EventsError, NewSegment, Shard, block_on,
+    Change, Durability, Event, EventCursor, EventKind, EventsError, NewSegment, Shard, block_on,
 };
 use ringway::ids::SegmentId;
 use ringway::limits::EVENTS_MAX;
 use ringway::raft::GroupRole;
 
-use crate::nodes::{Nodes, PATIENCE, register, seal};
+use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::{PATIENCE, until};
 
 /// Reads `count` events of segments after a cursor. Events of roles are left out.
 fn follow(shard: &Shard, mut after: EventCursor, count: usize) -> Vec<Event> {
@@ -51,9 +52,9 @@ fn m6_events_are_told_in_order_and_from_any_place_again() {
     let first = register(&shard, "a", b"one");
     shard.wait_installed(first.index, PATIENCE).wait().expect("here");
     seal(&shard, "a", b"two");
-    let second = shard.update(NewSegment::at("a"), ChangeOptions::default()).wait().expect("committed");
+    let second = shard.update(NewSegment::at("a"), patient(Durability::Committed)).wait().expect("committed");
     shard.wait_installed(second.index, PATIENCE).wait().expect("here");
-    shard.delete("a", "why not", ChangeOptions::default()).wait().expect("committed");
+    shard.delete("a", "why not", patient(Durability::Committed)).wait().expect("committed");
     let all = follow(&shard, start, 5);
     let expected = ["registered a", "installed a", "updated a", "installed a", "deleted a (why not)"];
     assert_eq!(words(&all), expected);
@@ -136,7 +137,8 @@ fn m6_a_place_from_nowhere_is_a_gap_and_the_gap_says_where_to_go_on() {
 }
 
 #[test]
-fn m6_a_consumer_that_is_far_behind_is_told_from_the_disk_and_nothing_is_left_out() {
+#[ignore = "CI tier"]
+fn slow_m6_a_consumer_that_is_far_behind_is_told_from_the_disk_and_nothing_is_left_out() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let start = shard.events_now().wait().expect("it runs");
@@ -144,7 +146,7 @@ fn m6_a_consumer_that_is_far_behind_is_told_from_the_disk_and_nothing_is_left_ou
         let paths: Vec<_> = (0..500).map(|at| format!("{round:03}-{at:03}")).collect();
         paths.iter().for_each(|path| seal(&shard, path, path.as_bytes()));
         let changes = paths.iter().map(|path| Change::Register(NewSegment::at(path))).collect();
-        let done = shard.batch(changes, ChangeOptions::default()).wait().expect("committed");
+        let done = shard.batch(changes, patient(Durability::Committed)).wait().expect("committed");
         shard.wait_installed(done.index, PATIENCE).wait().expect("here");
     }
     let count = (EVENTS_MAX / 500 + 1) * 500;
@@ -193,16 +195,15 @@ fn a_known_node_that_starts_with_an_empty_root_says_so_as_an_event_and_a_warning
     nodes.open(3);
     let shard = nodes.shard(3);
     let mut after = EventCursor::default();
-    let end = std::time::Instant::now() + PATIENCE;
-    loop {
-        assert!(std::time::Instant::now() < end, "nothing was said");
+    until("the node says it", || {
         match shard.events(after).wait() {
-            Ok(events) if events.iter().any(|event| event.what == EventKind::RootWasEmpty) => break,
+            Ok(events) if events.iter().any(|event| event.what == EventKind::RootWasEmpty) => return true,
             Ok(events) => after = events.last().expect("at least one").cursor,
             Err(EventsError::Gap { now }) => after = now,
             Err(error) => panic!("{error}"),
         }
-    }
+        false
+    });
     let warnings = block_on(nodes.engine(3).warnings()).expect("it runs");
     assert!(warnings.iter().any(|warning| warning.contains("root_must_exist")), "{warnings:?}");
 }

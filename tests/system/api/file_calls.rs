@@ -9,7 +9,8 @@ use ringway::engine::{
     block_on, new_cluster_id, new_secret,
 };
 
-use crate::nodes::{Nodes, PATIENCE};
+use crate::nodes::Nodes;
+use support::wait::PATIENCE;
 
 #[test]
 fn files_are_registered_updated_and_opened_by_their_paths_and_followed_as_a_stream() {
@@ -21,7 +22,7 @@ fn files_are_registered_updated_and_opened_by_their_paths_and_followed_as_a_stre
     let options = ChangeOptions::durable(Durability::LandedQuorum).within(PATIENCE);
     let first = shard.register_file("a", options).wait().expect("committed");
     let labelled = NewSegment::at("b").label("kind", "table");
-    shard.register_file(labelled, Durability::LandedQuorum).wait().expect("committed");
+    shard.register_file(labelled, options).wait().expect("committed");
     write("new", "three");
     fs::rename(shard.directory().join("new"), shard.directory().join("a")).expect("renamed");
     shard.update_file("a", options).wait().expect("committed");
@@ -62,7 +63,10 @@ fn segments_are_found_by_prefix_and_label_in_pages_of_one_version() {
             Change::Register(NewSegment::at(name.as_str()).label("length", parity))
         })
         .collect();
-    let done = shard.apply(changes, Durability::Committed).wait().expect("committed");
+    let done = shard
+        .apply(changes, ChangeOptions::from(Durability::Committed).within(PATIENCE))
+        .wait()
+        .expect("committed");
     let found = |filter| {
         let page = shard.find(filter, None).wait().expect("it runs");
         assert!(page.index >= done.index && page.next.is_none());

@@ -6,6 +6,7 @@ use ringway::config::CoreConfig;
 use ringway::engine::{Durability, NewSegment, SegmentRef, block_on};
 
 use crate::nodes::{Nodes, patient, seal};
+use support::wait::until;
 
 const BYTES: usize = (96 << 20) - 777;
 
@@ -18,7 +19,8 @@ fn content() -> Vec<u8> {
 }
 
 #[test]
-fn p6_free_cores_of_a_node_bring_parts_of_a_large_segment_and_a_restart_believes_it() {
+#[ignore = "CI tier"]
+fn slow_p6_free_cores_of_a_node_bring_parts_of_a_large_segment_and_a_restart_believes_it() {
     let mut nodes = Nodes::unfounded(2, 1);
     let open = |nodes: &mut Nodes, node: usize| {
         let cores = CoreConfig { count: 3, ..CoreConfig::default() };
@@ -52,6 +54,6 @@ fn p6_free_cores_of_a_node_bring_parts_of_a_large_segment_and_a_restart_believes
     nodes.stop(2);
     open(&mut nodes, 2);
     let here = || nodes.engine(2).status().wait().expect("it runs");
-    crate::nodes::until("it is ready", || here().ready);
+    until("it is ready", || here().ready);
     assert_eq!(here().shards[0].bytes_fetched, 0, "it is believed");
 }

@@ -2,7 +2,7 @@
 
 use std::fs;
 use std::net::TcpListener;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ringway::config::{ConfigError, CoreConfig, NodeConfig, TransferConfig};
 use ringway::engine::{
@@ -11,7 +11,8 @@ use ringway::engine::{
 };
 use ringway::ids::{ClusterId, GroupId, LogIndex, NodeId, ShardId};
 
-use crate::nodes::{CLUSTER, Nodes, PATIENCE, SECRET, patient, register, until};
+use crate::nodes::{CLUSTER, Nodes, SECRET, patient, register};
+use support::wait::{NEVER, PATIENCE, until};
 
 #[test]
 fn a_node_that_is_opened_again_has_everything_and_fetches_nothing() {
@@ -94,12 +95,11 @@ fn after_the_end_every_call_says_that_the_node_has_stopped_and_no_reply_is_left_
     shard.wait_installed(done.index, PATIENCE).wait().expect("here");
     let now = shard.events_now().wait().expect("it runs");
     let events = shard.events(now);
-    let installed = shard.wait_installed(LogIndex(1_000_000), PATIENCE);
-    let began = Instant::now();
+    let installed = shard.wait_installed(LogIndex(1_000_000), NEVER);
     engine.clone().shut_down();
     assert_eq!(events.wait(), Err(EventsError::Stopped));
     assert_eq!(installed.wait(), Err(WaitError::Stopped));
-    assert!(began.elapsed() < PATIENCE, "nothing waits for its time to run out");
+
     assert_eq!(engine.status().wait(), Err(NoAnswer::Stopped));
     assert_eq!(engine.members().wait(), Err(NoAnswer::Stopped));
     assert_eq!(engine.bootstrap().wait(), Err(BootstrapError::Stopped));

@@ -7,7 +7,8 @@ use std::thread;
 use ringway::engine::{Durability, Engine, MemberError, MemberRole, MemberStatus, NewSegment, Shard};
 use ringway::ids::{GroupId, NodeId};
 
-use crate::nodes::{Nodes, PATIENCE, patient, register, seal, until};
+use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::{PATIENCE, until};
 
 /// Returns a member as a node sees it.
 pub fn member(engine: &Engine, node: u64) -> Option<MemberStatus> {
@@ -110,7 +111,8 @@ fn r3_a_leader_that_is_removed_hands_over_and_may_come_again() {
 }
 
 #[test]
-fn r2_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
+#[ignore = "CI tier"]
+fn slow_r2_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
     let mut nodes = Nodes::with_more(1, 2, 1);
     nodes.open(2);
     assert_eq!(add(&nodes, 1, 2, MemberRole::NonVoter), Ok(()));
@@ -135,7 +137,8 @@ fn r2_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
 }
 
 #[test]
-fn r2_what_cannot_be_is_refused_with_its_reason() {
+#[ignore = "CI tier"]
+fn slow_r2_what_cannot_be_is_refused_with_its_reason() {
     let mut nodes = Nodes::with_more(1, 3, 1);
     let one = nodes.engine(1);
     let short = std::time::Duration::from_secs(2);

@@ -3,12 +3,11 @@
 use std::fs;
 use std::io::Read;
 
-use ringway::engine::{
-    ChangeOptions, Durability, LocateError, NewSegment, Segment, SegmentRef, WaitError, block_on,
-};
+use ringway::engine::{Durability, LocateError, NewSegment, Segment, SegmentRef, WaitError, block_on};
 use ringway::ids::{LogIndex, SegmentId};
 
-use crate::nodes::{Nodes, PATIENCE, patient, register, seal, seal_in, until};
+use crate::nodes::{Nodes, patient, register, seal, seal_in};
+use support::wait::{PATIENCE, until};
 
 fn content(mut segment: Segment) -> String {
     let mut text = String::new();
@@ -49,7 +48,7 @@ fn an_open_segment_outlives_its_update_and_its_delete() {
     assert!(second.reached);
     let newer = block_on(replica.open_segment(at("a"))).expect("it is here");
     assert_eq!(newer.id, second.segments[0]);
-    origin.delete("a", "done", ChangeOptions::default()).wait().expect("committed");
+    origin.delete("a", "done", patient(Durability::Committed)).wait().expect("committed");
     until("the replica removes its copy", || !replica.directory().join("a").exists());
     assert_eq!((content(reader), content(newer)), ("first".to_owned(), "second".to_owned()));
     assert_eq!(block_on(replica.open_segment(at("a"))).expect_err("deleted"), LocateError::NotFound);
@@ -77,7 +76,8 @@ fn d16_the_origin_opens_what_was_registered_and_not_what_the_name_has_become() {
 }
 
 #[test]
-fn a_replica_s_file_that_somebody_has_changed_is_not_opened_as_the_segment_and_is_repaired() {
+#[ignore = "CI tier"]
+fn slow_a_replica_s_file_that_somebody_has_changed_is_not_opened_as_the_segment_and_is_repaired() {
     let nodes = Nodes::new(3);
     let done = register(&nodes.shard(1), "a", b"verified");
     let replica = nodes.shard(2);
@@ -90,7 +90,8 @@ fn a_replica_s_file_that_somebody_has_changed_is_not_opened_as_the_segment_and_i
 
 /// Regression test: the open waited until another process wrote to the FIFO.
 #[test]
-fn a_fifo_under_a_replica_s_name_holds_nobody_up() {
+#[ignore = "CI tier"]
+fn slow_a_fifo_under_a_replica_s_name_holds_nobody_up() {
     let nodes = Nodes::new(3);
     let done = register(&nodes.shard(1), "a", b"verified");
     let replica = nodes.shard(2);

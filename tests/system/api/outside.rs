@@ -4,7 +4,7 @@ use std::fs::{self, OpenOptions};
 use std::io::IoSliceMut;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::AtomicBool;
 use std::sync::mpsc;
 use std::thread;
 
@@ -16,7 +16,9 @@ use ringway::ids::{NodeId, ShardId};
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{ReadWriteFlags, preadv2};
 
-use crate::nodes::{Nodes, PATIENCE, SECRET, register, until};
+use crate::nodes::{Nodes, SECRET, register};
+use support::ports;
+use support::wait::{PATIENCE, SetOnDrop, until};
 
 const OTHER_SECRET: &str = "1123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
 
@@ -33,15 +35,6 @@ fn pulled(address: SocketAddr, dest: &Path, secret: &str, is_stopped: bool) -> P
     let options =
         PullOptions { address, dest: dest.to_owned(), delete: false, wait_for_space: false, cores: None };
     pull(options, secret, &AtomicBool::new(is_stopped), |_| ()).expect_err("it does not go well")
-}
-
-/// Stops a server when it is dropped.
-struct Stop<'a>(&'a AtomicBool);
-
-impl Drop for Stop<'_> {
-    fn drop(&mut self) {
-        self.0.store(true, Ordering::Relaxed);
-    }
 }
 
 #[test]
@@ -64,11 +57,11 @@ fn a_pull_that_does_not_go_well_tells_why_by_its_kind() {
     fs::create_dir(&source).expect("made");
     fs::write(source.join("file"), b"content").expect("written");
     let (stop, (tell, told)) = (AtomicBool::new(false), mpsc::channel());
-    let (cache, listen) = (dir.path().join("cache"), SocketAddr::from(([127, 0, 0, 1], 0)));
+    let (cache, listen) = (dir.path().join("cache"), ports::address());
     let options = ServeOptions { dir: source.clone(), listen, cache: Some(cache) };
     thread::scope(|scope| {
         // Stops the server even after a panic. Otherwise the scope would wait for it forever.
-        let stopping = Stop(&stop);
+        let stopping = SetOnDrop(&stop);
         let server =
             scope.spawn(|| serve(&options, SECRET, &stop, &|_| (), move |at| tell.send(at).expect("heard")));
         let address = told.recv_timeout(PATIENCE).expect("it listens");
@@ -84,6 +77,7 @@ fn a_pull_that_does_not_go_well_tells_why_by_its_kind() {
         assert_eq!(pulled(address, &dest, SECRET, true), PullError::Interrupted);
         drop(stopping);
         server.join().expect("it ends").expect("it was served");
+        ports::until_free(address);
         let error = pulled(address, &dest, SECRET, false);
         assert!(matches!(error, PullError::Unreachable { .. }), "{error:?}");
     });

@@ -6,7 +6,8 @@ use ringway::config::{ConfigError, Rates, WorkShares};
 use ringway::engine::{NodeStatus, RateStatus, RatesError};
 use ringway::ids::LogIndex;
 
-use crate::nodes::{Nodes, PATIENCE, register, until};
+use crate::nodes::{Nodes, register};
+use support::wait::{PATIENCE, until};
 
 const MIB: u64 = 1 << 20;
 /// Limit in bytes per second.

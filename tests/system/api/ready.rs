@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 
 use ringway::engine::{Change, Durability};
 
-use crate::nodes::{Nodes, PATIENCE, patient, register, seal, until};
+use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::{PATIENCE, until};
 
 #[test]
 fn c2_a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
@@ -38,6 +39,7 @@ fn c2_a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhi
         let done = shard.batch(changes, patient(Durability::Landed(2))).wait().expect("committed");
         expected += 50;
         let engine = nodes.open(3).clone();
+        // A pause between two looks could miss a short time of wrong readiness.
         let end = Instant::now() + PATIENCE;
         loop {
             let status = engine.status().wait().expect("it runs");
@@ -86,7 +88,8 @@ fn c2_a_node_is_ready_while_its_cluster_is_written_to_without_a_pause() {
 }
 
 #[test]
-fn c2_a_node_alone_of_three_never_says_that_it_is_ready() {
+#[ignore = "CI tier"]
+fn slow_c2_a_node_alone_of_three_never_says_that_it_is_ready() {
     let mut nodes = Nodes::new(3);
     let done = register(&nodes.shard(1), "a", b"x");
     nodes.shard(3).wait_installed(done.index, PATIENCE).wait().expect("it lands");

@@ -6,11 +6,12 @@ use std::time::Duration;
 use ringway::engine::{Change, ChangeError, ChangeOptions, Durability, NewSegment, Shard};
 use ringway::ids::Digest;
 
-use crate::nodes::{Nodes, PATIENCE, patient, register, seal, until};
+use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::{PATIENCE, until};
 
 fn refused(shard: &Shard, changes: Vec<Change>) -> ChangeError {
     let before = shard.segments(None, 1000).wait().expect("a page");
-    let error = shard.batch(changes, ChangeOptions::default()).wait().expect_err("it is refused");
+    let error = shard.batch(changes, patient(Durability::Committed)).wait().expect_err("it is refused");
     assert_eq!(shard.segments(None, 1000).wait().expect("a page"), before, "nothing has happened");
     error
 }
@@ -104,7 +105,8 @@ fn m4_an_unknown_outcome_may_be_asked_for_again_and_costs_nothing_later() {
 }
 
 #[test]
-fn r5_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and_all_heals_by_itself() {
+#[ignore = "CI tier"]
+fn slow_r5_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and_all_heals_by_itself() {
     let mut nodes = Nodes::new(3);
     let shard = nodes.shard(1);
     register(&shard, "before", b"x");
@@ -137,15 +139,15 @@ fn d16_the_origin_keeps_one_pin_a_segment_whatever_is_said_again_or_superseded()
     let done = register(&shard, "a", b"x");
     shard.wait_installed(done.index, PATIENCE).wait().expect("here");
     for _ in 0..20 {
-        shard.register(NewSegment::at("a"), ChangeOptions::default()).wait().expect("the same");
-        shard.update(NewSegment::at("a"), ChangeOptions::default()).wait().expect("the same");
+        shard.register(NewSegment::at("a"), patient(Durability::Committed)).wait().expect("the same");
+        shard.update(NewSegment::at("a"), patient(Durability::Committed)).wait().expect("the same");
     }
     until("what was said again is let go", || pins() == 1);
     for version in 0..20 {
         seal(&shard, "a", format!("version {version}").as_bytes());
-        shard.update(NewSegment::at("a"), ChangeOptions::default()).wait().expect("committed");
+        shard.update(NewSegment::at("a"), patient(Durability::Committed)).wait().expect("committed");
     }
     until("what is superseded is let go", || pins() == 1);
-    shard.delete("a", "done", ChangeOptions::default()).wait().expect("committed");
+    shard.delete("a", "done", patient(Durability::Committed)).wait().expect("committed");
     until("what is deleted is let go", || pins() == 0);
 }

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex};
-use std::time::Duration;
 
 use ringway::engine::{DataError, FetchedData, ReplicaData, SyncManager, VersionVector};
 use ringway::ids::{NodeId, ShardId};
 
-use crate::nodes::{Nodes, PATIENCE};
+use crate::nodes::Nodes;
+use support::wait::{PATIENCE, until};
 
 const SHARD: ShardId = ShardId(0);
 
@@ -69,17 +69,6 @@ fn open(nodes: &mut Nodes, node: usize, engines: &Engines) -> SyncManager {
     let own = sync.own_data();
     nodes.open_as(node, |builder| builder.own_data(own));
     sync
-}
-
-#[track_caller]
-fn until(what: &str, mut done: impl FnMut() -> bool) {
-    for _ in 0..PATIENCE.as_millis() / 10 {
-        if done() {
-            return;
-        }
-        std::thread::sleep(Duration::from_millis(10));
-    }
-    panic!("{what}");
 }
 
 #[test]

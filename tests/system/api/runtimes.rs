@@ -8,7 +8,8 @@ use ringway::engine::{
     Segment, SegmentRef, Shard, block_on,
 };
 
-use crate::nodes::{Nodes, PATIENCE, patient, seal};
+use crate::nodes::{Nodes, patient, seal};
+use support::wait::PATIENCE;
 
 /// Does the typical work of an embedder in any runtime.
 async fn work(engine: Engine, shard: Shard, name: String) {

@@ -5,7 +5,8 @@ use std::fs;
 
 use ringway::engine::{ChangeError, Durability, NewSegment};
 
-use crate::nodes::{Nodes, PATIENCE, patient, register, seal, until};
+use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::{PATIENCE, until};
 
 fn sessions(nodes: &Nodes, node: usize) -> u64 {
     nodes.engine(node).status().wait().expect("it runs").shards[0].sessions
@@ -95,7 +96,8 @@ fn m4_a_record_that_was_put_back_from_a_backup_repeats_no_number() {
 }
 
 #[test]
-fn m4_sessions_of_a_cluster_are_one_a_node_through_restarts_of_all() {
+#[ignore = "CI tier"]
+fn slow_m4_sessions_of_a_cluster_are_one_a_node_through_restarts_of_all() {
     let mut nodes = Nodes::new(3);
     for round in 0..3 {
         for node in 1..=3 {

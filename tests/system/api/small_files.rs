@@ -5,7 +5,8 @@ use std::io::Read;
 
 use ringway::engine::{Change, Durability, NewSegment, Shard};
 
-use crate::nodes::{Nodes, PATIENCE, patient, seal, until};
+use crate::nodes::{Nodes, patient, seal};
+use support::wait::{PATIENCE, until};
 
 fn read(shard: &Shard, path: &str) -> Vec<u8> {
     let mut bytes = Vec::new();

@@ -5,18 +5,22 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use ringway::ids::NodeId;
 
-use crate::nodes::{Nodes, register, until};
+use crate::nodes::{FETCHED_BYTES, Nodes, register};
+use support::wait::until;
 
 const COUNT: usize = 20;
 
 /// Returns three nodes. The third was stopped while the others received all segments.
+///
+/// The files once had 10,000 bytes. If the cluster's level rose before the third node stopped, they travelled in the
+/// log, and no source was counted.
 fn with_third_away() -> Nodes {
     let mut nodes = Nodes::new(3);
     until("a leader", || nodes.engine(1).status().wait().is_ok_and(|status| status.ready));
     nodes.stop(3);
     let shard = nodes.shard(1);
     for index in 0..COUNT {
-        register(&shard, &format!("{index}.seg"), &vec![index as u8 + 1; 10_000 + index]);
+        register(&shard, &format!("{index}.seg"), &vec![index as u8 + 1; FETCHED_BYTES + index]);
     }
     until("the second has all", || has_all(&nodes, 2));
     nodes

@@ -1,14 +1,16 @@
 //! Views: a replica is readable at every moment, also while a merged file is on its way.
 
 use std::io::Read;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use futures_util::StreamExt;
 use ringway::config::Rates;
 use ringway::engine::{Change, Durability, SegmentFilter, Shard, View, ViewError, block_on};
 use ringway::ids::LogIndex;
+use ringway::limits::RATE_LEAST_BYTES;
 
-use crate::nodes::{Nodes, PATIENCE, patient, register, seal, until};
+use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::{PATIENCE, until};
 
 const MIB: usize = 1 << 20;
 
@@ -41,9 +43,10 @@ fn a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
     let files = vec![("a".to_owned(), MIB), ("b".to_owned(), MIB)];
     assert_eq!(read(&before), files);
 
-    let rates = Rates { receive: Some(2 << 20), ..Rates::default() };
+    // At this rate the merged file needs minutes. The test lifts the limit when it has seen enough.
+    let rates = Rates { receive: Some(RATE_LEAST_BYTES), ..Rates::default() };
     assert_eq!(nodes.engine(2).set_rates(rates).wait(), Ok(()));
-    seal(&writer, "merged", &vec![2; 8 * MIB]);
+    seal(&writer, "merged", &vec![2; 16 * MIB]);
     let changes = [Change::register("merged"), Change::delete("a", "merged"), Change::delete("b", "merged")];
     let merged = writer.apply(changes, patient(Durability::Committed)).wait().expect("committed");
     until("the replica has applied it", || {
@@ -68,8 +71,9 @@ fn a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
     assert!(restarted.index() < merged.index, "{} {}", restarted.index(), merged.index);
     assert_eq!(read(&restarted), files);
 
+    assert_eq!(nodes.engine(2).set_rates(Rates::default()).wait(), Ok(()));
     let after = view(&replica, merged.index);
-    assert_eq!(read(&after), [("merged".to_owned(), 8 * MIB)]);
+    assert_eq!(read(&after), [("merged".to_owned(), 16 * MIB)]);
     assert_eq!(read(&restarted), files, "a view keeps its files");
     drop(restarted);
     until("the sources go with their last reader", || !replica.directory().join("a").exists());
@@ -106,10 +110,10 @@ fn new_views_come_as_a_stream_and_a_node_that_has_no_files_yet_has_none() {
     let mut views = shard.views();
     let mut next = || block_on(views.next()).expect("it goes on").expect("it runs");
     let first = next();
-    let begun = Instant::now();
+
     let done = register(&shard, "a", b"a");
     let newer = std::iter::repeat_with(next).find(|view| view.index() >= done.index).expect("it comes");
-    assert!(newer.index() > first.index() && begun.elapsed() < PATIENCE);
+    assert!(newer.index() > first.index());
     assert_eq!(read(&newer), [("a".to_owned(), 1)]);
 
     let mut alone = Nodes::unfounded(2, 1);

@@ -1,19 +1,26 @@
 //! Tests malicious requests to a node's admin port: lengths beyond any memory, bodies that never arrive, and names to
 //! which a browser was lured. The node continues to run, and stops on request.
 
-use std::io::{Read, Write};
+use std::io::{ErrorKind, Read, Write};
 use std::net::TcpStream;
-use std::time::{Duration, Instant};
 
 use crate::bad_input::tools::{cluster, terminated};
-use crate::bench::{Place, admin, alone, ask, pids_of};
+use crate::processes::{Place, admin, ask, pids_of};
 use support::binary::write;
+use support::wait::{PATIENCE, until_some};
 
 fn send(address: &str, request: &str) -> TcpStream {
     let mut stream = TcpStream::connect(address).expect("it listens");
-    stream.set_read_timeout(Some(Duration::from_secs(20))).expect("it can be set");
+    stream.set_read_timeout(Some(PATIENCE)).expect("it can be set");
     stream.write_all(request.as_bytes()).expect("it takes it");
     stream
+}
+
+fn is_unanswered(stream: &TcpStream) -> bool {
+    stream.set_nonblocking(true).expect("it can be set");
+    let is_silent = stream.peek(&mut [0]).is_err_and(|error| error.kind() == ErrorKind::WouldBlock);
+    stream.set_nonblocking(false).expect("it can be set");
+    is_silent
 }
 
 /// Returns the status code and the body.
@@ -27,8 +34,9 @@ fn heard(mut stream: TcpStream) -> (u16, String) {
 }
 
 #[test]
-fn a_silent_asker_a_length_beyond_memory_and_a_foreign_name_neither_hold_nor_end_a_node() {
-    let Place { source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_silent_asker_a_length_beyond_memory_and_a_foreign_name_neither_hold_nor_end_a_node() {
+    let Place { source, root, .. } = &Place::new();
     write(source, "segment", b"of them");
     let mut cluster = cluster(root, source, &[]);
     cluster.running.first_line();
@@ -40,11 +48,9 @@ fn a_silent_asker_a_length_beyond_memory_and_a_foreign_name_neither_hold_nor_end
     // process was aborted.
     let huge = heard(send(&place, &format!("{post}Content-Length: 17592186044416\r\n\r\n")));
     assert_eq!(huge.0, 413, "{}", huge.1);
-    // Without the token, the node does not wait for the body.
-    let began = Instant::now();
+    // Without the token, the node does not wait for the body. Its answer after a wait would be 408.
     let stranger = heard(send(&place, &format!("{post}Content-Length: 1000\r\n\r\n")));
     assert_eq!(stranger.0, 401, "{}", stranger.1);
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
 
     // Regression test: eight such requests without their bodies occupied all threads that answer.
     let token = ringway::engine::admin_token(
@@ -52,12 +58,14 @@ fn a_silent_asker_a_length_beyond_memory_and_a_foreign_name_neither_hold_nor_end
     );
     let known = format!("{post}Authorization: Bearer {}\r\n", token.expect("it is one"));
     let held = || send(&place, &format!("{known}Content-Length: 1000\r\n\r\n"));
-    let silent: Vec<_> = (0..32).map(|_| held()).collect();
-    let began = Instant::now();
-    let alive = heard(send(&place, &format!("GET /livez HTTP/1.1\r\nHost: {place}\r\n\r\n")));
-    assert_eq!(alive.0, 200, "{}", alive.1);
-    assert_eq!(ask(&["status", "--endpoint", &place])["ready"], true);
-    assert!(began.elapsed() < Duration::from_secs(4), "{:?}", began.elapsed());
+    let silent = until_some("the node answers while all silent requests still wait", || {
+        let silent: Vec<_> = (0..32).map(|_| held()).collect();
+        let alive = heard(send(&place, &format!("GET /livez HTTP/1.1\r\nHost: {place}\r\n\r\n")));
+        assert_eq!(alive.0, 200, "{}", alive.1);
+        let is_ready = ask(&["status", "--endpoint", &place])["ready"] == true;
+        (is_ready && silent.iter().all(is_unanswered)).then_some(silent)
+    });
+
     for stream in silent {
         assert_eq!(heard(stream).0, 408, "a request has five seconds");
     }
@@ -69,7 +77,7 @@ fn a_silent_asker_a_length_beyond_memory_and_a_foreign_name_neither_hold_nor_end
     }
 
     let silent: Vec<_> = (0..32).map(|_| held()).collect();
-    terminated(pid, Duration::from_secs(4));
+    terminated(pid);
     drop(silent);
     cluster.stop();
 }

@@ -1,39 +1,53 @@
 //! Tests files that change or disappear while they are hashed, served, pulled or registered.
 
 use std::fs::{self, File};
-use std::io::{Seek, SeekFrom, Write};
+use std::io::Write;
+use std::os::unix::fs::FileExt;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use crate::bad_input::tools::{cluster, finish, refused};
-use crate::bench::{Place, admin, alone, wait_until};
-use support::binary::{content, errors, json, pull, run, secret, serve, write};
+use crate::bad_input::tools::cluster;
+use crate::processes::{Place, admin, finish};
+use support::binary::{content, errors, json, pull, refused, run, secret, serve, write};
+use support::wait::{SetOnDrop, until};
 
-const SOON: Duration = Duration::from_secs(40);
 const BYTES: usize = 24 << 20;
 
-/// Overwrites parts of the file in place while `work` runs.
-fn while_written<T>(path: &Path, work: impl FnOnce() -> T) -> T {
-    let stop = AtomicBool::new(false);
-    thread::scope(|scope| {
-        let writer = scope.spawn(|| {
-            let mut file = File::options().write(true).open(path).expect("there");
-            let mut round = 0_u64;
+/// Returns the offset and the bytes of a write of `while_written`, which counts its writes from 1.
+fn patch(round: u64) -> (usize, Vec<u8>) {
+    (round.wrapping_mul(0x9e37_79b9) as usize % (BYTES - 4096), content(round, 4096))
+}
+
+/// Overwrites parts of the file in place while `work` runs. Returns its result and the number of writes.
+fn while_written<T>(path: &Path, work: impl FnOnce() -> T) -> (T, u64) {
+    let (stop, rounds) = (AtomicBool::new(false), AtomicU64::new(0));
+    let done = thread::scope(|scope| {
+        let _ends = SetOnDrop(&stop);
+        scope.spawn(|| {
+            let file = File::options().write(true).open(path).expect("there");
             while !stop.load(Ordering::Relaxed) {
-                round += 1;
-                let at = round.wrapping_mul(0x9e37_79b9) % (BYTES as u64 - 4096);
-                file.seek(SeekFrom::Start(at)).expect("in the file");
-                file.write_all(&content(round, 4096)).expect("written");
+                let (at, bytes) = patch(rounds.load(Ordering::Relaxed) + 1);
+                file.write_all_at(&bytes, at as u64).expect("written");
+                rounds.fetch_add(1, Ordering::Relaxed);
                 thread::sleep(Duration::from_micros(200));
             }
         });
-        let done = work();
-        stop.store(true, Ordering::Relaxed);
-        writer.join().expect("it wrote");
-        done
-    })
+        until("the writer has begun", || rounds.load(Ordering::Relaxed) > 0);
+        work()
+    });
+    (done, rounds.into_inner())
+}
+
+/// Whether the file had this content between two of its writes. A busy machine may hold the writer up for a whole pull.
+fn was_once(found: &[u8], rounds: u64) -> bool {
+    let mut state = content(1, BYTES);
+    state == found
+        || (1..=rounds).map(patch).any(|(at, bytes)| {
+            state[at..at + bytes.len()].copy_from_slice(&bytes);
+            state == found
+        })
 }
 
 #[test]
@@ -49,7 +63,7 @@ fn a_file_that_changed_or_went_away_since_it_was_digested_arrives_as_it_is_now()
     write(&source, "changed", &content(2, 3_000_000));
     write(&source, "shorter", &content(2, 10));
     fs::remove_file(source.join("gone")).expect("removed");
-    let output = finish(&mut pull(address, &dest, &secret, &[]), SOON);
+    let output = finish(&mut pull(address, &dest, &secret, &[]));
     assert!(output.status.success(), "{}", errors(&output));
     support::binary::same(&source, &dest);
 }
@@ -61,10 +75,10 @@ fn a_file_that_is_written_to_while_it_is_pulled_never_arrives_as_a_mixture() {
     write(&source, "large", &content(1, BYTES));
     let secret = secret(dir.path(), "secret");
     let (_server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let asked = || finish(&mut pull(address, &dest, &secret, &[]), SOON);
-    let output = while_written(&source.join("large"), asked);
+    let asked = || finish(&mut pull(address, &dest, &secret, &[]));
+    let (output, rounds) = while_written(&source.join("large"), asked);
     match fs::read(dest.join("large")) {
-        Ok(bytes) => assert!(bytes == content(1, BYTES), "it was faster than the writer, or it is a mixture"),
+        Ok(bytes) => assert!(was_once(&bytes, rounds), "it is a mixture"),
         Err(_) => {
             let said = format!("{}{}", String::from_utf8_lossy(&output.stdout), errors(&output));
             assert!(said.contains("large"), "a file that is missing is named: {said}");
@@ -74,7 +88,7 @@ fn a_file_that_is_written_to_while_it_is_pulled_never_arrives_as_a_mixture() {
 
 #[test]
 fn a_file_that_is_written_to_while_it_is_registered_is_refused_and_one_that_is_not_there_is_named() {
-    let Place { source, root, .. } = &alone();
+    let Place { source, root, .. } = &Place::new();
     write(source, "first", b"of them");
     let mut cluster = cluster(root, source, &["--nodes", "2"]);
     cluster.running.first_line();
@@ -89,7 +103,7 @@ fn a_file_that_is_written_to_while_it_is_registered_is_refused_and_one_that_is_n
     refused(&register("not/there"), 1, "not/there");
     refused(&register("../identity"), 1, "../identity");
     refused(&register("/etc/passwd"), 1, "/etc/passwd");
-    let busy = while_written(&segments.join("busy"), || register("busy"));
+    let (busy, _) = while_written(&segments.join("busy"), || register("busy"));
     refused(&busy, 1, "chang");
 
     // Without further writes the file is registered with its present content. When it changes later, its replica keeps
@@ -105,5 +119,5 @@ fn a_file_that_is_written_to_while_it_is_registered_is_refused_and_one_that_is_n
     cluster.stop();
     let damaged = run(&["verify", "--root", root.to_str().expect("utf-8")]);
     assert_eq!(damaged.status.code(), Some(1), "the origin's own file is what changed: {}", errors(&damaged));
-    wait_until("the replica has it", || fs::read(&copy).is_ok_and(|bytes| bytes == agreed));
+    until("the replica has it", || fs::read(&copy).is_ok_and(|bytes| bytes == agreed));
 }

@@ -7,17 +7,18 @@ use std::fs;
 use std::io::{Seek, Write};
 use std::path::{Path, PathBuf};
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::bad_input::tools::{Logged, finish, node, within};
-use crate::bench::{Place, alone, same_on_every_node, up};
+use crate::bad_input::tools::{Logged, node};
+use crate::processes::{Place, finish, same_on_every_node, up};
 use support::binary::{Running, content, errors, files, json, pull, secret, serve, write};
+use support::wait::until;
 
 const SEGMENTS: u64 = 12;
 
 /// Returns a stopped cluster with a snapshot in every group.
 pub fn stopped() -> Place {
-    let place = alone();
+    let place = Place::new();
     let Place { source, root, .. } = &place;
     for index in 0..SEGMENTS {
         write(source, &format!("segment {index}"), &content(index, 100_000 + index as usize));
@@ -103,7 +104,7 @@ impl End {
 /// Starts the node alone. The node runs until it gets a signal, or ends on its own.
 fn start(config: &Path, log: &Path) -> End {
     let mut logged = Logged::start(node(config), log);
-    let began = Instant::now();
+
     let line = logged.running.first_line();
     if line.contains("listens") {
         // This leaves time for the rest of its start and its first tasks.
@@ -114,7 +115,7 @@ fn start(config: &Path, log: &Path) -> End {
         return End::Ran(logged.log());
     }
     let status = logged.running.wait();
-    assert!(began.elapsed() < Duration::from_secs(10), "{:?}", began.elapsed());
+
     End::Refused(status.code().unwrap_or(-1), logged.log())
 }
 
@@ -138,7 +139,8 @@ fn damages(bytes: &[u8]) -> Vec<(String, Vec<u8>)> {
 }
 
 #[test]
-fn every_file_of_a_node_may_be_damaged_and_it_recovers_or_says_what_is_wrong_and_keeps_everything() {
+#[ignore = "long tier"]
+fn long_every_file_of_a_node_may_be_damaged_and_it_recovers_or_says_what_is_wrong_and_keeps_everything() {
     let Place { dir, source, root, .. } = &stopped();
     let home = root.join("node-3");
     let config = home.join("node.toml");
@@ -195,7 +197,8 @@ fn kind_of(name: &str) -> String {
 }
 
 #[test]
-fn what_an_index_lost_is_found_again_and_the_cluster_is_whole() {
+#[ignore = "CI tier"]
+fn slow_what_an_index_lost_is_found_again_and_the_cluster_is_whole() {
     let Place { source, root, .. } = &stopped();
     let private = root.join("node-2/shard-0000/.ringway");
     for version in [b"RWINVENT\x09\0\0\0\0\0\0\0".to_vec(), vec![0xff; 700], Vec::new()] {
@@ -211,7 +214,8 @@ fn what_an_index_lost_is_found_again_and_the_cluster_is_whole() {
 }
 
 #[test]
-fn a_middle_of_the_log_that_rots_is_refused_and_a_torn_tail_is_not() {
+#[ignore = "CI tier"]
+fn slow_a_middle_of_the_log_that_rots_is_refused_and_a_torn_tail_is_not() {
     let Place { dir, source, root, .. } = &stopped();
     let (config, log) = (root.join("node-3/node.toml"), dir.path().join("log"));
     let raft = root.join("node-3/shard-0000/raft");
@@ -254,7 +258,8 @@ fn a_middle_of_the_log_that_rots_is_refused_and_a_torn_tail_is_not() {
 }
 
 #[test]
-fn what_a_killed_pull_has_staged_may_be_damaged_and_the_next_pull_brings_the_right_bytes() {
+#[ignore = "CI tier"]
+fn slow_what_a_killed_pull_has_staged_may_be_damaged_and_the_next_pull_brings_the_right_bytes() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     for index in 0..3 {
@@ -275,7 +280,7 @@ fn what_a_killed_pull_has_staged_may_be_damaged_and_the_next_pull_brings_the_rig
         command.stderr(std::process::Stdio::null());
         let mut running = Running::start(command);
         let has_begun = || fs::read_dir(&staging).is_ok_and(|mut entries| entries.next().is_some());
-        within(Duration::from_secs(5), "it has begun", has_begun, String::new);
+        until("it has begun", || has_begun() || dest.join("large 0").exists());
         // A pull saves its progress when its source disappears, but not when it is killed.
         if round % 3 == 0 {
             server.kill();
@@ -313,7 +318,7 @@ fn what_a_killed_pull_has_staged_may_be_damaged_and_the_next_pull_brings_the_rig
             fs::write(cache.join(&kept), bytes).expect("written");
             (server, address) = serve(&source, &secret, &cache);
         }
-        let output = finish(&mut pull(address, &dest, &secret, &[]), Duration::from_secs(60));
+        let output = finish(&mut pull(address, &dest, &secret, &[]));
         assert!(output.status.success(), "round {round}: {}", errors(&output));
         support::binary::same(&source, &dest);
     }

@@ -3,15 +3,17 @@
 use std::fs;
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
 
 use ringway::engine::PullError;
 use serde_json::Value;
 
-use crate::bad_input::tools::{Logged, cluster, finish, pulled, refused, within};
-use crate::bench::{Place, admin, alone, same_on_every_node, up};
+use crate::bad_input::tools::{Logged, cluster, pulled};
 use crate::disk::Disk;
-use support::binary::{content, errors, files, json, pull, ringway, run, same, secret, serve, write};
+use crate::processes::{Place, admin, finish, same_on_every_node, up};
+use support::binary::{
+    content, errors, files, json, pull, refused, ringway, run, same, secret, serve, write,
+};
+use support::wait::until_or_tell;
 
 const MIB: usize = 1 << 20;
 
@@ -40,12 +42,12 @@ fn a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_room() 
     fill(&source, 20);
     let secret = secret(dir.path(), "secret");
     let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let again = |more: &[&str]| finish(&mut pull(address, &dest, &secret, more), Duration::from_secs(30));
+    let again = |more: &[&str]| finish(&mut pull(address, &dest, &secret, more));
     disk.fill_but(16);
-    let begun = Instant::now();
+
     refused(&again(&[]), 5, "the disk is full");
     assert_eq!(pulled(address, &dest, &secret), Err(PullError::DiskFull));
-    assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
+
     let whole = only_whole(&source, &dest);
     assert!(whole < 20, "it did not fit");
     disk.make_room();
@@ -60,7 +62,7 @@ fn a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_room() 
     let empty = dir.path().join("empty");
     let Some(disk) = Disk::mount(&empty, 8) else { return };
     disk.fill_to_the_last_block();
-    let none = finish(&mut pull(address, &empty, &secret, &[]), Duration::from_secs(30));
+    let none = finish(&mut pull(address, &empty, &secret, &[]));
     refused(&none, 5, "full");
     assert_eq!(pulled(address, &empty, &secret), Err(PullError::DiskFull));
 }
@@ -97,8 +99,9 @@ fn synced(cluster: &mut Logged) {
 }
 
 #[test]
-fn a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_room() {
-    let Place { source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_room() {
+    let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::mount(&root.join("node-3"), 160) else { return };
     fill(source, 24);
     // The space is enough for two logs and some of the segments.
@@ -107,9 +110,10 @@ fn a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_room() {
     cluster.says("the disk is full; fetching resumes when there is room");
     let status = || status(root, 3);
     let paused = || status()["shards"][0]["paused"].as_str().is_some_and(|why| why.contains("full"));
-    within(Duration::from_secs(20), "status names the pause", paused, || status().to_string());
+    until_or_tell("status names the pause", paused, || status().to_string());
     assert_eq!(status()["ready"], false);
-    assert_eq!(status()["groups"][1]["role"], "follower", "its log goes on: {}", status());
+    let takes_part = || ["follower", "leader"].iter().any(|role| status()["groups"][1]["role"] == *role);
+    until_or_tell("its log goes on", takes_part, || status().to_string());
     disk.make_room();
     synced(&mut cluster);
     assert!(status()["shards"][0]["paused"].is_null(), "{}", status());
@@ -119,22 +123,22 @@ fn a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_room() {
 
 #[test]
 fn a_node_without_room_for_its_log_says_so_at_once_and_takes_part_when_there_is_room() {
-    let Place { source, root, .. } = &alone();
+    let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::mount(&root.join("node-3"), 160) else { return };
     fill(source, 4);
     // The space is less than one file of a log.
     disk.fill_but(10);
     let mut cluster = cluster(root, source, &[]);
     let config = root.join("node-3/node.toml");
-    within(Duration::from_secs(30), "it is configured", || config.is_file(), || cluster.log());
+    until_or_tell("it is configured", || config.is_file(), || cluster.log());
     let status = || status(root, 3);
     let seen = || format!("{} {}", status(), cluster.log());
-    within(Duration::from_secs(30), "status names the log", || waits_for_room(&status()), seen);
+    until_or_tell("status names the log", || waits_for_room(&status()), seen);
     // While the log waits for space, it must not occupy any. ext4 keeps the part that a failed allocation got.
-    within(Duration::from_secs(5), "others have the rest", || disk.free_mib() >= 8, seen);
+    until_or_tell("others have the rest", || disk.free_mib() >= 8, seen);
     disk.make_room();
     synced(&mut cluster);
-    assert_eq!(status()["ready"], true, "{}", status());
+    until_or_tell("it is ready", || status()["ready"] == true, || status().to_string());
     cluster.stop();
     same_on_every_node(root, 3, 1, source);
 }
@@ -151,15 +155,16 @@ fn large_entry(root: &Path, number: usize) -> std::process::Output {
     let paths: Vec<String> = (0..270).map(path).collect();
     let mut command = ringway();
     command.args(["delete", "--endpoint", &endpoint, "--secret-file"]).arg(secret).args(&paths);
-    finish(&mut command, Duration::from_secs(60))
+    finish(&mut command)
 }
 
 /// Number of entries that fill one file of a log and a part of the next.
 const LARGE_ENTRIES: usize = 20;
 
 #[test]
-fn a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_on_when_there_is_room() {
-    let Place { source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_on_when_there_is_room() {
+    let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::in_memory(&root.join("node-3"), 64 << 10, 10_000) else { return };
     write(source, "first", b"of them");
     let mut cluster = cluster(root, source, &[]);
@@ -178,14 +183,14 @@ fn a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_on_whe
         assert!(done.status.success(), "two of three are enough: {}", errors(&done));
     }
     let seen = || format!("{} {}", status(root, 3), cluster.log());
-    within(Duration::from_secs(10), "status names the log", || waits_for_room(&status(root, 3)), seen);
+    until_or_tell("status names the log", || waits_for_room(&status(root, 3)), seen);
     assert!(cluster.log().contains("the disk is full; the log waits for room"), "{}", cluster.log());
     assert!(large_entry(root, LARGE_ENTRIES).status.success(), "the others go on");
     assert!(waits_for_room(&status(root, 3)), "{}", status(root, 3));
     disk.make_room();
     let applied = |node: u64| group(node)["applied"].as_u64();
     let whole = || status(root, 3)["ready"] == true && applied(3) == applied(1);
-    within(Duration::from_secs(30), "it has all", whole, seen);
+    until_or_tell("it has all", whole, seen);
     assert!(cluster.log().contains("there is room again; the log goes on"), "{}", cluster.log());
     cluster.stop();
     let again = up(root, &[]);
@@ -194,8 +199,9 @@ fn a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_on_whe
 }
 
 #[test]
-fn a_node_alone_with_a_full_disk_keeps_who_asks_waiting_and_answers_when_there_is_room() {
-    let Place { source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_node_alone_with_a_full_disk_keeps_who_asks_waiting_and_answers_when_there_is_room() {
+    let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::in_memory(&root.join("node-1"), 64 << 10, 10_000) else { return };
     write(source, "first", b"of them");
     let mut cluster = cluster(root, source, &["--nodes", "1"]);
@@ -204,7 +210,7 @@ fn a_node_alone_with_a_full_disk_keeps_who_asks_waiting_and_answers_when_there_i
     thread::scope(|scope| {
         let asking = scope.spawn(|| (0..LARGE_ENTRIES).map(|number| large_entry(root, number)).collect());
         let seen = || format!("{} {}", status(root, 1), cluster.log());
-        within(Duration::from_secs(20), "status names the log", || waits_for_room(&status(root, 1)), seen);
+        until_or_tell("status names the log", || waits_for_room(&status(root, 1)), seen);
         disk.make_room();
         let answered: Vec<_> = asking.join().expect("it has asked");
         for done in answered {

@@ -3,21 +3,23 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
-use std::net::TcpListener;
-use std::time::Duration;
 
 use ringway::engine::{Change, ChangeOptions, Durability, Engine};
 use ringway::ids::{ClusterId, NodeId, ShardId};
 
 use crate::disk::Disk;
+use support::ports;
+use support::wait::PATIENCE;
 
 #[test]
-fn a_node_whose_pins_fill_their_folder_keeps_what_it_took_and_refuses_more_with_the_reason() {
+#[ignore = "CI tier"]
+fn slow_a_node_whose_pins_fill_their_folder_keeps_what_it_took_and_refuses_more_with_the_reason() {
     let dir = tempfile::tempdir().expect("a directory");
     // A small disk has blocks of 1 KiB, and so a small index.
     let Some(_disk) = Disk::mount(dir.path(), 400) else { return };
-    let address = TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr()).expect("a port");
+    let address = ports::address();
     let open = || {
+        ports::until_free(address);
         let builder = Engine::builder().cluster(ClusterId([7; 16])).root(dir.path().join("node")).shards(1);
         let builder = builder.node(NodeId(1), address).member(NodeId(1), address);
         builder
@@ -31,7 +33,7 @@ fn a_node_whose_pins_fill_their_folder_keeps_what_it_took_and_refuses_more_with_
     let register = |path: &str| {
         fs::write(shard.directory().join(path), path).expect("written");
         File::open(shard.directory().join(path)).and_then(|file| file.sync_data()).expect("flushed");
-        let options = ChangeOptions::durable(Durability::Landed(1)).within(Duration::from_secs(20));
+        let options = ChangeOptions::durable(Durability::Landed(1)).within(PATIENCE);
         shard.batch(vec![Change::register(path)], options).wait()
     };
     register("first").expect("there is room");
@@ -69,7 +71,7 @@ fn a_node_whose_pins_fill_their_folder_keeps_what_it_took_and_refuses_more_with_
     engine.shut_down();
     let engine = open();
     let shard = engine.shard(ShardId(0)).expect("there is one");
-    shard.sync(Duration::from_secs(20)).wait().expect("nothing is missing");
+    shard.sync(PATIENCE).wait().expect("nothing is missing");
     for path in taken {
         let mut content = String::new();
         let mut opened = shard.open_file(path.as_str()).wait().expect("it opens");

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, mpsc};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use ringway::auth::{Secret, SecretSet};
 use ringway::engine::PullError;
@@ -17,11 +17,11 @@ use ringway::transport::{Peer, RefusedCode, Transport, TransportOptions};
 use ringway::uring::{Core, KernelOptions, KernelRing, Priority, Turn};
 use ringway::wire::{Body, Class, Cursor, FetchRefused, ListReply, Purpose, Refusal};
 
-use crate::bad_input::tools::{finish, pulled, refused};
+use crate::bad_input::tools::pulled;
 use crate::disk::Disk;
-use support::binary::{content, errors, files, pull, secret, serve, write};
-
-const SOON: Duration = Duration::from_secs(40);
+use crate::processes::finish;
+use support::binary::{content, errors, files, pull, refused, secret, serve, write};
+use support::wait::PATIENCE;
 
 /// Answer to each list request, counted from 1: a page and the cursor of the next one, which is empty after the last.
 /// `None` refuses the request.
@@ -69,7 +69,7 @@ impl Liar {
             }
             core.shut_down();
         });
-        let address = told.recv_timeout(Duration::from_secs(10)).expect("it listens");
+        let address = told.recv_timeout(PATIENCE).expect("it listens");
         Self { address, stop, thread: Some(thread) }
     }
 }
@@ -130,13 +130,13 @@ fn m3_a_listed_path_that_leads_out_of_the_destination_is_refused_and_nothing_is_
     for (number, path) in paths.into_iter().enumerate() {
         let dest = dir.path().join(format!("below/dest-{number}"));
         let liar = Liar::start(&secret, path, 5);
-        let output = finish(&mut pull(liar.address, &dest, &secret, &[]), SOON);
+        let output = finish(&mut pull(liar.address, &dest, &secret, &[]));
         refused(&output, 1, "the source lists the path");
         assert!(!dest.join(".ringway").exists() && files(&dest).is_empty(), "{:?}", files(&dest));
     }
     let liar = Liar::start(&secret, b"huge", u64::MAX);
     let dest = dir.path().join("below/huge");
-    let output = finish(&mut pull(liar.address, &dest, &secret, &[]), SOON);
+    let output = finish(&mut pull(liar.address, &dest, &secret, &[]));
     refused(&output, 1, "the source lists a file of");
     assert!(!dir.path().join("escaped").exists() && !dir.path().join("below/escaped").exists());
     assert!(!Path::new("/etc/escaped").exists());
@@ -149,7 +149,7 @@ fn a_list_of_empty_pages_without_an_end_is_refused() {
     let secret = secret(dir.path(), "secret");
     let empty = |place: u64| Some((page(&[]), place.to_be_bytes().to_vec()));
     let liar = Liar::answering(&secret, Box::new(empty));
-    let output = finish(&mut pull(liar.address, &dir.path().join("dest"), &secret, &[]), SOON);
+    let output = finish(&mut pull(liar.address, &dir.path().join("dest"), &secret, &[]));
     refused(&output, 1, "the source's list has no end");
 }
 
@@ -213,7 +213,7 @@ fn a_served_directory_is_for_pullers_and_not_for_whoever_says_that_it_is_a_node(
             }
             match answer.try_recv() {
                 Ok(answer) => break answer,
-                Err(_) => assert!(begun.elapsed() < SOON, "it neither opens nor refuses"),
+                Err(_) => assert!(begun.elapsed() < PATIENCE, "it neither opens nor refuses"),
             }
         };
         core.shut_down();
@@ -240,13 +240,13 @@ fn m3_a_link_of_another_user_in_the_destination_is_not_followed_out_of_it() {
     let secret = secret(dir.path(), "secret");
     let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
     if lchown(dest.join("linked"), Some(4321), None).is_ok() {
-        let output = finish(&mut pull(address, &dest, &secret, &[]), SOON);
+        let output = finish(&mut pull(address, &dest, &secret, &[]));
         refused(&output, 1, "dest/linked: the link belongs to user 4321");
         assert!(fs::read_dir(&outside).expect("readable").next().is_none(), "nothing outside");
     } else {
         println!("skipped: only root can give a link away");
         fs::remove_file(dest.join("linked")).expect("ours");
-        finish(&mut pull(address, &dest, &secret, &[]), SOON);
+        finish(&mut pull(address, &dest, &secret, &[]));
     }
     assert_eq!(fs::read(dir.path().join("target")).expect("there"), b"not ours");
     assert_eq!(fs::read(dest.join("plain/file")).expect("what could be had is there"), content(1, 3000));
@@ -260,7 +260,7 @@ fn a_destination_that_is_a_file_or_cannot_be_written_is_named() {
     write(dir.path(), "plain", b"a file");
     let secret = secret(dir.path(), "secret");
     let (_serve, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let into = |dest: &Path| finish(&mut pull(address, dest, &secret, &[]), SOON);
+    let into = |dest: &Path| finish(&mut pull(address, dest, &secret, &[]));
     refused(&into(&dir.path().join("plain")), 1, "plain");
     refused(&into(&dir.path().join("plain/below")), 1, "plain/below");
     refused(&into(Path::new("/proc/ringway")), 1, "/proc/ringway");

@@ -5,17 +5,16 @@
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output};
-use std::time::Duration;
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde_json::Value;
 
-use crate::bad_input::tools::{Logged, finish};
-use crate::bench::{Place, admin, alone, same_on_every_node, up_command};
+use crate::bad_input::tools::Logged;
 use crate::disk::Disk;
+use crate::processes::{Place, admin, finish, same_on_every_node, up_command};
 use support::binary::{content, errors, json, pull, ringway, run, same, secret, serve, write};
 use support::without::{Forbidden, REGISTER_BUFFERS, with_memlock};
 
-const SOON: Duration = Duration::from_secs(30);
 const MIB: usize = 1 << 20;
 /// Number of buffers of a core in a cluster that `up` has created.
 const BUFFERS: u64 = 16;
@@ -23,6 +22,13 @@ const BUFFERS: u64 = 16;
 const LITTLE: u64 = 4 << 20;
 /// Limit on locked memory that is not enough for the queues of one ring.
 const TOO_LITTLE: u64 = 64 << 10;
+
+/// Takes the turn of a test that limits locked memory. The kernel counts that memory for each user, so the processes
+/// of one such test would use up the limit of another.
+fn locking_turn() -> MutexGuard<'static, ()> {
+    static TURN: Mutex<()> = Mutex::new(());
+    TURN.lock().unwrap_or_else(PoisonError::into_inner)
+}
 
 /// Returns how often a log has these words.
 fn count(log: &str, words: &str) -> usize {
@@ -53,7 +59,7 @@ fn served(dir: &Path) -> (support::binary::Running, Command) {
 
 #[track_caller]
 fn works(command: &mut Command, dir: &Path) -> String {
-    let done = finish(command, SOON);
+    let done = finish(command);
     assert!(done.status.success(), "{}", errors(&done));
     same(&dir.join("source"), &dir.join("dest"));
     errors(&done)
@@ -77,7 +83,7 @@ fn without_io_uring_a_pull_works_and_says_once_what_to_allow() {
         }
         let mut looking = doctor(dir.path());
         forbidden.of(&mut looking);
-        let check = check_of(&finish(&mut looking, SOON), "io_uring");
+        let check = check_of(&finish(&mut looking), "io_uring");
         assert_eq!(check["standing"], "slower", "{check}");
         assert!(check["change"].as_str().is_some_and(|change| change.contains(name)), "{check}");
     }
@@ -85,8 +91,9 @@ fn without_io_uring_a_pull_works_and_says_once_what_to_allow() {
 
 /// The root moves from a host without io_uring to one with it.
 #[test]
-fn without_io_uring_a_cluster_works_and_its_log_and_status_say_so() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_without_io_uring_a_cluster_works_and_its_log_and_status_say_so() {
+    let place = Place::new();
     let root = &place.root;
     let setup = Forbidden::always(libc::SYS_io_uring_setup, libc::EPERM);
     let mut cluster = two_nodes(&place, |command| setup.of(command));
@@ -103,7 +110,9 @@ fn without_io_uring_a_cluster_works_and_its_log_and_status_say_so() {
 }
 
 #[test]
-fn with_little_memory_to_lock_a_pull_works_and_says_once_what_to_raise() {
+#[ignore = "CI tier"]
+fn slow_with_little_memory_to_lock_a_pull_works_and_says_once_what_to_raise() {
+    let _turn = locking_turn();
     let dir = tempfile::tempdir().expect("a directory");
     let (_running, mut pulling) = served(dir.path());
     with_memlock(&mut pulling, LITTLE);
@@ -116,13 +125,16 @@ fn with_little_memory_to_lock_a_pull_works_and_says_once_what_to_raise() {
     }
     let mut looking = doctor(dir.path());
     with_memlock(&mut looking, LITTLE);
-    let check = check_of(&finish(&mut looking, SOON), "registered buffers");
+    let check = check_of(&finish(&mut looking), "registered buffers");
     assert_eq!(check["standing"], "slower", "{check}");
     assert!(check["change"].as_str().is_some_and(|change| change.contains("RLIMIT_MEMLOCK")), "{check}");
 }
 
 #[test]
-fn with_too_little_memory_to_lock_for_a_ring_a_pull_works_and_says_how_much_there_is_and_what_to_raise() {
+#[ignore = "CI tier"]
+fn slow_with_too_little_memory_to_lock_for_a_ring_a_pull_works_and_says_how_much_there_is_and_what_to_raise()
+{
+    let _turn = locking_turn();
     let dir = tempfile::tempdir().expect("a directory");
     let (_running, mut pulling) = served(dir.path());
     with_memlock(&mut pulling, TOO_LITTLE);
@@ -135,7 +147,7 @@ fn with_too_little_memory_to_lock_for_a_ring_a_pull_works_and_says_how_much_ther
     }
     let mut looking = doctor(dir.path());
     with_memlock(&mut looking, TOO_LITTLE);
-    let check = check_of(&finish(&mut looking, SOON), "io_uring");
+    let check = check_of(&finish(&mut looking), "io_uring");
     assert_eq!(check["standing"], "slower", "{check}");
     assert!(check["change"].as_str().is_some_and(|change| change.contains("65536 bytes")), "{check}");
 }
@@ -181,8 +193,10 @@ fn told(root: &Path, number: u64) -> String {
 }
 
 #[test]
-fn a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_it_goes_without() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_it_goes_without() {
+    let _turn = locking_turn();
+    let place = Place::new();
     let root = &place.root;
     let mut cluster = two_nodes(&place, |command| with_memlock(command, LITTLE));
     for number in [1, 2] {
@@ -219,7 +233,7 @@ fn a_congestion_control_that_the_system_does_not_give_is_warned_of_and_status_te
     for (errno, words) in
         [(libc::ENOENT, "modprobe tcp_cubic"), (libc::EPERM, "net.ipv4.tcp_allowed_congestion_control")]
     {
-        let place = alone();
+        let place = Place::new();
         let root = &place.root;
         let mut cluster = two_nodes(&place, |command| Forbidden::congestion(errno).of(command));
         let status = status(root, 1);
@@ -245,7 +259,7 @@ fn where_the_file_system_has_no_direct_io_a_pull_works_and_says_so_once() {
     let (_running, mut pulling) = served(dir.path());
     let log = works(&mut pulling, dir.path());
     assert_eq!(count(&log, REFUSED), 1, "{log}");
-    let check = check_of(&finish(&mut doctor(&dir.path().join("dest")), SOON), "direct I/O");
+    let check = check_of(&finish(&mut doctor(&dir.path().join("dest"))), "direct I/O");
     assert_eq!(check["standing"], "slower", "{check}");
     assert!(check["change"].as_str().is_some_and(|change| change.contains("ext4")), "{check}");
 }
@@ -277,7 +291,7 @@ fn where_the_file_system_has_no_direct_io_a_source_serves_and_says_so_once() {
 
 #[test]
 fn where_the_file_system_has_no_direct_io_a_node_works_and_its_log_and_status_say_so() {
-    let place = alone();
+    let place = Place::new();
     let root = &place.root;
     let Some(disk) = Disk::without_direct(&root.join("node-2")) else { return };
     let mut cluster = two_nodes(&place, |_| ());

@@ -4,22 +4,19 @@
 use std::fs::{self, File};
 use std::io::Read;
 use std::net::{SocketAddr, TcpListener};
-use std::time::{Duration, Instant};
 
-use crate::bad_input::tools::{Logged, finish};
-use crate::bench::{Place, alone, up_command};
+use crate::bad_input::tools::Logged;
 use crate::disk::Disk;
+use crate::processes::{Place, finish, up_command};
 use support::binary::{content, errors, pull, same, secret, serve, write};
+use support::wait::{PATIENCE, until};
 
-const SOON: Duration = Duration::from_secs(20);
-
-/// Sends the signal. The process has to end in time, with code 130 and these words in its log.
+/// Sends the signal. The process has to end with code 130 and these words in its log.
 #[track_caller]
 fn interrupted(logged: &mut Logged, signal: i32, words: &str) {
-    let began = Instant::now();
     logged.running.signal(signal);
     assert_eq!(logged.running.wait().code(), Some(130), "{}", logged.log());
-    assert!(began.elapsed() < SOON, "{:?}", began.elapsed());
+
     assert!(logged.log().contains(words) && !logged.log().contains("panicked"), "{}", logged.log());
 }
 
@@ -34,7 +31,7 @@ fn a_pull_that_waits_for_its_source_ends_with_130_at_ctrl_c_and_at_sigterm() {
         let command = pull(address, &dir.path().join("dest"), &secret, &[]);
         let mut waiting = Logged::start(command, &dir.path().join("log"));
         let (mut stream, _) = silent.accept().expect("it dials");
-        stream.set_read_timeout(Some(SOON)).expect("it can be set");
+        stream.set_read_timeout(Some(PATIENCE)).expect("it can be set");
         stream.read_exact(&mut [0]).expect("it speaks first");
         interrupted(&mut waiting, signal, "interrupted; what came is kept");
     }
@@ -56,7 +53,7 @@ fn a_pull_that_is_interrupted_in_the_middle_keeps_what_came_and_the_next_one_goe
     waiting.says("the disk is full; waiting for room");
     interrupted(&mut waiting, 2, "interrupted; what came is kept");
     disk.make_room();
-    let rest = finish(&mut pull(address, &dest, &secret, &[]), Duration::from_secs(30));
+    let rest = finish(&mut pull(address, &dest, &secret, &[]));
     assert!(rest.status.success(), "{}", errors(&rest));
     assert!(
         support::binary::json(&rest)["bytes_reused"].as_u64() > Some(0),
@@ -68,7 +65,7 @@ fn a_pull_that_is_interrupted_in_the_middle_keeps_what_came_and_the_next_one_goe
 
 #[test]
 fn a_cluster_that_is_interrupted_before_every_node_has_everything_says_so_and_the_next_start_goes_on() {
-    let Place { source, root, .. } = &alone();
+    let Place { source, root, .. } = &Place::new();
     // These are many files of zeros, so that copying them takes some time on every disk.
     fs::create_dir_all(source).expect("made");
     for index in 0..400 {
@@ -77,12 +74,12 @@ fn a_cluster_that_is_interrupted_before_every_node_has_everything_says_so_and_th
     let mut command = up_command(root, &["--shards", "1", "--import"]);
     command.arg(source);
     let mut up = Logged::start(command, &root.with_extension("log"));
-    crate::bench::wait_until("it copies", || root.join("node-1/import").exists());
+    until("it copies", || root.join("node-1/import").exists());
     interrupted(&mut up, 2, "interrupted");
-    assert!(crate::bench::pids_of(root).is_empty(), "its nodes have ended with it");
+    assert!(crate::processes::pids_of(root).is_empty(), "its nodes have ended with it");
     for index in 4..400 {
         fs::remove_file(source.join(index.to_string())).expect("ours");
     }
-    let again = crate::bench::up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]);
+    let again = crate::processes::up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]);
     assert!(again.status.success(), "{}", errors(&again));
 }

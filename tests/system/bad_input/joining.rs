@@ -3,13 +3,12 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::time::Duration;
 
-use crate::bad_input::tools::{Logged, cluster, finish, node, refused};
-use crate::bench::{Place, admin, alone, ask, pids_of, same_on_every_node, wait_until};
-use support::binary::{content, errors, json, ringway, run, secret, write};
-
-const SOON: Duration = Duration::from_secs(30);
+use crate::bad_input::tools::{Logged, cluster, node};
+use crate::processes::{Place, admin, ask, finish, is_ready, pids_of, same_on_every_node, setting};
+use support::binary::{content, errors, json, refused, ringway, run, secret, send_signal, write};
+use support::ports;
+use support::wait::until;
 
 /// Starts a cluster of three nodes that all have one segment. Returns it with the path and the text of its third node's
 /// configuration.
@@ -25,15 +24,17 @@ fn of_three(source: &Path, root: &Path) -> (Logged, PathBuf, String) {
 fn kill(config: &Path) {
     let pids = pids_of(config);
     assert_eq!(pids.len(), 1, "one process");
-    assert!(Command::new("kill").args(["-9", &pids[0].to_string()]).status().expect("kill").success());
-    wait_until("it is gone", || pids_of(config).is_empty());
+    send_signal(pids[0], libc::SIGKILL);
+    until("it is gone", || pids_of(config).is_empty());
 }
 
 #[test]
 fn a1_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_outside() {
-    let Place { dir, source, root, .. } = &alone();
+    let Place { dir, source, root, .. } = &Place::new();
     let (mut cluster, config, text) = of_three(source, root);
     kill(&config);
+    let until_free = || ports::until_free(setting(root, 3, "listen").parse().expect("an address"));
+    until_free();
 
     let other = secret(dir.path(), "other");
     let line = text.lines().find(|line| line.starts_with("secret_file")).expect("it is set");
@@ -50,6 +51,7 @@ fn a1_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_outs
     let status = ask(&["status", "--endpoint", &admin(root, 3)]);
     assert_eq!(status["ready"], false, "{status}");
     drop(stranger);
+    until_free();
 
     // This node has its own root and belongs to another cluster. Its number, address and secret are those of node 3.
     let foreign = dir.path().join("foreign");
@@ -60,11 +62,12 @@ fn a1_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_outs
     fs::write(foreign.join("node.toml"), text).expect("written");
     let stranger = Logged::start(node(&foreign.join("node.toml")), &dir.path().join("stranger-2"));
     stranger.says("cluster");
-    wait_until("it is told", || stranger.log().contains("different clusters"));
+    until("it is told", || stranger.log().contains("different clusters"));
     drop(stranger);
+    until_free();
 
     let back = Logged::start(node(&config), &dir.path().join("back"));
-    wait_until("the right one is ready", || {
+    until("the right one is ready", || {
         let output = run(&["status", "--endpoint", &admin(root, 3), "-o", "json"]);
         output.status.success() && json(&output)["ready"] == true
     });
@@ -75,8 +78,9 @@ fn a1_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_outs
 }
 
 #[test]
-fn a_root_in_use_and_a_copy_of_it_are_refused_while_its_node_runs_and_the_node_goes_on() {
-    let Place { source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_root_in_use_and_a_copy_of_it_are_refused_while_its_node_runs_and_the_node_goes_on() {
+    let Place { source, root, .. } = &Place::new();
     let (mut cluster, _, text) = of_three(source, root);
     let free = |text: &str| {
         let keep = |line: &&str| !line.starts_with("listen") && !line.starts_with("admin");
@@ -87,19 +91,19 @@ fn a_root_in_use_and_a_copy_of_it_are_refused_while_its_node_runs_and_the_node_g
     // Another process starts on the same root under another address. The first process keeps the root.
     let second = root.join("node-3/second.toml");
     fs::write(&second, free(&text)).expect("written");
-    refused(&finish(&mut node(&second), SOON), 1, "another process already uses");
+    refused(&finish(&mut node(&second)), 1, "another process already uses");
     // The copy has everything that a copy can preserve.
     let copy = root.join("copy");
     assert!(Command::new("cp").arg("-a").arg(root.join("node-3")).arg(&copy).status().expect("cp").success());
-    refused(&finish(&mut node(&copy.join("second.toml")), SOON), 3, "is a copy of node 3's");
+    refused(&finish(&mut node(&copy.join("second.toml"))), 3, "is a copy of node 3's");
     let adopt = |config: &Path, node| {
         let mut command = ringway();
-        finish(command.args(["adopt", "--node", node, "-o", "json", "--config"]).arg(config), SOON)
+        finish(command.args(["adopt", "--node", node, "-o", "json", "--config"]).arg(config))
     };
     refused(&adopt(&copy.join("second.toml"), "4"), 3, "of node 3, not of node 4");
     refused(&adopt(&second, "3"), 3, "is node 3's own");
+    until("the node is ready", || is_ready(root, 3));
     let status = ask(&["status", "--endpoint", &admin(root, 3)]);
-    assert_eq!(status["ready"], true, "{status}");
     let adopted = json(&adopt(&copy.join("second.toml"), "3"));
     assert_eq!((&adopted["from"], &adopted["node"]), (&3.into(), &3.into()), "{adopted}");
     assert!(adopted["shards"][0]["applied"].as_u64() > Some(0), "{adopted}");
@@ -118,7 +122,7 @@ fn a_port_in_use_is_named_by_serve() {
     let mut command = ringway();
     command.arg("serve").arg(dir.path().join("source")).args(["--listen", &address, "--secret-file"]);
     command.arg(&secret).arg("--cache").arg(dir.path().join("cache"));
-    let output = finish(&mut command, SOON);
+    let output = finish(&mut command);
     refused(&output, 1, &format!("cannot listen on {address}"));
     assert!(errors(&output).contains("ddress"), "{}", errors(&output));
 }

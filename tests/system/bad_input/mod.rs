@@ -1,6 +1,5 @@
 //! Tests bad input through the binary. Each case ends with a clear message and its exit code, and loses nothing.
-//! `tests/cluster/bad_input.rs` and `tests/pull.rs` test other refusals at a start, `tests/transport` those on the
-//! wire.
+//! `cluster::bad_input` and `pull` test other refusals at a start, and `tests/sim/transport` those on the wire.
 //!
 //! If the machine lacks a feature, its test is skipped, and a line names the feature: `skipped: …`.
 

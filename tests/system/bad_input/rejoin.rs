@@ -4,18 +4,12 @@
 
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::time::Duration;
 
 use crate::bad_input::damage::stopped;
-use crate::bad_input::tools::{Logged, finish, node, refused};
-use crate::bench::{Place, admin, ask, same_on_every_node, up, wait_or_tell};
-use support::binary::{errors, files, json, ringway, run};
-
-const SOON: Duration = Duration::from_secs(30);
-
-fn config(root: &Path, number: u64) -> PathBuf {
-    root.join(format!("node-{number}/node.toml"))
-}
+use crate::bad_input::tools::{Logged, node};
+use crate::processes::{Place, admin, ask, config, finish, same_on_every_node, up};
+use support::binary::{errors, files, json, refused, ringway, run};
+use support::wait::until_or_tell;
 
 fn start(root: &Path, number: u64) -> Logged {
     let mut command = node(&config(root, number));
@@ -28,7 +22,7 @@ fn start(root: &Path, number: u64) -> Logged {
 fn rejoin(root: &Path, number: u64, more: &[&str]) -> std::process::Output {
     let mut command = ringway();
     command.args(["rejoin", "-o", "json", "--config"]).arg(config(root, number)).args(more);
-    finish(&mut command, SOON)
+    finish(&mut command)
 }
 
 /// Flips a bit in the middle of the newest file of a kind. Returns the file's folder.
@@ -77,13 +71,14 @@ fn is_back(root: &Path, number: u64, incarnation: &str) -> bool {
 }
 
 #[test]
-fn s8_a_damaged_group_is_set_aside_and_the_node_comes_back_and_fetches_nothing() {
+#[ignore = "CI tier"]
+fn slow_s8_a_damaged_group_is_set_aside_and_the_node_comes_back_and_fetches_nothing() {
     let Place { source, root, .. } = &stopped();
     // Node 1 has bootstrapped the cluster. It must not bootstrap another one.
     for (number, kind) in [(3, "log-"), (3, "snapshot-"), (1, "log-")] {
         let raft = damage(root, number, kind);
         let others: Vec<Logged> = (1..=3).filter(|one| *one != number).map(|one| start(root, one)).collect();
-        refused(&finish(&mut node(&config(root, number)), SOON), 7, "ringway rejoin");
+        refused(&finish(&mut node(&config(root, number))), 7, "ringway rejoin");
         let before = files(&raft);
         let report = rejoin(root, number, &[]);
         assert!(report.status.success(), "{}", errors(&report));
@@ -97,7 +92,7 @@ fn s8_a_damaged_group_is_set_aside_and_the_node_comes_back_and_fetches_nothing()
 
         let back = start(root, number);
         let what = format!("node {number} is back after {kind}");
-        wait_or_tell(&what, || is_back(root, number, &incarnation), || told(root));
+        until_or_tell(&what, || is_back(root, number, &incarnation), || told(root));
         let status = ask(&["status", "--endpoint", &admin(root, number)]);
         assert_eq!(status["shards"][0]["bytes_fetched"], 0, "{status}");
         refused(&rejoin(root, number, &["--shard", "0"]), 1, "a node runs on it");

@@ -5,11 +5,12 @@ use std::fs;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::time::Duration;
 
-use crate::bad_input::tools::{cluster, finish, terminated};
-use crate::bench::{Place, admin, alone, setting, wait_until};
+use crate::bad_input::tools::{cluster, terminated};
+use crate::processes::{Place, admin, finish, setting};
 use support::binary::{content, errors, pull, run, same, secret, serve, write};
+use support::wait::{PATIENCE, until};
+use support::without::raise_descriptor_limit;
 
 const CONNECTIONS: usize = 1000;
 /// Maximum number of open descriptors. A process needs fewer for itself and its peers, but each silent connection could
@@ -20,8 +21,17 @@ const DESCRIPTORS_WITH_ASKERS_MAX: usize = 400;
 const THREADS_MAX: u64 = 120;
 const GROWTH_KIB_MAX: u64 = 64 << 10;
 
+/// Whether this process may hold the connections of both tests, beside the files of all other tests.
+fn has_descriptors() -> bool {
+    let (allowed, needed) = (raise_descriptor_limit(), 8 * CONNECTIONS as u64);
+    if allowed < needed {
+        println!("skipped: {needed} open files, where the limit is {allowed}");
+    }
+    allowed >= needed
+}
+
 fn connect(address: SocketAddr, count: usize) -> Vec<TcpStream> {
-    let one = || TcpStream::connect_timeout(&address, Duration::from_secs(10)).expect("it is accepted");
+    let one = || TcpStream::connect_timeout(&address, PATIENCE).expect("it is accepted");
     (0..count).map(|_| one()).collect()
 }
 
@@ -47,7 +57,12 @@ fn status(pid: u32, key: &str) -> u64 {
 }
 
 #[test]
-fn a3_a_thousand_silent_connections_neither_stop_a_pull_nor_cost_more_than_their_places() {
+#[ignore = "CI tier"]
+fn slow_a3_a_thousand_silent_connections_neither_stop_a_pull_nor_cost_more_than_their_places() {
+    if !has_descriptors() {
+        return;
+    }
+
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     for index in 0..64 {
@@ -55,12 +70,12 @@ fn a3_a_thousand_silent_connections_neither_stop_a_pull_nor_cost_more_than_their
     }
     let secret = secret(dir.path(), "secret");
     let (server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    assert!(finish(&mut pull(address, &dest, &secret, &[]), Duration::from_secs(30)).status.success());
+    assert!(finish(&mut pull(address, &dest, &secret, &[])).status.success());
     let before = status(server.id(), "VmRSS");
     let silent = connect(address, CONNECTIONS);
     rubbish(address);
     let again = dir.path().join("again");
-    let output = finish(&mut pull(address, &again, &secret, &[]), Duration::from_secs(30));
+    let output = finish(&mut pull(address, &again, &secret, &[]));
     assert!(output.status.success(), "{}", errors(&output));
     let (open, now) = (descriptors(server.id()), status(server.id(), "VmRSS"));
     println!(
@@ -71,16 +86,21 @@ fn a3_a_thousand_silent_connections_neither_stop_a_pull_nor_cost_more_than_their
     assert!(now < before + GROWTH_KIB_MAX, "{before} KiB before, {now} KiB now");
     same(&source, &again);
     drop(silent);
-    wait_until("all are gone", || descriptors(server.id()) < 40);
+    until("all are gone", || descriptors(server.id()) < 40);
 }
 
 #[test]
-fn a3_a_thousand_silent_connections_to_each_port_of_a_node_do_not_keep_a_cluster_from_its_work() {
-    let Place { source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a3_a_thousand_silent_connections_to_each_port_of_a_node_do_not_keep_a_cluster_from_its_work() {
+    if !has_descriptors() {
+        return;
+    }
+
+    let Place { source, root, .. } = &Place::new();
     write(source, "first", b"of them");
     let mut cluster = cluster(root, source, &[]);
     cluster.running.first_line();
-    let pid = crate::bench::pids_of(&root.join("node-1/node.toml"))[0];
+    let pid = crate::processes::pids_of(&root.join("node-1/node.toml"))[0];
     let before = status(pid, "VmRSS");
     let address = |key: &str| setting(root, 1, key).parse::<SocketAddr>().expect("an address");
     let silent = connect(address("listen"), CONNECTIONS);
@@ -117,7 +137,7 @@ fn a3_a_thousand_silent_connections_to_each_port_of_a_node_do_not_keep_a_cluster
     assert!(open < DESCRIPTORS_WITH_ASKERS_MAX, "{open} descriptors");
     assert!(threads < THREADS_MAX, "{threads} threads");
     asking.extend(connect(address("admin"), CONNECTIONS));
-    terminated(pid, Duration::from_secs(4));
+    terminated(pid);
     drop((silent, asking));
     cluster.stop();
 }

@@ -11,12 +11,12 @@ use std::time::Duration;
 use ringway::engine::admin_token;
 use serde_json::{Value, json};
 
-use crate::bench::wait_or_tell;
 use crate::cluster::space::Space;
 use support::binary::ringway;
+use support::wait::{PATIENCE, until_or_tell};
 
-/// Time limit for requests that a node answers immediately.
-const AT_ONCE: Duration = Duration::from_secs(5);
+/// Time for the answer to a change after its time-out. A writer then gives up a node that is frozen.
+const ANSWER_TIME: Duration = Duration::from_secs(30);
 
 /// Addresses and credentials for requests to the nodes of one cluster.
 pub struct Asked {
@@ -97,7 +97,7 @@ impl Asked {
 
     /// Returns a node's status, if it answers.
     pub fn status(&self, number: u64) -> Option<Value> {
-        let (status, document) = self.ask(number, "GET /v1/status", "", AT_ONCE).ok()?;
+        let (status, document) = self.ask(number, "GET /v1/status", "", PATIENCE).ok()?;
         (status == 200).then_some(document)
     }
 
@@ -108,7 +108,7 @@ impl Asked {
     }
 
     pub fn is_ready(&self, number: u64) -> bool {
-        self.ask(number, "GET /readyz", "", AT_ONCE).is_ok_and(|(status, _)| status == 200)
+        self.ask(number, "GET /readyz", "", PATIENCE).is_ok_and(|(status, _)| status == 200)
     }
 
     /// Returns the node that reports to lead the shard. If several do, the one in the highest term counts.
@@ -122,8 +122,12 @@ impl Asked {
     /// Waits for a leader.
     #[track_caller]
     pub fn wait_leader(&self) -> u64 {
-        self.wait("somebody leads", |fleet| fleet.leader().is_some());
-        self.leader().unwrap_or_else(|| self.wait_leader())
+        let mut leader = None;
+        self.wait("somebody leads", |fleet| {
+            leader = fleet.leader();
+            leader.is_some()
+        });
+        leader.expect("the wait ends with one")
     }
 
     /// Registers a file that exists at a node. Waits for the commit for at most `within`.
@@ -144,7 +148,7 @@ impl Asked {
             "timeout_millis": u64::try_from(within.as_millis()).expect("short"),
         });
         let none = |error: io::Error| Unacknowledged { status: 0, why: error.to_string() };
-        let answered = self.ask(number, "POST /v1/change", &body.to_string(), within + AT_ONCE);
+        let answered = self.ask(number, "POST /v1/change", &body.to_string(), within + ANSWER_TIME);
         match answered.map_err(none)? {
             (200, document) if document["reached"] == true => Ok(()),
             (status, document) => Err(Unacknowledged { status, why: document["error"].to_string() }),
@@ -184,7 +188,7 @@ impl Asked {
                 .map(|status| format!("{}\n{}\n{}", status["not_ready"], status["groups"], status["shards"]));
             format!("node {number}: {}\n{last}", stands.as_deref().unwrap_or("no answer"))
         };
-        wait_or_tell(what, || done(self), || self.numbers().map(tell).collect());
+        until_or_tell(what, || done(self), || self.numbers().map(tell).collect());
     }
 
     /// Waits until every node is ready.

@@ -4,15 +4,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::time::Duration;
 
 use serde_json::Value;
 
-use crate::bench::alone;
 use crate::cluster::fleet::{Fleet, loopback};
+use crate::processes::Place;
 use support::binary::{content, errors, files, json, run, write};
-
-const WITHIN: Duration = Duration::from_secs(10);
+use support::wait::PATIENCE;
 
 /// Names that people and engines really use.
 const NAMES: [&str; 5] = ["000001.sst", "db/Ordner mit Umlaut ü/1", "a'b \"c\" $d.log", "empty", "large"];
@@ -39,13 +37,13 @@ fn kept(dir: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn o2_backups_are_incremental_and_restore_a_new_cluster() {
-    let (place, at) = (alone(), loopback(4));
+    let (place, at) = (Place::new(), loopback(4));
     let mut fleet = Fleet::new(&place.root.join("old"), &at[..3]);
     fleet.found();
     for (number, name) in (1..).zip(NAMES) {
         let bytes = [70_000, 10, 5000, 0, 3_500_000][number - 1];
         write(&fleet.segments(1), name, &content(number as u64, bytes));
-        fleet.register(1, name, WITHIN).expect("registered");
+        fleet.register(1, name, PATIENCE).expect("registered");
     }
     let dir = place.root.join("backups");
     let first = create(&fleet, 2, &dir, &[]);
@@ -56,7 +54,7 @@ fn o2_backups_are_incremental_and_restore_a_new_cluster() {
     write(&fleet.segments(3), "again", &content(1, 70_000));
     write(&fleet.segments(3), "new", &content(9, 100));
     for name in ["again", "new"] {
-        fleet.register(3, name, WITHIN).expect("registered");
+        fleet.register(3, name, PATIENCE).expect("registered");
     }
     assert!(fleet.run(1, &["delete", "empty"]).status.success());
     fleet.at_rest();
@@ -100,12 +98,12 @@ fn o2_backups_are_incremental_and_restore_a_new_cluster() {
 
 #[test]
 fn o2_damage_in_a_backup_is_found_and_never_restored() {
-    let place = alone();
+    let place = Place::new();
     let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
     fleet.found();
     for name in ["a", "b"] {
         write(&fleet.segments(1), name, &content(u64::from(name.as_bytes()[0]), 5000));
-        fleet.register(1, name, WITHIN).expect("registered");
+        fleet.register(1, name, PATIENCE).expect("registered");
     }
     let dir = place.root.join("backups");
     assert_eq!(on(&dir, "list", &[]).status.code(), Some(2));

@@ -4,25 +4,24 @@ use std::fs;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Output};
 
-use crate::bench::{Place, alone, node, setting, up};
-use support::binary::{errors, run, write};
+use crate::processes::{Place, node, setting, up};
+use support::binary::{copy_tree, errors, refused, run, write};
+use support::ports;
 
-#[track_caller]
-fn refused(output: &Output, code: i32, words: &str) {
-    assert_eq!(output.status.code(), Some(code), "{}", errors(output));
-    assert!(errors(output).contains(words), "{words:?} is not in: {}", errors(output));
-}
-
-fn copy_tree(from: &Path, to: &Path) {
-    let status = Command::new("cp").arg("-r").arg(from).arg(to).status();
-    assert!(status.expect("cp runs").success());
+/// Listens at an address of node 1 while `work` runs.
+fn while_taken(root: &Path, key: &str, work: impl FnOnce()) {
+    let address = setting(root, 1, key).parse().expect("an address");
+    ports::until_free(address);
+    let taken = TcpListener::bind(address).expect("free");
+    work();
+    drop(taken);
+    ports::until_free(address);
 }
 
 #[test]
 fn a_node_refuses_what_is_not_its_own_or_not_whole() {
-    let Place { root, .. } = &alone();
+    let Place { root, .. } = &Place::new();
     let first = up(root, &["--nodes", "2", "--shards", "1"]);
     assert!(first.status.success(), "{}", errors(&first));
     let config = root.join("node-1/node.toml");
@@ -46,12 +45,8 @@ fn a_node_refuses_what_is_not_its_own_or_not_whole() {
     refused(&node(&config), 3, "shard");
     fs::write(&config, &text).expect("written");
 
-    let port = TcpListener::bind(setting(root, 1, "listen")).expect("free");
-    refused(&node(&config), 1, "cannot listen");
-    drop(port);
-    let port = TcpListener::bind(setting(root, 1, "admin")).expect("free");
-    refused(&node(&config), 1, "admin");
-    drop(port);
+    while_taken(root, "listen", || refused(&node(&config), 1, "cannot listen"));
+    while_taken(root, "admin", || refused(&node(&config), 1, "admin"));
 
     let secret = root.join("secret");
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o644)).expect("changed");
@@ -85,8 +80,9 @@ fn identities(root: &Path) {
 }
 
 #[test]
-fn up_refuses_what_does_not_go_together() {
-    let Place { dir, source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_up_refuses_what_does_not_go_together() {
+    let Place { dir, source, root, .. } = &Place::new();
     write(source, "file", b"content");
     let import = source.to_str().expect("utf-8");
     assert!(up(root, &["--nodes", "1", "--shards", "1", "--import", import]).status.success());
@@ -96,9 +92,7 @@ fn up_refuses_what_does_not_go_together() {
     refused(&up(&root.join("node-1"), &[]), 3, "the root of one node");
     refused(&up(root, &["--import", dir.path().to_str().expect("utf-8")]), 2, "imported");
     refused(&up(root, &["--import", "/nonexistent/source"]), 1, "/nonexistent/source");
-    let port = TcpListener::bind(setting(root, 1, "listen")).expect("free");
-    refused(&up(root, &[]), 1, &setting(root, 1, "listen"));
-    drop(port);
+    while_taken(root, "listen", || refused(&up(root, &[]), 1, &setting(root, 1, "listen")));
     refused(&run(&["verify", "--root", import]), 3, "root");
     let secret = root.join("secret");
     fs::set_permissions(&secret, fs::Permissions::from_mode(0o644)).expect("changed");

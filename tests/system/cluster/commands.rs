@@ -2,22 +2,24 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
 
-use crate::bench::{Cluster, Place, admin, alone, ask, wait_until};
-use support::binary::{content, errors, run, secret, write};
+use crate::processes::{Cluster, Place, admin, ask};
+use support::binary::{content, errors, run, secret, send_signal, write};
+use support::ports;
+use support::wait::{until, until_some};
 
 fn paths(segments: &serde_json::Value) -> Vec<String> {
     let all = segments["segments"].as_array().expect("a list");
     all.iter().map(|segment| segment["path"].as_str().expect("a path").to_owned()).collect()
 }
 
-struct Nodes {
+/// Admin addresses of the three nodes, and the path of their secret.
+struct Endpoints {
     admin: Vec<String>,
     secret: String,
 }
 
-impl Nodes {
+impl Endpoints {
     fn of(root: &Path) -> Self {
         let admin = (1..=3).map(|node| admin(root, node)).collect();
         Self { admin, secret: root.join("secret").to_str().expect("utf-8").to_owned() }
@@ -35,12 +37,13 @@ impl Nodes {
 
 #[test]
 fn a_running_cluster_is_asked_and_changed_by_command_line() {
-    let Place { dir, root, .. } = &alone();
+    let Place { dir, root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["segments"], 32);
-    let nodes = Nodes::of(root);
-    let status = ask(&["status", "--endpoint", &nodes.admin[1]]);
-    assert_eq!((&status["node"], &status["ready"]), (&2.into(), &true.into()));
+    let nodes = Endpoints::of(root);
+    let status = || ask(&["status", "--endpoint", &nodes.admin[1]]);
+    let status = until_some("node 2 is ready", || Some(status()).filter(|status| status["ready"] == true));
+    assert_eq!(status["node"], 2);
     assert_eq!(status["groups"].as_array().map(Vec::len), Some(3));
     let members = ask(&["members", "--endpoint", &nodes.admin[0]]);
     assert_eq!(members["members"].as_array().map(Vec::len), Some(3));
@@ -70,7 +73,7 @@ fn a_running_cluster_is_asked_and_changed_by_command_line() {
     nodes.change(&["register", "--update"], 2, &["--durability", "all", "by/hand"]);
     assert_eq!(fs::read(root.join("node-1/shard-0000/segments/by/hand")).expect("there"), content(6, 10));
     nodes.change(&["delete"], 3, &["by/hand"]);
-    wait_until("the deleted path is gone everywhere", || {
+    until("the deleted path is gone everywhere", || {
         (1..=3).all(|node| paths(&nodes.segments(node)).len() == before)
             && !root.join("node-1/shard-0000/segments/by/hand").exists()
     });
@@ -79,10 +82,10 @@ fn a_running_cluster_is_asked_and_changed_by_command_line() {
 }
 
 /// Checks that a tool gets a segment from any node, as a whole or from an offset.
-fn fetches(root: &Path, nodes: &Nodes, content: &[u8]) {
+fn fetches(root: &Path, nodes: &Endpoints, content: &[u8]) {
     let fetch = |more: &[&str]| {
         let place = ["--endpoint", &nodes.admin[2], "--secret-file", &nodes.secret];
-        let mut command = Command::new(env!("CARGO_BIN_EXE_ringway"));
+        let mut command = support::binary::ringway();
         command.arg("fetch").args(place).args(more).output().expect("it runs")
     };
     let whole = fetch(&["by/hand"]);
@@ -100,7 +103,7 @@ fn fetches(root: &Path, nodes: &Nodes, content: &[u8]) {
 }
 
 /// Checks that a command that changed nothing reports it, and fails with `--strict`.
-fn says_what_was_removed(root: &Path, nodes: &Nodes) {
+fn says_what_was_removed(root: &Path, nodes: &Endpoints) {
     write(&root.join("node-1/shard-0000/segments"), "short", &content(1, 10));
     let done = nodes.change(&["register"], 1, &["./short"]);
     assert!(done["landed"].as_u64() >= Some(1), "the origin has it: {done}");
@@ -126,25 +129,25 @@ fn a_command_that_waits_ends_at_a_signal_with_one_line() {
         command.args(args).stderr(std::process::Stdio::piped()).stdout(std::process::Stdio::null());
         let child = command.spawn().expect("the binary starts");
         let _asked = silent.accept().expect("it asks");
-        let kill = ["-".to_owned() + &signal.to_string(), child.id().to_string()];
-        assert!(Command::new("kill").args(kill).status().expect("kill runs").success());
+        send_signal(child.id(), signal);
         let ended = child.wait_with_output().expect("it ends");
         assert_eq!((ended.status.code(), errors(&ended).as_str()), (Some(130), "ringway: interrupted\n"));
     }
 }
 
 /// Checks that impossible requests fail with their exit code and a reason.
-fn refused(root: &Path, nodes: &Nodes, dir: &Path) {
+fn refused(root: &Path, nodes: &Endpoints, dir: &Path) {
     let other = secret(dir, "other");
     let other = other.to_str().expect("utf-8");
     let to = |node: usize| ["--endpoint", nodes.admin[node - 1].as_str()];
     let good = ["--secret-file", nodes.secret.as_str()];
+    let nobody = ports::address().to_string();
     let cases: [(Vec<&str>, i32, &str); 6] = [
         ([&["register"][..], &to(1), &["--secret-file", other, "x"]].concat(), 4, "secret"),
         ([&["register"][..], &to(1), &good, &["not-there"]].concat(), 1, "not-there"),
         ([&["register"][..], &to(1), &good, &["../../identity"]].concat(), 1, "identity"),
         ([&["register"][..], &to(1), &good, &["--shard", "9", "x"]].concat(), 2, "no shard 9"),
-        (vec!["status", "--endpoint", "127.0.0.1:1"], 6, "127.0.0.1:1"),
+        (vec!["status", "--endpoint", &nobody], 6, &nobody),
         ([&["transfer-leader"][..], &to(1), &good, &["--group", "1", "--to", "9"]].concat(), 1, ""),
     ];
     for (args, code, word) in cases {
@@ -158,10 +161,10 @@ fn refused(root: &Path, nodes: &Nodes, dir: &Path) {
 
 #[test]
 fn d10_status_tells_each_connection_and_what_has_left_by_which_way() {
-    let Place { root, .. } = &alone();
+    let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     let fetched = cluster.report()["bytes_fetched"].as_u64().expect("a number");
-    let nodes = Nodes::of(root);
+    let nodes = Endpoints::of(root);
     let all: Vec<_> = nodes.admin.iter().map(|admin| ask(&["status", "--endpoint", admin])).collect();
     let ways = ["bytes_by_reference", "bytes_zero_copy", "bytes_copied_by_kernel", "bytes_copied"];
     let total = |sent: &serde_json::Value| -> u64 {
@@ -190,25 +193,20 @@ fn d10_status_tells_each_connection_and_what_has_left_by_which_way() {
 
 #[test]
 fn leadership_goes_to_the_member_that_was_asked_for() {
-    let Place { root, .. } = &alone();
+    let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
-    let nodes = Nodes::of(root);
+    let nodes = Endpoints::of(root);
     let leader = |node: usize| {
         let status = ask(&["status", "--endpoint", &nodes.admin[node - 1]]);
         let found = status["groups"].as_array().expect("a list").iter().find(|group| group["group"] == 1);
         found.expect("the shard's group")["leader"].as_u64()
     };
-    let mut now = None;
-    wait_until("there is one", || {
-        now = leader(1);
-        now.is_some()
-    });
-    let now = now.expect("it was waited for");
+    let now = until_some("there is one", || leader(1));
     let next = now % 3 + 1;
     let number = usize::try_from(now).expect("small");
     nodes.change(&["transfer-leader"], number, &["--group", "1", "--to", &next.to_string()]);
-    wait_until("all know the new leader", || (1..=3).all(|node| leader(node) == Some(next)));
+    until("all know the new leader", || (1..=3).all(|node| leader(node) == Some(next)));
     assert_eq!(cluster.stop().code(), Some(0));
 }
 
@@ -224,14 +222,15 @@ fn asked_raw(address: &str, request: &str) -> (String, String) {
 
 #[test]
 fn the_endpoint_is_asked_without_a_proxy_and_answers_as_http_says() {
-    let Place { root, .. } = &alone();
+    let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
     let at = admin(root, 1);
     // Nothing listens at this address, so a request through the proxy would fail.
     let proxies = ["HTTP_PROXY", "http_proxy", "ALL_PROXY", "HTTPS_PROXY"];
+    let proxy = format!("http://{}", ports::address());
     let mut command = support::binary::ringway();
-    command.args(["status", "--endpoint", &at]).envs(proxies.map(|name| (name, "http://127.0.0.1:1")));
+    command.args(["status", "--endpoint", &at]).envs(proxies.map(|name| (name, &proxy)));
     let done = command.output().expect("the binary runs");
     assert!(done.status.success(), "{}", errors(&done));
 

@@ -4,12 +4,14 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
-use crate::bench::{Place, alone, segments_of};
 use crate::cluster::asked::Asked;
 use crate::cluster::corruptor::{Part, Plan, corrupt};
 use crate::cluster::fleet::{Fleet, loopback};
-use crate::cluster::writers::{WITHIN, Writers, verified};
+use crate::cluster::writers::{Writers, verified};
+use crate::nodes::FETCHED_BYTES;
+use crate::processes::{Place, segments_of};
 use support::binary::{content, write};
+use support::wait::PATIENCE;
 
 /// Starts three nodes that reach each other only through a proxy.
 fn founded(place: &Place, plan: &Arc<Plan>) -> Fleet {
@@ -29,7 +31,7 @@ fn refetched(fleet: &Asked) -> u64 {
 #[test]
 fn a6_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
     const CHANGES: u64 = 40;
-    let place = alone();
+    let place = Place::new();
     let plan = Plan::new(Part::Payload, 4, CHANGES);
     let fleet = founded(&place, &plan);
     // Many of the files are small and are sent in batches. Some have several chunks.
@@ -38,7 +40,7 @@ fn a6_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
         (0..).zip(sizes).map(|(seed, bytes)| (format!("file-{seed}"), content(seed, bytes))).collect();
     for (number, (path, bytes)) in fleet.numbers().cycle().zip(&files) {
         write(&fleet.segments(number), path, bytes);
-        fleet.register(number, path, WITHIN).expect("there is a leader");
+        fleet.register(number, path, PATIENCE).expect("there is a leader");
     }
     fleet.at_rest();
     for number in fleet.numbers() {
@@ -57,16 +59,19 @@ fn a6_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
 
 /// A node that lacks a segment for longer than its transfer takes is not ready, whatever else it does.
 #[test]
-fn c2_a_node_to_which_a_segment_does_not_come_stops_being_ready() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_c2_a_node_to_which_a_segment_does_not_come_stops_being_ready() {
+    let place = Place::new();
     let fleet = founded(&place, &Plan::new(Part::Payload, 1, u64::MAX));
-    write(&fleet.segments(1), "file", &content(1, 5000));
-    fleet.register(1, "file", WITHIN).expect("there is a leader");
+    write(&fleet.segments(1), "file", &content(1, FETCHED_BYTES));
+    fleet.register(1, "file", PATIENCE).expect("there is a leader");
     fleet.wait("the others say what they lack", |fleet| {
         let why = |number| fleet.status(number).expect("it answers")["not_ready"][0].clone();
         why(2) == "shard 0: 1 segment missing" && why(3) == why(2)
     });
-    assert!(fleet.is_ready(1) && refetched(&fleet) > 0);
+    fleet.wait("the origin is ready, and the others try again", |fleet| {
+        fleet.is_ready(1) && refetched(fleet) > 0
+    });
     assert!(
         [2, 3].iter().all(|number| segments_of(&fleet.root, *number, 1).is_empty()),
         "nothing of it has landed"
@@ -75,7 +80,7 @@ fn c2_a_node_to_which_a_segment_does_not_come_stops_being_ready() {
 
 fn ended_by_the_tag(part: Part) {
     const CHANGES: u64 = 12;
-    let place = alone();
+    let place = Place::new();
     let plan = Plan::new(part, 150, CHANGES);
     let fleet = founded(&place, &plan);
     let writers = Writers::start(&fleet.asked());

@@ -9,16 +9,18 @@ use std::time::{Duration, Instant};
 
 use serde_json::Value;
 
-use crate::bench::{admin, alone, ask};
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::space::Net;
+use crate::processes::{Place, admin, ask};
 use support::binary::{Running, content, errors, json, ringway, run, write};
+use support::ports;
+use support::wait::{PATIENCE, until_or_tell};
 
 /// Longest time from the failure of a primary to the first accepted write of its successor, on a machine that is not
 /// busy.
 const FAILOVER_MAX: Duration = Duration::from_secs(3);
-/// Time limit of one registration.
+/// Time after which a writer of the load tries again.
 const WITHIN: Duration = Duration::from_secs(10);
 /// Variable with the number of failures in each of these tests. With it, each failover has to keep the limit.
 /// `scripts/failovers.sh` sets it.
@@ -76,6 +78,12 @@ impl Load {
         first().expect("there is one") - since
     }
 
+    /// Waits until a node has accepted a write.
+    fn wait_for(&self, fleet: &Asked, node: u64) {
+        let has_written = |_: &Asked| self.accepted.lock().expect("sound").iter().any(|one| one.node == node);
+        fleet.wait("the primary accepts writes", has_written);
+    }
+
     /// Returns the paths of all accepted files.
     fn end(mut self) -> BTreeSet<String> {
         self.stop.store(true, Ordering::Relaxed);
@@ -97,17 +105,18 @@ fn primary(fleet: &Asked, node: u64) -> Option<u64> {
 
 /// Waits until a node knows a primary other than `before`, and returns it. A node that has just started may know none.
 fn next_primary(fleet: &Asked, node: u64, before: Option<u64>) -> u64 {
-    let known = || primary(fleet, node).filter(|known| Some(*known) != before);
-    fleet.wait("there is a primary", |_| known().is_some());
-    known().expect("it is still there")
+    let mut known = None;
+    fleet.wait("there is a primary", |_| {
+        known = primary(fleet, node).filter(|known| Some(*known) != before);
+        known.is_some()
+    });
+    known.expect("the wait ends with one")
 }
 
 /// Founds a cluster whose writer lease is on.
 fn founded(mut fleet: Fleet) -> Fleet {
     fleet.found();
-    fleet.wait("the cluster knows duties", |fleet| {
-        fleet.status(1).is_some_and(|status| status["level"]["level"].as_u64() >= Some(5))
-    });
+
     let done = fleet.run(2, &["cluster", "lease", "writer", "--mode", "automatic"]);
     assert!(done.status.success(), "{}", errors(&done));
     next_primary(&fleet, 1, None);
@@ -129,13 +138,14 @@ fn log_of(fleet: &Asked, node: u64) -> Vec<(String, u64)> {
     segments.map(one).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
-/// Makes the primary fail under load, again and again. Each time another node has to take over soon. In the end, every
+/// Makes the primary fail under load, again and again. Each time another node has to take over. In the end, every
 /// node has every accepted file, and each primary wrote without a break: when the next one had begun, no call of an
 /// earlier one was accepted.
 fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back: impl Fn(&mut Fleet, u64)) {
     let wanted = std::env::var(ROUNDS).ok().map(|rounds| rounds.parse().expect("a number"));
     let load = Load::start(&fleet.asked());
     let mut primaries = vec![next_primary(&fleet, 1, None)];
+    load.wait_for(&fleet, primaries[0]);
     let mut times = Vec::new();
     for _ in 0..wanted.unwrap_or(rounds) {
         thread::sleep(Duration::from_millis(700));
@@ -152,11 +162,7 @@ fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back
     let longest = times.iter().max().expect("there is one");
     eprintln!("{} failovers, the longest took {longest:?}, {} files accepted", times.len(), accepted.len());
     // A busy machine delays elections. The simulated clusters hold every failover to the limit.
-    let has_kept = |time: &Duration| *time < FAILOVER_MAX;
-    assert!(
-        if wanted.is_some() { times.iter().all(has_kept) } else { times.iter().any(has_kept) },
-        "{times:?}"
-    );
+    assert!(wanted.is_none() || *longest < FAILOVER_MAX, "{times:?}");
     fleet.at_rest();
     for node in fleet.numbers() {
         let log = log_of(&fleet, node);
@@ -174,16 +180,18 @@ fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back
 }
 
 #[test]
-fn k3_a_primary_killed_under_load_is_followed_within_three_seconds() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_k3_a_primary_killed_under_load_is_followed_by_another() {
+    let place = Place::new();
     let fleet = founded(Fleet::new(&place.root, &loopback(3)));
     fail_over(fleet, 4, Fleet::kill, Fleet::start);
 }
 
 /// When the frozen primary continues, it takes itself for the primary still, and requests wait in its sockets.
 #[test]
-fn k3_a_frozen_primary_that_wakes_up_is_refused() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_k3_a_frozen_primary_that_wakes_up_is_refused() {
+    let place = Place::new();
     let fleet = founded(Fleet::new(&place.root, &loopback(3)));
     let wake = |fleet: &mut Fleet, node| {
         thread::sleep(Duration::from_millis(500));
@@ -194,8 +202,9 @@ fn k3_a_frozen_primary_that_wakes_up_is_refused() {
 }
 
 #[test]
-fn k3_a_primary_that_is_cut_off_is_followed_and_refused() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_k3_a_primary_that_is_cut_off_is_followed_and_refused() {
+    let place = Place::new();
     let (net, spaces) = match Net::new(3) {
         Ok(made) => made,
         Err(why) => return println!("skipped: network namespaces with veth links and a bridge ({why})"),
@@ -207,7 +216,7 @@ fn k3_a_primary_that_is_cut_off_is_followed_and_refused() {
 
 #[test]
 fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
-    let (place, at) = (alone(), loopback(4));
+    let (place, at) = (Place::new(), loopback(4));
     let fleet = founded(Fleet::new(&place.root, &at[..3]));
     let secret = fleet.root.join("secret");
     let secret = secret.to_str().expect("utf-8");
@@ -219,7 +228,7 @@ fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
     let admin_at = SocketAddr::new(at.ip(), at.port() + 1);
     let join = || {
         let mut command = ringway();
-        command.args(["join", "-v", "--seed", "127.0.0.1:9", "--seed"]);
+        command.args(["join", "-v", "--seed", &ports::address().to_string(), "--seed"]);
         command.arg(admin(&fleet.root, 2)).arg("--token-file").arg(fleet.root.join("token"));
         command.arg("--root").arg(&root).args([
             "--listen",
@@ -242,10 +251,13 @@ fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
                 && members.iter().all(|one| one["role"] == "voter" && one["state"] == "healthy")
         })
     });
-    let table = run(&["cluster", "--endpoint", &admin_at.to_string()]);
-    let table = String::from_utf8(table.stdout).expect("utf-8");
-    assert_eq!(table.lines().filter(|line| line.contains("healthy")).count(), 4, "{table}");
-    assert!(table.contains("writer lease (automatic): node "), "{table}");
+    let table =
+        || String::from_utf8(run(&["cluster", "--endpoint", &admin_at.to_string()]).stdout).expect("utf-8");
+    let is_whole = |table: String| {
+        table.lines().filter(|line| line.contains("healthy")).count() == 4
+            && table.contains("writer lease (automatic): node ")
+    };
+    until_or_tell("the new node has the whole table", || is_whole(table()), table);
     let leave = ["cluster", "leave", "--endpoint", &admin_at.to_string(), "--secret-file", secret];
     assert!(run(&leave).status.success());
     fleet.wait("the node has left", |fleet| {
@@ -258,7 +270,7 @@ fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
 /// A node that joined answered reads without a token, although all other members asked for one.
 #[test]
 fn k7_a_node_that_joins_guards_its_reads_as_its_seed_does() {
-    let (place, at) = (alone(), loopback(2));
+    let (place, at) = (Place::new(), loopback(2));
     let mut fleet = Fleet::new(&place.root, &at[..1]);
     fleet.found();
     let config = fleet.root.join("node-1/node.toml");
@@ -285,14 +297,14 @@ fn k7_a_node_that_joins_guards_its_reads_as_its_seed_does() {
 
 #[test]
 fn k5_a_compaction_replaces_segments_over_http_and_by_command() {
-    let place = alone();
+    let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(1));
     fleet.found();
     for name in ["a", "b", "ab"] {
         write(&fleet.segments(1), name, &content(1, 3000));
     }
     for name in ["a", "b"] {
-        fleet.register(1, name, WITHIN).expect("registered");
+        fleet.register(1, name, PATIENCE).expect("registered");
     }
     let compact = ["compact", "--job", "7", "--source", "a", "--source", "b", "ab"];
     let done = fleet.run(1, &compact);

@@ -2,23 +2,25 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
 use std::process::Command;
 
-use crate::bench::alone;
+use crate::processes::Place;
 use support::binary::{errors, json, ringway, run};
+use support::ports;
 
 #[test]
-fn the_commands_of_the_first_cluster_do_what_the_page_says() {
+#[ignore = "CI tier"]
+fn slow_the_commands_of_the_first_cluster_do_what_the_page_says() {
     let page = include_str!("../../../docs/first-cluster.md");
     let blocks =
         page.split("```sh\n").skip(1).filter_map(|rest| rest.split_once("```")).map(|(block, _)| block);
     let blocks: Vec<&str> = blocks.filter(|block| !block.starts_with("dpkg")).collect();
     let commands = blocks.iter().flat_map(|block| block.lines()).count();
     assert!((10..=25).contains(&commands), "{commands} commands");
-    let place = alone();
+    let place = Place::new();
     fs::create_dir_all(&place.root).expect("made");
-    let program = Path::new(env!("CARGO_BIN_EXE_ringway")).parent().expect("a folder");
+    let program = support::binary::program();
+    let program = program.parent().expect("a folder");
     // The ports of the page may be in use on this machine.
     let script = format!(
         "ip link set lo up || exit 99; set -em; trap 'kill $(jobs -p) || true; wait' EXIT\nPATH={}:$PATH\n{}",
@@ -49,7 +51,7 @@ fn the_commands_of_the_first_cluster_do_what_the_page_says() {
 /// In Kubernetes all nodes share one configuration, and each one's number comes from its pod.
 #[test]
 fn the_environment_names_the_node_and_the_endpoint() {
-    let place = alone();
+    let place = Place::new();
     let dir = place.root.join("made");
     let dir = dir.to_str().expect("utf-8");
     let made = run(&["config", "init", dir, "--member", "10.0.0.1:7400", "--member", "10.0.0.2:7400"]);
@@ -61,7 +63,7 @@ fn the_environment_names_the_node_and_the_endpoint() {
     };
     assert_eq!(json(&check("2"))["node"], 2);
     assert!(errors(&check("two")).contains("RINGWAY_NODE"), "{}", errors(&check("two")));
-    let mut asked = ringway();
-    let asked = asked.arg("status").env("RINGWAY_ENDPOINT", "127.0.0.1:9").output().expect("it runs");
-    assert!(errors(&asked).contains("127.0.0.1:9"), "{}", errors(&asked));
+    let (mut asked, nobody) = (ringway(), ports::address().to_string());
+    let asked = asked.arg("status").env("RINGWAY_ENDPOINT", &nobody).output().expect("it runs");
+    assert!(errors(&asked).contains(&nobody), "{}", errors(&asked));
 }

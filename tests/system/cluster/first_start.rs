@@ -3,13 +3,16 @@
 use std::fs;
 use std::net::TcpListener;
 
-use crate::bench::{Place, admin, alone, ask, up, wait_until};
-use support::binary::{Running, errors, json, pull, ringway, secret};
+use crate::processes::{Place, admin, ask, start, up};
+use support::binary::{errors, json, pull, ringway, secret};
+use support::ports;
+use support::wait::until;
 
 #[test]
-fn a_port_in_use_leaves_nothing_behind_that_the_next_start_would_take_for_a_cluster() {
-    let Place { root, .. } = &alone();
-    let taken = TcpListener::bind("127.0.0.1:0").expect("loopback");
+#[ignore = "CI tier"]
+fn slow_a_port_in_use_leaves_nothing_behind_that_the_next_start_would_take_for_a_cluster() {
+    let Place { root, .. } = &Place::new();
+    let taken = TcpListener::bind(("127.0.0.1", ports::consecutive(6))).expect("loopback");
     let port = taken.local_addr().expect("bound").port().to_string();
     let refused = up(root, &["--port", &port]);
     assert!(errors(&refused).contains("choose another --port"), "{}", errors(&refused));
@@ -23,22 +26,17 @@ fn a_port_in_use_leaves_nothing_behind_that_the_next_start_would_take_for_a_clus
 
 /// The node once advised to recover the cluster, although a majority was running.
 #[test]
-fn a_node_with_another_secret_says_so_and_does_not_ask_for_a_recovery() {
-    let Place { dir, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_node_with_another_secret_says_so_and_does_not_ask_for_a_recovery() {
+    let Place { dir, root, .. } = &Place::new();
     assert!(up(root, &[]).status.success());
     let other = secret(dir.path(), "other");
     let config = |node: u64| root.join(format!("node-{node}/node.toml"));
     let text = fs::read_to_string(config(3)).expect("there");
     fs::write(config(3), text.replace("../secret", other.to_str().expect("utf-8"))).expect("written");
-    let mut nodes: Vec<_> = (1..=3)
-        .map(|node| {
-            let mut command = ringway();
-            command.args(["node", "-q", "--config"]).arg(config(node));
-            Running::start(command)
-        })
-        .collect();
+    let mut nodes = [1, 2, 3].map(|node| start(root, node));
     let mut warnings = String::new();
-    wait_until("it names the cause", || {
+    until("it names the cause", || {
         let status = ringway().args(["status", "-o", "json", "--endpoint", &admin(root, 3)]).output();
         let status = status.expect("the binary runs");
         warnings =
@@ -46,7 +44,7 @@ fn a_node_with_another_secret_says_so_and_does_not_ask_for_a_recovery() {
         warnings.contains("Their secrets differ")
     });
     assert!(!warnings.contains("ringway recover"), "{warnings}");
-    wait_until("a node with the right secret says so too", || {
+    until("a node with the right secret says so too", || {
         let warnings = ask(&["status", "--endpoint", &admin(root, 1)])["warnings"].to_string();
         warnings.contains("or they reject it: 3.")
     });
@@ -57,10 +55,8 @@ fn a_node_with_another_secret_says_so_and_does_not_ask_for_a_recovery() {
     assert!(errors(&mistaken).contains("this is a node of a cluster"), "{}", errors(&mistaken));
     nodes[2].kill();
     fs::write(config(3), text).expect("written");
-    let mut command = ringway();
-    command.args(["node", "-q", "--config"]).arg(config(3));
-    nodes[2] = Running::start(command);
-    wait_until("nothing is left of it with the right secret", || {
+    nodes[2] = start(root, 3);
+    until("nothing is left of it with the right secret", || {
         let status = ask(&["status", "--endpoint", &admin(root, 1)]);
         status["warnings"] == serde_json::json!([]) && status["heard"][1]["heard"] == true
     });

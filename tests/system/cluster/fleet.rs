@@ -1,21 +1,19 @@
 //! Nodes that a test starts and stops one by one. Each is a process at an address that the test has chosen.
 
 use std::fs;
-use std::io;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Deref;
 use std::path::Path;
-use std::process;
+
 use std::sync::Arc;
-use std::thread;
-use std::time::{Duration, Instant};
+
+use serde_json::Value;
 
 use crate::cluster::asked::Asked;
 use crate::cluster::space::Space;
+use crate::processes::setting;
 use support::binary::{Running, secret, write};
-
-/// Port of a node on its own address. The admin endpoint has the next port.
-pub const PORT: u16 = 7400;
+use support::ports;
 
 /// Nodes of a cluster with one shard, numbered from 1. Their roots have the same names as those that `ringway up`
 /// creates.
@@ -32,21 +30,9 @@ impl Deref for Fleet {
     }
 }
 
-/// Returns an address of loopback for each node. While a node is down, no outgoing connection can get its port.
+/// Returns an address of loopback for each node. Its admin endpoint has the next port.
 pub fn loopback(count: u8) -> Vec<SocketAddr> {
-    let [.., high, low] = process::id().to_be_bytes();
-    let at = |node| SocketAddr::from((Ipv4Addr::new(127, high | 0x80, low, node), PORT));
-    let all: Vec<_> = (1..=count).map(at).collect();
-    // The io_uring instance of a killed node releases its sockets a little after the process has ended.
-    let until = Instant::now() + Duration::from_secs(10);
-    loop {
-        let bound: io::Result<Vec<_>> = all.iter().map(TcpListener::bind).collect();
-        match bound {
-            Ok(_free) => return all,
-            Err(error) if Instant::now() >= until => panic!("{all:?} are not free: {error}"),
-            Err(_) => thread::sleep(Duration::from_millis(20)),
-        }
-    }
+    (0..count).map(|_| SocketAddr::from((Ipv4Addr::LOCALHOST, ports::consecutive(2)))).collect()
 }
 
 impl Fleet {
@@ -64,8 +50,7 @@ impl Fleet {
             (1..).zip(known).map(|(node, at): (u64, _)| format!("{node} = \"{at}\"\n")).collect();
         let mut admin = Vec::new();
         for (number, listen) in (1..).zip(listen) {
-            let own = if spaces.is_empty() { listen.ip() } else { Ipv4Addr::LOCALHOST.into() };
-            let at = SocketAddr::from((own, PORT + 1));
+            let at = SocketAddr::from((Ipv4Addr::LOCALHOST, listen.port() + 1));
             let text = format!(
                 "cluster = \"{:032x}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\nadmin = \"{at}\"\n\
                  secret_file = \"../secret\"\nshards = 1\n[members]\n{members}[cores]\nslab_buffers = 16\n",
@@ -83,13 +68,18 @@ impl Fleet {
         Arc::clone(&self.asked)
     }
 
-    /// Starts all nodes, bootstraps the cluster, and waits until they are ready.
+    /// Starts all nodes, bootstraps the cluster, and waits until they are ready and know its final level.
     #[track_caller]
     pub fn found(&mut self) {
         for number in self.numbers() {
             self.launch(number, &["--bootstrap"][..usize::from(number == 1)]);
         }
         self.all_ready();
+        // The level rises a moment after the bootstrap, and decides whether small files travel in the log.
+        let is_raised = |status: Value| status["level"]["level"] == status["level"]["supported"];
+        self.wait("all know the level", |fleet| {
+            fleet.numbers().all(|number| fleet.status(number).is_some_and(is_raised))
+        });
     }
 
     /// Starts one of the first nodes. `founds` is for the one that bootstraps the cluster.
@@ -105,6 +95,7 @@ impl Fleet {
     fn launch(&mut self, number: u64, more: &[&str]) {
         let home = self.root.join(format!("node-{number}"));
         let log = fs::File::options().create(true).append(true).open(home.join("log")).expect("made");
+        ports::until_free(setting(&self.root, number, "listen").parse().expect("an address"));
         let mut command = self.command(number);
         command.args(["node", "-v", "--config"]).arg(home.join("node.toml")).args(more).stderr(log);
         let before = self.process(number).replace(Running::start(command));

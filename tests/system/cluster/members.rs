@@ -3,14 +3,15 @@
 use std::fs;
 use std::path::Path;
 
-use crate::bench::{Cluster, Place, admin, alone, ask, segments_of, setting, wait_until};
-use support::binary::{Running, errors, ringway, run};
+use crate::processes::{Cluster, Place, admin, ask, segments_of, setting, start};
+use support::binary::{errors, run};
+use support::ports;
+use support::wait::until;
 
 /// Creates a root for node 4. Its configuration is that of node 3 with another number and other addresses. Returns its
 /// address.
 fn fourth(root: &Path) -> String {
-    let free = || std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
-    let (listen, endpoint) = (free().expect("loopback").to_string(), free().expect("loopback").to_string());
+    let (listen, endpoint) = (ports::address().to_string(), ports::address().to_string());
     let text = fs::read_to_string(root.join("node-3/node.toml")).expect("there");
     let text = text
         .replace(&format!("listen = \"{}\"", setting(root, 3, "listen")), &format!("listen = \"{listen}\""));
@@ -22,8 +23,9 @@ fn fourth(root: &Path) -> String {
 }
 
 #[test]
-fn r2_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
-    let Place { root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_r2_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
+    let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
     let address = fourth(root);
@@ -41,9 +43,7 @@ fn r2_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
     let early = change(1, &add);
     assert_eq!(early.status.code(), Some(1), "nobody is there: {}", errors(&early));
     assert!(errors(&early).contains("node 4 cannot be added"), "{}", errors(&early));
-    let mut command = ringway();
-    command.arg("node").arg("-q").arg("--config").arg(root.join("node-4/node.toml"));
-    let mut fourth = Running::start(command);
+    let mut fourth = start(root, 4);
     let added = change(2, &add);
     assert!(added.status.success(), "{}", errors(&added));
     assert_eq!(String::from_utf8_lossy(&added.stdout), "node 4: is a voter in every group\n");
@@ -59,7 +59,7 @@ fn r2_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
     let nobody = change(1, &["sync", "--to", "9", "--shard", "0"]);
     assert_eq!(nobody.status.code(), Some(2), "{}", errors(&nobody));
     assert!(errors(&nobody).contains("node 9 is no member"), "{}", errors(&nobody));
-    wait_until("its record says so too", || {
+    until("its record says so too", || {
         let members = ask(&["members", "--endpoint", &admin(root, 3)]);
         let member = &members["members"][3];
         assert_eq!(member["node"], 4, "{members}");
@@ -68,7 +68,7 @@ fn r2_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
 
     let gone = change(4, &["members", "remove", "--node", "4"]);
     assert!(gone.status.success(), "{}", errors(&gone));
-    wait_until("three are left", || {
+    until("three are left", || {
         let members = ask(&["members", "--endpoint", &admin(root, 1)]);
         members["members"].as_array().map(Vec::len) == Some(3)
     });

@@ -7,7 +7,8 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 
-use crate::bench::{Cluster, Place, admin, alone, ask, wait_until};
+use crate::processes::{Cluster, Place, admin, ask};
+use support::wait::until_some;
 
 /// Line with a value.
 #[derive(Debug)]
@@ -179,7 +180,7 @@ fn unanswered(answer: &Answer, text: &str) -> Vec<String> {
 
 #[test]
 fn o1_dashboard_and_alerts_ask_for_nothing_that_nodes_do_not_tell() {
-    let Place { root, .. } = &alone();
+    let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
     let answer = Answer::of(&admin(root, 2));
@@ -206,26 +207,39 @@ fn o1_dashboard_and_alerts_ask_for_nothing_that_nodes_do_not_tell() {
     assert_eq!(unanswered(&answer, wrong), found);
 }
 
+/// Returns the metrics and the status of each node, if all are ready, no peer lags, and each group has one leader.
+/// A busy machine may hold an election at any time, which adds an entry between two answers.
+fn at_rest(nodes: &[String]) -> Option<(Vec<Answer>, Vec<serde_json::Value>)> {
+    let statuses = || nodes.iter().map(|node| ask(&["status", "--endpoint", node])).collect::<Vec<_>>();
+    let installed = |all: &[serde_json::Value]| -> Vec<_> {
+        all.iter()
+            .flat_map(|status| [0, 1].map(|shard| status["shards"][shard]["installed"].as_u64()))
+            .collect()
+    };
+    let before = statuses();
+    let all: Vec<Answer> = nodes.iter().map(|node| Answer::of(node)).collect();
+    let sum =
+        |name: &str, labels: &[(&str, &str)]| all.iter().map(|node| node.sum(name, labels)).sum::<f64>();
+    let is_at_rest = nodes.iter().all(|node| get(node, "/readyz").0.starts_with("HTTP/1.1 200 "))
+        && sum("ringway_node_ready", &[]) == 3.0
+        && sum("ringway_peer_lag_entries", &[]) == 0.0
+        && sum("ringway_group_role", &[("role", "leader")]) == 3.0
+        && installed(&before) == installed(&statuses());
+    is_at_rest.then_some((all, before))
+}
+
 #[test]
 fn p9_weak_24_what_a_node_tells_in_numbers_is_what_its_status_says_and_what_has_happened() {
-    let Place { root, .. } = &alone();
+    let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     let report = cluster.report();
     let (segments, bytes) =
         (report["segments"].as_f64().expect("32"), report["bytes"].as_f64().expect("64 MiB"));
     let nodes: Vec<String> = (1..=3).map(|node| admin(root, node)).collect();
-    wait_until("all are ready", || {
-        nodes.iter().all(|node| get(node, "/readyz").0.starts_with("HTTP/1.1 200 "))
-    });
-    // A node reports its installed index to its peers within a second.
-    wait_until("all know that nobody is behind", || {
-        nodes.iter().all(|node| Answer::of(node).sum("ringway_peer_lag_entries", &[]) == 0.0)
-    });
-    let all: Vec<Answer> = nodes.iter().map(|node| Answer::of(node)).collect();
+    let (all, statuses) = until_some("the cluster is at rest", || at_rest(&nodes));
     let sum =
         |name: &str, labels: &[(&str, &str)]| all.iter().map(|node| node.sum(name, labels)).sum::<f64>();
-    for (node, answer) in nodes.iter().zip(&all) {
-        let status = ask(&["status", "--endpoint", node]);
+    for ((node, answer), status) in nodes.iter().zip(&all).zip(&statuses) {
         let shards = status["shards"].as_array().expect("a list");
         for (name, key) in [
             ("ringway_shard_segments", "segments"),
@@ -270,6 +284,6 @@ fn p9_weak_24_what_a_node_tells_in_numbers_is_what_its_status_says_and_what_has_
     let committed = sum("ringway_proposals_total", &[("outcome", "committed")]);
     assert!(committed > 0.0 && sum("ringway_proposal_commit_seconds_count", &[]) == committed);
     assert!(sum("ringway_proposal_commit_seconds_sum", &[]) > 0.0);
-    assert_eq!(sum("ringway_group_role", &[("role", "leader")]), 3.0, "each group has one");
+
     assert_eq!(cluster.stop().code(), Some(0));
 }

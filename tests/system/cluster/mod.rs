@@ -30,12 +30,13 @@ mod writers;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, symlink};
 
-use crate::bench::{Cluster, Place, admin, alone, ask, pids_of, same_on_every_node, up, wait_until};
-use support::binary::{awkward_tree, content, errors, json, run, write};
+use crate::processes::{Cluster, Place, admin, ask, pids_of, same_on_every_node, start, up};
+use support::binary::{awkward_tree, content, errors, json, run, send_signal, write};
+use support::wait::until;
 
 #[test]
 fn an_imported_tree_stands_on_every_node_and_a_second_start_moves_nothing() {
-    let Place { source, root, .. } = &alone();
+    let Place { source, root, .. } = &Place::new();
     awkward_tree(source, 200);
     symlink("/etc/passwd", source.join("link")).expect("made");
     let import = ["--import", source.to_str().expect("utf-8")];
@@ -66,8 +67,9 @@ fn an_imported_tree_stands_on_every_node_and_a_second_start_moves_nothing() {
 }
 
 #[test]
-fn without_an_import_there_is_a_sample_and_verify_finds_a_flipped_bit() {
-    let Place { root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_without_an_import_there_is_a_sample_and_verify_finds_a_flipped_bit() {
+    let Place { root, .. } = &Place::new();
     let report = json(&up(root, &[]));
     assert_eq!((&report["segments"], &report["bytes"]), (&32.into(), &(64 << 20).into()));
     let all = support::binary::files(&root.join("node-2/shard-0000/segments"));
@@ -92,8 +94,9 @@ fn without_an_import_there_is_a_sample_and_verify_finds_a_flipped_bit() {
 /// Bit rot changes neither the size nor the mtime of a file. `verify` tells it on a stopped node, and a scrub repairs
 /// it.
 #[test]
-fn x4_a_segment_that_rots_is_told_by_verify_and_repaired_by_a_scrub() {
-    let Place { root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_x4_a_segment_that_rots_is_told_by_verify_and_repaired_by_a_scrub() {
+    let Place { root, .. } = &Place::new();
     let text = root.to_str().expect("utf-8");
     assert!(up(root, &[]).status.success());
     let mut rotten = Vec::new();
@@ -122,7 +125,7 @@ fn x4_a_segment_that_rots_is_told_by_verify_and_repaired_by_a_scrub() {
         let scrubbed = run(&[&["scrub", "-q"], &of[..]].concat());
         assert!(scrubbed.status.success(), "{}", errors(&scrubbed));
         // The node may have found the damage by itself before.
-        wait_until("one chunk was damaged, and its segment is repaired", || {
+        until("one chunk was damaged, and its segment is repaired", || {
             let status = ask(&["status", "--endpoint", &admin(root, node)]);
             let health = status["health"].as_array().expect("a list");
             let sum = |name: &str| health.iter().filter_map(|shard| shard[name].as_u64()).sum::<u64>();
@@ -136,8 +139,9 @@ fn x4_a_segment_that_rots_is_told_by_verify_and_repaired_by_a_scrub() {
 }
 
 #[test]
-fn what_has_changed_in_the_source_is_changed_on_every_node() {
-    let Place { source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_what_has_changed_in_the_source_is_changed_on_every_node() {
+    let Place { source, root, .. } = &Place::new();
     for index in 0..20 {
         write(source, &format!("dir/{index}"), &content(index, 100_000));
     }
@@ -153,22 +157,20 @@ fn what_has_changed_in_the_source_is_changed_on_every_node() {
 }
 
 #[test]
-fn a_node_killed_in_the_middle_and_started_by_hand_catches_up() {
-    let Place { source, root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_node_killed_in_the_middle_and_started_by_hand_catches_up() {
+    let Place { source, root, .. } = &Place::new();
     for index in 0..24 {
         write(source, &format!("segment-{index}"), &content(index, 8 << 20));
     }
     let mut cluster = Cluster::start(root, &["--import", source.to_str().expect("utf-8")]);
-    wait_until("node 3 is receiving", || {
+    until("node 3 is receiving", || {
         root.join("node-3/node.toml").exists() && cluster.fetched_by(root, 3).is_some_and(|bytes| bytes > 0)
     });
     let third = pids_of(&root.join("node-3/node.toml"));
     assert_eq!(third.len(), 1, "one process");
-    let status = std::process::Command::new("kill").args(["-9", &third[0].to_string()]).status();
-    assert!(status.expect("kill runs").success());
-    let mut command = support::binary::ringway();
-    command.arg("node").arg("--config").arg(root.join("node-3/node.toml"));
-    let mut by_hand = support::binary::Running::start(command);
+    send_signal(third[0], libc::SIGKILL);
+    let mut by_hand = start(root, 3);
     assert_eq!(cluster.report()["synced"], true);
     by_hand.signal(15);
     assert_eq!(by_hand.wait().code(), Some(0), "SIGTERM is a clean end");
@@ -177,8 +179,9 @@ fn a_node_killed_in_the_middle_and_started_by_hand_catches_up() {
 }
 
 #[test]
-fn the_nodes_end_with_the_process_that_started_them_however_it_ends() {
-    let Place { root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_the_nodes_end_with_the_process_that_started_them_however_it_ends() {
+    let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
     assert_eq!(pids_of(root).len(), 4);
@@ -186,7 +189,7 @@ fn the_nodes_end_with_the_process_that_started_them_however_it_ends() {
     assert_eq!(second.status.code(), Some(1), "{}", errors(&second));
     assert!(errors(&second).contains("another `ringway up`"), "{}", errors(&second));
     cluster.kill();
-    wait_until("the nodes have gone", || pids_of(root).is_empty());
+    until("the nodes have gone", || pids_of(root).is_empty());
     let again = json(&up(root, &[]));
     assert_eq!((&again["synced"], &again["bytes_fetched"]), (&true.into(), &0.into()));
 }

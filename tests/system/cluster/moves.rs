@@ -4,18 +4,10 @@
 use std::fs;
 use std::path::Path;
 
-use crate::bench::{Place, admin, alone, ask, setting, up, wait_until};
-use support::binary::{Running, errors, json, ringway, run};
-
-fn start(root: &Path, node: u64) -> Running {
-    let mut command = ringway();
-    command.arg("node").arg("-q").arg("--config").arg(root.join(format!("node-{node}/node.toml")));
-    Running::start(command)
-}
-
-fn is_ready(root: &Path, node: u64) -> bool {
-    run(&["status", "--check", "--endpoint", &admin(root, node)]).status.success()
-}
+use crate::processes::{Place, admin, ask, is_ready, setting, start, up};
+use support::binary::{Running, copy_tree, errors, json, ringway, run};
+use support::ports;
+use support::wait::until;
 
 /// Returns the address of node 3 that a node reports, if it answers.
 fn third_address(root: &Path, asked: u64) -> Option<String> {
@@ -25,47 +17,42 @@ fn third_address(root: &Path, asked: u64) -> Option<String> {
 }
 
 #[test]
-fn a_member_with_another_address_is_found_and_a_lost_one_is_named() {
-    let Place { root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_member_with_another_address_is_found_and_a_lost_one_is_named() {
+    let Place { root, .. } = &Place::new();
     assert!(up(root, &[]).status.success());
     let mut nodes = [start(root, 1), start(root, 2)];
     // Only node 3 knows its new address.
     let before = setting(root, 3, "listen");
-    let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|free| free.local_addr());
-    let now = free.expect("loopback").to_string();
+    let now = ports::address().to_string();
     let file = root.join("node-3/node.toml");
     let text = fs::read_to_string(&file).expect("there");
     fs::write(&file, text.replace(&before, &now)).expect("written");
     let mut third = start(root, 3);
-    wait_until("every node knows the new address", || {
+    until("every node knows the new address", || {
         (1..=3).all(|node| third_address(root, node).as_ref() == Some(&now))
     });
-    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
 
     third.kill();
-    wait_until("node 1 names the lost member", || {
+    until("node 1 names the lost member", || {
         let status = ask(&["status", "--endpoint", &admin(root, 1)]);
         let lost = status["heard"].as_array().expect("a list").iter().find(|heard| heard["heard"] == false);
         lost.is_some_and(|lost| lost["node"] == 3)
     });
-    assert!(is_ready(root, 1), "two of three are enough");
+    until("two of three are enough", || is_ready(root, 1));
     nodes[1].kill();
-    wait_until("a node alone is not ready", || !is_ready(root, 1));
+    until("a node alone is not ready", || !is_ready(root, 1));
     let check = run(&["status", "--check", "--endpoint", &admin(root, 1)]);
     assert_eq!(check.status.code(), Some(8), "{}", errors(&check));
     let plain = run(&["status", "--endpoint", &admin(root, 1)]);
     assert!(plain.status.success(), "{}", errors(&plain));
 }
 
-/// Copies a directory with its hard links and times.
-fn copy(from: &Path, to: &Path) {
-    let copied = std::process::Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.expect("cp runs").success());
-}
-
 #[test]
-fn a_sealed_root_is_moved_and_its_node_keeps_its_votes_and_its_segments() {
-    let Place { root, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_sealed_root_is_moved_and_its_node_keeps_its_votes_and_its_segments() {
+    let Place { root, .. } = &Place::new();
     assert!(up(root, &[]).status.success());
     let config = |dir: &str| root.join(dir).join("node.toml").to_str().expect("utf-8").to_owned();
     let before = config("node-3");
@@ -73,7 +60,7 @@ fn a_sealed_root_is_moved_and_its_node_keeps_its_votes_and_its_segments() {
     assert_eq!(early.status.code(), Some(3), "there is no seal: {}", errors(&early));
     let sealed = run(&["seal", "--config", &before, "-o", "json"]);
     assert!(sealed.status.success(), "{}", errors(&sealed));
-    copy(&root.join("node-3"), &root.join("moved"));
+    copy_tree(&root.join("node-3"), &root.join("moved"));
     let original = run(&["node", "--config", &before]);
     assert_eq!(original.status.code(), Some(3), "{}", errors(&original));
     assert!(errors(&original).contains("sealed"), "{}", errors(&original));
@@ -87,7 +74,7 @@ fn a_sealed_root_is_moved_and_its_node_keeps_its_votes_and_its_segments() {
     let mut command = ringway();
     command.arg("node").arg("-q").arg("--config").arg(config("moved"));
     let _third = Running::start(command);
-    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
     let status = ask(&["status", "--endpoint", &admin(root, 3)]);
     assert_eq!(status["incarnation"], json(&sealed)["incarnation"]);
     assert_eq!(status["members"][2]["voter"], true);
@@ -107,8 +94,9 @@ fn start_with_hosts(root: &Path, node: u64, hosts: &Path) -> Running {
 
 /// The member's own configuration lists its former address, so the member does not tell its peers the new one.
 #[test]
-fn the_name_of_a_member_that_does_not_answer_is_looked_up_again() {
-    let Place { root, dir, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_the_name_of_a_member_that_does_not_answer_is_looked_up_again() {
+    let Place { root, dir, .. } = &Place::new();
     let hosts = dir.path().join("hosts");
     let name_is = |address: &str| fs::write(&hosts, format!("{address} third.test\n")).expect("written");
     name_is("127.0.0.1");
@@ -132,11 +120,11 @@ fn the_name_of_a_member_that_does_not_answer_is_looked_up_again() {
     let now = format!("127.0.0.2:{port}");
     change(3, &format!("listen = \"{listen}\""), &format!("listen = \"{now}\""));
     let _two = [start_with_hosts(root, 1, &hosts), start_with_hosts(root, 2, &hosts)];
-    wait_until("two are ready", || is_ready(root, 1) && is_ready(root, 2));
+    until("two are ready", || is_ready(root, 1) && is_ready(root, 2));
     let _third = start(root, 3);
     std::thread::sleep(std::time::Duration::from_secs(8));
     assert_eq!(third_address(root, 1), Some(listen), "nobody knows the new address yet");
     name_is("127.0.0.2");
-    wait_until("the members find it by its name", || third_address(root, 1).as_ref() == Some(&now));
-    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    until("the members find it by its name", || third_address(root, 1).as_ref() == Some(&now));
+    until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
 }

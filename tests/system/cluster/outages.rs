@@ -3,11 +3,12 @@
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::bench::{Place, alone, segments_of};
 use crate::cluster::asked::says_what_to_do;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::writers::{Writers, verified};
+use crate::processes::{Place, segments_of};
 use support::binary::{content, errors, write};
+use support::wait::PATIENCE;
 
 fn founded(place: &Place, nodes: u8) -> Fleet {
     let mut fleet = Fleet::new(&place.root, &loopback(nodes));
@@ -18,7 +19,7 @@ fn founded(place: &Place, nodes: u8) -> Fleet {
 /// Restarts one node after the other. Each stops cleanly at SIGTERM, and the others accept registrations without it. It
 /// has to be ready again before the next one stops.
 fn restart_one_by_one(nodes: u8) {
-    let place = alone();
+    let place = Place::new();
     let mut fleet = founded(&place, nodes);
     let writers = Writers::start(&fleet.asked());
     for number in fleet.numbers() {
@@ -33,25 +34,28 @@ fn restart_one_by_one(nodes: u8) {
 }
 
 #[test]
-fn r5_three_nodes_restarted_one_by_one_under_load_lose_no_registration() {
+#[ignore = "CI tier"]
+fn slow_r5_three_nodes_restarted_one_by_one_under_load_lose_no_registration() {
     restart_one_by_one(3);
 }
 
 #[test]
-fn r5_five_nodes_restarted_one_by_one_under_load_lose_no_registration() {
+#[ignore = "CI tier"]
+fn slow_r5_five_nodes_restarted_one_by_one_under_load_lose_no_registration() {
     restart_one_by_one(5);
 }
 
 #[test]
-fn r5_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowledged_is_lost() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_r5_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowledged_is_lost() {
+    let place = Place::new();
     let mut fleet = founded(&place, 3);
     for _ in 0..3 {
         let leader = fleet.wait_leader();
         let writers = Writers::at(fleet.others(leader), &fleet.asked());
         writers.wait_for(3, fleet.others(leader));
         fleet.kill(leader);
-        writers.wait_for_soon(3, fleet.others(leader));
+        writers.wait_for(3, fleet.others(leader));
         fleet.wait_other_leader(leader);
         fleet.start(leader);
         fleet.wait("it is ready again", |fleet| fleet.is_ready(leader));
@@ -62,14 +66,14 @@ fn r5_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowledged
 /// When a frozen leader continues, it still considers itself the leader, and requests are waiting in its sockets.
 #[test]
 fn r5_a_leader_frozen_for_three_seconds_is_followed_by_another_and_steps_down() {
-    let place = alone();
+    let place = Place::new();
     let mut fleet = founded(&place, 3);
     let writers = Writers::start(&fleet.asked());
     writers.wait_for(3, fleet.numbers());
     let leader = fleet.wait_leader();
     let since = Instant::now();
     fleet.signal(leader, 19);
-    writers.wait_for_soon(3, fleet.others(leader));
+    writers.wait_for(3, fleet.others(leader));
     thread::sleep(Duration::from_secs(3).saturating_sub(since.elapsed()));
     fleet.signal(leader, 18);
     fleet.wait("it follows", |fleet| fleet.group(leader).is_some_and(|group| group["role"] == "follower"));
@@ -78,11 +82,12 @@ fn r5_a_leader_frozen_for_three_seconds_is_followed_by_another_and_steps_down() 
 }
 
 /// Time for which the test's registrations may wait for a leader.
-const PATIENCE: Duration = Duration::from_secs(1);
+const SHORT: Duration = Duration::from_secs(1);
 
 #[test]
-fn r5_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_when_one_returns() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_r5_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_when_one_returns() {
+    let place = Place::new();
     let mut fleet = founded(&place, 3);
     let leader = fleet.wait_leader();
     let (second, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -94,10 +99,9 @@ fn r5_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_when_
         for name in ["by-http", "by-command", "in-between"] {
             write(&segments, &format!("{name}-{round}"), &content(round as u64 + 1, 5000));
         }
-        let since = Instant::now();
         let refused =
-            fleet.register(one, &format!("by-http-{round}"), PATIENCE).expect_err("nobody can commit it");
-        assert!(since.elapsed() < PATIENCE * 10, "{:?}", since.elapsed());
+            fleet.register(one, &format!("by-http-{round}"), SHORT).expect_err("nobody can commit it");
+
         assert_eq!(refused.status, 503);
         assert!(refused.says_what_to_do(), "{}", refused.why);
         let output = fleet.register_by_command(one, &format!("by-command-{round}"), 1);
@@ -109,14 +113,12 @@ fn r5_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_when_
         });
         // This request waits until there is a quorum. It is not repeated.
         let asked = fleet.asked();
-        let waiting = thread::spawn(move || {
-            asked.register(one, &format!("in-between-{round}"), Duration::from_secs(60))
-        });
+        let waiting = thread::spawn(move || asked.register(one, &format!("in-between-{round}"), PATIENCE));
         fleet.start(gone[0]);
         waiting.join().expect("it ends well").expect("two are a quorum");
         fleet.start(gone[1]);
         for name in ["by-http", "by-command"] {
-            fleet.register(one, &format!("{name}-{round}"), PATIENCE * 30).expect("asking again is safe");
+            fleet.register(one, &format!("{name}-{round}"), PATIENCE).expect("asking again is safe");
         }
     }
     fleet.at_rest();

@@ -2,13 +2,14 @@
 
 use std::fs;
 
-use crate::bench::{Place, alone, setting, up, wait_until};
+use crate::processes::{Place, setting, up};
 use support::binary::{Running, errors, json, ringway, run, write};
+use support::wait::until;
 
 /// Regression test: a restart removed the record of the file, and with it the report of the damage.
 #[test]
 fn verify_names_an_overwritten_file_before_and_after_restarts_until_it_is_right_again() {
-    let Place { root, source, .. } = &alone();
+    let Place { root, source, .. } = &Place::new();
     write(source, "file", b"registered");
     let import = source.to_str().expect("utf-8");
     let first = up(root, &["--nodes", "1", "--shards", "1", "--import", import]);
@@ -23,7 +24,7 @@ fn verify_names_an_overwritten_file_before_and_after_restarts_until_it_is_right_
         let mut node = Running::start(command);
         node.first_line();
         let admin = setting(root, 1, "admin");
-        wait_until("the node has compared its files", || {
+        until("the node has compared its files", || {
             let status = run(&["status", "-o", "json", "--endpoint", &admin]);
             status.status.success() && {
                 let shard = &json(&status)["shards"][0];

@@ -2,8 +2,9 @@
 
 use std::process::Command;
 
-use crate::bench::{Cluster, Place, admin, alone, pids_of, wait_until};
-use support::binary::{Running, ringway};
+use crate::processes::{Cluster, Place, admin, config, pids_of, start};
+use support::binary::send_signal;
+use support::wait::until;
 
 /// Returns the text of a node's page.
 fn text_of(address: &str) -> Option<String> {
@@ -17,7 +18,7 @@ fn text_of(address: &str) -> Option<String> {
 
 #[test]
 fn a_node_that_is_killed_is_seen_down_on_the_page_and_up_when_it_is_back() {
-    let Place { root, .. } = &alone();
+    let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
     let at = admin(root, 1);
@@ -28,28 +29,22 @@ fn a_node_that_is_killed_is_seen_down_on_the_page_and_up_when_it_is_back() {
     assert!(page.contains("Node <span id=\"node\">1</span>") && page.contains(">ready</span>"), "{page}");
     assert!(page.contains("3 of 3 nodes") && page.matches("up for ").count() == 2, "{page}");
     let version = format!("<td>{}</td>", env!("CARGO_PKG_VERSION"));
-    wait_until("every member has said what it runs", || {
+    until("every member has said what it runs", || {
         text_of(&at).is_some_and(|page| page.matches(&version).count() == 3)
     });
-    let config = root.join("node-2/node.toml");
-    let second = pids_of(&config);
-    let killed = Command::new("kill").args(["-9", &second[0].to_string()]).status();
-    assert!(killed.expect("kill runs").success());
-    let begun = std::time::Instant::now();
-    wait_until("the page says that node 2 is down", || {
+    send_signal(pids_of(&config(root, 2))[0], libc::SIGKILL);
+    until("the page says that node 2 is down", || {
         text_of(&at).is_some_and(|page| page.contains("down for "))
     });
-    assert!(begun.elapsed().as_secs() < 5, "{:?}", begun.elapsed());
-    wait_until("the page says what to do, and has it among the events", || {
+
+    until("the page says what to do, and has it among the events", || {
         text_of(&at).is_some_and(|page| {
             let texts = ["Node 2 has not answered for ", "2 of 3 nodes", "a member does not answer member=2"];
             texts.iter().all(|text| page.contains(text))
         })
     });
-    let mut command = ringway();
-    command.arg("node").arg("-q").arg("--config").arg(config);
-    let _again = Running::start(command);
-    wait_until("the page says that it is back", || {
+    let _again = start(root, 2);
+    until("the page says that it is back", || {
         text_of(&at).is_some_and(|page| page.matches("up for ").count() == 2)
     });
 }

@@ -3,11 +3,12 @@
 use std::thread;
 use std::time::Duration;
 
-use crate::bench::{Place, alone};
 use crate::cluster::fleet::Fleet;
 use crate::cluster::space::Net;
-use crate::cluster::writers::{WITHIN, Writers};
+use crate::cluster::writers::Writers;
+use crate::processes::Place;
 use support::binary::{content, write};
+use support::wait::PATIENCE;
 
 /// Starts three nodes and waits until they are ready. Returns nothing if the machine does not allow network namespaces.
 fn founded(place: &Place) -> Option<(Net, Fleet)> {
@@ -25,14 +26,15 @@ fn founded(place: &Place) -> Option<(Net, Fleet)> {
 }
 
 #[test]
-fn x3_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_when_it_is_back() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_x3_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_when_it_is_back() {
+    let place = Place::new();
     let Some((net, fleet)) = founded(&place) else { return };
     let leader = fleet.wait_leader();
     let writers = Writers::at(fleet.others(leader), &fleet.asked());
     writers.wait_for(3, fleet.others(leader));
     net.cut(leader);
-    writers.wait_for_soon(3, fleet.others(leader));
+    writers.wait_for(3, fleet.others(leader));
     fleet.wait_other_leader(leader);
     fleet.wait("it knows that it is alone", |fleet| {
         let is_led = fleet.group(leader).expect("it answers")["leader"].is_u64();
@@ -44,13 +46,14 @@ fn x3_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_when
     assert!(refused.says_what_to_do(), "{}", refused.why);
     net.heal(leader);
     fleet.wait("it follows", |fleet| fleet.group(leader).is_some_and(|group| group["role"] == "follower"));
-    fleet.register(leader, "cut-off", WITHIN).expect("asking again is safe");
+    fleet.register(leader, "cut-off", PATIENCE).expect("asking again is safe");
     writers.end();
 }
 
 #[test]
-fn x3_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_another() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_x3_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_another() {
+    let place = Place::new();
     let Some((net, fleet)) = founded(&place) else { return };
     for is_heard in [false, true] {
         let leader = fleet.wait_leader();
@@ -58,7 +61,7 @@ fn x3_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_another
         writers.wait_for(3, fleet.others(leader));
         let way = |other| if is_heard { (other, leader) } else { (leader, other) };
         fleet.others(leader).map(way).for_each(|(from, to)| net.lose(from, to));
-        writers.wait_for_soon(3, fleet.others(leader));
+        writers.wait_for(3, fleet.others(leader));
         fleet.wait_other_leader(leader);
         fleet.others(leader).map(way).for_each(|(from, to)| net.lose_no_more(from, to));
         writers.end();
@@ -67,8 +70,9 @@ fn x3_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_another
 
 /// Without protection this node would be a candidate forever, and each of its terms would cost the others their leader.
 #[test]
-fn x3_a_follower_that_hears_nothing_of_its_leader_disturbs_nobody() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_x3_a_follower_that_hears_nothing_of_its_leader_disturbs_nobody() {
+    let place = Place::new();
     let Some((net, fleet)) = founded(&place) else { return };
     let leader = fleet.wait_leader();
     let deaf = leader % 3 + 1;

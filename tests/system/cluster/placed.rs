@@ -11,9 +11,9 @@ use std::thread::{self, JoinHandle};
 
 use serde_json::Value;
 
-use crate::bench::{Place, alone};
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::{Fleet, loopback};
+use crate::processes::Place;
 use support::binary::{content, errors, json, run, write};
 
 const SHARDS: u64 = 8;
@@ -118,8 +118,9 @@ fn settled(fleet: &Asked, asked: u64, without: Option<u64>) -> BTreeMap<u64, BTr
 }
 
 #[test]
-fn n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
+    let place = Place::new();
     let mut fleet = fleet(&place);
     for node in 1..=3 {
         fleet.launch_first(node, node == 1);
@@ -154,9 +155,10 @@ fn n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
     fleet.kill(lost);
     let asked = 1;
     let after = settled(&fleet, asked, Some(lost));
+    fleet.wait("the load went on", |_| load.registered.lock().expect("sound").len() > 8);
     let registered = load.end();
     eprintln!("{} files were registered; node {lost} was lost", registered.len());
-    assert!(registered.len() > 8, "the load went on");
+
     fleet.wait("every file is on every holder", |fleet| {
         registered.iter().all(|(shard, number)| {
             let nodes = after[shard].iter().filter(|node| **node != lost);
@@ -216,8 +218,9 @@ fn fill(fleet: &Fleet, placed: &BTreeMap<u64, BTreeSet<u64>>) {
 }
 
 #[test]
-fn n2_every_command_works_without_the_shard_or_names_its_nodes() {
-    let (place, at) = (alone(), loopback(6));
+#[ignore = "CI tier"]
+fn slow_n2_every_command_works_without_the_shard_or_names_its_nodes() {
+    let (place, at) = (Place::new(), loopback(6));
     let mut fleet = partial(&place.root.join("old"), &at[..3]);
     let placed = found(&mut fleet);
     fill(&fleet, &placed);
@@ -278,8 +281,9 @@ fn n2_every_command_works_without_the_shard_or_names_its_nodes() {
 
 /// A node that left under held moves waited without an end. Afterwards it advised to recover the healthy cluster.
 #[test]
-fn n2_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_n2_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed() {
+    let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);
     fill(&fleet, &placed);
@@ -305,7 +309,7 @@ fn n2_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed(
 /// A backup of one shard with `--keep 1` removed the only backups of all other shards.
 #[test]
 fn o2_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
-    let place = alone();
+    let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);
     fill(&fleet, &placed);
@@ -329,8 +333,9 @@ fn o2_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
 }
 
 #[test]
-fn n2_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
-    let place = alone();
+#[ignore = "CI tier"]
+fn slow_n2_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
+    let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);
     fill(&fleet, &placed);
@@ -359,5 +364,5 @@ fn n2_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
 }
 
 fn loopback_of(fleet: &Asked, node: u64) -> String {
-    crate::bench::setting(&fleet.root, node, "listen")
+    crate::processes::setting(&fleet.root, node, "listen")
 }

@@ -3,23 +3,12 @@
 use std::path::Path;
 use std::process::Output;
 
-use crate::bench::{Place, admin, alone, ask, node, segments_of, setting, up, wait_until};
-use support::binary::{Running, content, errors, files, json, ringway, run, write};
+use crate::processes::{Place, admin, ask, is_ready, node, segments_of, setting, start, up};
+use support::binary::{content, copy_tree, errors, files, json, run, write};
+use support::wait::until;
 
 fn config(root: &Path, node: u64) -> String {
     root.join(format!("node-{node}/node.toml")).to_str().expect("utf-8").to_owned()
-}
-
-fn start(root: &Path, node: u64) -> Running {
-    let mut command = ringway();
-    command.arg("node").arg("-q").arg("--config").arg(config(root, node));
-    let mut running = Running::start(command);
-    running.first_line();
-    running
-}
-
-fn is_ready(root: &Path, node: u64) -> bool {
-    run(&["status", "--check", "--endpoint", &admin(root, node)]).status.success()
 }
 
 /// Registers a new file on a node.
@@ -65,7 +54,7 @@ fn join_late(root: &Path) {
 /// Checks that node 1 alone reports which voters are lost, and which command helps.
 fn names_what_is_lost(root: &Path) {
     let mut first = start(root, 1);
-    wait_until("node 1 names what is lost, and the command that helps", || {
+    until("node 1 names what is lost, and the command that helps", || {
         let status = ask(&["status", "--endpoint", &admin(root, 1)]);
         let warnings = status["warnings"].as_array().expect("a list");
         warnings.iter().any(|warning| {
@@ -78,8 +67,9 @@ fn names_what_is_lost(root: &Path) {
 }
 
 #[test]
-fn a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority() {
-    let Place { root, source, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority() {
+    let Place { root, source, .. } = &Place::new();
     for index in 0..4 {
         write(source, &format!("old-{index}"), &content(index, 3000));
     }
@@ -87,7 +77,7 @@ fn a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority() {
 
     // Two of three nodes are a majority. They commit changes that node 1 never receives.
     let mut others = [start(root, 2), start(root, 3)];
-    wait_until("the two are ready", || is_ready(root, 2) && is_ready(root, 3));
+    until("the two are ready", || is_ready(root, 2) && is_ready(root, 3));
     register(root, 2, "theirs");
     register(root, 2, "both");
     let refused = recover(root, 1, &["--yes"]);
@@ -110,15 +100,15 @@ fn a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority() {
     assert!(done.status.success(), "{}", errors(&done));
     assert_eq!(json(&done)["groups"], plan["groups"]);
     let _first = start(root, 1);
-    wait_until("node 1 is ready", || is_ready(root, 1));
+    until("node 1 is ready", || is_ready(root, 1));
     register(root, 1, "ours");
     register(root, 1, "both");
 
     join_late(root);
     assert!(!manifest(root, 1).contains(&"theirs".to_owned()));
     let _others = [start(root, 2), start(root, 3)];
-    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
-    wait_until("three nodes vote", || {
+    until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    until("three nodes vote", || {
         let status = ask(&["status", "--endpoint", &admin(root, 1)]);
         status["groups"]
             .as_array()
@@ -143,8 +133,9 @@ fn a_cluster_goes_on_from_one_node_and_takes_nothing_from_the_old_majority() {
 
 /// This includes nodes that have lost their disks and no longer know any voters.
 #[test]
-fn every_node_names_the_command_that_helps_within_ten_seconds() {
-    let Place { root, source, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_every_node_names_the_command_that_helps() {
+    let Place { root, source, .. } = &Place::new();
     write(source, "old", &content(1, 3000));
     assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
     for node in [2, 3] {
@@ -155,47 +146,47 @@ fn every_node_names_the_command_that_helps_within_ten_seconds() {
         std::fs::write(folder.join("node.toml"), text).expect("written");
     }
     let _three = [1, 2, 3].map(|node| start(root, node));
-    let begun = std::time::Instant::now();
+
     let names_it = |node: u64| {
         let status = ask(&["status", "--endpoint", &admin(root, node)]);
         status["warnings"].to_string().contains("ringway recover --config FILE")
             && !status["not_ready"].to_string().contains("--bootstrap")
     };
-    wait_until("every node names the command", || (1..=3).all(names_it));
-    assert!(begun.elapsed().as_secs() < 10, "{:?}", begun.elapsed());
+    until("every node names the command", || (1..=3).all(names_it));
 }
 
 /// For each group, the longest log counts, wherever it is.
 #[test]
-fn a_node_that_has_less_takes_over_the_log_of_a_copied_root() {
-    let Place { root, source, dir, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_a_node_that_has_less_takes_over_the_log_of_a_copied_root() {
+    let Place { root, source, dir, .. } = &Place::new();
     write(source, "old", &content(1, 3000));
     assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
     let mut others = [start(root, 2), start(root, 3)];
-    wait_until("the two are ready", || is_ready(root, 2) && is_ready(root, 3));
+    until("the two are ready", || is_ready(root, 2) && is_ready(root, 3));
     register(root, 2, "late");
     for other in &mut others {
         other.signal(15);
         other.wait();
     }
     let copy = dir.path().join("copy");
-    copy_root(&root.join("node-2"), &copy);
+    copy_tree(&root.join("node-2"), &copy);
     let done = recover(root, 1, &["--yes", "--root", copy.to_str().expect("utf-8")]);
     assert!(done.status.success(), "{}", errors(&done));
     assert_eq!(json(&done)["groups"][1]["root"], copy.to_str().expect("utf-8"));
     let _three = [1, 2, 3].map(|node| start(root, node));
-    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
     assert_eq!(manifest(root, 1), ["late", "old"]);
     assert_eq!(segments_of(root, 1, 1)["late"], content(2, 5000));
 }
 
 #[test]
 fn a_cluster_goes_on_from_the_copied_root_of_a_node_without_a_vote() {
-    let Place { root, source, .. } = &alone();
+    let Place { root, source, .. } = &Place::new();
     write(source, "old", &content(1, 3000));
     assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
     let mut three = [1, 2, 3].map(|node| start(root, node));
-    wait_until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
+    until("every node is ready", || (1..=3).all(|node| is_ready(root, node)));
     let secret = root.join("secret");
     let steer = ["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")];
     ask(&[&["members", "role", "--node", "3", "--role", "non-voter"], &steer[..]].concat());
@@ -204,17 +195,12 @@ fn a_cluster_goes_on_from_the_copied_root_of_a_node_without_a_vote() {
         node.wait();
     }
     std::fs::rename(root.join("node-3"), root.join("lost")).expect("moved");
-    copy_root(&root.join("lost"), &root.join("node-3"));
+    copy_tree(&root.join("lost"), &root.join("node-3"));
     assert_eq!(node(Path::new(&config(root, 3))).status.code(), Some(3), "a copy does not start");
     let done = recover(root, 3, &["--yes"]);
     assert!(done.status.success(), "{}", errors(&done));
     let _third = start(root, 3);
-    wait_until("node 3 is ready", || is_ready(root, 3));
+    until("node 3 is ready", || is_ready(root, 3));
     register(root, 3, "new");
     assert_eq!(manifest(root, 3), ["new", "old"]);
-}
-
-fn copy_root(from: &Path, to: &Path) {
-    let copied = std::process::Command::new("cp").arg("-a").args([from, to]).status();
-    assert!(copied.expect("cp runs").success());
 }

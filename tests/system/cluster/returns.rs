@@ -3,14 +3,13 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::{Command, Output};
-use std::time::Duration;
+use std::process::Output;
 
-use crate::bench::alone;
 use crate::cluster::fleet::{Fleet, loopback};
-use support::binary::{content, errors, write};
+use crate::processes::Place;
+use support::binary::{content, copy_tree, errors, write};
+use support::wait::PATIENCE;
 
-const WITHIN: Duration = Duration::from_secs(20);
 const BYTES: usize = 30_000;
 
 /// State in which the disk of node 3 comes back.
@@ -31,13 +30,8 @@ fn name(number: u64) -> String {
 fn write_segments(fleet: &Fleet, at: u64, numbers: std::ops::RangeInclusive<u64>) {
     for number in numbers {
         write(&fleet.segments(at), &name(number), &content(number, BYTES));
-        fleet.register(at, &name(number), WITHIN).unwrap_or_else(|error| panic!("{number}: {error:?}"));
+        fleet.register(at, &name(number), PATIENCE).unwrap_or_else(|error| panic!("{number}: {error:?}"));
     }
-}
-
-fn copy(from: &Path, to: &Path) {
-    let copied = Command::new("cp").arg("-a").args([from, to]).status().expect("cp runs");
-    assert!(copied.success());
 }
 
 /// Flips a bit, and puts the file's time back.
@@ -63,7 +57,7 @@ fn is_read(output: &Output, number: u64) -> bool {
 }
 
 fn comes_back(disk: Disk) {
-    let place = alone();
+    let place = Place::new();
     let addresses = loopback(3);
     let mut fleet = Fleet::new(&place.root, &addresses);
     fleet.found();
@@ -72,7 +66,7 @@ fn comes_back(disk: Disk) {
     if disk == Disk::Older {
         fleet.wait("node 3 has them", |fleet| fleet.segments(3).join(name(60)).exists());
         fleet.stop(3);
-        copy(&home, &place.root.join("older"));
+        copy_tree(&home, &place.root.join("older"));
         fleet.start(3);
     }
     write_segments(&fleet, 1, 61..=100);
@@ -95,7 +89,7 @@ fn comes_back(disk: Disk) {
             let config = fs::read(home.join("node.toml")).expect("there");
             fs::remove_dir_all(&home).expect("removed");
             if disk == Disk::Older {
-                copy(&place.root.join("older"), &home);
+                copy_tree(&place.root.join("older"), &home);
             }
             write(&home, "node.toml", &config);
         }
@@ -129,21 +123,25 @@ fn comes_back(disk: Disk) {
 }
 
 #[test]
-fn n1_a_removed_node_comes_back_with_its_disk() {
+#[ignore = "long tier"]
+fn long_n1_a_removed_node_comes_back_with_its_disk() {
     comes_back(Disk::Kept);
 }
 
 #[test]
-fn n1_a_removed_node_comes_back_with_a_rotten_segment() {
+#[ignore = "CI tier"]
+fn slow_n1_a_removed_node_comes_back_with_a_rotten_segment() {
     comes_back(Disk::Rotten);
 }
 
 #[test]
-fn n1_a_removed_node_comes_back_with_an_empty_disk() {
+#[ignore = "CI tier"]
+fn slow_n1_a_removed_node_comes_back_with_an_empty_disk() {
     comes_back(Disk::Lost);
 }
 
 #[test]
-fn n1_a_removed_node_comes_back_with_an_older_copy_of_its_disk() {
+#[ignore = "long tier"]
+fn long_n1_a_removed_node_comes_back_with_an_older_copy_of_its_disk() {
     comes_back(Disk::Older);
 }

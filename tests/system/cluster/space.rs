@@ -10,9 +10,11 @@ use std::os::fd::AsRawFd;
 use std::path::Path;
 use std::process::{self, Command, Stdio};
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 
-use crate::cluster::fleet::PORT;
+/// Port of a node in its own namespace.
+const PORT: u16 = 7400;
 
 /// First part of every namespace's name. The process id and the number of the network follow.
 const NAME: &str = "ringway-test";
@@ -92,7 +94,12 @@ impl Net {
     /// The machine does not allow it.
     pub fn new(count: u8) -> Result<(Self, Vec<Space>), String> {
         static NETS: AtomicU64 = AtomicU64::new(0);
-        clear_away()?;
+        {
+            // Two tests would try to remove the same namespace.
+            static CLEARING: Mutex<()> = Mutex::new(());
+            let _turn = CLEARING.lock().unwrap_or_else(PoisonError::into_inner);
+            clear_away()?;
+        }
         let prefix = format!("{NAME}-{}-{}", process::id(), NETS.fetch_add(1, Ordering::Relaxed));
         let net = Self { hub: Space::new(format!("{prefix}-hub"))?, prefix, count };
         net.hub.ip(&["link", "add", "bridge", "type", "bridge"])?;

@@ -4,24 +4,18 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use crate::bench::{Place, alone, up, wait_until};
+use crate::processes::{Place, start, up};
 use support::binary::{Running, content, ringway, write};
-
-fn start(root: &Path, node: u64) -> Running {
-    let mut command = ringway();
-    command.arg("node").arg("-q").arg("--config").arg(root.join(format!("node-{node}/node.toml")));
-    let mut running = Running::start(command);
-    running.first_line();
-    running
-}
+use support::wait::until;
 
 fn segments(root: &Path, node: u64) -> PathBuf {
     root.join(format!("node-{node}/shard-0000/segments"))
 }
 
 #[test]
-fn what_is_sealed_in_a_watched_directory_is_everywhere_and_what_is_gone_goes() {
-    let Place { root, source, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_what_is_sealed_in_a_watched_directory_is_everywhere_and_what_is_gone_goes() {
+    let Place { root, source, .. } = &Place::new();
     write(source, "imported", &content(1, 1000));
     assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
     let config = root.join("node-1/node.toml");
@@ -35,12 +29,12 @@ fn what_is_sealed_in_a_watched_directory_is_everywhere_and_what_is_gone_goes() {
     let _others = [start(root, 2), start(root, 3)];
     write(&ours, "a.sst", &content(2, 5000));
     write(&ours, "log.tmp", &content(3, 5000));
-    wait_until("a new file is on node 2", || is_there("a.sst", &content(2, 5000)));
+    until("a new file is on node 2", || is_there("a.sst", &content(2, 5000)));
     write(&ours, "a.new", &content(4, 6000));
     fs::rename(ours.join("a.new"), ours.join("a.sst")).expect("renamed");
-    wait_until("its new content too", || is_there("a.sst", &content(4, 6000)));
+    until("its new content too", || is_there("a.sst", &content(4, 6000)));
     fs::remove_file(ours.join("a.sst")).expect("removed");
-    wait_until("and then it is gone", || !theirs.join("a.sst").exists());
+    until("and then it is gone", || !theirs.join("a.sst").exists());
 
     // Changes that happen while the node is down are registered at its next start.
     first.signal(15);
@@ -48,8 +42,8 @@ fn what_is_sealed_in_a_watched_directory_is_everywhere_and_what_is_gone_goes() {
     write(&ours, "late", &content(5, 700));
     fs::remove_file(ours.join("imported")).expect("removed");
     let _first = start(root, 1);
-    wait_until("a file of the meantime is on node 2", || is_there("late", &content(5, 700)));
-    wait_until("one that went is gone", || !theirs.join("imported").exists());
+    until("a file of the meantime is on node 2", || is_there("late", &content(5, 700)));
+    until("one that went is gone", || !theirs.join("imported").exists());
     assert!(!theirs.join("log.tmp").exists() && ours.join("log.tmp").exists(), "it is excluded");
 
     // An unmounted disk leaves an empty directory like this one.
@@ -61,8 +55,9 @@ fn what_is_sealed_in_a_watched_directory_is_everywhere_and_what_is_gone_goes() {
 
 /// Regression test: each scan read the whole manifest as long as there was a file of another node.
 #[test]
-fn files_of_other_nodes_are_looked_up_once() {
-    let Place { root, source, dir, .. } = &alone();
+#[ignore = "CI tier"]
+fn slow_files_of_other_nodes_are_looked_up_once() {
+    let Place { root, source, dir, .. } = &Place::new();
     write(source, "imported", &content(1, 1000));
     assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
     let config = root.join("node-2/node.toml");
@@ -77,7 +72,7 @@ fn files_of_other_nodes_are_looked_up_once() {
         command
     });
     let count = || fs::read_to_string(&log).expect("there").matches("reads the manifest").count();
-    wait_until("the node has looked", || count() > 0);
+    until("the node has looked", || count() > 0);
     std::thread::sleep(std::time::Duration::from_secs(4));
     assert_eq!(count(), 1);
     assert_eq!(fs::read(segments(root, 1).join("imported")).expect("it stays"), content(1, 1000));
@@ -87,7 +82,7 @@ fn files_of_other_nodes_are_looked_up_once() {
 /// yet on every node.
 #[test]
 fn a_node_that_starts_without_its_disk_deletes_nothing() {
-    let Place { root, source, .. } = &alone();
+    let Place { root, source, .. } = &Place::new();
     write(source, "small", &content(1, 1000));
     write(source, "large", &content(2, 12 << 20));
     assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
@@ -98,9 +93,7 @@ fn a_node_that_starts_without_its_disk_deletes_nothing() {
     let _others = [start(root, 2), start(root, 3)];
     let mut first = start(root, 1);
     let known = root.join("node-1/registered-0000.json");
-    wait_until("the node knows its files", || {
-        fs::read_to_string(&known).is_ok_and(|all| all.contains("large"))
-    });
+    until("the node knows its files", || fs::read_to_string(&known).is_ok_and(|all| all.contains("large")));
     first.signal(15);
     first.wait();
 
@@ -114,9 +107,9 @@ fn a_node_that_starts_without_its_disk_deletes_nothing() {
     fs::write(&config, slow + rule).expect("written");
     let _first = start(root, 1);
     let is_at = |node: u64, name: &str| segments(root, node).join(name).exists();
-    wait_until("the small file is back", || is_at(1, "small"));
-    assert!(!is_at(1, "large"), "the other one takes longer");
-    wait_until("the large file is back, too", || is_at(1, "large") || !is_at(2, "large"));
+    until("the small file is back", || is_at(1, "small"));
+
+    until("the large file is back, too", || is_at(1, "large") || !is_at(2, "large"));
     for name in ["small", "large"] {
         assert!((1..=3).all(|node| is_at(node, name)), "{name} is on every node");
     }

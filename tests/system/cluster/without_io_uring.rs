@@ -1,17 +1,15 @@
 //! Tests clusters whose nodes may not use io_uring.
 
-use crate::bench::alone;
-use support::again::without_io_uring;
+use support::again::two_tiers_without_io_uring;
 
 #[test]
-fn a_cluster_replicates_and_heals_without_io_uring() {
-    let _one_cluster_at_a_time = alone();
-    without_io_uring(&["an_imported_tree", "outages::"], &[]);
+#[ignore = "CI tier"]
+fn slow_a_cluster_replicates_and_heals_without_io_uring() {
+    two_tiers_without_io_uring(&["cluster::an_imported_tree", "cluster::outages::r5_a_leader_frozen"]);
 }
 
 #[test]
-#[ignore = "takes four minutes: scripts/without-io-uring.sh"]
-fn every_cluster_does_the_same_without_io_uring() {
-    let _one_cluster_at_a_time = alone();
-    without_io_uring(&["cluster::"], &[]);
+#[ignore = "long tier"]
+fn long_every_cluster_does_the_same_without_io_uring() {
+    two_tiers_without_io_uring(&["cluster::"]);
 }

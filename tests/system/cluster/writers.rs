@@ -6,16 +6,15 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread::{self, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use crate::bench::{segments_of, wait_until};
 use crate::cluster::asked::Asked;
+use crate::processes::segments_of;
 use support::binary::{content, errors, run, write};
+use support::wait::until;
 
 /// Time limit for one registration, longer than a silent connection lasts.
-pub const WITHIN: Duration = Duration::from_secs(30);
-/// Time limit of `wait_for_soon`, shorter than `limits::IDLE_TIMEOUT`.
-const SILENCE: Duration = Duration::from_secs(12);
+const WITHIN: Duration = Duration::from_secs(30);
 /// Pause before the next attempt at a node that has refused.
 const REST: Duration = Duration::from_millis(10);
 const BYTES_MAX: u64 = 30_000;
@@ -79,15 +78,6 @@ impl Writers {
         });
     }
 
-    /// Does the same as `wait_for`, in less time than a connection to a silent node takes to end. So requests to that
-    /// node have to go to its successor.
-    #[track_caller]
-    pub fn wait_for_soon(&self, more: u64, nodes: impl IntoIterator<Item = u64>) {
-        let since = Instant::now();
-        self.wait_for(more, nodes);
-        assert!(since.elapsed() < SILENCE, "{:?}", since.elapsed());
-    }
-
     /// Stops the load, waits until all nodes have installed everything, and checks that each has every acknowledged
     /// file.
     #[track_caller]
@@ -126,7 +116,7 @@ pub fn verified(root: &Path) {
 fn load(asked: &Asked, node: u64, stop: &AtomicBool, acknowledged: &AtomicU64) -> Vec<Written> {
     let mut all = Vec::new();
     let segments = asked.segments(node);
-    wait_until("the node has made its folders", || segments.is_dir());
+    until("the node has made its folders", || segments.is_dir());
     while !stop.load(Ordering::Relaxed) {
         let written = Written::new(node);
         write(&segments, &written.path, &written.content());

@@ -9,12 +9,13 @@ use std::io::Write;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::{Path, PathBuf};
 use std::process::Output;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 use std::time::Duration;
 
 use super::pulled;
 use support::binary::{content, errors, same, secret, serve};
+use support::seeds::Seeds;
 
 const HISTORIES: u64 = 24;
 const ROUNDS: usize = 5;
@@ -179,13 +180,11 @@ fn history(seed: u64) {
 
 #[test]
 fn no_round_loses_a_file_that_the_source_has_and_the_last_one_makes_both_equal() {
-    let number = |name| std::env::var(name).ok().and_then(|text| text.parse().ok());
-    if let Some(seed) = number("SEED") {
-        return history(seed);
-    }
-    let (next, histories) = (AtomicU64::new(1), number("HISTORIES").unwrap_or(HISTORIES));
+    let seeds = Seeds::two_of(1..=HISTORIES).counted_by("HISTORIES");
+    let (selected, next) = (seeds.selected(), AtomicUsize::new(0));
     let work = || {
-        while let Some(seed) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|seed| *seed <= histories) {
+        while let Some(&seed) = selected.get(next.fetch_add(1, Ordering::Relaxed)) {
+            let _replay = seeds.guard(seed);
             history(seed);
         }
     };

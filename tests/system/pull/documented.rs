@@ -1,10 +1,10 @@
 //! Runs the commands that README and docs/pull.md show, on this machine's loopback device.
 
-use std::net::TcpListener;
 use std::process::Stdio;
-use std::time::{Duration, Instant};
 
 use support::binary::{Running, content, errors, ringway, same, write};
+use support::ports;
+use support::wait::until_or_tell;
 
 /// Returns the commands of the block that begins with `ringway secret new`, without their comments.
 fn commands(page: &str) -> Vec<Vec<String>> {
@@ -23,8 +23,7 @@ fn the_commands_of_both_pages_copy_a_directory() {
         let dir = tempfile::tempdir().expect("a directory");
         let source = dir.path().join("data");
         write(&source, "a/file", &content(1, 300_000));
-        let port =
-            TcpListener::bind("127.0.0.1:0").and_then(|listener| listener.local_addr()).expect("loopback");
+        let port = ports::address();
         let command = |words: &[String]| {
             let mut command = ringway();
             command.current_dir(dir.path()).stdin(Stdio::null()).env("HOME", dir.path());
@@ -39,14 +38,8 @@ fn the_commands_of_both_pages_copy_a_directory() {
         let [secret, serve, pull] = &commands(page)[..] else { panic!("three commands") };
         assert!(command(secret).status().expect("it runs").success());
         let _serving = Running::start(command(serve));
-        let until = Instant::now() + Duration::from_secs(30);
-        loop {
-            let pulled = command(pull).output().expect("it runs");
-            if pulled.status.success() {
-                break;
-            }
-            assert!(Instant::now() < until, "{}", errors(&pulled));
-        }
+        let pulled = || command(pull).output().expect("it runs");
+        until_or_tell("a pull succeeds", || pulled().status.success(), || errors(&pulled()));
         same(&source, &dir.path().join("data-copy"));
     }
 }

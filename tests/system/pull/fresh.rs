@@ -1,38 +1,17 @@
 //! Checks that `serve` always offers the present content of the files, without stale digests and without a restart.
 
 use std::fs::{self, File};
-use std::path::PathBuf;
 
 use super::pulled;
-use support::binary::{Running, content, errors, json, same, secret, serve, write};
+use super::rig::Rig;
+use support::binary::{content, errors, json, same, write};
 
-struct Rig {
-    dir: tempfile::TempDir,
-    source: PathBuf,
-    dest: PathBuf,
-    secret: PathBuf,
-}
-
-impl Rig {
-    fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-        fs::create_dir(&source).expect("made");
-        let secret = secret(dir.path(), "secret");
-        Self { dir, source, dest, secret }
-    }
-
-    fn serve(&self) -> (Running, std::net::SocketAddr) {
-        serve(&self.source, &self.secret, &self.dir.path().join("cache"))
-    }
-
-    /// Writes content of the same size in place, and restores the old mtime.
-    fn rewrite(&self, name: &str, bytes: &[u8]) {
-        let path = self.source.join(name);
-        let old = fs::metadata(&path).and_then(|facts| facts.modified()).expect("it is there");
-        fs::write(&path, bytes).expect("written");
-        File::options().write(true).open(&path).and_then(|file| file.set_modified(old)).expect("ours");
-    }
+/// Writes content of the same size in place, and restores the old mtime.
+fn rewrite(rig: &Rig, name: &str, bytes: &[u8]) {
+    let path = rig.source.join(name);
+    let old = fs::metadata(&path).and_then(|facts| facts.modified()).expect("it is there");
+    fs::write(&path, bytes).expect("written");
+    File::options().write(true).open(&path).and_then(|file| file.set_modified(old)).expect("ours");
 }
 
 /// Regression test: `serve` took the digest of the old content from its cache, and the pull reported that it already
@@ -44,12 +23,12 @@ fn new_content_of_the_same_size_under_an_old_time_arrives() {
     let (mut server, address) = rig.serve();
     assert!(pulled(address, &rig.dest, &rig.secret, &[]).status.success());
     server.kill();
-    rig.rewrite("CURRENT", b"MANIFEST-000009\n");
+    rewrite(&rig, "CURRENT", b"MANIFEST-000009\n");
     let (_server, address) = rig.serve();
     let restarted = pulled(address, &rig.dest, &rig.secret, &[]);
     assert!(restarted.status.success(), "{}", errors(&restarted));
     same(&rig.source, &rig.dest);
-    rig.rewrite("CURRENT", b"MANIFEST-000011\n");
+    rewrite(&rig, "CURRENT", b"MANIFEST-000011\n");
     let running = pulled(address, &rig.dest, &rig.secret, &[]);
     assert!(running.status.success(), "{}", errors(&running));
     same(&rig.source, &rig.dest);

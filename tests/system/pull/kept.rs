@@ -3,14 +3,15 @@
 use std::fs::{self, OpenOptions};
 use std::io::Write;
 use std::os::unix::fs::{PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
 
 use super::pulled;
-use support::binary::{content, errors, files, json, ringway, same, secret, serve, write};
+use super::rig::Rig;
+use support::binary::{content, errors, files, json, ringway, same, write};
 
 /// Appends to a file without a pause until this value is dropped.
 struct Writer {
@@ -39,30 +40,14 @@ impl Drop for Writer {
     }
 }
 
-struct Rig {
-    dir: tempfile::TempDir,
-    source: PathBuf,
-    dest: PathBuf,
-    secret: PathBuf,
-}
-
-impl Rig {
-    /// Creates these files at the source and pulls them once.
-    fn pulled(names: &[&str]) -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-        names.iter().for_each(|name| write(&source, name, &content(name.len() as u64, 300_000)));
-        let secret = secret(dir.path(), "secret");
-        let rig = Self { dir, source, dest, secret };
-        let (_server, address) = rig.serve();
-        let first = pulled(address, &rig.dest, &rig.secret, &[]);
-        assert!(first.status.success(), "{}", errors(&first));
-        rig
-    }
-
-    fn serve(&self) -> (support::binary::Running, std::net::SocketAddr) {
-        serve(&self.source, &self.secret, &self.dir.path().join("cache"))
-    }
+/// Creates these files at the source and pulls them once.
+fn pulled_once(names: &[&str]) -> Rig {
+    let rig = Rig::new();
+    names.iter().for_each(|name| write(&rig.source, name, &content(name.len() as u64, 300_000)));
+    let (_server, address) = rig.serve();
+    let first = pulled(address, &rig.dest, &rig.secret, &[]);
+    assert!(first.status.success(), "{}", errors(&first));
+    rig
 }
 
 /// Regression test: `serve` silently left each of these files out of its list, and the pull deleted the copy. The
@@ -70,7 +55,7 @@ impl Rig {
 #[test]
 fn what_the_source_has_and_does_not_serve_is_never_deleted_and_is_named() {
     let names = ["busy.log", "fifo", "folder/deep/1", "folder/2", "gone", "kept", "link", "secret"];
-    let rig = Rig::pulled(&names);
+    let rig = pulled_once(&names);
     let (source, outside) = (&rig.source, rig.dir.path().join("outside"));
     for name in ["fifo", "gone", "link"] {
         fs::remove_file(source.join(name)).expect("removed");
@@ -111,7 +96,7 @@ fn what_the_source_has_and_does_not_serve_is_never_deleted_and_is_named() {
 /// replica.
 #[test]
 fn a_source_without_any_file_empties_no_replica_unless_told_to() {
-    let rig = Rig::pulled(&["one", "folder/two"]);
+    let rig = pulled_once(&["one", "folder/two"]);
     let before = files(&rig.dest);
     fs::rename(&rig.source, rig.dir.path().join("unmounted")).expect("moved");
     fs::create_dir(&rig.source).expect("made");
@@ -133,14 +118,13 @@ fn a_source_without_any_file_empties_no_replica_unless_told_to() {
 /// A file that existed before the first pull and had the content of the source was once deleted with `--delete`.
 #[test]
 fn a_file_that_no_pull_created_is_updated_with_the_source_and_stays_when_the_source_drops_it() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
+    let rig = Rig::new();
     for name in ["mine", "changed", "theirs"] {
-        write(&source, name, &content(1, 300_000));
+        write(&rig.source, name, &content(1, 300_000));
     }
-    write(&dest, "mine", &content(1, 300_000));
-    write(&dest, "changed", &content(1, 300_000));
-    let rig = Rig { secret: secret(dir.path(), "secret"), dir, source, dest };
+    write(&rig.dest, "mine", &content(1, 300_000));
+    write(&rig.dest, "changed", &content(1, 300_000));
+
     let pull = |more: &[&str]| {
         let (_server, address) = rig.serve();
         let done = pulled(address, &rig.dest, &rig.secret, more);

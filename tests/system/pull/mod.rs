@@ -8,6 +8,7 @@ mod fresh;
 mod kept;
 mod ordinary;
 mod plain;
+mod rig;
 mod without_io_uring;
 
 use std::fs;
@@ -18,11 +19,30 @@ use std::process::Output;
 use std::thread;
 use std::time::Duration;
 
-use support::binary::{awkward_tree, content, errors, json, pull, run, same, secret, serve, write};
+use support::binary::{Running, awkward_tree, content, errors, json, pull, run, same, secret, serve, write};
+use support::ports;
+use support::wait::until;
 
 /// Runs `ringway pull` until it ends.
 fn pulled(address: SocketAddr, dest: &Path, secret: &Path, more: &[&str]) -> Output {
     pull(address, dest, secret, more).arg("-q").output().expect("the binary runs")
+}
+
+/// Returns the number of files that pulls have begun and not landed.
+fn staged(dest: &Path) -> usize {
+    fs::read_dir(dest.join(".ringway/staging")).map_or(0, Iterator::count)
+}
+
+/// Size of a file for `kill_in_the_middle`, whose pull would need minutes for it.
+const LARGE: usize = 48 << 20;
+
+/// Starts a slow pull, and kills it when it has begun to write a file.
+fn kill_in_the_middle(address: SocketAddr, dest: &Path, secret: &Path) {
+    let mut running = Running::start(pull(address, dest, secret, &["-q", "--limit", "200K"]));
+    until("the pull has begun", || staged(dest) > 0);
+    // The chunks of the limit's burst may arrive in this time. The tests hold for any number of them.
+    thread::sleep(Duration::from_millis(80));
+    running.kill();
 }
 
 #[test]
@@ -125,7 +145,8 @@ fn what_a_kill_has_left_in_staging_of_a_file_that_stands_stands_for_no_other_fil
 
 /// Regression test: if more files could not be fetched than a plan holds, a pull requested them forever.
 #[test]
-fn more_files_that_cannot_land_than_a_plan_holds_end_a_pull_and_keep_none_of_the_others_away() {
+#[ignore = "CI tier"]
+fn slow_more_files_that_cannot_land_than_a_plan_holds_end_a_pull_and_keep_none_of_the_others_away() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     for number in 0..1100 {
@@ -146,19 +167,15 @@ fn more_files_that_cannot_land_than_a_plan_holds_end_a_pull_and_keep_none_of_the
 fn p4_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-    let bytes = 192 << 20;
-    write(&source, "large", &content(7, bytes));
+    write(&source, "large", &content(7, LARGE));
     let secret = secret(dir.path(), "secret");
     let (_server, address) = serve(&source, &secret, &dir.path().join("cache"));
-    let command = pull(address, &dest, &secret, &["-q"]);
-    let mut running = support::binary::Running::start(command);
-    thread::sleep(Duration::from_millis(80));
-    running.kill();
+    kill_in_the_middle(address, &dest, &secret);
     assert!(!dest.join("large").exists(), "nothing unfinished has a final name");
     let report = json(&pulled(address, &dest, &secret, &[]));
     same(&source, &dest);
     let (fetched, reused) = (&report["bytes_fetched"], &report["bytes_reused"]);
-    assert_eq!(fetched.as_u64().expect("a count") + reused.as_u64().expect("a count"), bytes as u64);
+    assert_eq!(fetched.as_u64().expect("a count") + reused.as_u64().expect("a count"), LARGE as u64);
 }
 
 /// Regression test: a staged file kept its id and its place. When the old content returned to the source, it could not
@@ -167,24 +184,15 @@ fn p4_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
 fn what_an_interrupted_pull_left_of_content_that_went_and_came_back_is_in_nobodys_way() {
     let dir = tempfile::tempdir().expect("a directory");
     let source = dir.path().join("source");
-    let large = content(7, 192 << 20);
+    let large = content(7, LARGE);
     let secret = secret(dir.path(), "secret");
     let cache = dir.path().join("cache");
-    let staging = |dest: &Path| {
-        let names = fs::read_dir(dest.join(".ringway/staging")).map(|names| names.count());
-        names.unwrap_or_default()
-    };
+
     write(&source, "file", &large);
     let (mut server, address) = serve(&source, &secret, &cache);
-    let interrupted = (1..=12).map(|try_number| {
-        let dest = dir.path().join(format!("dest-{try_number}"));
-        let mut running = support::binary::Running::start(pull(address, &dest, &secret, &["-q"]));
-        thread::sleep(Duration::from_millis(15 * try_number));
-        running.kill();
-        dest
-    });
-    let dest = interrupted.into_iter().find(|dest| staging(dest) > 0 && !dest.join("file").exists());
-    let dest = dest.expect("one of them was in the middle");
+    let dest = dir.path().join("dest");
+    kill_in_the_middle(address, &dest, &secret);
+    assert!(staged(&dest) > 0 && !dest.join("file").exists());
     for bytes in [&content(8, 1000), &large] {
         server.kill();
         write(&source, "file", bytes);
@@ -193,7 +201,7 @@ fn what_an_interrupted_pull_left_of_content_that_went_and_came_back_is_in_nobody
         let done = pulled(address, &dest, &secret, &[]);
         assert!(done.status.success(), "{} bytes: {}", bytes.len(), errors(&done));
         same(&source, &dest);
-        assert_eq!(staging(&dest), 0, "nothing is left of what nobody wants");
+        assert_eq!(staged(&dest), 0, "nothing is left of what nobody wants");
     }
 }
 
@@ -233,7 +241,7 @@ fn bad_input_gets_its_exit_code_and_a_clear_line() {
     write(dir.path(), "plain", b"a file");
     let file = pulled(address, &dir.path().join("plain"), &good, &[]);
     assert!(!file.status.success() && errors(&file).contains("plain"), "{}", errors(&file));
-    let nobody = pulled(SocketAddr::from(([127, 0, 0, 1], 1)), &dest, &good, &[]);
+    let nobody = pulled(ports::address(), &dest, &good, &[]);
     assert_eq!(nobody.status.code(), Some(6), "{}", errors(&nobody));
     let usage = run(&["pull"]);
     assert_eq!(usage.status.code(), Some(2));

@@ -3,40 +3,21 @@
 
 use std::fs::{self, File};
 use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::{Command, Output};
 use std::time::{Duration, UNIX_EPOCH};
 
 use super::pulled;
-use support::binary::{Running, content, errors, json, same, secret, serve, write};
+use super::rig::Rig;
+use support::binary::{content, copy_tree, errors, json, program, same, write};
 
-struct Rig {
-    dir: tempfile::TempDir,
-    source: PathBuf,
-    dest: PathBuf,
-    secret: PathBuf,
-}
-
-impl Rig {
-    fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
-        let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
-        fs::create_dir(&source).expect("made");
-        let secret = secret(dir.path(), "secret");
-        Self { dir, source, dest, secret }
-    }
-
-    fn serve(&self) -> (Running, std::net::SocketAddr) {
-        serve(&self.source, &self.secret, &self.dir.path().join("cache"))
-    }
-
-    #[track_caller]
-    fn pull(&self, address: std::net::SocketAddr) -> serde_json::Value {
-        let done = pulled(address, &self.dest, &self.secret, &[]);
-        assert!(done.status.success(), "{}", errors(&done));
-        same(&self.source, &self.dest);
-        json(&done)
-    }
+/// Pulls, checks that the copy equals the source, and returns the report.
+#[track_caller]
+fn pull_all(rig: &Rig, address: std::net::SocketAddr) -> serde_json::Value {
+    let done = pulled(address, &rig.dest, &rig.secret, &[]);
+    assert!(done.status.success(), "{}", errors(&done));
+    same(&rig.source, &rig.dest);
+    json(&done)
 }
 
 /// Regression test: a name with a colon was left out, and if it was a folder's, so was the whole folder. The file of
@@ -52,7 +33,7 @@ fn names_with_a_colon_and_times_that_do_not_fit_are_carried() {
     // Some file systems cannot store this time.
     let _clamped = set("far", UNIX_EPOCH + Duration::new(20_000_000_000, 1));
     let (_server, address) = rig.serve();
-    assert_eq!(rig.pull(address)["skipped"], 0);
+    assert_eq!(pull_all(&rig, address)["skipped"], 0);
 }
 
 /// Regression test: new files had mode 0600 whatever the umask was, and an update reset the mode that a user had set.
@@ -64,7 +45,7 @@ fn modes_follow_the_umask_and_an_update_keeps_them() {
     let pull = || -> Output {
         let line = format!(
             "umask 027; exec {} pull {address} {} --secret-file {} -q",
-            env!("CARGO_BIN_EXE_ringway"),
+            program().display(),
             rig.dest.display(),
             rig.secret.display()
         );
@@ -91,7 +72,7 @@ fn a_sparse_file_stays_sparse() {
         file.set_len(bytes).expect("ours");
     }
     let (_server, address) = rig.serve();
-    rig.pull(address);
+    pull_all(&rig, address);
     for name in ["database", "odd"] {
         let blocks = |dir: &Path| fs::metadata(dir.join(name)).expect("there").blocks() * 512;
         let (theirs, ours) = (blocks(&rig.source), blocks(&rig.dest));
@@ -155,7 +136,7 @@ fn a_folder_that_is_a_mount_point_is_filled_and_served_on() {
     let line = "mount -t tmpfs none \"$1/disk\" || exit 77; \"$0\" pull \"$2\" \"$1\" --secret-file \"$3\" -q && \
         \"$0\" pull \"$2\" \"$1\" --secret-file \"$3\" -q && cat \"$1/disk/file\" && ls -A \"$1/disk/.ringway/part\"";
     let mut command = Command::new("unshare");
-    command.args(["--mount", "sh", "-c", line, env!("CARGO_BIN_EXE_ringway")]);
+    command.args(["--mount", "sh", "-c", line]).arg(program());
     let done = command.arg(&rig.dest).arg(address.to_string()).arg(&rig.secret).output();
     let Some(done) =
         done.ok().filter(|done| !errors(done).contains("unshare") && done.status.code() != Some(77))
@@ -175,11 +156,10 @@ fn a_replica_that_was_copied_is_recognised_by_its_content() {
         write(&rig.source, name, &content(name.len() as u64, 2_000_000));
     }
     let (_server, address) = rig.serve();
-    rig.pull(address);
+    pull_all(&rig, address);
     for (name, keeps_state) in [("with-state", true), ("without", false)] {
         let copy = rig.dir.path().join(name);
-        let copied = Command::new("cp").arg("-a").arg(&rig.dest).arg(&copy).status().expect("it runs");
-        assert!(copied.success());
+        copy_tree(&rig.dest, &copy);
         if !keeps_state {
             fs::remove_dir_all(copy.join(".ringway")).expect("removed");
         }
@@ -192,8 +172,7 @@ fn a_replica_that_was_copied_is_recognised_by_its_content() {
         assert_eq!(aside, 2, "{name}: the damaged file, and why");
     }
     let moved = rig.dir.path().join("moved");
-    let copied = Command::new("cp").arg("-a").arg(&rig.dest).arg(&moved).status().expect("it runs");
-    assert!(copied.success());
+    copy_tree(&rig.dest, &moved);
     fs::remove_file(rig.source.join("gone")).expect("removed");
     let done = pulled(address, &moved, &rig.secret, &["--delete"]);
     assert_eq!(json(&done)["removed"], 1, "a copied replica still knows what a pull created");
@@ -209,17 +188,17 @@ fn a_version_that_came_by_another_way_is_neither_fetched_nor_kept_twice() {
         write(&rig.source, name, &content(1, bytes));
     }
     let (_server, address) = rig.serve();
-    rig.pull(address);
+    pull_all(&rig, address);
     for (name, bytes) in [("longer", 2_300_000), ("as-long", 1_500_000)] {
         write(&rig.source, name, &content(2, bytes));
         write(&rig.dest, name, &content(2, bytes));
     }
-    assert_eq!(rig.pull(address)["bytes_fetched"], 0);
+    assert_eq!(pull_all(&rig, address)["bytes_fetched"], 0);
     let aside = fs::read_dir(rig.dest.join(".ringway/quarantine")).expect("made").count();
     assert_eq!(aside, 0, "nothing is set aside");
     let lists = fs::read_dir(rig.dest.join(".ringway/digests")).expect("made").count();
     assert_eq!(lists, 2, "one list of chunks for each file");
-    assert_eq!(rig.pull(address)["bytes_fetched"], 0, "both are recorded as what they are");
+    assert_eq!(pull_all(&rig, address)["bytes_fetched"], 0, "both are recorded as what they are");
 }
 
 /// Regression test: each round copied the earlier copies too, which gave backup/backup/backup.

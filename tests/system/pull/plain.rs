@@ -1,38 +1,15 @@
 //! Tests the output and the errors of commands that need no cluster.
 
 use std::fs::{self, File, OpenOptions};
+use std::io::Write;
 use std::net::TcpListener;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
-use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::process::Command;
 
-use support::binary::{errors, json, ringway, run, secret, serve, write};
-
-/// Time limit for commands that end quickly.
-const SOON: Duration = Duration::from_secs(20);
-
-/// Runs a command until it ends. Fails if it takes longer than `SOON`.
-#[track_caller]
-fn finished(command: &mut Command) -> Output {
-    let mut child = command.stderr(Stdio::piped()).spawn().expect("the binary runs");
-    let until = Instant::now() + SOON;
-    while child.try_wait().expect("a child").is_none() {
-        if Instant::now() >= until {
-            let _ended_already = child.kill();
-            panic!("{command:?} does not end");
-        }
-        std::thread::sleep(Duration::from_millis(5));
-    }
-    child.wait_with_output().expect("it has ended")
-}
-
-#[track_caller]
-fn refused(output: &Output, code: i32, words: &str) {
-    assert_eq!(output.status.code(), Some(code), "{}", errors(output));
-    assert!(errors(output).contains(words), "{words:?} is not in: {}", errors(output));
-    assert!(!errors(output).contains("panicked"), "{}", errors(output));
-}
+use crate::processes::{finish, finish_unread};
+use support::binary::{errors, json, refused, ringway, run, secret, serve, write};
+use support::wait::until;
 
 fn text(path: &Path) -> &str {
     path.to_str().expect("utf-8")
@@ -48,10 +25,12 @@ fn a_result_that_cannot_be_written_is_a_failure_and_a_reader_that_is_gone_is_non
         [&["digest", text(&file)][..], &["digest", "-o", "json", text(&file)], &["completions", "bash"]]
     {
         let full = OpenOptions::new().write(true).open("/dev/full").expect("it is there");
-        refused(&finished(ringway().args(args).stdout(full)), 1, "standard output");
-        let (reader, writer) = std::io::pipe().expect("a pipe");
+        refused(&finish_unread(ringway().args(args).stdout(full)), 1, "standard output");
+        let (reader, mut writer) = std::io::pipe().expect("a pipe");
         drop(reader);
-        let gone = finished(ringway().args(args).stdout(writer));
+        // A child of another test holds the reading end until it executes its program.
+        until("no process can read", || writer.write(b"\n").is_err());
+        let gone = finish_unread(ringway().args(args).stdout(writer));
         assert!(gone.status.success() && errors(&gone).is_empty(), "{args:?}: {}", errors(&gone));
     }
 }
@@ -60,12 +39,12 @@ fn a_result_that_cannot_be_written_is_a_failure_and_a_reader_that_is_gone_is_non
 fn every_command_has_a_manual_page() {
     let dir = tempfile::tempdir().expect("a directory");
     let pages = dir.path().join("new/pages");
-    let output = finished(ringway().arg("man").arg(&pages));
+    let output = finish_unread(ringway().arg("man").arg(&pages));
     assert!(output.status.success(), "{}", errors(&output));
     let page = |name: &str| fs::read_to_string(pages.join(name)).expect(name);
     assert!(page("ringway.1").contains("ringway\\-up(1)"));
     assert!(page("ringway-members-add.1").contains("Address where the other nodes reach it"));
-    refused(&finished(ringway().args(["man", "/proc/none"])), 1, "/proc/none");
+    refused(&finish_unread(ringway().args(["man", "/proc/none"])), 1, "/proc/none");
 }
 
 #[test]
@@ -76,13 +55,8 @@ fn digest_goes_on_after_what_is_no_file_or_not_there() {
     assert!(Command::new("mkfifo").arg(&fifo).status().expect("it runs").success());
     for flat in [&[][..], &["--flat"]] {
         let mut command = ringway();
-        command
-            .arg("digest")
-            .args(flat)
-            .args([&fifo, &missing, &good])
-            .arg("/dev/zero")
-            .stdout(Stdio::piped());
-        let output = finished(&mut command);
+        command.arg("digest").args(flat).args([&fifo, &missing, &good]).arg("/dev/zero");
+        let output = finish(&mut command);
         refused(&output, 1, "fifo: not a regular file");
         refused(&output, 1, "missing: ");
         refused(&output, 1, "/dev/zero: not a regular file");
@@ -110,10 +84,10 @@ fn names_are_looked_up_and_an_address_that_is_taken_is_refused_before_the_digest
     let cache = dir.path().join("none");
     let mut command = ringway();
     command.args(["serve", text(&source), "--listen", &listen, "--secret-file", text(&secret)]);
-    refused(&finished(command.arg("--cache").arg(&cache)), 1, "cannot listen on");
+    refused(&finish_unread(command.arg("--cache").arg(&cache)), 1, "cannot listen on");
     assert!(!cache.exists(), "nothing was digested");
     refused(&run(&["status", "--endpoint", "nowhere"]), 2, "not an address");
-    refused(&run(&["segments", "--endpoint", "127.0.0.1:1", "--limit", "0"]), 2, "--limit");
+    refused(&run(&["segments", "--endpoint", &listen, "--limit", "0"]), 2, "--limit");
 }
 
 #[test]

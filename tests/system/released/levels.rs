@@ -7,15 +7,18 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringway::engine::{
-    BootstrapError, Engine, Event, EventCursor, EventKind, SegmentRef, Shard, Ticket, block_on,
+    BootstrapError, Durability, Engine, Event, EventCursor, EventKind, SegmentRef, Shard, Ticket, block_on,
     verify_segments,
 };
 
 use super::make::{
-    APPEND_BYTES, GROWING, LARGE_BYTES, PATIENCE, PULLED, SECRET, config, content, holds, manifest, never,
-    open, pull_to, seal, served, shard, until,
+    APPEND_BYTES, GROWING, LARGE_BYTES, PULLED, SECRET, config, content, holds, manifest, never, open,
+    pull_to, seal, served, shard,
 };
 use super::unpacked::Unpacked;
+use crate::nodes::patient;
+use support::ports;
+use support::wait::{PATIENCE, until};
 
 const ONE: [&[u8]; 4] = [
     include_bytes!("roots/1/one.roots"),
@@ -92,8 +95,10 @@ fn told(shard: &Shard, mut after: EventCursor, last: &str) -> Vec<String> {
 
 fn register(shard: &Shard, path: &str) {
     seal(shard, path, &content(&format!("{path} 1"), 1000));
-    let done =
-        shard.register(ringway::engine::NewSegment::at(path), Default::default()).wait().expect("committed");
+    let done = shard
+        .register(ringway::engine::NewSegment::at(path), patient(Durability::Committed))
+        .wait()
+        .expect("committed");
     shard.wait_installed(done.index, PATIENCE).wait().expect("installed");
 }
 
@@ -135,6 +140,7 @@ fn opens_whole(packed: &[u8]) {
     // Data that this build has added to the root has to open, too.
     let all = shards.each_ref().map(manifest);
     engine.shut_down();
+    ports::until_free(config(scene.path(), 1, 1).listen);
     let engine = open(config(scene.path(), 1, 1));
     ready(&engine);
     assert_eq!([0, 1].map(|number| manifest(&shard(&engine, number))), all);

@@ -26,7 +26,7 @@ use ringway::ids::{ClusterId, NodeId, ShardId};
 use super::archive::pack;
 
 pub const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-pub const PATIENCE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(120);
 /// Size of a segment with several chunks, the last of them partly filled.
 pub const LARGE_BYTES: usize = 5 * 1024 * 1024 + 77;
 /// Files of the pulled directory, with their sizes.
@@ -79,7 +79,7 @@ pub fn content(name: &str, bytes: usize) -> Vec<u8> {
 }
 
 #[track_caller]
-pub fn until(what: &str, mut done: impl FnMut() -> bool) {
+fn until(what: &str, mut done: impl FnMut() -> bool) {
     let end = Instant::now() + PATIENCE;
     while !done() {
         assert!(Instant::now() < end, "not in time: {what}");

@@ -3,8 +3,9 @@
 //!
 //! Files of a release are written once and never changed. For a new release with new formats or names:
 //! 1. Add the new formats to `make.rs`. Then `scripts/released-roots.sh COMMIT LEVEL` writes `released/roots/LEVEL`.
-//! 2. `RELEASED_NAMES=$PWD/tests/released/reference/LEVEL.txt cargo test --test released -- --ignored write_names`.
-//! 3. `cargo test --test public_api -- --ignored write_listing` lists the public API; its diff shows what vanished.
+//! 2. `RELEASED_NAMES=$PWD/tests/system/released/reference/LEVEL.txt` names the file that
+//!    `cargo test --test system -- --ignored write_names` writes.
+//! 3. `cargo test --test tidy -- --ignored write_listing` lists the public API; its diff shows what vanished.
 
 mod archive;
 mod levels;

@@ -11,15 +11,12 @@ use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::thread;
-use std::time::Duration;
 
 use tempfile::TempDir;
 
 use super::archive::{Inodes, unpack};
-
-/// Time limit, longer than two tests need that fail by their own time limit.
-const TURN_SECONDS_MAX: u32 = 120;
+use support::ports;
+use support::wait::until_some;
 
 /// Scene on this disk. Its nodes have fixed addresses, so only one test on this machine may run it at a time.
 pub struct Unpacked {
@@ -38,11 +35,11 @@ impl Unpacked {
     /// Unpacks a scene with its old inode numbers, as in a copy.
     pub fn copied(packed: &[u8], network: u8) -> (Self, Inodes) {
         let own = SocketAddr::from(([127, 82, network, 100], 7400));
-        let turn = (0..TURN_SECONDS_MAX * 20)
-            .find_map(|_| TcpListener::bind(own).map_err(|_| thread::sleep(Duration::from_millis(50))).ok());
+        let turn = until_some("the scene's addresses are free", || TcpListener::bind(own).ok());
+        (1..=network).for_each(|node| ports::until_free(SocketAddr::from(([127, 82, network, node], 7400))));
         let dir = tempfile::tempdir().expect("a folder");
         let inodes = unpack(packed, dir.path());
-        (Self { dir, _turn: turn.expect("the scene's addresses are free at last") }, inodes)
+        (Self { dir, _turn: turn }, inodes)
     }
 
     pub fn path(&self) -> &Path {

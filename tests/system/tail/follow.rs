@@ -1,7 +1,6 @@
 //! `ringway follow` against a plain node, while an engine in another process appends to the file.
 
 use std::fs;
-use std::net::TcpListener;
 use std::path::Path;
 use std::process::Command;
 
@@ -9,8 +8,9 @@ use ringway::engine::{Engine, NewSegment};
 use ringway::ids::{ClusterId, NodeId, ShardId};
 
 use super::{Log, PATH, patient, records};
-use crate::nodes::until;
 use support::binary::{Running, errors, json, ringway, secret, write};
+use support::ports;
+use support::wait::until;
 
 use ringway::engine::Durability;
 
@@ -44,10 +44,7 @@ fn w3_follow_goes_on_where_it_was_however_often_it_is_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
     let text = fs::read_to_string(secret(dir, "secret")).expect("it was made");
-    let listeners: Vec<_> = (0..5).map(|_| TcpListener::bind("127.0.0.1:0").expect("loopback")).collect();
-    let addresses = listeners.iter().map(|one| one.local_addr().expect("bound").to_string());
-    let addresses: Vec<String> = addresses.collect();
-    drop(listeners);
+    let addresses: Vec<String> = ports::addresses(5).iter().map(ToString::to_string).collect();
     let _others = [node(dir, 2, &addresses), node(dir, 3, &addresses)];
     let mut builder = Engine::builder().cluster(ClusterId([7; 16])).root(dir.join("1")).secret(text.trim());
     for (number, address) in (1..4).zip(&addresses) {

@@ -4,12 +4,13 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use ringway::config::{Rates, TlsMode};
-use ringway::engine::{Access, BootstrapError, Certificates, MemberRole, NewSegment, block_on};
+use ringway::engine::{Access, Certificates, MemberRole, NewSegment, block_on};
 use ringway::ids::{NodeId, ShardId};
 
 use super::{Durability, Log, PATH, patient, read_to, records};
-use crate::nodes::{Nodes, PATIENCE, SECRET, until};
+use crate::nodes::{Nodes, SECRET};
 use support::binary::{errors, run};
+use support::wait::{PATIENCE, until};
 
 /// Appends durable records until a condition holds.
 fn append_until(log: &mut Log, what: &str, mut done: impl FnMut() -> bool) {
@@ -83,8 +84,7 @@ fn w1_a_growing_file_is_copied_over_tls() {
         let certificates = certificates.expect("certificates of this node");
         nodes.open_as(node, |builder| builder.tls(TlsMode::Require, certificates));
     }
-    let founded = nodes.engine(1).bootstrap().wait();
-    assert!(matches!(founded, Ok(()) | Err(BootstrapError::AlreadyFounded)), "{founded:?}");
+    nodes.found();
     let mut log = Log::open(&nodes.shard(2), 0);
     log.append(3000);
     log.durable(3);
@@ -106,7 +106,8 @@ fn w1_a_growing_file_is_copied_over_tls() {
 }
 
 #[test]
-fn p7_a_growing_file_takes_its_part_of_a_limit() {
+#[ignore = "CI tier"]
+fn slow_p7_a_growing_file_takes_its_part_of_a_limit() {
     const RATE: u64 = 4 << 20;
     /// Number of bytes that pass without delay after a pause.
     const BURST: u64 = 2 << 20;
@@ -140,7 +141,8 @@ fn p7_a_growing_file_takes_its_part_of_a_limit() {
 
 /// A replica that lacked a long part of a file began it anew after every broken connection.
 #[test]
-fn a_replica_that_catches_up_goes_on_after_a_broken_connection() {
+#[ignore = "CI tier"]
+fn slow_a_replica_that_catches_up_goes_on_after_a_broken_connection() {
     const OTHER: &str = "fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210";
     const MIB: u64 = 1 << 20;
     let nodes = Nodes::new(2);

@@ -8,12 +8,13 @@ use std::io::Write;
 use std::time::Duration;
 
 use ringway::engine::{
-    ChangeOptions, Durability, Duty, FollowError, Follower, LeaseKind, LeaseMode, LeaseRule, NewSegment,
-    PlanChange, Shard, Tail, TailError, TailOptions, block_on,
+    Durability, Duty, FollowError, Follower, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlanChange, Shard,
+    Tail, TailError, TailOptions, block_on,
 };
 use ringway::ids::{NodeId, ShardId};
 
-use crate::nodes::{Nodes, PATIENCE, patient, until};
+use crate::nodes::{Nodes, patient};
+use support::wait::{PATIENCE, until, until_some};
 
 const PATH: &str = "wal/000001.log";
 
@@ -157,7 +158,7 @@ fn w3_w4_readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_dur
 
     let tails = nodes.shard(3).tails().wait().expect("it runs");
     assert!(tails.tails[0].is_writer && tails.tails[0].replicas.len() == 3, "{tails:?}");
-    second.tail.seal(NewSegment::at(PATH), ChangeOptions::default()).wait().expect("registered");
+    second.tail.seal(NewSegment::at(PATH), patient(Durability::Committed)).wait().expect("registered");
     until("the segment is on all nodes", || {
         (1..=3).all(|node| {
             let shard = nodes.engine(node).shard(ShardId(0)).expect("there is one");
@@ -178,14 +179,21 @@ fn w4_a_writer_ends_with_its_lease_and_with_the_duty_of_its_node() {
         engine.set_lease(LeaseKind::Writer, rule(LeaseMode::Automatic), PATIENCE).wait().is_ok()
     });
     let holder = || (1..=3).find(|node| nodes.engine(*node).primary_writer().is_some());
-    until("a node has the lease", || holder().is_some());
-    let first = holder().expect("there is one");
+    let first = until_some("a node has the lease", holder);
     let next = first % 3 + 1;
     let mut log = Log::open(&nodes.shard(first), 0);
     log.append(10);
     log.durable(2);
-    let refused = nodes.shard(next).open_tail(PATH, TailOptions::default().within(Duration::ZERO)).wait();
-    assert_eq!(refused.err(), Some(TailError::NotHolder { holder: Some(NodeId(first as u64)) }));
+    let refused = || {
+        nodes
+            .shard(next)
+            .open_tail(PATH, TailOptions::default().within(Duration::ZERO))
+            .wait()
+            .expect_err("it lacks the lease")
+    };
+    until("the next node knows the holder", || {
+        refused() == TailError::NotHolder { holder: Some(NodeId(first as u64)) }
+    });
 
     let handed = engine.hand_lease_over(LeaseKind::Writer, Some(NodeId(next as u64)), PATIENCE).wait();
     handed.expect("handed over");

@@ -14,7 +14,8 @@ use ringway::engine::{ActiveFile, ActiveFiles, CaptureMode, Durability, Frozen, 
 use ringway::ids::SegmentId;
 
 use super::engine::LEASE;
-use crate::nodes::{Nodes, patient, until};
+use crate::nodes::{Nodes, patient};
+use support::wait::{SetOnDrop, until};
 
 const CHECKPOINTS: u64 = 40;
 const TABLE_BYTES: usize = 4096;
@@ -176,13 +177,7 @@ fn s6_each_checkpoint_that_a_replica_has_is_a_state_that_the_engine_was_in() {
     let seen: Vec<AtomicU64> = (0..3).map(|_| AtomicU64::new(0)).collect();
     thread::scope(|scope| {
         // A failure anywhere ends the writer and the readers.
-        struct Ends<'a>(&'a AtomicBool);
-        impl Drop for Ends<'_> {
-            fn drop(&mut self) {
-                self.0.store(true, Ordering::Relaxed);
-            }
-        }
-        let _ends = Ends(&database.ends);
+        let _ends = SetOnDrop(&database.ends);
         scope.spawn(|| database.write_forever());
         for node in 1..=3 {
             let (shard, seen, database) = (nodes.shard(node), &seen[node - 1], &database);

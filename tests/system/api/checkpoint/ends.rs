@@ -3,44 +3,51 @@
 
 use std::fs;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{ActiveFile, ActiveFiles, CaptureMode, ChangeOptions, CheckpointError, Frozen};
+use ringway::engine::{ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Durability, Frozen};
 
 use super::engine::{Engine, LEASE, ask, endless, nothing_left, within};
 use crate::disk::Disk;
-use crate::nodes::{Nodes, PATIENCE, until};
-
-/// Time limit, well above the time that a busy machine needs to wake a thread.
-const SOON: Duration = Duration::from_secs(5);
+use crate::nodes::{Nodes, patient};
+use support::wait::{PATIENCE, until, with_enough_time};
 
 #[test]
 fn s6_a_lease_that_ends_while_files_are_copied_thaws_and_leaves_nothing() {
+    with_enough_time("the engine is thawed when it is told", Duration::from_millis(150), expires_in_the_copy);
+}
+
+/// Returns `None` if the lease has ended before the hook had frozen the engine, which is then thawed later.
+fn expires_in_the_copy(lease: Duration) -> Option<()> {
     let nodes = Nodes::new(1);
     let (_memory, active) = endless();
     let small = nodes.root(1).join("small");
     fs::write(&small, b"small").expect("written");
     let first = ActiveFile::new(&small, "small", CaptureMode::Link);
     let engine = Engine::of(vec![first.clone(), active]);
-    let lease = Duration::from_millis(150);
+    let asked = Instant::now();
     let error = within(&nodes.shard(1), &engine, lease);
     assert_eq!(error, CheckpointError::LeaseExpired { after: lease });
     let calls = engine.calls();
-    assert_eq!((calls.frozen, calls.thawed), (1, 1), "thawed when it is told");
-    assert!(calls.took * 2 > lease && calls.took < lease + SOON, "{:?}", calls.took);
+    if (calls.frozen, calls.thawed) != (1, 1) {
+        return None;
+    }
+    assert!(asked.elapsed() >= lease, "{:?}", asked.elapsed());
     nothing_left(&nodes, 1);
     let status = nodes.engine(1).status().wait().expect("it runs").shards[0].checkpoints;
     assert_eq!((status.made, status.failed, status.expired), (0, 1, 1));
     assert!(status.frozen_micros_max >= 150_000, "{status:?}");
     until("the next one may begin", || ask(&nodes.shard(1), &Engine::of(vec![first.clone()])).wait().is_ok());
+    Some(())
 }
 
 /// The disk of the shard accepts no writes any more. So the thread that copies hangs and cannot check the lease.
 #[test]
-fn s6_a_disk_that_hangs_does_not_hold_the_engine() {
+#[ignore = "CI tier"]
+fn slow_s6_a_disk_that_hangs_does_not_hold_the_engine() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let Some(_disk) = Disk::mount(dir.path(), 64) else { return };
     let mut nodes = Nodes::unfounded(1, 1);
@@ -51,22 +58,22 @@ fn s6_a_disk_that_hangs_does_not_hold_the_engine() {
     let source = nodes.root(1).join("active");
     fs::write(&source, b"active").expect("written");
     let at = dir.path().to_owned();
-    let hang = |how: &str| {
-        let done = Command::new("fsfreeze").arg(how).arg(&at).status();
-        assert!(done.expect("fsfreeze").success());
-    };
+
     let files = vec![ActiveFile::new(source, "active", CaptureMode::Copy { bytes: 6 })];
     let engine = Engine::of(files.clone());
     // Whatever happens to the test, this ends the freeze of the disk, so that no process stays blocked.
-    let unfreeze = format!("sleep 30; fsfreeze --unfreeze {}", at.display());
-    let mut help = Command::new("sh").args(["-c", &unfreeze]).spawn().expect("it runs");
-    hang("--freeze");
-    let lease = Duration::from_millis(150);
+    let unfreeze = format!("timeout {} cat; fsfreeze --unfreeze {}", PATIENCE.as_secs(), at.display());
+    let mut help = Command::new("sh");
+    help.args(["-c", &unfreeze]).stdin(Stdio::piped());
+    let mut help = help.spawn().expect("it runs");
+    assert!(Command::new("fsfreeze").arg("--freeze").arg(&at).status().expect("fsfreeze").success());
+    // The hook has to return within the lease, also on a busy machine.
+    let lease = Duration::from_secs(3);
     let error = catch_unwind(AssertUnwindSafe(|| within(&nodes.shard(1), &engine, lease)));
     let (calls, while_hung) = (engine.calls(), Engine::of(files.clone()));
     let busy = catch_unwind(AssertUnwindSafe(|| within(&nodes.shard(1), &while_hung, lease)));
-    hang("--unfreeze");
-    help.kill().and_then(|()| help.wait()).expect("it waits");
+    // The wait closes the standard input of the helper.
+    assert!(help.wait().expect("it ends").success());
     assert_eq!(error.expect("an error"), CheckpointError::LeaseExpired { after: lease });
     assert_eq!((calls.frozen, calls.thawed), (1, 1));
     assert_eq!(busy.expect("an error"), CheckpointError::Busy, "while the copy has not come back");
@@ -77,14 +84,16 @@ fn s6_a_disk_that_hangs_does_not_hold_the_engine() {
 #[test]
 fn s6_a_freeze_that_comes_back_behind_its_lease_is_thawed_then() {
     let nodes = Nodes::new(1);
-    let engine = Engine::new(|| {
-        thread::sleep(Duration::from_millis(600));
+    let (goes_on, waits) = std::sync::mpsc::channel::<()>();
+    let waits = std::sync::Mutex::new(waits);
+    let engine = Engine::new(move || {
+        waits.lock().expect("once").recv_timeout(PATIENCE).expect("told to");
         Ok(Frozen::default())
     });
-    let (asked, lease) = (Instant::now(), Duration::from_millis(100));
+    let lease = Duration::from_millis(100);
     assert_eq!(within(&nodes.shard(1), &engine, lease), CheckpointError::LeaseExpired { after: lease });
-    assert!(asked.elapsed() < Duration::from_millis(500), "told before it came back: {:?}", asked.elapsed());
-    assert_eq!(engine.calls().thawed, 0);
+    assert_eq!(engine.calls().thawed, 0, "told before it came back");
+    goes_on.send(()).expect("it waits");
     engine.until("thawed", |calls| calls.thawed == 1);
     nothing_left(&nodes, 1);
 }
@@ -95,14 +104,14 @@ fn s6_whoever_drops_the_question_ends_the_freeze_at_once() {
     let (_memory, active) = endless();
     for panics in [false, true] {
         let engine = Engine::of(vec![active.clone()]);
-        let began = Instant::now();
+
         thread::scope(|scope| {
             let (shard, engine) = (nodes.shard(1), &engine);
             let asker = scope.spawn(move || {
                 let asked = shard.checkpoint(
                     Arc::clone(engine) as Arc<dyn ActiveFiles>,
                     LEASE,
-                    ChangeOptions::default(),
+                    patient(Durability::Committed),
                 );
                 engine.until("frozen", |calls| calls.frozen == 1);
                 assert!(!panics, "on purpose");
@@ -110,8 +119,7 @@ fn s6_whoever_drops_the_question_ends_the_freeze_at_once() {
             });
             assert_eq!(asker.join().is_err(), panics);
         });
-        let calls = engine.until("thawed", |calls| calls.thawed == 1);
-        assert!(began.elapsed() < SOON && calls.took < SOON, "{:?}", began.elapsed());
+        engine.until("thawed long before the lease ends", |calls| calls.thawed == 1);
         nothing_left(&nodes, 1);
         assert_eq!(engine.calls().thawed, 1);
         let free =

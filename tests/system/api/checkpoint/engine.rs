@@ -3,17 +3,18 @@
 use std::fs;
 use std::path::Path;
 use std::sync::{Arc, Condvar, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use ringway::engine::{
     ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Checkpointing, Durability, Frozen, Shard,
 };
 use tempfile::TempDir;
 
-use crate::nodes::{Nodes, PATIENCE, patient, until};
+use crate::nodes::{Nodes, patient};
+use support::wait::{NEVER, PATIENCE, until};
 
-/// Lease that is long enough for quick copies.
-pub const LEASE: Duration = Duration::from_secs(20);
+/// Lease that no test waits out.
+pub const LEASE: Duration = NEVER;
 /// Size of a file that no test can copy completely.
 pub const ENDLESS: u64 = 8 << 30;
 
@@ -30,9 +31,6 @@ pub struct Engine {
 pub struct Calls {
     pub frozen: u32,
     pub thawed: u32,
-    began: Option<Instant>,
-    /// Time from the last call of `freeze` to the last call of `thaw`.
-    pub took: Duration,
 }
 
 impl Engine {
@@ -65,7 +63,6 @@ impl ActiveFiles for Engine {
         {
             let mut calls = self.calls.lock().expect("nobody panics with it");
             calls.frozen += 1;
-            calls.began = Some(Instant::now());
         }
         self.changed.notify_all();
         (self.freeze)()
@@ -75,7 +72,6 @@ impl ActiveFiles for Engine {
         {
             let mut calls = self.calls.lock().expect("nobody panics with it");
             calls.thawed += 1;
-            calls.took = calls.began.expect("it was frozen before").elapsed();
         }
         self.changed.notify_all();
     }

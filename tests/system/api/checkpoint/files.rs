@@ -8,7 +8,8 @@ use std::path::PathBuf;
 use ringway::engine::{ActiveFile, CaptureMode, Durability, Frozen};
 
 use super::engine::{Engine, LEASE, ask};
-use crate::nodes::{Nodes, PATIENCE, patient, until};
+use crate::nodes::{Nodes, patient};
+use support::wait::{PATIENCE, until};
 
 /// Writes a file of the engine.
 fn file(nodes: &Nodes, name: &str, content: &[u8]) -> PathBuf {

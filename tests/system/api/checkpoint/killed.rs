@@ -7,7 +7,8 @@ use std::process::{Command, Stdio};
 use ringway::engine::{ActiveFile, CaptureMode};
 
 use super::engine::{Engine, ask, endless, nothing_left};
-use crate::nodes::{Nodes, until};
+use crate::nodes::Nodes;
+use support::wait::until;
 
 const ROOT: &str = "RINGWAY_CHECKPOINT_ROOT";
 

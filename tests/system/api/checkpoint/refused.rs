@@ -14,6 +14,7 @@ use ringway::engine::{
 
 use super::engine::{Engine, LEASE, ask, endless, nothing_left, within};
 use crate::nodes::{Nodes, patient, register, seal};
+use support::wait::until;
 
 #[track_caller]
 fn refused(nodes: &Nodes, frozen: Frozen) -> CheckpointError {
@@ -144,6 +145,10 @@ fn s6_without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_nobody()
     fs::write(&file, b"active").expect("written");
     nodes.leader();
     (2..=3).for_each(|node| nodes.stop(node));
+    // A node that still knows a leader would send the batch, whose outcome is then unknown.
+    until("node 1 knows no leader", || {
+        nodes.engine(1).status().wait().expect("it runs").groups.iter().all(|group| group.leader.is_none())
+    });
     let engine = Engine::of(vec![ActiveFile::new(&file, "active", CaptureMode::Copy { bytes: 6 })]);
     let shard = nodes.shard(1);
     let asked = |durability: ChangeOptions| {
@@ -161,6 +166,6 @@ fn s6_without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_nobody()
     let done = asked(patient(Durability::Landed(3))).expect("the same again");
     assert_eq!(done.committed.landed, 3);
     nodes.stop(1);
-    assert_eq!(asked(ChangeOptions::default()), Err(CheckpointError::Stopped));
+    assert_eq!(asked(patient(Durability::Committed)), Err(CheckpointError::Stopped));
     assert_eq!(engine.calls().frozen, 2);
 }

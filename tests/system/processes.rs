@@ -1,38 +1,41 @@
-//! Starts clusters for the tests, one at a time, and sends them requests from outside.
+//! Starts clusters of processes, and sends them requests from outside.
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::{Read, Seek};
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Output, Stdio};
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use tempfile::TempDir;
 
 use support::binary::{Running, errors, files, json, ringway, run};
+use support::ports;
+use support::wait::until_or_tell;
 
 /// Paths for a test's cluster. Neither the files to import nor the root exist yet.
 pub struct Place {
     pub dir: TempDir,
     pub source: PathBuf,
     pub root: PathBuf,
-    _alone: MutexGuard<'static, ()>,
 }
 
-/// Makes the tests run one cluster at a time. A machine with two cores that runs many clusters is busy with elections.
-pub fn alone() -> Place {
-    static ONE: Mutex<()> = Mutex::new(());
-    let _alone = ONE.lock().unwrap_or_else(PoisonError::into_inner);
-    let dir = tempfile::tempdir().expect("a directory");
-    let (source, root) = (dir.path().join("source"), dir.path().join("root"));
-    Place { dir, source, root, _alone }
+impl Place {
+    pub fn new() -> Self {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (source, root) = (dir.path().join("source"), dir.path().join("root"));
+        Self { dir, source, root }
+    }
 }
 
 /// Returns a `ringway up` command that reports in JSON.
 pub fn up_command(root: &Path, more: &[&str]) -> Command {
     let mut command = ringway();
     command.arg("up").arg("--root").arg(root).args(["-o", "json"]).args(more).stdin(Stdio::null());
+    // Free ports that `up` has found could go to another test between two starts. Three nodes need six.
+    if !more.contains(&"--port") && !config(root, 1).exists() {
+        command.args(["--port", &ports::consecutive(6).to_string()]);
+    }
     command
 }
 
@@ -76,9 +79,29 @@ impl Cluster {
     }
 }
 
+/// Returns the path of a node's configuration file.
+pub fn config(root: &Path, node: u64) -> PathBuf {
+    root.join(format!("node-{node}/node.toml"))
+}
+
+/// Starts a node of a root that `up` has created, and waits until it listens.
+pub fn start(root: &Path, node: u64) -> Running {
+    ports::until_free(setting(root, node, "listen").parse().expect("an address"));
+    let mut command = ringway();
+    command.args(["node", "-q", "--config"]).arg(config(root, node));
+    let mut running = Running::start(command);
+    running.first_line();
+    running
+}
+
+/// Whether a node answers and is ready.
+pub fn is_ready(root: &Path, node: u64) -> bool {
+    run(&["status", "--check", "--endpoint", &admin(root, node)]).status.success()
+}
+
 /// Returns a value of a node's configuration file.
 pub fn setting(root: &Path, node: u64, key: &str) -> String {
-    let text = fs::read_to_string(root.join(format!("node-{node}/node.toml"))).expect("there");
+    let text = fs::read_to_string(config(root, node)).expect("there");
     let line = text.lines().find_map(|line| line.strip_prefix(&format!("{key} = "))).expect("it is set");
     line.trim_matches('"').to_owned()
 }
@@ -96,34 +119,40 @@ pub fn ask(args: &[&str]) -> serde_json::Value {
     json(&output)
 }
 
+/// Runs `ringway node` with a configuration with which it has to end on its own.
 #[track_caller]
-pub fn wait_until(what: &str, done: impl FnMut() -> bool) {
-    wait_or_tell(what, done, String::new);
-}
-
-/// Waits for a condition. If the time is over, the failure includes the text of `why`.
-#[track_caller]
-pub fn wait_or_tell(what: &str, mut done: impl FnMut() -> bool, why: impl FnOnce() -> String) {
-    let until = Instant::now() + Duration::from_secs(60);
-    while !done() {
-        if Instant::now() > until {
-            panic!("not in time: {what}\n{}", why());
-        }
-        thread::sleep(Duration::from_millis(20));
-    }
-}
-
-/// Runs `ringway node` with a configuration with which it has to end on its own. Kills it if it does not.
 pub fn node(config: &Path) -> Output {
-    let mut command = ringway();
-    command.arg("node").arg("--config").arg(config).stdin(Stdio::null()).stderr(Stdio::piped());
-    let mut child = command.stdout(Stdio::null()).spawn().expect("the binary runs");
-    let until = Instant::now() + Duration::from_secs(30);
-    while Instant::now() < until && child.try_wait().expect("it can be asked").is_none() {
-        thread::sleep(Duration::from_millis(20));
-    }
-    let _ended_already = child.kill();
-    child.wait_with_output().expect("it has ended")
+    finish(ringway().arg("node").arg("--config").arg(config).stdin(Stdio::null()))
+}
+
+/// Runs a command until it ends, and returns both of its outputs.
+#[track_caller]
+pub fn finish(command: &mut Command) -> Output {
+    let stdout = tempfile::tempfile().expect("a file");
+    let output = finish_unread(command.stdout(stdout.try_clone().expect("a second handle")));
+    Output { stdout: printed(&stdout), ..output }
+}
+
+/// Runs a command until it ends, and leaves its standard output as it is. Kills a command that hangs.
+#[track_caller]
+pub fn finish_unread(command: &mut Command) -> Output {
+    // The output goes to a file, because a pipe without a reader would block the command.
+    let stderr = tempfile::tempfile().expect("a file");
+    let child = command.stderr(stderr.try_clone().expect("a second handle")).spawn();
+    let child = RefCell::new(child.expect("the binary runs"));
+    let has_ended = || child.borrow_mut().try_wait().expect("a child").is_some();
+    until_or_tell(&format!("{command:?} ends"), has_ended, || {
+        let _ended_meanwhile = child.borrow_mut().kill();
+        String::from_utf8_lossy(&printed(&stderr)).into_owned()
+    });
+    let status = child.into_inner().wait().expect("it has ended");
+    Output { status, stdout: Vec::new(), stderr: printed(&stderr) }
+}
+
+fn printed(mut file: &fs::File) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    file.rewind().and_then(|()| file.read_to_end(&mut bytes)).expect("the file is ours");
+    bytes
 }
 
 /// Returns the processes whose command line contains the path.
