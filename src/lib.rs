@@ -203,7 +203,7 @@ pub mod shard;
 // Row 7: the embedding API.
 pub mod engine;
 
-// Row 8: the embedding API for C.
-#[cfg(feature = "capi")]
+// Row 8: the embedding API for C. Its exported symbols would make the unit tests compile code for the whole engine.
+#[cfg(all(feature = "capi", not(test)))]
 #[expect(unsafe_code, reason = "callers pass pointers")]
 pub mod capi;
