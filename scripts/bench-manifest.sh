@@ -41,7 +41,7 @@ for tool in etcd etcdctl; do [ -n "$(type -P $tool)" ] || missing="$missing $too
 cd "$(dirname "$0")/.."
 # built NAME: prints the path of a benchmark's program.
 built() {
-    cargo bench --quiet --no-run --bench "$1" --message-format=json |
+    cargo bench -p ringway-benches --quiet --no-run --bench "$1" --message-format=json |
         sed -n 's/.*"name":"'"$1"'".*"executable":"\([^"]*\)".*/\1/p' | tail -1
 }
 commits=$(built commits) rival=$(built etcd)

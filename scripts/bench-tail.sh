@@ -34,7 +34,7 @@ cd "$(dirname "$0")/.."
 for folder in /usr/lib/postgresql/*/bin; do PATH=$PATH:$folder; done
 missing=''
 for tool in initdb pg_ctl pg_basebackup pgbench psql; do [ -n "$(type -P $tool)" ] || missing="$missing $tool"; done
-bench=$(cargo bench --quiet --no-run --bench tail --message-format=json |
+bench=$(cargo bench -p ringway-benches --quiet --no-run --bench tail --message-format=json |
     sed -n 's/.*"name":"tail".*"executable":"\([^"]*\)".*/\1/p' | tail -1)
 [ -n "$dir" ] || dir=$(mktemp -d)
 mkdir -p "$dir"

@@ -18,15 +18,15 @@ cd "$scratch/ringway"
 asked=("$@")
 unnoticed=0
 # First check that the tests pass without a break.
-if ! cargo test --features sim --bin ringway --test format --test public_api --test released -- \
-    reference every_ levels a_program >"$scratch/log" 2>&1; then
+if ! { scripts/public-api.sh && cargo test --bin ringway --test sim --test system -- \
+    reference format:: levels every_code; } >"$scratch/log" 2>&1; then
     tail -40 "$scratch/log" >&2
     exit 2
 fi
 printf '| surface | break | test that failed |\n|---|---|---|\n'
 
 # attempt SURFACE BREAK FILE EDIT TEST ARGUMENTS...: makes one break. EDIT is a sed script, ARGUMENTS choose the test's
-# target.
+# target. Without them, the test is that of scripts/public-api.sh.
 attempt() {
     local surface=$1 what=$2 file=$3 edit=$4 test=$5 result=nothing
     shift 5
@@ -36,7 +36,7 @@ attempt() {
         echo "$surface: $file has nothing to break by $edit" >&2
         exit 2
     fi
-    cargo test --features sim "$@" -- --exact "$test" >"$scratch/log" 2>&1 || true
+    if [ $# -eq 0 ]; then scripts/public-api.sh; else cargo test "$@" -- --exact "$test"; fi >"$scratch/log" 2>&1 || true
     # A build that fails proves nothing about the test.
     if grep -qF "test $test ... FAILED" "$scratch/log"; then
         result="\`$test\`"
@@ -49,7 +49,7 @@ attempt() {
 }
 
 attempt API '`Shard::drain` has another name' src/engine/registrar.rs 's/pub fn drain\(/pub fn drain_all(/' \
-    a_program_of_the_last_release_still_compiles --test public_api
+    public_api::a_program_of_the_last_release_still_compiles
 attempt flags '`up --root` is `up --data`' src/cli/args.rs \
     's/long, default_value = "ringway-data"/long = "data", default_value = "ringway-data"/' \
     cli::reference_tests::the_page_has_every_command_with_every_argument --bin ringway
@@ -69,16 +69,16 @@ attempt metrics '`ringway_node_ready` is `ringway_ready`' src/daemon/families/no
 attempt labels '`direction` is `way`' src/daemon/labelled.rs 's/"direction"/"way"/' \
     daemon::reference_tests::the_page_has_every_metric_with_its_labels --bin ringway
 attempt page 'the page and the program lose `/livez` together' docs/reference.md 's|/livez|/alive|' \
-    reference::every_name_of_level_1_is_still_there --test released
+    released::reference::every_name_of_level_1_is_still_there --test system
 attempt frames 'another mark at the start' src/wire/header.rs 's/RWF\\xf1/RWG\\xf1/' \
-    every_frame_is_written_as_its_vector --test format
+    format::every_frame_is_written_as_its_vector --test sim
 attempt log 'another mark at the start of a file' src/raft/log/record.rs 's/RINGLOG/RAFTLOG/' \
-    levels::a_node_with_snapshots_pins_and_events_opens_whole --test released
+    released::levels::a_node_with_snapshots_pins_and_events_opens_whole --test system
 attempt snapshot 'another version, and the former one is not read' src/manifest/format.rs \
     's/SNAPSHOT_VERSION: u16 = 1/SNAPSHOT_VERSION: u16 = 2/' \
-    levels::a_node_with_snapshots_pins_and_events_opens_whole --test released
+    released::levels::a_node_with_snapshots_pins_and_events_opens_whole --test system
 attempt root 'another mark in the file `identity`' src/engine/root/identity.rs 's/RWYIDENT/RWYROOTS/' \
-    levels::a_node_with_snapshots_pins_and_events_opens_whole --test released
+    released::levels::a_node_with_snapshots_pins_and_events_opens_whole --test system
 attempt .ringway 'the folder has another name' src/segment/path.rs 's/"\.ringway"/".ringways"/' \
-    levels::a_pulled_directory_is_not_fetched_again_and_an_interrupted_one_is_completed --test released
+    released::levels::a_pulled_directory_is_not_fetched_again_and_an_interrupted_one_is_completed --test system
 exit "$unnoticed"

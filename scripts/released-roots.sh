@@ -1,24 +1,23 @@
 #!/usr/bin/env bash
-# Writes tests/released/roots/LEVEL/: data of a released commit, made by that commit's own code, for later builds to
+# Writes tests/system/released/roots/LEVEL/: data of a released commit, made by that commit's own code, for later builds to
 # open.
 #
 #   scripts/released-roots.sh COMMIT LEVEL
 #
-# Builds the commit's library and tests/released/make.rs with it. Needs git, cargo, and 127.0.0.0/8 on loopback. The
+# Builds the commit's library and tests/system/released/make.rs with it. Needs git, cargo, and 127.0.0.0/8 on loopback. The
 # files of a release are written once and never change. So run this script for a new release only.
 set -euo pipefail
 [ $# -eq 2 ] || { echo "usage: $0 COMMIT LEVEL" >&2; exit 2; }
 cd "$(dirname "$0")/.."
-out=$PWD/tests/released/roots/$2
+out=$PWD/tests/system/released/roots/$2
 target=${CARGO_TARGET_DIR:-$PWD/target}
 sources=$(mktemp -d)
 trap 'rm -rf "$sources"' EXIT
 git archive "$1" | tar -x -C "$sources"
-mkdir -p "$out" "$sources/tests/released"
-cp tests/released/make.rs tests/released/archive.rs "$sources/tests/released/"
-printf '%s\n' '//! Makes the data of a release.' '#[path = "released/archive.rs"]' 'mod archive;' '#[path = "released/make.rs"]' 'mod make;' \
-    > "$sources/tests/released.rs"
+mkdir -p "$out" "$sources/tests/make_roots/released"
+cp tests/system/released/make.rs tests/system/released/archive.rs "$sources/tests/make_roots/released/"
+printf '%s\n' '//! Makes the data of a release.' 'mod released { mod archive; mod make; }' > "$sources/tests/make_roots/main.rs"
 cd "$sources"
 # Without the daemon cargo builds no binary, so that the target folder keeps the binary of this checkout.
 RELEASED_OUT=$out CARGO_TARGET_DIR=$target \
-    cargo test --no-default-features --test released -- --ignored --exact --nocapture make::make_all
+    cargo test --no-default-features --test make_roots -- --ignored --exact --nocapture released::make::make_all

@@ -17,4 +17,4 @@ if [ ${#lacks[@]} -gt 0 ]; then
 fi
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_LINKER=aarch64-linux-gnu-gcc
 export CARGO_TARGET_AARCH64_UNKNOWN_LINUX_GNU_RUNNER="qemu-aarch64 -L /usr/aarch64-linux-gnu"
-exec cargo test --target "$target" --features sim --lib "${1:-digest}"
+exec cargo test --target "$target" --features sim --package ringway --lib "${1:-digest}"

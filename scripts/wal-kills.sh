@@ -8,4 +8,4 @@
 # the end every node has the same files, with every acknowledged record once and in order.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-cargo run --quiet --features sim --example wal -- "${1:-50}" "${2:-5}"
+cargo run --quiet --profile test --features sim --example wal -- "${1:-50}" "${2:-5}"

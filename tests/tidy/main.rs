@@ -12,6 +12,7 @@ mod openings;
 mod public_api;
 mod released_api;
 mod source;
+mod tiers;
 
 use source::{Source, body_of, close, inline_modules, mentions, name_at, paths_from, words};
 
@@ -373,7 +374,15 @@ fn code_and_kernel_notes_cite_each_other() {
 
 #[test]
 fn every_dependency_has_its_reason() {
-    none(dependencies(&read("Cargo.toml")));
+    for package in [".", "benches", "examples/fjall", "examples/rocksdb", "tests/support"] {
+        let found = dependencies(&read(&format!("{package}/Cargo.toml")));
+        none(found.iter().map(|finding| format!("{package}/{finding}")));
+    }
+}
+
+#[test]
+fn every_ignored_test_runs_in_a_tier() {
+    none(tree().iter().flat_map(tiers::forgotten));
 }
 
 #[test]

@@ -1,0 +1,76 @@
+#!/usr/bin/env bash
+# Runs the long tier: every test with all of its seeds, in parts that take at most 20 minutes on two cores.
+#
+#   scripts/long-tests.sh [PART...]    all parts unless told
+#   scripts/long-tests.sh --list
+#
+# A part that fails does not stop the others. FIRST_SEED and SEEDS choose fresh seeds. As root on Debian, the script
+# installs valgrind, RocksDB and DuckDB for the parts that need them.
+set -euo pipefail
+cd "$(dirname "$0")/.."
+# shellcheck source=scripts/steps.sh
+. scripts/steps.sh
+export RINGWAY_TIER=long
+
+parts='campaigns         simulated clusters under random faults, with changing members and lost logs
+scenes            the other simulated clusters
+layers            simulated disks, connections, transfers and consensus; formats; fuzzing; counts of instructions
+real              unit tests, the kernel, executors, the public API, and the quick and slow tests of real processes
+large             large clusters of real processes
+without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
+engines           fjall, RocksDB, and Parquet with DuckDB'
+
+campaigns=(nodes::campaign:: nodes::churn:: nodes::history:: nodes::compacted::)
+
+# each COMMAND...: runs a command, and notes its failure.
+each() {
+    "$@" || failed+=("$step_name: $*")
+}
+
+run_part() {
+    case $1 in
+        campaigns) each cargo test --test sim -- --include-ignored "${campaigns[@]}" ;;
+        scenes) each cargo test --test sim -- --include-ignored nodes:: "${campaigns[@]/#/--skip=}" ;;
+        layers)
+            each install_debian valgrind
+            each cargo test --test sim -- --include-ignored --skip nodes::
+            ;;
+        real)
+            local programs=(--no-fail-fast --lib --bins --test allocations --test kernel --test system --test tidy)
+            each cargo test --no-run
+            each cargo test "${programs[@]}"
+            each cargo test "${programs[@]}" -- --ignored --test-threads $(($(nproc) * 2)) ::slow_
+            each cargo test --doc
+            each test_executors
+            each scripts/public-api.sh
+            ;;
+        large)
+            each cargo test --test kernel --test system -- --ignored ::long_ --skip without_io_uring --skip parquet::
+            ;;
+        without-io-uring) each cargo test --test system -- --ignored --nocapture without_io_uring::long_ ;;
+        engines)
+            each install_debian librocksdb-dev rocksdb-tools
+            each install_python duckdb
+            each cargo test --test system -- --include-ignored --nocapture parquet::
+            # The tests of fjall run the program that the command above has built.
+            each cargo test --package ringway-fjall-example --package ringway-rocksdb-example -- --nocapture
+            ;;
+    esac
+}
+
+if [ "${1-}" = --list ]; then
+    echo "$parts"
+    exit
+fi
+names=$(cut -d' ' -f1 <<<"$parts")
+chosen=("$@")
+[ $# -gt 0 ] || mapfile -t chosen <<<"$names"
+for part in "${chosen[@]}"; do
+    grep -qxF -- "$part" <<<"$names" || { printf 'no part is named %s; these are:\n%s\n' "$part" "$parts" >&2; exit 2; }
+done
+failed=()
+for part in "${chosen[@]}"; do
+    step "$part"
+    run_part "$part"
+done
+[ ${#failed[@]} -eq 0 ] || { printf 'failed in %s\n' "${failed[@]}" >&2; exit 1; }

@@ -1,0 +1,38 @@
+//! Finds tests that no tier runs. The scripts choose the ignored tests of a tier by the beginning of their names.
+
+use crate::source::{Source, name_at, words};
+
+/// Reasons of `#[ignore]` that name a tier, and the prefixes of its tests.
+const TIERS: [(&str, &str); 2] = [("CI tier", "slow_"), ("long tier", "long_")];
+/// Beginnings of the reasons of other ignored tests: tools for a release, and tests that need another build.
+const OUTSIDE: [&str; 4] = ["writes ", "a part of ", "built without ", "needs the JSON of rustdoc"];
+
+/// Returns the ignored tests whose reason and name do not belong to the same tier.
+pub fn forgotten(source: &Source) -> Vec<String> {
+    let is_forgotten = |at: &usize| {
+        let attribute = source.text[*at..].lines().next().unwrap_or_default();
+        let reason = attribute.split('"').nth(1).unwrap_or_default();
+        let rest = &source.code[*at..];
+        let name = words(rest, "fn").next().map_or("", |at| name_at(rest[at + 2..].trim_start()));
+        match TIERS.iter().find(|(_, prefix)| name.starts_with(prefix)) {
+            Some((tier, _)) => !reason.starts_with(tier),
+            None => !OUTSIDE.iter().any(|outside| reason.starts_with(outside)),
+        }
+    };
+    let what = "no tier runs this test: \"CI tier\" goes with `slow_`, and \"long tier\" with `long_`";
+    words(&source.code, "#[ignore").filter(is_forgotten).map(|at| source.finding(at, what)).collect()
+}
+
+#[test]
+fn a_reason_and_a_name_that_disagree_are_found() {
+    let found = |ignore: &str, name: &str| {
+        forgotten(&Source::new("tests/a.rs", &format!("#[test]\n#[{ignore}]\nfn {name}() {{}}\n"))).len()
+    };
+    assert_eq!(found("ignore = \"CI tier\"", "slow_a"), 0);
+    assert_eq!(found("ignore = \"long tier\"", "long_a"), 0);
+    assert_eq!(found("ignore = \"writes a release\"", "write_a"), 0);
+    assert_eq!(found("ignore = \"CI tier\"", "a"), 1);
+    assert_eq!(found("ignore = \"CI tier\"", "long_a"), 1);
+    assert_eq!(found("ignore = \"writes a release\"", "slow_a"), 1);
+    assert_eq!(found("ignore", "a"), 1);
+}
