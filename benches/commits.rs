@@ -6,8 +6,9 @@
 //! - Registrar, with one node and with three: the time until a change is queued durably, and the registrations per
 //!   second. The changes are queued one at a time and 256 at a time.
 //!
-//! `cargo bench --bench commits [-- --dir DIR] [--seconds 5] [--bulk-mib 2048] [--queued-only|--bulk-only]`. One case
-//! alone, for `scripts/bench-manifest.sh`: `--case register|queue|delete --nodes 1 --in-flight 256`.
+//! `cargo bench -p ringway-benches --bench commits [-- --dir DIR] [--seconds 5] [--bulk-mib 2048]
+//! [--queued-only|--bulk-only]`. One case alone, for `scripts/bench-manifest.sh`: `--case register|queue|delete --nodes
+//! 1 --in-flight 256`.
 //!
 //! Three engines of one core each run in one process, on loopback. Their roots are side by side under DIR (default: a
 //! temporary directory), so that logs and bulk data share one disk, as on a real node. Each registration is of a sealed

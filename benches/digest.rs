@@ -1,8 +1,8 @@
 //! Measures the digests, beside `ring`'s flat SHA-256 of the same bytes: one chunk, several small segments together,
 //! chunks on several cores, the tree alone, tree and flat digest in one pass, the root, and the sidecar.
 //!
-//! `cargo bench --features sim --bench digest`. Everything is in memory. The baseline is the lower bound for a kernel
-//! that hashes one stream: a tree adds one block for each leaf, and the digests of the upper levels.
+//! `cargo bench -p ringway-benches --features sim --bench digest`. Everything is in memory. The baseline is the lower
+//! bound for a kernel that hashes one stream: a tree adds one block for each leaf, and the digests of the upper levels.
 
 use std::hint::black_box;
 use std::sync::Barrier;

@@ -1,6 +1,6 @@
 //! Measures puts to a running etcd, with the same driver and the same figures as `commits --case`, for comparison.
 //!
-//! `cargo bench --bench etcd -- ADDRESS --dir DIR [--seconds 5] [--in-flight 1] [--connections 1]`.
+//! `cargo bench -p ringway-benches --bench etcd -- ADDRESS --dir DIR [--seconds 5] [--in-flight 1] [--connections 1]`.
 //! `scripts/bench-manifest.sh` starts the nodes. ADDRESS is the leader's address, DIR any directory on the disk of its
 //! data.
 //!

@@ -1,7 +1,7 @@
 //! Measures encoding and decoding of the frames that move data, beside crc32 and a plain copy of the same bytes.
 //!
-//! `cargo bench --features sim --bench frame`. A frame does not touch a chunk's payload. So the figure for a chunk is
-//! the fixed cost that each chunk of 1 MiB has on each side.
+//! `cargo bench -p ringway-benches --features sim --bench frame`. A frame does not touch a chunk's payload. So the
+//! figure for a chunk is the fixed cost that each chunk of 1 MiB has on each side.
 
 use std::borrow::Cow;
 use std::hint::black_box;

@@ -1,8 +1,9 @@
 //! Measures how a joining node affects writers: the latency of registrations before, during and after a fourth node is
 //! added to three and catches up.
 //!
-//! `cargo bench --bench join [-- --dir DIR] [--mib 1024] [--clients 4] [--seconds 5]`. Four engines of one core each
-//! run in one process, on loopback. Their roots are side by side under DIR (default: a temporary directory).
+//! `cargo bench -p ringway-benches --bench join [-- --dir DIR] [--mib 1024] [--clients 4] [--seconds 5]`. Four engines
+//! of one core each run in one process, on loopback. Their roots are side by side under DIR (default: a temporary
+//! directory).
 //!
 //! The cluster first stores MIB of data in segments of 16 MiB. Each client registers sealed files of 4 KiB, one after
 //! the other. The clients are spread over the three nodes. The benchmark fails if a registration is refused, or if a

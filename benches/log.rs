@@ -1,10 +1,10 @@
 //! Measures the log of a Raft group on a disk: the time until one entry is durable and applied, and the number of
 //! entries that share a flush.
 //!
-//! `cargo bench --features sim --bench log`. `RINGWAY_BENCH_DIR` chooses the directory, and with it the disk. A group
-//! of one member runs on the kernel's ring: append, write, fdatasync, commit and apply, without a network. The
-//! baselines of the same run have one write and one fdatasync for each entry: at the end of a plain file, and on blocks
-//! that are written already. The first line of the output describes the machine.
+//! `cargo bench -p ringway-benches --features sim --bench log`. `RINGWAY_BENCH_DIR` chooses the directory, and with it
+//! the disk. A group of one member runs on the kernel's ring: append, write, fdatasync, commit and apply, without a
+//! network. The baselines of the same run have one write and one fdatasync for each entry: at the end of a plain file,
+//! and on blocks that are written already. The first line of the output describes the machine.
 
 use std::fs::{File, OpenOptions};
 use std::io::Write;

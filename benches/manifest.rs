@@ -1,8 +1,8 @@
 //! Measures a large manifest: apply, page, difference, snapshot, install, and memory per entry.
 //!
-//! `cargo bench --features sim --bench manifest` uses 100,000 entries, and with `RINGWAY_BENCH_MILLION=1` a million
-//! too. The entries look like Arc's: a path of about 70 bytes, three labels, a flat digest. The first line of the
-//! output describes the machine.
+//! `cargo bench -p ringway-benches --features sim --bench manifest` uses 100,000 entries, and with
+//! `RINGWAY_BENCH_MILLION=1` a million too. The entries look like Arc's: a path of about 70 bytes, three labels, a flat
+//! digest. The first line of the output describes the machine.
 //!
 //! With `RINGWAY_BENCH_FULL=1`, a manifest is only filled up to its limit, which takes some 6 GiB of memory. The run
 //! fails unless the manifest refuses one more entry.

@@ -1,8 +1,8 @@
 //! Measures a large shard group on a disk: the time to open it again, and the effect of snapshots on commits.
 //!
-//! `cargo bench --features sim --bench restart [-- --entries 1000000] [--dir DIR] [--seconds 5]`. A group of one member
-//! on the kernel's ring registers that many segments, a thousand per log entry. The benchmark then opens the group
-//! again, from its log alone and from a snapshot.
+//! `cargo bench -p ringway-benches --features sim --bench restart [-- --entries 1000000] [--dir DIR] [--seconds 5]`. A
+//! group of one member on the kernel's ring registers that many segments, a thousand per log entry. The benchmark then
+//! opens the group again, from its log alone and from a snapshot.
 //!
 //! One client also registers one segment after the other, first without snapshots and then while one snapshot after the
 //! other is written. In this benchmark a turn of the core ends after one urgent and one bulk task. During a turn the

@@ -4,8 +4,9 @@
 //! O_DIRECT for reads and writes. Each runtime uses the best operations that it has. For tokio-uring and glommio, the
 //! benchmark tries both one task for all four chunks and one task for each.
 //!
-//! `cargo bench --features sim,tokio-uring,glommio --bench runtimes`. The baseline does the same with std, through the
-//! page cache. The files are in the build's own directory, because a tmpfs has neither O_DIRECT nor durability.
+//! `cargo bench -p ringway-benches --features sim,tokio-uring,glommio --bench runtimes`. The baseline does the same
+//! with std, through the page cache. The files are in the build's own directory, because a tmpfs has neither O_DIRECT
+//! nor durability.
 
 use std::cell::{Cell, RefCell};
 use std::future::Future;

@@ -1,6 +1,6 @@
 //! Measures how soon a node with many files answers after its start, and how much memory it takes.
 //!
-//! `cargo bench --bench start -- --files 1000000 [--bytes 64] [--rounds 5] [--dir DIR]`
+//! `cargo bench -p ringway-benches --bench start -- --files 1000000 [--bytes 64] [--rounds 5] [--dir DIR]`
 //!
 //! One node with one shard registers the files, a thousand at a time, and stops. A DIR that has the node's root already
 //! is used again. Each start is a new process, whose time runs from before the process is created:

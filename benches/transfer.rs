@@ -4,8 +4,8 @@
 //! The groups vary the sizes of the files, the number of cores of one pull, and the number of directories pulled at
 //! once. In the last group, each directory has one serving and one pulling core.
 //!
-//! `cargo bench --bench transfer`. The baseline copies the same files with std and one fsync each, and verifies
-//! nothing. Both ends share the machine's cores and the disk of the build directory.
+//! `cargo bench -p ringway-benches --bench transfer`. The baseline copies the same files with std and one fsync each,
+//! and verifies nothing. Both ends share the machine's cores and the disk of the build directory.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,8 +1,8 @@
 //! Compares `ringway pull` with a bare pipeline that shows what this machine can do at most.
 //!
-//! `cargo bench --features sim --bench roofline [-- --dir DIR] [--mib 2048] [--files 32] [--rounds 7]`. Both copy the
-//! same files in alternation: from the page cache, over loopback, to DIR's disk. Both compare every chunk with its
-//! known SHA-256 and make data and folder durable.
+//! `cargo build --release`, then `cargo bench -p ringway-benches --features sim --bench roofline [-- --dir DIR] [--mib
+//! 2048] [--files 32] [--rounds 7]`. Both copy the same files in alternation: from the page cache, over loopback, to
+//! DIR's disk. Both compare every chunk with its known SHA-256 and make data and folder durable.
 //!
 //! - The bare pipeline (`bare.rs`) has two threads and one ring. It has no protocol, no authentication, no recovery and
 //!   one fixed plan.

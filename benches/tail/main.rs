@@ -1,8 +1,8 @@
 //! Measures how fast appends to a growing file reach its replicas, beside a bare relay of the same bytes over TCP.
 //!
-//! `cargo bench --bench tail -- --way ringway|relay --case visible|durable|stream [--dir DIR] [--seconds 3]
-//! [--bytes 128]`. `scripts/bench-tail.sh` runs all of them, and PostgreSQL. A writer and two replicas run in one
-//! process, on loopback, with their files below DIR.
+//! `cargo bench -p ringway-benches --bench tail -- --way ringway|relay --case visible|durable|stream [--dir DIR]
+//! [--seconds 3] [--bytes 128]`. `scripts/bench-tail.sh` runs all of them, and PostgreSQL. A writer and two replicas
+//! run in one process, on loopback, with their files below DIR.
 //!
 //! - `visible`: one append after the other. The latency ends when a reader on a replica has the record.
 //! - `durable`: one append after the other. The latency ends when the writer knows that it and a replica have flushed.
