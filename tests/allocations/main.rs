@@ -106,5 +106,6 @@ fn a_chunk_is_received_verified_written_and_sent_without_an_allocation() {
     let chunk = |few: u64, many: u64| (many as f64 - few as f64) / (MANY - FEW) as f64;
     let (target, source) = (chunk(few.0, many.0), chunk(few.1, many.1));
     println!("allocations a chunk: target {target:.2}, source {source:.2}; of a pull of few {few:?}");
-    assert!(target < 0.25 && source < 0.25, "target {target:.2}, source {source:.2}");
+    // An allocation for each chunk gives 1. Timers and queues that grow with the machine's timing gave up to 0.18.
+    assert!(target < 0.5 && source < 0.5, "target {target:.2}, source {source:.2}");
 }

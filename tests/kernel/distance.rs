@@ -10,7 +10,7 @@ use ringway::transport::{Transport, TransportOptions};
 use ringway::uring::{Congestion, SocketOptions};
 
 use crate::scenes::{self, fetch};
-use crate::transport::with_user;
+use crate::transport::{patient, with_user};
 
 /// Address of a listener, and the address that reaches it over the distance.
 const NEAR: &str = "10.9.0.1";
@@ -47,7 +47,7 @@ impl Drop for Distance {
 /// Returns the congestion controls of both ends of a connection, after bytes went over it.
 fn congestion_over(listen: &str, dial: &str) -> Vec<Option<String>> {
     let socket = SocketOptions { congestion: Some(Congestion::Cubic) };
-    let options = move |node| TransportOptions { socket, suits_distance: true, ..scenes::options(node) };
+    let options = move |node| TransportOptions { socket, suits_distance: true, ..patient(node) };
     let listen = SocketAddr::new(listen.parse().expect("an address"), 0);
     let dial = dial.parse().expect("an address");
     with_user(options(2), move |core, source| async move {

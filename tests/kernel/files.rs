@@ -227,8 +227,7 @@ fn nothing_that_leaves_the_directory_or_is_no_regular_file_is_opened() {
     std::os::unix::fs::symlink("in", folder.path().join("inner")).expect("a new name");
     std::fs::write(folder.path().join("in/f"), b"f").expect("room");
     let fifo = folder.path().join("fifo");
-    let made = std::process::Command::new("mkfifo").arg(&fifo).status();
-    assert!(made.is_ok_and(|status| status.success()), "mkfifo is part of every system");
+    rustix::fs::mkfifoat(rustix::fs::CWD, &fifo, 0o600.into()).expect("a new name");
     on_core(|_| async move {
         let dir = open(&folder).await;
         for (path, expected) in [

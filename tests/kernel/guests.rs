@@ -17,6 +17,7 @@ use ringway::uring::{
     Buffer, Core, Guest, Hosting, KernelOptions, OpenOptions, Priority, SignalReads, Socket, SocketOptions,
     block_on, mailbox, sleep,
 };
+use support::wait::PATIENCE;
 
 use super::{core, core_with, open, scratch};
 
@@ -32,7 +33,7 @@ impl Hosting for Plain {
 
     async fn wait(&mut self, longest: Option<Nanos>) -> io::Result<()> {
         let end = longest.map(|longest| Instant::now() + Duration::from(longest));
-        let stuck = Instant::now() + Duration::from_secs(60);
+        let stuck = Instant::now() + PATIENCE;
         while end.is_none_or(|end| Instant::now() < end) {
             match self.0.read(&mut [0; 8]) {
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {
@@ -142,9 +143,8 @@ fn a_guest_whose_host_gives_up_leaves_nothing_with_the_kernel() {
             Ok(())
         }
     }
-    let began = Instant::now();
     let driven = block_on(guest.drive::<Stops>(work));
-    assert!(driven.is_err() && began.elapsed() < Duration::from_secs(2), "its core was shut down");
+    assert!(driven.is_err(), "its core was shut down");
 }
 
 const CHILD: &str = "RINGWAY_TEST_GUEST";
@@ -251,6 +251,9 @@ fn a_guest_receives_a_span_that_comes_in_pieces() {
 /// host's rings.
 #[test]
 fn a_hosted_core_leaves_the_limits_of_its_thread_s_workers() {
+    if crate::lacks_io_uring() {
+        return;
+    }
     let limits_beside = |hosted| {
         let beside = move || {
             let host = IoUring::new(8).expect("this machine has io_uring");

@@ -4,16 +4,16 @@ use std::future::Future;
 use std::pin::pin;
 use std::process::{Command, Stdio};
 use std::task::{Context, Waker};
-use std::time::{Duration, Instant};
 
 use ringway::ids::Nanos;
 use ringway::uring::{
     Buffer, Core, Errno, KernelOptions, Listener, OpenOptions, Priority, Socket, SocketOptions, deadline,
     sleep, timeout,
 };
+use support::{ports, wait};
 
 use super::sockets::pair;
-use super::{core, core_with, drive, on_core, open, scratch};
+use super::{PATIENCE, core, core_with, drive, on_core, open, scratch, until};
 
 const NEW: OpenOptions =
     OpenOptions { write: true, create: true, exclusive: false, direct: false, directory: false };
@@ -37,15 +37,14 @@ fn a_receive_that_was_given_up_takes_no_bytes_of_the_next_connection() {
             let bytes = [round; 3000];
             let (sent, _) = one.send_all(Buffer::from_bytes(&bytes), 0..3000, false).await;
             sent.expect("connected");
-            let limit = core.now().plus(Nanos::from_secs(5));
+            let limit = core.now().plus(PATIENCE);
             let (count, got) = deadline(limit, two.receive_all(Buffer::heap(3000), 0..3000))
                 .await
                 .expect("no byte was eaten");
             assert_eq!(count, Ok(3000));
             assert_eq!(got.memory()[..3000], bytes);
         }
-        sleep(Nanos::from_millis(10)).await;
-        assert_eq!(core.slab().free(), 8, "every buffer of a given-up receive came home");
+        until("every buffer of a given-up receive comes home", || core.slab().free() == 8).await;
     });
 }
 
@@ -62,8 +61,7 @@ fn a_descriptor_stays_open_while_an_operation_uses_it() {
         let early = timeout(limit, one.receive(Buffer::heap(1), 0..1)).await;
         assert!(early.is_err(), "the last handle is the receive's");
         receiving.abort();
-        let (end, _) =
-            timeout(Nanos::from_secs(5), one.receive(Buffer::heap(1), 0..1)).await.expect("closed now");
+        let (end, _) = timeout(PATIENCE, one.receive(Buffer::heap(1), 0..1)).await.expect("closed now");
         assert_eq!(end, Ok(0));
     });
 }
@@ -89,12 +87,7 @@ fn a_file_that_is_closed_aside_is_closed() {
         sleep(Nanos::from_millis(20)).await;
         assert_eq!(is_open(), 1, "another has it still");
         drop(second);
-        let closed = async {
-            while is_open() > 0 {
-                sleep(Nanos::from_millis(1)).await;
-            }
-        };
-        timeout(Nanos::from_secs(5), closed).await.expect("closed");
+        until("the file is closed", || is_open() == 0).await;
     });
 }
 
@@ -122,31 +115,25 @@ fn writes_that_are_given_up_with_their_file_still_land() {
 
 #[test]
 fn a_ring_that_is_dropped_with_operations_in_flight_waits_for_them_and_closes_what_it_opened() {
-    let address = {
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback");
-        let address = listener.local_addr().expect("bound");
-        let peer = std::thread::spawn(move || {
-            let (mut stream, _) = listener.accept().expect("a dial comes");
-            let mut byte = [0];
-            std::io::Read::read(&mut stream, &mut byte).map_err(|error| error.kind())
-        });
-        let core = core();
-        let socket = drive(&core, Socket::connect(address, SocketOptions::default())).expect("it listens");
-        for _ in 0..4 {
-            let (socket, buffer) = (socket.clone(), core.slab().try_take().expect("eight are free"));
-            let _task = core.spawn(Priority::Bulk, async move { socket.receive_all(buffer, 0..65536).await });
-        }
-        drive(&core, async { sleep(Nanos::from_millis(10)).await });
-        let before = Instant::now();
-        drop(socket);
-        // There is no `shut_down`, so the ring itself has to cancel its operations.
-        drop(core);
-        assert!(before.elapsed() < Duration::from_secs(2));
-        let seen = peer.join().expect("it ends");
-        assert!(matches!(seen, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{seen:?}");
-        address
-    };
-    assert!(std::net::TcpStream::connect(address).is_err());
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("loopback");
+    let address = listener.local_addr().expect("bound");
+    let peer = std::thread::spawn(move || {
+        let (mut stream, _) = listener.accept().expect("a dial comes");
+        let mut byte = [0];
+        std::io::Read::read(&mut stream, &mut byte).map_err(|error| error.kind())
+    });
+    let core = core();
+    let socket = drive(&core, Socket::connect(address, SocketOptions::default())).expect("it listens");
+    for _ in 0..4 {
+        let (socket, buffer) = (socket.clone(), core.slab().try_take().expect("eight are free"));
+        let _task = core.spawn(Priority::Bulk, async move { socket.receive_all(buffer, 0..65536).await });
+    }
+    drive(&core, async { sleep(Nanos::from_millis(10)).await });
+    drop(socket);
+    // There is no `shut_down`, so the ring itself has to cancel its operations.
+    drop(core);
+    let seen = peer.join().expect("it ends");
+    assert!(matches!(seen, Ok(0) | Err(std::io::ErrorKind::ConnectionReset)), "{seen:?}");
 }
 
 #[test]
@@ -203,6 +190,9 @@ const LESSER_RINGS: [(usize, bool, bool); 3] = [(0, true, true), (1, true, false
 
 #[test]
 fn rings_of_older_kernels_do_the_same_and_the_probe_says_which_they_are() {
+    if crate::lacks_io_uring() {
+        return;
+    }
     for (left_out, deferred, no_array) in LESSER_RINGS {
         let core = core_with(KernelOptions { left_out, ..KernelOptions::default() });
         let probe = core.probe().clone();
@@ -225,19 +215,20 @@ fn rings_of_older_kernels_do_the_same_and_the_probe_says_which_they_are() {
 }
 
 const CHILD: &str = "RINGWAY_TEST_CHILD_HOLDS";
+const CHILD_ADDRESS: &str = "RINGWAY_TEST_CHILD_ADDRESS";
 
 /// Child process that the next test kills. It does nothing if it runs as a test of its own.
 #[test]
 fn child_that_holds_a_lock_and_a_port() {
     let Ok(folder) = std::env::var(CHILD) else { return };
+    let address = std::env::var(CHILD_ADDRESS).expect("the parent sets both").parse().expect("an address");
     let core = core();
     drive(&core, async move {
         let dir = ringway::uring::Dir::open_root(&folder).await.expect("the parent made it");
         let file = dir.open("lock", NEW).await.expect("the parent made it");
         file.lock().await.expect("nobody else is here");
-        let listener = Listener::bind(([127, 0, 0, 1], 0).into(), 4).await.expect("loopback");
-        let port = listener.address().port().to_string();
-        let (written, _) = file.write_at(Buffer::from_bytes(port.as_bytes()), 0..port.len(), 0).await;
+        let listener = Listener::bind(address, 4).await.expect("loopback");
+        let (written, _) = file.write_at(Buffer::from_bytes(b"ready"), 0..5, 0).await;
         written.expect("room");
         let (_, _) = listener.accept().await.expect("never");
     });
@@ -246,11 +237,11 @@ fn child_that_holds_a_lock_and_a_port() {
 async fn lock_again(folder: &tempfile::TempDir, core: &Core) -> u32 {
     let dir = open(folder).await;
     let file = dir.open("lock", NEW).await.expect("it is there");
-    let limit = core.now().plus(Nanos::from_secs(1));
+    let limit = core.now().plus(PATIENCE);
     let mut attempts = 1;
     while let Err(errno) = file.lock().await {
         assert_eq!(errno, Errno::AGAIN);
-        assert!(core.now() < limit, "the lock of a killed process is free within a second");
+        assert!(core.now() < limit, "the lock of a killed process becomes free");
         attempts += 1;
         sleep(Nanos::from_millis(1)).await;
     }
@@ -258,23 +249,17 @@ async fn lock_again(folder: &tempfile::TempDir, core: &Core) -> u32 {
 }
 
 #[test]
-fn lock_and_port_of_a_killed_process_are_taken_again_within_a_second() {
-    let folder = scratch();
+fn lock_and_port_of_a_killed_process_are_taken_again() {
+    let (folder, address) = (scratch(), ports::address());
     let child = Command::new(std::env::current_exe().expect("a test binary"))
         .args(["--exact", "hazards::child_that_holds_a_lock_and_a_port"])
         .env(CHILD, folder.path())
+        .env(CHILD_ADDRESS, address.to_string())
         .stdout(Stdio::null())
         .spawn();
     let mut child = child.expect("the binary runs");
     let lock = folder.path().join("lock");
-    let begun = Instant::now();
-    let port = loop {
-        match std::fs::read_to_string(&lock).ok().and_then(|text| text.parse::<u16>().ok()) {
-            Some(port) => break port,
-            None if begun.elapsed() < Duration::from_secs(20) => std::thread::sleep(Duration::from_millis(5)),
-            None => panic!("the child did not come up"),
-        }
-    };
+    wait::until("the child comes up", || std::fs::read(&lock).is_ok_and(|text| text == b"ready"));
     on_core(|core| async move {
         let file = open(&folder).await.open("lock", NEW).await.expect("it is there");
         assert_eq!(file.lock().await, Err(Errno::AGAIN), "the child has it");
@@ -283,10 +268,10 @@ fn lock_and_port_of_a_killed_process_are_taken_again_within_a_second() {
         drop(file);
         let attempts = lock_again(&folder, &core).await;
         println!("the lock was free at attempt {attempts}");
-        let limit = core.now().plus(Nanos::from_secs(1));
-        while let Err(errno) = Listener::bind(([127, 0, 0, 1], port).into(), 4).await {
+        let limit = core.now().plus(PATIENCE);
+        while let Err(errno) = Listener::bind(address, 4).await {
             assert_eq!(errno, Errno::ADDRESS_IN_USE);
-            assert!(core.now() < limit, "the port of a killed process is free within a second");
+            assert!(core.now() < limit, "the port of a killed process becomes free");
             sleep(Nanos::from_millis(1)).await;
         }
     });

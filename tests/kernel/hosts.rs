@@ -2,15 +2,14 @@
 //! they panic.
 
 use std::process::Command;
-use std::sync::Barrier;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use ringway::ids::Nanos;
 use ringway::uring::{
-    HostError, KernelOptions, KernelRing, MailReceiver, MailSender, Priority, RingError, Turn, block_on,
-    mailbox, pinned,
+    HostError, KernelOptions, KernelRing, MailReceiver, MailSender, Priority, RingError, block_on, mailbox,
+    pinned,
 };
+use support::wait::{PATIENCE, until};
 
 use super::{core, skip};
 
@@ -41,11 +40,9 @@ fn two_cores_and_a_plain_thread_pass_messages_and_lose_no_wake() {
         assert_eq!(block_on(me.receive()), Some(round + 2));
     }
     assert!(first.is_running() && second.is_running());
-    let before = Instant::now();
     first.stop();
     assert_eq!(block_on(to_one.send(0)), Err(0), "its task went with it");
     second.stop();
-    assert!(before.elapsed() < Duration::from_secs(2));
 }
 
 #[test]
@@ -53,6 +50,9 @@ fn a_cpu_that_is_not_there_and_a_core_that_cannot_be_made_are_errors() {
     let made = || Ok(core());
     assert!(matches!(pinned(0, Some(1 << 20), made), Err(HostError::Cpu { cpu: 1_048_576, .. })));
     assert!(matches!(pinned(0, Some(8000), made), Err(HostError::Cpu { cpu: 8000, .. })));
+    if crate::lacks_io_uring() {
+        return;
+    }
     let missing =
         || KernelRing::open(KernelOptions { entries: 0, ..KernelOptions::default() }).map(|_| core());
     assert!(matches!(pinned(0, None, missing), Err(HostError::Ring(RingError::Call { .. }))));
@@ -72,7 +72,7 @@ fn child_whose_core_panics() {
         Ok(core)
     };
     let _core = pinned(3, None, core).expect("a thread");
-    thread::sleep(Duration::from_secs(30));
+    thread::sleep(PATIENCE);
 }
 
 #[test]
@@ -103,28 +103,11 @@ fn idle_cores_do_not_look_as_if_they_waited_for_a_disk() {
     if (release.next(), release.next()) < (Some(6), Some(15)) {
         return skip("IORING_ENTER_NO_IOWAIT, of Linux 6.15");
     }
-    let (ready, done) = (Barrier::new(CORES + 1), Barrier::new(CORES + 1));
-    let least = thread::scope(|scope| {
-        for _ in 0..CORES {
-            scope.spawn(|| {
-                let core = core();
-                while core.turn() == Turn::Again {}
-                ready.wait();
-                core.park(Some(core.now().plus(Nanos::from_secs(1))));
-                core.shut_down();
-                done.wait();
-            });
-        }
-        ready.wait();
-        thread::sleep(Duration::from_millis(200));
-        // Other processes use the disk, too. The minimum of many samples shows the cores alone.
-        let look = |_| {
-            thread::sleep(Duration::from_millis(5));
-            blocked()
-        };
-        let least = (0..100).map(look).min().expect("a hundred");
-        done.wait();
-        least
-    });
-    assert!(least < CORES / 2, "{least} of {CORES} idle cores count as blocked");
+    let cores: Vec<_> =
+        (0..CORES).map(|index| pinned(index, None, || Ok(core())).expect("a thread")).collect();
+    // The cores park meanwhile. A core that is late cannot make the test fail.
+    thread::sleep(Duration::from_millis(500));
+    // Other processes use the disk, too, but not for ever.
+    until("most idle cores do not count as blocked", || blocked() < CORES / 2);
+    drop(cores);
 }

@@ -28,7 +28,10 @@ use std::future::Future;
 use std::rc::Rc;
 
 use ringway::ids::Nanos;
-use ringway::uring::{Core, Dir, KernelOptions, Priority, Turn, open_ring};
+use ringway::uring::{Core, Dir, KernelOptions, KernelRing, Priority, RingError, Turn, open_ring, sleep};
+
+/// Time on a core's clock after which a wait counts as a hang.
+pub const PATIENCE: Nanos = Nanos::from_secs(support::wait::PATIENCE.as_secs());
 
 /// Returns a core with 8 buffers of 64 KiB and a ring of its own.
 pub fn core() -> Core {
@@ -40,7 +43,7 @@ pub fn core_with(options: KernelOptions) -> Core {
     Core::new(ring, 8, 64 * 1024)
 }
 
-/// Runs a future on the core until it ends. Fails after a minute.
+/// Runs a future on the core until it ends. Fails after twice the patience, so that a wait inside fails first.
 pub fn drive<F: Future + 'static>(core: &Core, future: F) -> F::Output
 where
     F::Output: 'static,
@@ -51,7 +54,7 @@ where
         let value = future.await;
         theirs.replace(Some(value));
     });
-    let deadline = core.now().plus(Nanos::from_secs(60));
+    let deadline = core.now().plus(PATIENCE).plus(PATIENCE);
     while !task.is_ended() {
         assert!(core.now() < deadline, "the test's task is stuck");
         match core.turn() {
@@ -61,6 +64,15 @@ where
         }
     }
     output.take().expect("the task ended with its output")
+}
+
+/// Waits until a condition holds, and lets the current core work meanwhile.
+pub async fn until(what: &str, mut done: impl FnMut() -> bool) {
+    let end = Core::current().now().plus(PATIENCE);
+    while !done() {
+        assert!(Core::current().now() < end, "not in time: {what}");
+        sleep(Nanos::MILLISECOND).await;
+    }
 }
 
 /// Runs a whole test on a core of its own, and shuts the core down at the end.
@@ -81,6 +93,15 @@ pub fn scratch() -> tempfile::TempDir {
 
 pub async fn open(folder: &tempfile::TempDir) -> Dir {
     Dir::open_root(folder.path().to_str().expect("a plain path")).await.expect("it exists")
+}
+
+/// Returns whether the host refuses io_uring, and then prints that the test is skipped.
+pub fn lacks_io_uring() -> bool {
+    let is_refused = matches!(KernelRing::open(KernelOptions::default()), Err(RingError::Refused { .. }));
+    if is_refused {
+        skip("io_uring");
+    }
+    is_refused
 }
 
 /// Prints the feature that the machine lacks. The line counts as a skipped test.

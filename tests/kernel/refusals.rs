@@ -1,11 +1,10 @@
-//! Tests hosts that refuse io_uring through seccomp, or that allow too little locked memory. `tests/bad_input/hosts.rs`
-//! tests the binary on such hosts.
+//! Tests hosts that refuse io_uring through seccomp, or that allow too little locked memory.
+//! `tests/system/bad_input/hosts.rs` tests the binary on such hosts.
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::sync::atomic::AtomicBool;
-use std::time::Duration;
 
 use ringway::engine::{
     self, Builder, ChangeOptions, Damage, Damaged, Engine, NewSegment, OpenError, PullError, PullOptions,
@@ -16,6 +15,7 @@ use ringway::uring::{Core, Errno, KernelOptions, KernelRing, OpenOptions, REGIST
 
 use super::{drive, open, scratch, skip};
 use support::again::without_io_uring;
+use support::wait::PATIENCE;
 use support::without::{Forbidden, REGISTER_BUFFERS, give_up_rights, memlock};
 
 const SETUP: Forbidden = Forbidden::always(libc::SYS_io_uring_setup, libc::EPERM);
@@ -38,6 +38,9 @@ fn a_seccomp_filter_gives_an_error_that_says_what_to_allow() {
 /// a hint on what to allow, and a core ended its process in its first turn.
 #[test]
 fn a_filter_that_forbids_only_one_of_the_three_calls_is_told_as_such() {
+    if crate::lacks_io_uring() {
+        return;
+    }
     for (call, name) in
         [(libc::SYS_io_uring_enter, "io_uring_enter"), (libc::SYS_io_uring_register, "io_uring_register")]
     {
@@ -56,6 +59,9 @@ fn a_filter_that_forbids_only_one_of_the_three_calls_is_told_as_such() {
 
 #[test]
 fn buffers_that_may_not_be_registered_are_told_with_what_to_allow_and_plain_io_does_the_work() {
+    if crate::lacks_io_uring() {
+        return;
+    }
     for (errno, words) in [
         (libc::EPERM, "allow io_uring_register with all of its operations"),
         (libc::ENOMEM, "RLIMIT_MEMLOCK"),
@@ -110,7 +116,8 @@ fn node(root: &Path) -> Builder {
 }
 
 #[test]
-fn files_and_connections_do_the_same_without_io_uring() {
+#[ignore = "CI tier"]
+fn slow_files_and_connections_do_the_same_without_io_uring() {
     // These tests are about io_uring itself.
     let left_out =
         ["refusals::", "guests::", "executors::", "rings_of_older_kernels", "a_core_that_cannot_be_made"];
@@ -164,10 +171,11 @@ fn a_segment_that_may_not_be_read_is_told_as_that_and_as_no_other_damage() {
     engine.bootstrap().wait().expect("founded");
     let shard = engine.shards().next().expect("one");
     for name in ["a", "b"] {
-        fs::write(shard.directory().join(name), b"content").expect("room");
-        let ask = ChangeOptions::default().within(Duration::from_secs(30));
+        // The file is too large to travel in the Raft log, so the cluster's level makes no difference.
+        fs::write(shard.directory().join(name), name.repeat(20_000)).expect("room");
+        let ask = ChangeOptions::default().within(PATIENCE);
         let done = shard.register(NewSegment::at(name), ask).wait().expect("committed");
-        shard.wait_installed(done.index, Duration::from_secs(30)).wait().expect("here");
+        shard.wait_installed(done.index, PATIENCE).wait().expect("here");
     }
     engine.shut_down();
     let segments = shard.directory().to_owned();
@@ -219,6 +227,9 @@ fn too_little_memory_to_lock_is_told_with_figures_and_plain_io_does_the_work() {
 
 #[test]
 fn the_probe_says_what_is_in_use_and_what_stands_in_for_the_rest() {
+    if crate::lacks_io_uring() {
+        return;
+    }
     let ring = KernelRing::open(KernelOptions::default()).expect("this machine has io_uring");
     let core = Core::new(Box::new(ring), 32, 1 << 20);
     let probe = core.probe();

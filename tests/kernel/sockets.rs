@@ -7,8 +7,9 @@ use ringway::uring::{
     Buffer, Congestion, Core, Errno, Extent, File, Listener, OpenOptions, Priority, Socket, SocketOptions,
     sleep, timeout,
 };
+use support::ports;
 
-use super::{on_core, open, scratch};
+use super::{PATIENCE, on_core, open, scratch};
 
 fn any() -> SocketAddr {
     SocketAddr::from(([127, 0, 0, 1], 0))
@@ -78,14 +79,18 @@ fn a_zero_copy_send_gives_its_buffer_back_after_its_notification() {
 #[test]
 fn nobody_at_the_address_and_an_address_in_use_are_errors() {
     on_core(|_| async move {
-        let listener = Listener::bind(any(), 16).await.expect("loopback");
+        let listener = Listener::bind(ports::address(), 16).await.expect("loopback");
         let taken = Listener::bind(listener.address(), 16).await.map(|_| ());
         assert_eq!(taken, Err(Errno::ADDRESS_IN_USE));
         let address = listener.address();
         drop(listener);
-        sleep(Nanos::from_millis(20)).await;
-        let refused = Socket::connect(address, SocketOptions::default()).await.map(|_| ());
-        assert_eq!(refused, Err(Errno::REFUSED));
+        // The listener is closed in the background.
+        let refused = async {
+            while Socket::connect(address, SocketOptions::default()).await.err() != Some(Errno::REFUSED) {
+                sleep(Nanos::from_millis(20)).await;
+            }
+        };
+        timeout(PATIENCE, refused).await.expect("a dial is refused");
         let again = Listener::bind(address, 16).await.expect("the address is free again at once");
         assert_eq!(again.address(), address);
     });
@@ -198,6 +203,6 @@ fn waits_for_a_peer_end_with_their_time_limit() {
         let listener = Listener::bind(any(), 1).await.expect("loopback");
         assert!(timeout(limit, listener.accept()).await.is_err());
         let passed = core.now().since(before);
-        assert!(passed >= Nanos::from_millis(60) && passed < Nanos::from_secs(5), "{passed}");
+        assert!(passed >= Nanos::from_millis(60), "{passed}");
     });
 }

@@ -17,11 +17,11 @@ use rustls::{ClientConfig, ClientConnection, RootCertStore};
 
 use super::certificates::{Authority, ENDED, VALID};
 use super::scenes::{self, GROUP, call, fetch};
-use super::transport::{server, with_user};
+use super::transport::{patient, server, with_user};
 
 /// Returns the options of a node with certificates, or without.
 fn options(node: u64, tls: Option<Tls>) -> TransportOptions {
-    TransportOptions { secrets: scenes::secrets(1).with_tls(tls), ..scenes::options(node) }
+    TransportOptions { secrets: scenes::secrets(1).with_tls(tls), ..patient(node) }
 }
 
 /// Lets node 2 call node 1, and returns the error.

@@ -3,22 +3,24 @@
 use std::net::SocketAddr;
 use std::rc::Rc;
 use std::sync::mpsc::{TryRecvError, channel};
-use std::time::Duration;
 
 use ringway::ids::{GroupId, Nanos};
 use ringway::limits::CHUNK_BYTES;
 use ringway::stats::Sent;
 use ringway::transport::{
-    Carry, Class, ConnectionInfo, Purpose, RefusedCode, SendPath, Transport, TransportOptions, WhyCopy,
+    Carry, Class, ConnectionInfo, Purpose, RefusedCode, SendPath, Timeouts, Transport, TransportOptions,
+    WhyCopy,
 };
 use ringway::uring::{
-    Buffer, Congestion, Core, KernelOptions, OpenOptions, Pinned, Priority, SendError, Socket, SocketOptions,
-    mailbox, open_ring, pinned, sleep,
+    Buffer, Congestion, Core, Errno, KernelOptions, OpenOptions, Pinned, Priority, SendError, Socket,
+    SocketOptions, Task, mailbox, open_ring, pinned, sleep,
 };
 use ringway::wire::Chunk;
 
-use super::drive;
 use super::scenes::{self, GROUP, call, fetch};
+use super::{drive, until};
+use support::ports;
+use support::wait::{NEVER, PATIENCE};
 use support::without::Forbidden;
 
 fn any() -> SocketAddr {
@@ -43,8 +45,22 @@ fn core_with(options: KernelOptions) -> Core {
     Core::new(ring, 16, CHUNK_BYTES)
 }
 
+/// Returns the options of a node whose time-outs do not end on a busy machine.
+pub fn patient(node: u64) -> TransportOptions {
+    let (options, never) = (scenes::options(node), NEVER.into());
+    let timeouts = Timeouts { dial: never, handshake: never, idle: never, unused: never, ..options.timeouts };
+    TransportOptions { timeouts, ..options }
+}
+
 /// Starts a server on a thread of its own and returns its address.
 pub fn server(options: impl FnOnce() -> TransportOptions + Send + 'static) -> (Pinned, SocketAddr) {
+    server_at(any(), options)
+}
+
+fn server_at(
+    address: SocketAddr,
+    options: impl FnOnce() -> TransportOptions + Send + 'static,
+) -> (Pinned, SocketAddr) {
     let (tell, told) = channel();
     let thread = pinned(0, None, move || {
         let core = core();
@@ -52,7 +68,7 @@ pub fn server(options: impl FnOnce() -> TransportOptions + Send + 'static) -> (P
             let transport = Transport::new(options());
             scenes::serve(&core, &transport);
             drop(core.spawn(Priority::Urgent, async move {
-                tell.send(transport.listen(any()).await.expect("loopback")).expect("the test waits");
+                tell.send(transport.listen(address).await.expect("loopback")).expect("the test waits");
                 // The transport has to live as long as this task.
                 std::future::pending::<()>().await;
                 drop(transport);
@@ -60,7 +76,7 @@ pub fn server(options: impl FnOnce() -> TransportOptions + Send + 'static) -> (P
         });
         Ok(core)
     });
-    let address = told.recv_timeout(Duration::from_secs(10)).expect("it listens");
+    let address = told.recv_timeout(PATIENCE).expect("it listens");
     (thread.expect("a thread"), address)
 }
 
@@ -81,8 +97,8 @@ where
 
 #[test]
 fn many_streams_of_both_classes_run_over_loopback_and_every_byte_is_right() {
-    let (server, address) = server(|| scenes::options(1));
-    with_user(scenes::options(2), |core, user| async move {
+    let (server, address) = server(|| patient(1));
+    with_user(patient(2), |core, user| async move {
         let peer = scenes::peer(1, address);
         let tasks: Vec<_> = (0..24_u64)
             .map(|index| {
@@ -99,7 +115,7 @@ fn many_streams_of_both_classes_run_over_loopback_and_every_byte_is_right() {
             task.await.expect("not aborted");
         }
         assert_eq!(user.stats().dials.get(), 2);
-        assert_eq!(core.slab().free(), usize::from(core.slab().count()), "all buffers are home");
+        until("all buffers are home", || core.slab().free() == usize::from(core.slab().count())).await;
         let can = core.probe().uses("zero-copy send");
         let copies = SendPath::Copy(if can { WhyCopy::Loopback } else { WhyCopy::Unsupported });
         assert!(user.connections().iter().all(|connection| connection.send_path == copies));
@@ -110,7 +126,7 @@ fn many_streams_of_both_classes_run_over_loopback_and_every_byte_is_right() {
 /// Lets a peer fetch `chunks` chunks from a source. Returns the source's only connection, the counters of its core, and
 /// the number of payload bytes. In this test the client's side serves, so that the test can inspect its connection.
 fn fetched_from(core: &Core, own: SocketAddr, chunks: u32) -> (ConnectionInfo, Sent, u64) {
-    let source = core.enter(|| Transport::new(scenes::options(2)));
+    let source = core.enter(|| Transport::new(patient(2)));
     let (tell, told) = channel();
     let (release, released) = channel::<()>();
     let serving = core.clone();
@@ -118,7 +134,7 @@ fn fetched_from(core: &Core, own: SocketAddr, chunks: u32) -> (ConnectionInfo, S
         scenes::serve(&serving, &source);
         let listening = source.listen(own).await.expect("our own address");
         let other = std::thread::spawn(move || {
-            with_user(scenes::options(3), |_, user| async move {
+            with_user(patient(3), |_, user| async move {
                 let fetched = fetch(&user, scenes::peer(2, listening), chunks).await;
                 tell.send(fetched).expect("the test waits");
                 // The connection has to stay open until the test has inspected it.
@@ -134,7 +150,11 @@ fn fetched_from(core: &Core, own: SocketAddr, chunks: u32) -> (ConnectionInfo, S
             }
         };
         assert_eq!(fetched, Ok(0));
-        let (connections, stats) = (source.connections(), source.stats());
+        // The peer may have the last bytes before the source has counted them.
+        let stats = source.stats();
+        until("the source counts every byte", || total(stats.sent.get()) >= stats.payload_bytes_out.get())
+            .await;
+        let connections = source.connections();
         let [connection] = &connections[..] else { panic!("{connections:?}") };
         let found = (connection.clone(), stats.sent.get(), stats.payload_bytes_out.get());
         drop(release);
@@ -185,10 +205,10 @@ fn d10_a_core_whose_buffers_are_not_registered_sends_by_copying_on_every_route()
 
 #[test]
 fn d10_what_leaves_by_reference_is_counted_as_that() {
-    let (server, address) = server(|| scenes::options(1));
+    let (server, address) = server(|| patient(1));
     let folder = super::scratch();
     std::fs::write(folder.path().join("file"), [7; 100_000]).expect("room");
-    with_user(scenes::options(2), |_, user| async move {
+    with_user(patient(2), |_, user| async move {
         let dir = super::open(&folder).await;
         let file = dir.open("file", OpenOptions::default()).await.expect("just written");
         let extent = file.cached(0, 100_000).await.expect("what was just written is in the page cache");
@@ -207,7 +227,7 @@ fn both_ends_of_a_connection_have_the_congestion_control_that_is_asked_for_and_t
     for congestion in Congestion::ALL {
         let options = move |node| {
             let socket = SocketOptions { congestion: Some(congestion) };
-            TransportOptions { socket, ..scenes::options(node) }
+            TransportOptions { socket, ..patient(node) }
         };
         with_user(options(2), |core, source| async move {
             if !core.probe().uses(congestion.name()) {
@@ -236,13 +256,13 @@ fn a_congestion_control_that_the_system_refuses_leaves_its_default_and_the_probe
         let thread = std::thread::spawn(move || {
             Forbidden::congestion(errno).here();
             let socket = SocketOptions { congestion: Some(Congestion::Cubic) };
-            let options = TransportOptions { socket, ..scenes::options(2) };
+            let options = TransportOptions { socket, ..patient(2) };
             with_user(options, |core, user| async move {
                 let text = core.probe().to_string();
                 assert!(text.contains(words) && text.contains(&format!("default, {default}")), "{text}");
                 scenes::serve(&core, &user);
                 let at = user.listen(any()).await.expect("loopback");
-                let other = core.clone().enter(|| Transport::new(scenes::options(3)));
+                let other = core.clone().enter(|| Transport::new(patient(3)));
                 assert_eq!(fetch(&other, scenes::peer(2, at), 1).await, Ok(0));
                 assert_eq!(user.connections()[0].congestion, Some(default));
             });
@@ -259,7 +279,7 @@ fn a_connection_is_handed_to_the_core_of_its_group_on_another_thread() {
         let thread = pinned(1, None, move || {
             let core = core();
             core.enter(|| {
-                let options = TransportOptions { core_count: 2, core_index: 1, ..scenes::options(1) };
+                let options = TransportOptions { core_count: 2, core_index: 1, ..patient(1) };
                 let transport = Transport::new(options);
                 scenes::serve(&core, &transport);
                 drop(core.spawn(Priority::Urgent, async move {
@@ -271,7 +291,7 @@ fn a_connection_is_handed_to_the_core_of_its_group_on_another_thread() {
             tell.send(()).expect("the test waits");
             Ok(core)
         });
-        told.recv_timeout(Duration::from_secs(10)).expect("it runs");
+        told.recv_timeout(PATIENCE).expect("it runs");
         (thread.expect("a thread"), ())
     };
     let (first, address) = server(move || {
@@ -281,9 +301,9 @@ fn a_connection_is_handed_to_the_core_of_its_group_on_another_thread() {
                 SendError::Full(back) | SendError::Closed(back) => back,
             })
         });
-        TransportOptions { core_count: 2, carry: Some(carry), ..scenes::options(1) }
+        TransportOptions { core_count: 2, carry: Some(carry), ..patient(1) }
     });
-    with_user(scenes::options(2), |_, user| async move {
+    with_user(patient(2), |_, user| async move {
         let peer = scenes::peer(1, address);
         for group in 0..6 {
             call(&user, peer, GroupId(group), 20).await.expect("loopback");
@@ -297,8 +317,8 @@ fn a_connection_is_handed_to_the_core_of_its_group_on_another_thread() {
 
 #[test]
 fn who_holds_another_secret_is_refused_over_loopback() {
-    let (server, address) = server(|| scenes::options(1));
-    let user = TransportOptions { secrets: scenes::secrets(2), ..scenes::options(2) };
+    let (server, address) = server(|| patient(1));
+    let user = TransportOptions { secrets: scenes::secrets(2), ..patient(2) };
     let error = with_user(user, |_, user| async move {
         call(&user, scenes::peer(1, address), GROUP, 1).await.expect_err("another secret")
     });
@@ -306,44 +326,53 @@ fn who_holds_another_secret_is_refused_over_loopback() {
     server.stop();
 }
 
+/// Opens connections that send nothing. Each task ends when the server closes its connection.
+async fn strangers(core: &Core, address: SocketAddr) -> Vec<Task<Result<usize, Errno>>> {
+    let mut strangers = Vec::new();
+    for _ in 0..200 {
+        let socket = Socket::connect(address, SocketOptions::default()).await.expect("loopback");
+        let listen = async move { socket.receive(Buffer::heap(1), 0..1).await.0 };
+        strangers.push(core.spawn(Priority::Bulk, listen));
+    }
+    strangers
+}
+
+/// The two halves have a server each, because an honest peer on a busy machine misses a short time-out, too.
 #[test]
 fn a6_strangers_that_never_speak_are_dropped_in_time_and_an_honest_peer_works() {
-    let (server, address) = server(|| {
-        let mut options = scenes::options(1);
+    let (lenient, lenient_address) = server(|| patient(1));
+    let (strict, strict_address) = server(|| {
+        let mut options = patient(1);
         options.timeouts.handshake = Nanos::from_millis(400);
         options
     });
-    with_user(scenes::options(2), |core, user| async move {
-        let mut strangers = Vec::new();
-        for _ in 0..200 {
-            let socket = Socket::connect(address, SocketOptions::default()).await.expect("loopback");
-            strangers.push(core.spawn(Priority::Bulk, async move {
-                // The client sends nothing, so the server closes the connection.
-                socket.receive(Buffer::heap(1), 0..1).await.0
-            }));
-        }
+    with_user(patient(2), |core, user| async move {
+        let staying = strangers(&core, lenient_address).await;
         for _ in 0..10 {
             user.cut_unless(|_| false);
-            call(&user, scenes::peer(1, address), GROUP, 3).await.expect("honest");
+            call(&user, scenes::peer(1, lenient_address), GROUP, 3).await.expect("honest");
             sleep(Nanos::from_millis(20)).await;
         }
-        for stranger in strangers {
+        assert!(!staying.iter().all(Task::is_ended), "the honest peer worked beside strangers");
+        for stranger in strangers(&core, strict_address).await {
             let heard = stranger.await.expect("not aborted");
             assert!(matches!(heard, Ok(0) | Err(_)), "{heard:?}");
         }
     });
-    server.stop();
+    lenient.stop();
+    strict.stop();
 }
 
 #[test]
 fn a_server_that_goes_away_ends_its_streams_and_one_that_returns_is_reached() {
-    let (first, address) = server(|| scenes::options(1));
-    with_user(scenes::options(2), |_, user| async move {
+    // No server of another test takes this address when the first one has gone.
+    let (first, address) = server_at(ports::address(), || patient(1));
+    with_user(patient(2), |_, user| async move {
         let peer = scenes::peer(1, address);
         call(&user, peer, GROUP, 3).await.expect("loopback");
         first.stop();
         call(&user, peer, GROUP, 1).await.expect_err("nobody is there");
-        let (second, address) = server(|| scenes::options(1));
+        let (second, address) = server(|| patient(1));
         call(&user, scenes::peer(1, address), GROUP, 3).await.expect("another one");
         second.stop();
     });

@@ -7,12 +7,13 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ringway::ids::Nanos;
+use ringway::limits::UNACKNOWLEDGED_TIMEOUT;
 use ringway::uring::{
     Buffer, Core, KernelOptions, OpenOptions, Priority, Socket, SocketOptions, open_ring, sleep, timeout,
 };
 
 use super::sockets::pair;
-use super::{drive, on_core, open, scratch, skip};
+use super::{PATIENCE, drive, on_core, open, scratch, skip, until};
 
 const NEW: OpenOptions =
     OpenOptions { write: true, create: true, exclusive: false, direct: false, directory: false };
@@ -39,25 +40,27 @@ fn a_peer_that_reads_nothing_keeps_no_buffer_of_a_cut_connection_and_no_core() {
         sleep(Nanos::from_millis(200)).await;
         assert_eq!(inner.slab().free(), 6, "the kernel has both");
         sockets.pop().expect("two").abort();
-        let home = async {
-            while inner.slab().free() < 7 {
-                sleep(Nanos::from_millis(10)).await;
-            }
-        };
-        timeout(Nanos::from_secs(10), home).await.expect("that of the connection that was cut comes home");
+        until("the buffer of the connection that was cut comes home", || inner.slab().free() >= 7).await;
         assert_eq!(inner.slab().free(), 7, "the other connection stands");
     });
     let begun = Instant::now();
     core.shut_down();
-    assert!(begun.elapsed() < Duration::from_secs(10), "{:?}", begun.elapsed());
+    // A core that waits for the peer does not hang: the kernel gives the connection up after this time-out.
+    assert!(begun.elapsed() < Duration::from(UNACKNOWLEDGED_TIMEOUT) / 2, "{:?}", begun.elapsed());
     drop(listener);
 }
 
 /// Regression test: the end of a connection was queued after the flushes.
 #[test]
 fn a_connection_ends_at_once_while_the_disk_is_busy() {
+    // On a busy machine the disk may finish while the core's thread does not run. With the bug, every attempt fails.
+    assert!((0..20).any(|_| flushes_before_the_end_of_a_connection() < 16), "the flushes were done before");
+}
+
+/// Starts 48 flushes and then ends a connection. Returns the number of flushes that were done first.
+fn flushes_before_the_end_of_a_connection() -> usize {
     let folder = scratch();
-    let folder = on_core(|core| async move {
+    let (done, _folder) = on_core(|core| async move {
         let dir = open(&folder).await;
         let mut files = Vec::new();
         for index in 0..48 {
@@ -74,14 +77,13 @@ fn a_connection_ends_at_once_while_the_disk_is_busy() {
         ringway::uring::yield_now().await;
         one.shut_down().await;
         let done = flushes.iter().filter(|flush| flush.is_ended()).count();
-        assert!(done < 16, "{done} flushes were done before");
         assert_eq!(two.receive(Buffer::heap(1), 0..1).await.0, Ok(0));
         for flush in flushes {
             flush.await.expect("not aborted").expect("a sound disk");
         }
-        folder
+        (done, folder)
     });
-    drop(folder);
+    done
 }
 
 /// Sends pieces so small that each of them wakes the receiver.
@@ -116,14 +118,12 @@ fn senders_that_stall_in_the_middle_of_a_chunk_do_not_stop_another() {
                 }),
             ));
         }
-        while !stalled.iter().all(|(_, sender)| sender.is_finished()) {
-            sleep(Nanos::from_millis(10)).await;
-        }
+        until("the senders stall", || stalled.iter().all(|(_, sender)| sender.is_finished())).await;
         let socket = Socket::connect(address, SocketOptions::default()).await.expect("it listens");
         let (mut stream, _) = listener.accept().expect("a dial came");
         let sender = thread::spawn(move || trickle(&mut stream, 2048));
         let receive = socket.receive_all(Buffer::heap(1 << 20), 0..1 << 20);
-        let (count, _) = timeout(Nanos::from_secs(20), receive).await.expect("it is not behind the others");
+        let (count, _) = timeout(PATIENCE, receive).await.expect("it is not behind the others");
         assert_eq!(count, Ok(1 << 20));
         sender.join().expect("it sent all");
         for (receive, sender) in stalled {

@@ -1,8 +1,8 @@
 //! Runs nodes whose cores are guests of another executor: the same scenes on every host that is compiled in, and on
 //! pinned threads.
 //!
-//! `cargo test --features tokio-uring,glommio --test hosts` runs them all. A host whose feature is off has an ignored
-//! test that names it.
+//! `cargo test --features tokio-uring,glommio --test kernel executors::` runs them all. A host whose feature is off has
+//! an ignored test that names it.
 
 mod pinned;
 #[cfg(feature = "daemon")]
@@ -34,7 +34,12 @@ macro_rules! on {
 
             #[test]
             fn a_future_that_is_dropped_takes_the_node_with_it_and_leaves_nothing_open() {
-                crate::executors::scenes::dropped::<$executor>();
+                let test = "a_future_that_is_dropped_takes_the_node_with_it_and_leaves_nothing_open";
+                let test = format!("executors::{}::{test}", stringify!($name));
+                crate::executors::scenes::in_own_process(
+                    &test,
+                    crate::executors::scenes::dropped::<$executor>,
+                );
             }
 
             #[test]

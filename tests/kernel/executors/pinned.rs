@@ -1,12 +1,12 @@
 //! Runs the common scene on pinned threads, the host that needs no feature, for comparison with the two others.
 
 use ringway::engine::Engine;
+use support::wait::until;
 
-use crate::executors::rig::{Places, alone, found, register, until, verify};
+use crate::executors::rig::{Places, found, register, verify};
 
 #[test]
 fn three_nodes_replicate_one_is_stopped_and_comes_back_and_all_is_verified() {
-    let _alone = alone();
     let places = Places::new(3);
     let open = |node| places.builder(node).open().expect("it opens");
     let mut engines: Vec<Engine> = (1..=3).map(open).collect();

@@ -3,8 +3,8 @@
 use std::fs;
 use std::path::Path;
 
-use crate::executors::rig::{alone, until};
 use support::binary::{Running, errors, json, ringway, run};
+use support::wait::until;
 
 /// Returns a value of a node's configuration file.
 fn setting(root: &Path, node: u64, key: &str) -> String {
@@ -23,7 +23,6 @@ fn node(root: &Path, number: u64) -> std::process::Command {
 /// change their host.
 #[test]
 fn each_host_runs_a_whole_node_that_status_tells_and_a_signal_stops() {
-    let _alone = alone();
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().join("root");
     let text = root.to_str().expect("utf-8");
@@ -62,7 +61,6 @@ fn each_host_runs_a_whole_node_that_status_tells_and_a_signal_stops() {
 
 #[test]
 fn a_host_that_is_not_built_in_and_one_that_is_none_are_refused_with_their_names() {
-    let _alone = alone();
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().join("root");
     let made = run(&["up", "--root", root.to_str().expect("utf-8"), "--exit-when-synced", "-q"]);

@@ -2,10 +2,8 @@
 
 use std::fs;
 use std::io::Read;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::path::PathBuf;
-use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::time::{Duration, Instant};
 
 use ringway::config::CoreConfig;
 use ringway::engine::{
@@ -13,17 +11,12 @@ use ringway::engine::{
     block_on,
 };
 use ringway::ids::{ClusterId, LogIndex, NodeId};
+use support::binary::content;
+use support::ports;
+use support::wait::PATIENCE;
 use tempfile::TempDir;
 
 const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-/// Time limit, long enough for a machine that is busy with other tests.
-pub const PATIENCE: Duration = Duration::from_secs(60);
-
-/// Makes the tests run one at a time, because they measure delays and count descriptors.
-pub fn alone() -> MutexGuard<'static, ()> {
-    static ALONE: Mutex<()> = Mutex::new(());
-    ALONE.lock().unwrap_or_else(PoisonError::into_inner)
-}
 
 /// Directories and addresses of nodes. None of them runs yet.
 pub struct Places {
@@ -33,12 +26,7 @@ pub struct Places {
 
 impl Places {
     pub fn new(count: usize) -> Self {
-        // The listeners choose free ports. They are closed before the nodes bind these ports.
-        let bind = || TcpListener::bind("127.0.0.1:0").expect("loopback");
-        let listeners: Vec<_> = (0..count).map(|_| bind()).collect();
-        let address = |listener: &TcpListener| listener.local_addr().expect("bound");
-        let addresses = listeners.iter().map(address).collect();
-        Self { dir: tempfile::tempdir().expect("a directory"), addresses }
+        Self { dir: tempfile::tempdir().expect("a directory"), addresses: ports::addresses(count) }
     }
 
     pub fn root(&self, node: usize) -> PathBuf {
@@ -66,24 +54,12 @@ pub fn found(engine: &Engine) {
     }
 }
 
-/// Returns a file's content, different for each number.
-pub fn content(number: usize, bytes: usize) -> Vec<u8> {
-    let mut state = (number as u64 + 1).wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let words = std::iter::repeat_with(|| {
-        state ^= state << 13;
-        state ^= state >> 7;
-        state ^= state << 17;
-        state.to_le_bytes()
-    });
-    words.flatten().take(bytes).collect()
-}
-
 /// Seals files in a shard and registers each. Returns the highest log index.
 pub fn register(shard: &Shard, numbers: std::ops::Range<usize>, bytes: usize) -> LogIndex {
     let ask = ChangeOptions::durable(Durability::Committed).within(PATIENCE);
     let asked = numbers.map(|number| {
         let path = format!("segment-{number:03}");
-        fs::write(shard.directory().join(&path), content(number, bytes)).expect("written");
+        fs::write(shard.directory().join(&path), content(number as u64, bytes)).expect("written");
         shard.register(NewSegment::at(path), ask)
     });
     let committed: Vec<Committed> =
@@ -99,15 +75,6 @@ pub fn verify(shard: &Shard, index: LogIndex, numbers: std::ops::Range<usize>, b
         let mut segment = block_on(shard.open_segment(which)).expect("here");
         let mut found = Vec::new();
         segment.file.read_to_end(&mut found).expect("read");
-        assert!(found == content(number, bytes), "segment {number} of shard {}", shard.id());
-    }
-}
-
-#[track_caller]
-pub fn until(what: &str, mut done: impl FnMut() -> bool) {
-    let end = Instant::now() + PATIENCE;
-    while !done() {
-        assert!(Instant::now() < end, "not in time: {what}");
-        std::thread::sleep(Duration::from_millis(5));
+        assert!(found == content(number as u64, bytes), "segment {number} of shard {}", shard.id());
     }
 }

@@ -5,6 +5,7 @@ use std::fs;
 use std::future::{Future, poll_fn};
 use std::net::TcpListener;
 use std::pin::pin;
+use std::process::Command;
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
 use std::task::{Poll, Waker};
@@ -13,8 +14,9 @@ use std::time::{Duration, Instant};
 
 use futures_util::future::{Either, join_all, select};
 use ringway::engine::{Builder, Engine, GuestCore, GuestError, NoAnswer, OpenError};
+use support::wait::{PATIENCE, until, until_or_tell};
 
-use crate::executors::rig::{PATIENCE, Places, alone, found, register, until, verify};
+use crate::executors::rig::{Places, found, register, verify};
 use crate::executors::runtimes::Executor;
 
 /// Signal that another thread sends once.
@@ -88,7 +90,6 @@ impl Running {
 /// Three nodes replicate segments. One is killed during a transfer, returns, and has everything in the end.
 pub fn three_nodes<H: Executor>() {
     const BYTES: usize = 3_000_000;
-    let _alone = alone();
     let places = Places::new(3);
     let mut nodes: Vec<Running> = (1..=3).map(|node| Running::open::<H>(places.builder(node))).collect();
     found(&nodes[0].engine);
@@ -132,7 +133,6 @@ fn run_time() -> Duration {
 /// the machine.
 pub fn ticks<H: Executor>() {
     const TICK: Duration = Duration::from_millis(5);
-    let _alone = alone();
     let places = Places::new(1);
     let node = places.builder(1).open_guest().expect("it can be prepared");
     let (cores, over) = (node.cores, Word::default());
@@ -167,15 +167,18 @@ pub fn ticks<H: Executor>() {
     let (count, last) = (worked.len(), worked.last().copied().unwrap_or_default());
     let most = worked.get(count * 9 / 10).copied().unwrap_or(PATIENCE);
     println!("{}: {count} ticks in {took:?}; work between two at most {most:?}, once {last:?}", H::NAME);
-    assert!(worked.iter().sum::<Duration>() > took / 10, "the cores were at work");
-    // The limit covers the sleep itself, a slice and the longest step of each core, and the scheduler's tick.
-    assert!(most < Duration::from_millis(40), "nine ticks in ten had up to {most:?} of work before them");
-    assert!(last < Duration::from_millis(250), "one tick had {last:?} of work before it");
+    let total: Duration = worked.iter().sum();
+    assert!(total > 2 * TICK, "the cores were at work");
+    // The fixed limits cover the sleep itself, a slice and the longest step of each core, and the scheduler's tick. On
+    // a slow machine a step takes longer, but its share of the whole work is the same.
+    let (most_max, last_max) =
+        (Duration::from_millis(40).max(total / 32), Duration::from_millis(250).max(total / 4));
+    assert!(most < most_max, "nine ticks in ten had up to {most:?} of work before them, of {total:?}");
+    assert!(last < last_max, "one tick had {last:?} of work before it, of {total:?}");
 }
 
 /// `Engine::shut_down` ends the futures of all cores, and so does dropping the last engine.
 pub fn shut_down<H: Executor>() {
-    let _alone = alone();
     let places = Places::new(1);
     let node = places.builder(1).open_guest().expect("it can be prepared");
     // Everything runs on the executor's own thread, so nothing may block.
@@ -208,13 +211,25 @@ pub fn shut_down<H: Executor>() {
     assert!(thread.join().expect("no panic").is_some_and(|ended| ended.iter().all(Result::is_ok)));
 }
 
+/// Runs the scene of the named test in a child process that runs no other test.
+pub fn in_own_process(test: &str, scene: fn()) {
+    const CHILD: &str = "RINGWAY_TEST_OWN_PROCESS";
+    if std::env::var_os(CHILD).is_some() {
+        return scene();
+    }
+    let mut command = Command::new(std::env::current_exe().expect("a test binary"));
+    let done = command.args(["--exact", test]).env(CHILD, "1").output().expect("the binary runs");
+    let [told, errors] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));
+    assert!(done.status.success() && told.contains("running 1 test"), "{told}\n{errors}");
+}
+
 fn descriptors() -> usize {
     fs::read_dir("/proc/self/fd").expect("proc").count()
 }
 
-/// Dropping the future of a core stops the node and leaks no descriptor.
+/// Dropping the future of a core stops the node and leaks no descriptor. The scene counts the descriptors of the
+/// whole process, so it needs `in_own_process`.
 pub fn dropped<H: Executor>() {
-    let _alone = alone();
     let places = Places::new(1);
     // glommio 0.9 leaks some descriptors of its own, with guests or without.
     let empty = descriptors();
@@ -265,13 +280,14 @@ pub fn dropped<H: Executor>() {
     });
     let last = Running::open::<H>(places.builder(1));
     last.stop();
-    assert_eq!(descriptors() - before, of_executors, "descriptors");
+    let expected = before + of_executors;
+    let seen = || format!("{} are open instead of {expected}", descriptors());
+    until_or_tell("all descriptors are closed", || descriptors() == expected, seen);
 }
 
 /// This scene needs an executor that drops its tasks when it ends.
 #[cfg(feature = "tokio-uring")]
 pub fn executor_gone<H: Executor>() {
-    let _alone = alone();
     let places = Places::new(1);
     let node = places.builder(1).open_guest().expect("it can be prepared");
     let engine = H::block_on(async move {
@@ -286,7 +302,6 @@ pub fn executor_gone<H: Executor>() {
 
 /// If a node cannot open, its cores end and the caller gets the reason.
 pub fn refused<H: Executor>() {
-    let _alone = alone();
     let places = Places::new(2);
     let taken = TcpListener::bind("127.0.0.1:0").expect("loopback");
     let address = taken.local_addr().expect("bound");
