@@ -16,15 +16,12 @@ while [ $# -gt 0 ]; do
     shift
 done
 cd "$(dirname "$0")/.."
-cargo test --features sim --test sim --no-run
+cargo test --test sim --no-run
 out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 status=0
 FIRST_SEED=$first SEEDS=$((first + seeds - 1)) RUST_BACKTRACE=0 \
-    cargo test --quiet --features sim --test sim -- "$tests" --nocapture >"$out" 2>&1 || status=$?
-{ grep -aoE 'SEED=[0-9]+ fails: .*' "$out" || true; } | while read -r line; do
-    echo "$line"
-    echo "  replay: ${line%% *} cargo test --features sim --test sim $tests -- --nocapture"
-done
+    cargo test --quiet --test sim -- "$tests" --nocapture >"$out" 2>&1 || status=$?
+grep -aoE '(seed [0-9]+ fails|replay): .*' "$out" || true
 { grep -aoE '^([0-9]+ seeds|of these: .*)$' "$out" || tail -20 "$out"; }
 exit $status

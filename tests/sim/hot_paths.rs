@@ -1,7 +1,7 @@
 //! Guards the hot paths against slow growth: each may take a tenth more instructions of the product's code than were
 //! recorded here. Unlike times, instructions are the same on a busy machine. valgrind counts them.
 //!
-//! After a change that is worth its price, `RINGWAY_HOT_PATHS=print cargo test --features sim --test sim hot_paths --
+//! After a change that is worth its price, `RINGWAY_HOT_PATHS=print cargo test --test sim hot_paths -- --ignored
 //! --nocapture` prints the new numbers for `RECORDED`.
 
 use std::process::Command;
@@ -96,7 +96,8 @@ fn own_cost(profile: &str) -> u64 {
 }
 
 #[test]
-fn the_hot_paths_take_no_tenth_more_instructions_than_were_recorded() {
+#[ignore = "CI tier"]
+fn slow_the_hot_paths_take_no_tenth_more_instructions_than_were_recorded() {
     let version = |program: &str| Command::new(program).arg("--version").output();
     if version("valgrind").is_err() {
         return eprintln!("skipped: this machine lacks valgrind");

@@ -8,6 +8,7 @@ use ringway::segment::{
     DigestError, Gone, LandError, Ownership, PinError, ReadError, RelativePath, Store, Want,
 };
 use ringway::uring::{Core, Dir, Errno, OpenOptions, Turn};
+use support::seeds::Seeds;
 
 use super::held::bytes;
 use crate::crash::rig::{
@@ -97,7 +98,7 @@ fn a_file_is_digested_in_one_pass_and_kept_until_it_is_dropped() {
 #[test]
 fn what_was_digested_outlasts_the_power_though_the_engine_has_flushed_nothing_and_let_go_of_it() {
     // A file system sometimes makes a name durable on its own.
-    for seed in 1..=4 {
+    for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = origin(seed);
         let made = segment(1, "1.seg", CHUNK_BYTES + 17);
         let theirs = made.clone();

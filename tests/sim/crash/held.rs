@@ -7,6 +7,7 @@ use ringway::segment::{
     BeginError, Gone, Health, LandError, NotReady, Ownership, ReadError, Reader, Store, WriteError,
 };
 use ringway::uring::{Buffer, Core, Priority, yield_now};
+use support::seeds::Seeds;
 
 use crate::crash::rig::{
     PRIVATE, ROOT, Segment, fill, id, land, missing, open_as, options, replica, segment, store_on,
@@ -292,7 +293,7 @@ fn a_staged_file_that_is_longer_than_its_segment_does_not_land() {
 #[test]
 fn the_chunk_list_of_a_segment_that_has_landed_outlasts_the_power() {
     // A file system sometimes makes a name durable on its own.
-    for seed in 1..=4 {
+    for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let segment = segment(1, "a.seg", 2 * CHUNK_BYTES + 3);
         let sidecar = format!("{PRIVATE}/digests/{}", segment.stem());

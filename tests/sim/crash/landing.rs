@@ -7,10 +7,11 @@ use std::rc::Rc;
 
 use ringway::ids::Nanos;
 use ringway::segment::{Edge, Ownership, Sabotage, Step, Verdict};
+use support::seeds::{Seeds, search};
 
 use crate::crash::rig::{SharedLedger, host, open, options, recover, work};
 use crate::crash::{check_acknowledged, check_final_names, check_kept};
-use crate::simulator::{Crash, Ended, Fault, How, Rule, SimOptions, each_seed, twice};
+use crate::simulator::{Crash, Ended, Fault, How, Rule, SimOptions, twice};
 
 /// Point at which the first run ends.
 #[derive(Clone, Copy, Debug)]
@@ -99,7 +100,7 @@ fn run_again(seed: u64, sabotage: Sabotage, cut: Cut, again: Option<u64>) -> Run
 
 #[test]
 fn a_power_cut_before_or_after_any_step_loses_nothing_that_was_promised() {
-    each_seed(3, |seed| {
+    for seed in Seeds::all_of(1..=3) {
         let mut edges = BTreeSet::new();
         for nth in 0.. {
             let run = run(seed * 1000 + nth as u64, Sabotage::None, Cut::Step(nth));
@@ -119,7 +120,7 @@ fn a_power_cut_before_or_after_any_step_loses_nothing_that_was_promised() {
                 assert!(edges.contains(&(step, edge)), "the power was never cut {edge:?} {step:?}");
             }
         }
-    });
+    }
 }
 
 /// Interrupts the work at every operation, with one seed for each. Returns the number of operations.
@@ -136,10 +137,10 @@ fn sweep(seed: u64, crash: Crash) -> u64 {
 
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
-    each_seed(2, |seed| {
+    for seed in Seeds::all_of(1..=2) {
         let operations = sweep(seed, Crash { how: How::PowerCut, after: seed % 2 == 0 });
         assert!(operations > 50, "only {operations} operations were cut");
-    });
+    }
 }
 
 #[test]
@@ -150,7 +151,7 @@ fn p4_a_kill_at_any_operation_loses_nothing_that_was_promised() {
 
 #[test]
 fn one_seed_gives_one_run() {
-    for seed in [3, 4] {
+    for seed in Seeds::all_of([3, 4]) {
         twice(seed, |seed| {
             let (mut sim, node) = host(seed, SimOptions::default());
             let core = sim.core(node, 0);
@@ -169,43 +170,44 @@ fn one_seed_gives_one_run() {
 
 #[test]
 fn a_power_cut_during_the_recovery_from_a_power_cut_loses_nothing_either() {
-    each_seed(60, |seed| {
+    for seed in Seeds::all_of(1..=60) {
         let run = run_again(seed, Sabotage::None, Cut::Step(seed as usize * 13 % 70), Some(seed * 7 % 50));
         assert!(run.broken.is_empty(), "seed {seed}, {:?}: {:?}", run.reached.last(), run.broken);
-    });
+    }
 }
 
 /// Interrupts a sabotaged store until a checker reports `expected`. Fails if none does.
-fn is_noticed(sabotage: Sabotage, expected: &str) {
-    let mut said = BTreeSet::new();
-    for seed in 1..=5 {
+fn is_noticed(sabotage: Sabotage, recorded: u64, expected: &str) {
+    search(&format!("{sabotage:?}"), recorded, 1..=5, |seed| {
+        let mut said = BTreeSet::new();
         for nth in 0.. {
             let run = run(seed * 1000 + nth as u64, sabotage, Cut::Step(nth));
             if run.broken.iter().any(|line| line.contains(expected)) {
-                return;
+                return Some(());
             }
             said.extend(run.broken);
             if !run.was_cut {
                 break;
             }
         }
-    }
-    panic!("no checker noticed {sabotage:?}; they said {said:?}");
+        eprintln!("with seed {seed} the checkers said only {said:?}");
+        None
+    });
 }
 
 #[test]
 fn the_checkers_notice_a_bitmap_that_is_durable_before_its_data() {
-    is_noticed(Sabotage::BitBeforeData, "were kept and are fetched again");
+    is_noticed(Sabotage::BitBeforeData, 1, "were kept and are fetched again");
 }
 
 #[test]
 fn weak_02_the_checkers_notice_a_rename_without_the_folders_fsync() {
-    is_noticed(Sabotage::RenameWithoutDirSync, "had landed and is not held");
+    is_noticed(Sabotage::RenameWithoutDirSync, 1, "had landed and is not held");
 }
 
 #[test]
 fn weak_02_the_checkers_notice_a_rename_without_the_contents_fsync() {
-    is_noticed(Sabotage::RenameWithoutDataSync, "no version of it");
+    is_noticed(Sabotage::RenameWithoutDataSync, 1, "no version of it");
 }
 
 #[test]

@@ -6,6 +6,7 @@ use ringway::ids::Nanos;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Gone, Ownership, PinError, Store, Want};
 use ringway::uring::Errno;
+use support::seeds::Seeds;
 
 use super::engine_files::{origin, pins, planted, register};
 use super::held::bytes;
@@ -15,7 +16,7 @@ use crate::simulator::{Fault, Loss, OpKind, Rule};
 /// The engine has deleted the file. If a power cut removes the pin's new name, the segment is lost.
 #[test]
 fn a_pin_that_goes_over_to_another_segment_of_the_same_content_does_so_durably() {
-    for seed in 1..=4 {
+    for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = origin(seed);
         let made = planted(&mut sim, node, 1, "a.seg");
         let (ours, name) = (store.clone(), made.want.path.clone());

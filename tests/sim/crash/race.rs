@@ -6,6 +6,7 @@ use ringway::ids::{Digest, Nanos, NodeId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Gone, LandError, Landed, Ownership, ReadError, Why};
 use ringway::uring::{Errno, sleep};
+use support::seeds::Seeds;
 
 use crate::crash::rig::{PRIVATE, ROOT, Segment, fill, land, open, replica, segment, store_on};
 use crate::simulator::disk::Disk;
@@ -357,7 +358,7 @@ fn a_version_that_is_read_while_the_next_one_tries_to_replace_it_is_held_when_th
 /// Without the reason, an operator would have to guess why a file is in quarantine.
 #[test]
 fn why_a_file_was_set_aside_outlasts_the_power() {
-    for seed in 111..=114 {
+    for seed in Seeds::all_of(111..=114) {
         let (mut sim, node, core, store) = replica(seed);
         let segment = segment(1, "x/a.seg", 5000);
         let damaged = segment.clone();

@@ -3,6 +3,7 @@
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Ownership, Reconciled, RelativePath};
 use ringway::uring::{Dir, OpenOptions};
+use support::seeds::Seeds;
 
 use crate::crash::rig::{
     PRIVATE, ROOT, Segment, fill, host, id, land, of_bytes, open, open_as, options, path, reopened, replica,
@@ -297,7 +298,7 @@ fn the_inventory_is_written_anew_before_it_has_grown_without_bound() {
 /// Another process that created the file may have synced neither its data nor its name.
 #[test]
 fn what_is_taken_over_under_its_name_is_durable_before_it_counts() {
-    for seed in 1..=4 {
+    for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let made = segment(1, "a.seg", 5000);
         let theirs = made.clone();
@@ -316,7 +317,7 @@ fn what_is_taken_over_under_its_name_is_durable_before_it_counts() {
 
 #[test]
 fn what_is_removed_does_not_come_back_with_the_power() {
-    for seed in 1..=4 {
+    for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let made = segment(1, "a.seg", 5000);
         let theirs = made.clone();
@@ -332,7 +333,7 @@ fn what_is_removed_does_not_come_back_with_the_power() {
 /// When the process died, the file's name was only in memory.
 #[test]
 fn a_landing_that_was_cut_off_behind_its_rename_is_durable_before_it_counts() {
-    for seed in 1..=4 {
+    for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let made = segment(1, "a.seg", 5000);
         let theirs = made.clone();

@@ -4,6 +4,7 @@
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Gone, Ownership, Store};
 use ringway::uring::Errno;
+use support::seeds::Seeds;
 
 use crate::crash::held::bytes;
 use crate::crash::rig::{PRIVATE, ROOT, fill, id, land, options, reopened, replica, segment};
@@ -97,7 +98,7 @@ fn a_file_that_was_changed_is_not_removed_but_set_aside() {
 /// Regression test: the folders of removed segments stayed, so a tree with a folder for each hour grew without end.
 #[test]
 fn folders_without_files_go_with_the_last_segment_and_a_landing_there_keeps_its_own() {
-    for seed in 0..20 {
+    for seed in Seeds::all_of(0..20) {
         let (mut sim, node, core, store) = replica(seed);
         let [old, other, new] = [
             segment(1, "2026/12/24/08/a", 10),

@@ -8,6 +8,7 @@ use ringway::ids::Nanos;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{BeginError, Edge, Gone, LandError, Sabotage, Step, Store, Verdict, Want};
 use ringway::uring::{Errno, Priority, timeout};
+use support::seeds::{Seeds, search};
 
 use crate::crash::rig::{
     PRIVATE, ROOT, Segment, SharedLedger, fill, host, id, land, open, reopened, replica, segment, work,
@@ -89,7 +90,7 @@ fn every_step(sabotage: Sabotage, how: How, seed: u64) -> Vec<String> {
 #[test]
 fn what_was_deleted_while_the_node_was_down_leaves_no_file_wherever_it_was_cut() {
     for how in [How::Kill, How::PowerCut] {
-        for seed in 1..=4 {
+        for seed in Seeds::all_of(1..=4) {
             assert_eq!(every_step(Sabotage::None, how, seed), [""; 0], "{how:?}");
         }
     }
@@ -98,9 +99,8 @@ fn what_was_deleted_while_the_node_was_down_leaves_no_file_wherever_it_was_cut()
 #[test]
 fn a_rename_without_its_intent_is_noticed() {
     for how in [How::Kill, How::PowerCut] {
-        let found: Vec<_> =
-            (1..=4).flat_map(|seed| every_step(Sabotage::RenameWithoutIntent, how, seed)).collect();
-        assert!(!found.is_empty(), "{how:?}");
+        let attempt = |seed| every_step(Sabotage::RenameWithoutIntent, how, seed).pop();
+        search(&format!("RenameWithoutIntent with {how:?}"), 1, 1..=4, attempt);
     }
 }
 
@@ -274,7 +274,7 @@ fn an_inventory_of_the_version_before_is_read_and_gone_on_with_as_one_of_ours() 
 /// Regression test: the whole segment was fetched again.
 #[test]
 fn a_landing_that_a_full_disk_left_without_its_record_is_ended_when_there_is_room_and_nothing_is_fetched() {
-    for seed in 1..=4 {
+    for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let (old, new) = (segment(1, "x/a.seg", 900), segment(2, "x/a.seg", 3 * CHUNK_BYTES));
         let (ours, before) = (store.clone(), old.clone());

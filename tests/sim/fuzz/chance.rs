@@ -1,6 +1,6 @@
 //! Random numbers from a seed. The seed is printed when a round fails, and `SEED` replays it.
 
-use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
+use support::seeds::Seeds;
 
 /// splitmix64 generator: small, with a different sequence for each seed.
 pub struct Chance(u64);
@@ -68,13 +68,7 @@ impl Chance {
 /// Runs `rounds` rounds of a test, each with its own seed. `SEED` runs that one alone, `ROUNDS` replaces the number of
 /// rounds.
 pub fn run(rounds: u64, test: impl Fn(&mut Chance)) {
-    let number = |name| std::env::var(name).ok().map(|text: String| text.parse::<u64>().unwrap());
-    let seeds = number("SEED").map_or(0..number("ROUNDS").unwrap_or(rounds), |seed| seed..seed + 1);
-    for seed in seeds {
-        let round = AssertUnwindSafe(|| test(&mut Chance::new(seed)));
-        if let Err(panic) = catch_unwind(round) {
-            eprintln!("SEED={seed} replays this");
-            resume_unwind(panic);
-        }
+    for seed in Seeds::all_of(0..rounds).counted_by("ROUNDS") {
+        test(&mut Chance::new(seed));
     }
 }

@@ -4,8 +4,8 @@
 //! - Every value that decodes is encoded to the same bytes.
 //! - A truncated frame, or one with a flipped bit, is never accepted as the original.
 //!
-//! Each run draws from one seed. `SEED=n cargo test --features sim --test fuzz` replays it, `ROUNDS=n` sets the number
-//! of rounds.
+//! Each run draws from one seed. `SEED=n cargo test --test sim fuzz::` replays it, and `ROUNDS=n` sets the number of
+//! rounds.
 
 #![expect(clippy::unwrap_used, reason = "what panics in a test has failed")]
 

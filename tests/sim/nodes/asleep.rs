@@ -2,6 +2,7 @@
 
 use ringway::engine::{ChangeError, ChangeOptions, Durability, NewSegment};
 use ringway::ids::{NodeId, ShardId};
+use support::seeds::Seeds;
 
 use super::campaign::three;
 use super::checks::Found;
@@ -93,13 +94,13 @@ fn run(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn n2_idle_groups_sleep_and_wake_for_changes_and_losses() {
-    seeds::campaign(2, (0, 1), run);
+    seeds::campaign(Seeds::one_of(1..=2), run);
 }
 
 /// A leader that is cut off while it sleeps still takes itself for the leader. It must not answer for the manifest.
 #[test]
 fn n2_a_sleeping_leader_that_was_replaced_confirms_nothing() {
-    seeds::campaign(2, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 3, shards: 1, ..three() })?;
         let cluster = &mut placed.cluster;
         sleep(cluster, "when nothing happens")?;

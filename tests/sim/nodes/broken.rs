@@ -1,13 +1,13 @@
 //! Products that are broken on purpose. Each fault has to be found within a few seeds, by the checker that exists for
 //! it.
 
-use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::panic::catch_unwind;
 
 use ringway::broken::{self, Broken};
 use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{NodeId, ShardId};
 use ringway::raft::GroupRole;
-use ringway::segment::Sabotage;
+use support::seeds::{Seeds, search};
 
 use crate::simulator::{Chance, Loss, SimOptions};
 
@@ -16,6 +16,7 @@ use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::Shape;
 use super::ledger::{Task, Wish};
+use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
 
@@ -36,60 +37,37 @@ pub fn with<T>(broken: Broken, run: impl FnOnce() -> T) -> T {
     run()
 }
 
-/// Returns the first seed of a scene with which this checker finds the fault.
-pub fn first_found(broken: Broken, scene: fn(u64) -> Result<(), Found>, checker: &str) -> (u64, String) {
-    let found = with(broken, || {
-        (1..=SEEDS).find_map(|seed| {
-            let found = scene(seed).err().filter(|found| found.checker == checker)?;
-            Some((seed, found.what))
-        })
+/// Returns a seed of a scene with which this checker finds the fault, and the checker's report.
+pub fn found_by(
+    checker: &str,
+    broken: Broken,
+    recorded: u64,
+    scene: impl Fn(u64) -> Result<(), Found>,
+) -> (u64, String) {
+    let attempt = |seed| scene(seed).err().filter(|found| found.checker == checker);
+    let (seed, found) = with(broken, || search(&format!("{broken:?}"), recorded, 1..=SEEDS, attempt));
+    eprintln!("{checker}: {}", found.what);
+    (seed, found.what)
+}
+
+/// Checks that this checker finds a broken product in the plain campaign.
+fn campaign_finds(checker: &str, broken: Broken, recorded: u64) {
+    found_by(checker, broken, recorded, |seed| {
+        let ended = catch_unwind(|| run(seed, &mut Cluster::new(seed, SimOptions::default(), shape(seed))));
+        // A broken product may also fail an assertion. The search then goes on.
+        let ended = ended.unwrap_or_else(|_| Err(Found { checker: "a panic", what: String::new() }));
+        ended.map(drop).inspect_err(|found| eprintln!("seed {seed} ends with {}", found.checker))
     });
-    let (seed, what) = found.unwrap_or_else(|| panic!("{checker} has not found {broken:?} in {SEEDS} seeds"));
-    eprintln!("{broken:?}: {checker} finds it with seed {seed}: {what}");
-    (seed, what)
-}
-
-/// Checks that a sound product passes the scene.
-pub fn is_quiet(seeds: std::ops::RangeInclusive<u64>, scene: fn(u64) -> Result<(), Found>) {
-    for seed in seeds {
-        scene(seed).unwrap_or_else(|found| panic!("seed {seed}: {}: {}", found.checker, found.what));
-    }
-}
-
-/// Checks that the plain campaign finds a fault of the segment store within a few seeds.
-fn campaign_finds(checker: &str, sabotage: Sabotage) {
-    let mut others = Vec::new();
-    for seed in 1..=SEEDS {
-        let ended = catch_unwind(AssertUnwindSafe(|| {
-            let shape = Shape { sabotage, ..shape(seed) };
-            let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
-            run(seed, &mut cluster)
-        }));
-        match ended {
-            Ok(Err(found)) if found.checker == checker => {
-                return eprintln!("{checker} finds it with seed {seed}: {}", found.what);
-            }
-            Ok(Err(found)) => others.push(found.checker),
-            Ok(Ok(_)) => {}
-            Err(_) => others.push("a panic"),
-        }
-    }
-    panic!("{checker} has not found it in {SEEDS} seeds; found {others:?}");
-}
-
-/// Checks that the plain campaign finds a broken product within a few seeds.
-fn campaign_finds_broken(checker: &str, broken: Broken) {
-    with(broken, || campaign_finds(checker, Sabotage::None));
 }
 
 #[test]
 fn manifest_agreement_finds_a_replica_that_passes_over_a_command() {
-    campaign_finds_broken("manifest_agreement", Broken::CommandPassed);
+    campaign_finds("manifest_agreement", Broken::CommandPassed, 1);
 }
 
 #[test]
 fn watermark_order_finds_entries_that_are_installed_before_they_landed() {
-    campaign_finds_broken("watermark_order", Broken::InstalledEarly);
+    campaign_finds("watermark_order", Broken::InstalledEarly, 1);
 }
 
 /// Corrupts some of the bytes that the origin sends.
@@ -113,8 +91,8 @@ fn corrupted(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn no_unverified_byte_finds_chunks_that_nobody_hashed() {
-    is_quiet(1..=4, corrupted);
-    first_found(Broken::ChunksUnverified, corrupted, "no_unverified_byte");
+    seeds::campaign(Seeds::one_of(1..=4), corrupted);
+    found_by("no_unverified_byte", Broken::ChunksUnverified, 1, corrupted);
 }
 
 /// Breaks connections while segments of several chunks are transferred.
@@ -137,18 +115,18 @@ fn cut_off(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn fetched_once_finds_an_attempt_that_begins_anew() {
-    is_quiet(1..=8, cut_off);
-    first_found(Broken::ProgressForgotten, cut_off, "fetched_once");
+    seeds::campaign(Seeds::one_of(1..=8), cut_off);
+    found_by("fetched_once", Broken::ProgressForgotten, 1, cut_off);
 }
 
 #[test]
 fn converges_finds_a_start_that_forgets_what_is_missing() {
-    campaign_finds_broken("converges", Broken::MissingForgotten);
+    campaign_finds("converges", Broken::MissingForgotten, 1);
 }
 
 #[test]
 fn one_leader_finds_a_vote_that_a_restart_forgets() {
-    campaign_finds_broken("one_leader", Broken::VoteForgotten);
+    campaign_finds("one_leader", Broken::VoteForgotten, 1);
 }
 
 /// Five nodes lose their leader again and again, so that several nodes become candidates at the same time.
@@ -168,8 +146,8 @@ fn elections(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
-    is_quiet(1..=1, elections);
-    let (seed, what) = first_found(Broken::VoteGrantedTwice, elections, "one_leader");
+    seeds::campaign(Seeds::one_of(1..=1), elections);
+    let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 1, elections);
     assert!(what.contains("leads and so does"), "seed {seed}: {what}");
 }
 
@@ -189,8 +167,8 @@ fn darkness(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
-    is_quiet(1..=4, darkness);
-    first_found(Broken::EntriesUnflushed, darkness, "no_lost_commit");
+    seeds::campaign(Seeds::one_of(1..=4), darkness);
+    found_by("no_lost_commit", Broken::EntriesUnflushed, 1, darkness);
 }
 
 /// Cuts a follower's power after an acknowledgement. The leader then remembers more of the follower's log than the
@@ -210,11 +188,11 @@ fn forgetful_follower(seed: u64) -> Result<(), Found> {
 #[test]
 fn a_core_that_panics_ends_its_run_and_no_other() {
     forgetful_follower(1).expect("a sound follower forgets nothing");
-    let (panicked, ended): (Vec<_>, Vec<_>) = with(Broken::EntriesUnflushed, || {
-        (1..=12).map(|seed| catch_unwind(|| forgetful_follower(seed))).partition(Result::is_err)
+    // openraft's leader panics at a follower that has forgotten entries.
+    with(Broken::EntriesUnflushed, || {
+        let panics = |seed| catch_unwind(|| forgetful_follower(seed)).is_err().then_some(());
+        search("a panic of the leader", 1, 1..=12, panics)
     });
-    eprintln!("{} runs panicked, {} ended", panicked.len(), ended.len());
-    assert!(!panicked.is_empty(), "openraft's leader does not take it that a follower forgets");
     forgetful_follower(2).expect("what comes after a panic runs as ever");
 }
 
@@ -287,6 +265,6 @@ fn sent_again(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn applied_once_finds_a_session_that_forgets_what_it_has_answered() {
-    is_quiet(1..=4, sent_again);
-    first_found(Broken::AnswerForgotten, sent_again, "applied_once");
+    seeds::campaign(Seeds::one_of(1..=4), sent_again);
+    found_by("applied_once", Broken::AnswerForgotten, 1, sent_again);
 }

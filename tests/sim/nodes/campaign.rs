@@ -5,6 +5,7 @@ use std::cell::Cell;
 use ringway::config::{Rates, WorkShares};
 use ringway::limits::{APPEND_ENTRIES_MAX, LOG_FILE_BYTES};
 use ringway::segment::Sabotage;
+use support::seeds::Seeds;
 
 use crate::simulator::{Sim, SimOptions, twice};
 
@@ -15,7 +16,7 @@ use super::host::Shape;
 use super::seeds;
 use super::{millis, secs};
 
-/// Number of seeds in a plain test run, over all campaigns together.
+/// Number of seeds in the long tier, over all campaigns together.
 const SEEDS: u64 = 120;
 /// Number of campaigns. Each one is a test of its own, so that they run in parallel.
 const PARTS: u64 = 4;
@@ -91,7 +92,7 @@ pub fn run(seed: u64, cluster: &mut Cluster) -> Result<u64, Found> {
 fn campaign(part: u64) {
     let (totals, followed, versions) = (Cell::new((0, 0)), Cell::new([0; 3]), Cell::new(0));
     let repaired = Cell::new(0);
-    seeds::campaign(SEEDS, (part, PARTS), |seed| {
+    let ran = seeds::campaign(Seeds::one_of(1..=SEEDS).part(part, PARTS), |seed| {
         let begun = std::time::Instant::now();
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape(seed));
         // Readers make a run slower, so only one part of the campaign has them.
@@ -120,10 +121,12 @@ fn campaign(part: u64) {
         "{heard} events heard, {walks} walks through a manifest, {crossed} restarts passed without one"
     );
     eprintln!("{} damaged segments repaired", repaired.get());
-    let is_one = std::env::var_os("SEED").is_some();
-    assert!(is_one || repaired.get() > 0 || acknowledged == 0, "no damaged segment was repaired");
-    assert!(is_one || part > 0 || versions.get() > 0, "no complete version was read");
-    assert!(is_one || crossed > 0 || acknowledged == 0, "no consumer went on behind a restart");
+    if !ran.is_complete {
+        return;
+    }
+    assert!(repaired.get() > 0 || acknowledged == 0, "no damaged segment was repaired");
+    assert!(part > 0 || versions.get() > 0, "no complete version was read");
+    assert!(crossed > 0 || acknowledged == 0, "no consumer went on behind a restart");
 }
 
 #[test]
@@ -148,7 +151,7 @@ fn clusters_of_nodes_lose_nothing_and_come_to_hold_the_same_last_quarter() {
 
 #[test]
 fn three_nodes_without_faults_come_to_hold_the_same() {
-    for seed in 1..=3 {
+    for seed in Seeds::one_of(1..=3) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         let done = cluster.go_on(secs(2)).and_then(|()| cluster.settle());
         done.unwrap_or_else(|found| panic!("seed {seed}: {}: {}", found.checker, found.what));
@@ -158,7 +161,7 @@ fn three_nodes_without_faults_come_to_hold_the_same() {
 
 #[test]
 fn the_same_seed_gives_the_same_run_of_a_cluster() {
-    for seed in [2, 5, 9] {
+    for seed in Seeds::one_of([2, 5, 9]) {
         twice(seed, |seed| {
             let mut cluster = Cluster::new(seed, SimOptions::default(), shape(seed));
             // A failing seed must be reproducible, too.

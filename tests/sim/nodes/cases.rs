@@ -6,6 +6,7 @@ use ringway::ids::{NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::raft::GroupRole;
 use ringway::stats::TransferStats;
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
@@ -73,7 +74,7 @@ fn two_have_it(seed: u64, chunks: usize) -> (Cluster, usize) {
 
 #[test]
 fn t3_a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched_twice() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 6);
         let half = |cluster: &mut Cluster| {
             stats(cluster, THREE, |stats| stats.bytes_fetched.get()) >= Some(2 * CHUNK_BYTES as u64)
@@ -97,7 +98,7 @@ fn t3_a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched_t
 
 #[test]
 fn r3_a_chunk_that_has_rotted_at_its_source_is_fetched_alone_from_another_holder() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 5);
         // Of two holders, the one with the lower number is asked first.
         assert!(cluster.sim.host(ONE).disk.rot(&file(SHARD, "large"), 2 * CHUNK_BYTES as u64 + 5, 1));
@@ -114,7 +115,7 @@ fn r3_a_chunk_that_has_rotted_at_its_source_is_fetched_alone_from_another_holder
 /// The lag of a node is reported in missing segments, in bytes, and as the time since which segments are missing.
 #[test]
 fn p9_what_a_node_lacks_is_told_in_bytes_and_in_time_until_it_has_landed() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 6);
         let lag = |cluster: &Cluster| {
             let transfers = cluster.shard(THREE, SHARD)?.transfers(0);
@@ -148,7 +149,7 @@ fn p9_what_a_node_lacks_is_told_in_bytes_and_in_time_until_it_has_landed() {
 /// nodes hold the file in the end.
 #[test]
 fn an_origin_that_is_killed_when_the_others_have_applied_its_entry_still_has_the_file() {
-    for seed in 1..=12 {
+    for seed in Seeds::one_of(1..=12) {
         let mut cluster = quiet(seed, three());
         sound(seed, cluster.go_on(millis(500)));
         let leads = |cluster: &Cluster, node| {
@@ -173,7 +174,7 @@ fn an_origin_that_is_killed_when_the_others_have_applied_its_entry_still_has_the
 
 #[test]
 fn a_node_whose_segments_are_gone_fetches_them_all_again() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = quiet(seed, three());
         cluster.working = true;
         sound(seed, cluster.go_on(millis(1500)));
@@ -192,7 +193,7 @@ fn a_node_whose_segments_are_gone_fetches_them_all_again() {
 
 #[test]
 fn a_node_that_is_restarted_again_and_again_comes_to_hold_everything() {
-    for seed in 1..=3 {
+    for seed in Seeds::one_of(1..=3) {
         let mut cluster = quiet(seed, Shape { snapshot_entries: 16, ..three() });
         cluster.working = true;
         for round in 0..25 {
@@ -226,7 +227,7 @@ fn away_for_a_snapshot(seed: u64) -> Cluster {
 /// A node that was down for long gets the manifest as a snapshot, and then fetches the segments that it names.
 #[test]
 fn m7_a_node_that_was_away_gets_the_manifest_by_snapshot_and_the_segments_behind_it() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = away_for_a_snapshot(seed);
         sound(seed, cluster.settle());
         assert!(cluster.checks.borrow().installed > 0, "seed {seed}: it came by snapshot");

@@ -5,10 +5,11 @@ use std::cell::Cell;
 use ringway::broken::Broken;
 use ringway::engine::{MemberError, MemberRole, Reply};
 use ringway::ids::{GroupId, NodeId};
+use support::seeds::{Seeds, search};
 
 use crate::simulator::SimOptions;
 
-use super::broken::first_found;
+use super::broken::found_by;
 use super::campaign::shape;
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -17,7 +18,7 @@ use super::host::{Shape, poll};
 use super::seeds;
 use super::{millis, secs};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 4;
 /// Number of seeds for the scene in which a node loses its vote.
 const VOTES: u64 = 12;
@@ -160,7 +161,7 @@ fn churned(seed: u64) -> Result<(Cluster, u64), Found> {
 
 fn campaign(part: u64) {
     let totals = Cell::new((0, 0));
-    let count = seeds::campaign(SEEDS, (part, 2), |seed| {
+    let ran = seeds::campaign(Seeds::one_of(1..=SEEDS).part(part, 2), |seed| {
         let (cluster, done) = churned(seed)?;
         let (changes, acknowledged) = totals.get();
         totals.set((changes + done, acknowledged + cluster.ledger.acknowledged));
@@ -168,7 +169,7 @@ fn campaign(part: u64) {
     });
     let (changes, acknowledged) = totals.get();
     eprintln!("of these: {changes} changes of members, {acknowledged} batches acknowledged");
-    assert!(count == 0 || (changes > 0 && acknowledged > 0), "nothing was changed");
+    assert!(!ran.is_complete || (changes > 0 && acknowledged > 0), "nothing was changed");
 }
 
 #[test]
@@ -225,28 +226,23 @@ fn losing_its_vote(seed: u64) -> Result<bool, Found> {
 
 #[test]
 fn r2_a_leader_that_has_lost_its_vote_hands_over() {
-    let led_without = Cell::new(0);
-    seeds::campaign(VOTES, (0, 1), |seed| {
-        led_without.set(led_without.get() + u64::from(losing_its_vote(seed)?));
-        Ok(())
-    });
+    seeds::campaign(Seeds::two_of(1..=VOTES), |seed| losing_its_vote(seed).map(drop));
     // Few runs reach this state, and each change of the product moves it to other seeds.
-    let more = VOTES + 1..=VOTES + 200;
-    let found = led_without.get() > 0 || more.into_iter().any(|seed| sound(seed, losing_its_vote(seed)));
-    assert!(found, "no seed has a leader without a vote");
+    let leads_without = |seed| sound(seed, losing_its_vote(seed)).then_some(());
+    search("a leader without a vote", 1, 1..=VOTES + 200, leads_without);
 }
 
 /// This product lets a leader continue after it has lost its vote.
 #[test]
 fn that_a_leader_without_a_vote_stays_is_found() {
-    first_found(Broken::LeadsWithoutVote, |seed| losing_its_vote(seed).map(drop), "voters lead");
+    found_by("voters lead", Broken::LeadsWithoutVote, 1, |seed| losing_its_vote(seed).map(drop));
 }
 
 /// Removes the node that leads all groups while its links to the others are down. The others have to complete the
 /// removal without it.
 #[test]
 fn r3_a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), super::campaign::three());
         cluster.working = false;
         assert!(sound(seed, cluster.until(secs(20), |cluster| cluster.is_founded())));

@@ -6,10 +6,11 @@ use std::cell::Cell;
 use ringway::broken::Broken;
 use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{Nanos, NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::broken::first_found;
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -19,7 +20,7 @@ use super::workload::content;
 use super::{millis, secs, seeds};
 
 const SHARD: ShardId = ShardId(0);
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 40;
 const LEVELS: u64 = 8;
 const ASK: ChangeOptions = ChangeOptions { durability: Durability::Committed, timeout: Nanos::from_secs(20) };
@@ -99,17 +100,17 @@ fn compacting(seed: u64) -> Result<u64, Found> {
 #[test]
 fn p8_what_a_source_compacts_away_while_it_is_fetched_leaves_nothing_and_holds_nothing_up() {
     let met = Cell::new(0);
-    let seeds = seeds::campaign(SEEDS, (0, 1), |seed| {
+    let ran = seeds::campaign(Seeds::two_of(1..=SEEDS), |seed| {
         met.set(met.get() + compacting(seed)?);
         Ok(())
     });
-    eprintln!("{} of {} levels went while they were fetched", met.get(), seeds * LEVELS);
-    assert!(met.get() * 2 >= seeds * LEVELS, "too few to tell");
+    eprintln!("{} of {} levels went while they were fetched", met.get(), ran.count * LEVELS);
+    assert!(!ran.is_complete || met.get() * 2 >= ran.count * LEVELS, "too few to tell");
 }
 
 /// One of these products keeps a removed segment in the fetch plan, the other keeps its staged file.
 #[test]
 fn that_something_stays_planned_or_staged_is_found() {
-    first_found(Broken::GoneStillWanted, |seed| compacting(seed).map(drop), "gone");
-    first_found(Broken::GoneStaysStaged, |seed| compacting(seed).map(drop), "gone");
+    found_by("gone", Broken::GoneStillWanted, 1, |seed| compacting(seed).map(drop));
+    found_by("gone", Broken::GoneStaysStaged, 1, |seed| compacting(seed).map(drop));
 }

@@ -10,6 +10,7 @@ use ringway::engine::{
     Strategy,
 };
 use ringway::ids::{NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
@@ -80,7 +81,7 @@ fn plan(cluster: &mut Cluster, node: u64, change: PlanChange) -> Result<Result<(
 
 #[test]
 fn k1_every_node_knows_the_duties_and_the_health_of_all() {
-    seeds::campaign(3, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = founded(seed)?;
         assert_eq!(plan(&mut cluster, 2, PlanChange::Duty(Duty::Reader))?, Ok(()));
         assert_eq!(plan(&mut cluster, 3, PlanChange::Zone("east".to_owned()))?, Ok(()));
@@ -127,7 +128,7 @@ fn k1_every_node_knows_the_duties_and_the_health_of_all() {
 
 #[test]
 fn k4_only_the_holder_of_the_lease_compacts_and_a_dead_one_is_replaced() {
-    seeds::campaign(3, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = founded(seed)?;
         let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
         let reply = engine(&cluster, 1).set_lease(LeaseKind::Compactor, rule, secs(5));
@@ -173,7 +174,7 @@ fn k4_only_the_holder_of_the_lease_compacts_and_a_dead_one_is_replaced() {
 
 #[test]
 fn k6_a_request_is_answered_here_or_by_the_node_whose_duty_it_is() {
-    seeds::campaign(3, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = founded(seed)?;
         assert_eq!(plan(&mut cluster, 1, PlanChange::Duty(Duty::Reader))?, Ok(()));
         assert_eq!(plan(&mut cluster, 2, PlanChange::Duty(Duty::Reader))?, Ok(()));

@@ -11,6 +11,7 @@ use ringway::engine::{BootstrapError, ChangeOptions, Durability, MemberRole, Rep
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use ringway::raft::GroupRole;
 use ringway::uring::Priority;
+use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, Sim, SimOptions};
 
@@ -23,7 +24,7 @@ use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 48;
 const PARTS: u64 = 2;
 /// Longest time from the last fault to the next write.
@@ -470,7 +471,7 @@ pub fn run(seed: u64, struck: &Struck) -> Result<(), Found> {
 
 fn campaign(part: u64) {
     let struck = RefCell::default();
-    seeds::campaign(SEEDS, (part, PARTS), |seed| run(seed, &struck));
+    seeds::campaign(Seeds::one_of(1..=SEEDS).part(part, PARTS), |seed| run(seed, &struck));
     let struck = struck.borrow();
     let told: Vec<String> = struck.iter().map(|(name, count)| format!("{name} {count}")).collect();
     eprintln!("of these: {}", told.join(", "));

@@ -3,6 +3,7 @@
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use ringway::broken::Broken;
+use support::seeds::search;
 
 use super::broken::{SEEDS, with};
 use super::checks::Found;
@@ -13,91 +14,90 @@ use super::losing::{newest_gone, outruns, purged};
 const SEEDS_MAX: u64 = 10 * SEEDS;
 
 /// Checks that the campaign finds a product that is broken in this way.
-fn is_found(broken: Broken) {
-    is_found_from(1, broken);
+fn is_found(broken: Broken, recorded: u64) {
+    is_found_from(1, broken, recorded);
 }
 
-/// Checks the same with the seeds from `first` on. A rare fault begins shortly before a seed that finds it.
-fn is_found_from(first: u64, broken: Broken) {
+/// Checks the same with a search that begins at `first`. A rare fault begins shortly before a seed that finds it.
+fn is_found_from(first: u64, broken: Broken, recorded: u64) {
     let struck = Struck::default();
-    is_found_in(broken, |seed| run(first - 1 + seed, &struck));
+    is_found_in(first, broken, recorded, |seed| run(seed, &struck));
     eprintln!("{struck:?}");
 }
 
 /// Checks that a scene finds a product that is broken in this way, and that a sound product passes it.
-fn is_found_in(broken: Broken, scene: impl Fn(u64) -> Result<(), Found>) {
-    let found = with(broken, || {
-        (1..=SEEDS_MAX).find_map(|seed| match catch_unwind(AssertUnwindSafe(|| scene(seed))) {
-            Ok(Ok(())) => None,
-            Ok(Err(found)) => Some((seed, format!("{}: {}", found.checker, found.what))),
-            Err(_) => Some((seed, "a panic".to_owned())),
-        })
-    });
-    let (seed, what) = found.unwrap_or_else(|| panic!("{broken:?} is not found in {SEEDS_MAX} seeds"));
-    eprintln!("{broken:?} is found with seed {seed}: {}", what.lines().next().unwrap_or_default());
+fn is_found_in(first: u64, broken: Broken, recorded: u64, scene: impl Fn(u64) -> Result<(), Found>) {
+    let attempt = |seed| match catch_unwind(AssertUnwindSafe(|| scene(seed))) {
+        Ok(Ok(())) => None,
+        Ok(Err(found)) => Some(format!("{}: {}", found.checker, found.what)),
+        Err(_) => Some("a panic".to_owned()),
+    };
+    let seeds = first..=first + SEEDS_MAX - 1;
+    let (seed, what) = with(broken, || search(&format!("{broken:?}"), recorded, seeds, attempt));
+    eprintln!("{}", what.lines().next().unwrap_or_default());
     scene(seed).unwrap_or_else(|found| panic!("the sound product fails too: {}", found.what));
 }
 
 /// In this product a log takes memberships that mean its predecessor for its own.
 #[test]
 fn that_a_log_takes_itself_for_the_one_before_is_found() {
-    is_found(Broken::PredecessorTaken);
+    is_found(Broken::PredecessorTaken, 1);
 }
 
 #[test]
 fn that_a_missing_log_begins_anew_unnoticed_is_found() {
-    is_found_from(121, Broken::LogLossForgotten);
+    is_found_from(121, Broken::LogLossForgotten, 121);
 }
 
 #[test]
 fn that_missing_newest_files_of_a_log_go_unnoticed_is_found() {
-    is_found_in(Broken::NewestLossForgotten, newest_gone);
+    is_found_in(1, Broken::NewestLossForgotten, 1, newest_gone);
 }
 
 /// In this product a leader does not tell a member that its log lacks entries which the member had acknowledged.
 #[test]
 fn that_nobody_tells_a_node_that_was_set_back_is_found() {
-    is_found(Broken::ReversionIgnored);
+    is_found(Broken::ReversionIgnored, 1);
 }
 
 /// In this product a node founds a cluster without checking whether one exists.
 #[test]
 fn that_an_emptied_founder_founds_a_second_cluster_is_found() {
-    is_found(Broken::FoundedUnheard);
+    is_found(Broken::FoundedUnheard, 1);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
 #[test]
 fn that_rejoin_takes_all_votes_of_a_node_is_found() {
-    is_found(Broken::RejoinRenews);
+    is_found(Broken::RejoinRenews, 1);
 }
 
 #[test]
 fn that_a_leader_without_a_quorum_keeps_its_followers_is_found() {
-    is_found(Broken::QuorumLossUnprobed);
+    is_found(Broken::QuorumLossUnprobed, 1);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
 #[test]
 fn that_a_snapshot_outruns_the_log_is_found() {
-    is_found_in(Broken::SnapshotOutrunsLog, outruns);
+    is_found_in(1, Broken::SnapshotOutrunsLog, 1, outruns);
 }
 
 /// In this product a leader keeps asking its log for purged entries, and sends the member neither them nor a snapshot.
 #[test]
 fn that_a_follower_waits_for_purged_entries_is_found() {
-    is_found_in(Broken::PurgedAwaited, purged);
+    is_found_in(1, Broken::PurgedAwaited, 1, purged);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
 /// reached.
 #[test]
 fn that_a_replica_that_begins_anew_refuses_its_leader_is_found() {
-    is_found_from(85, Broken::PlacementEarly);
+    is_found_from(85, Broken::PlacementEarly, 85);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
 #[test]
 fn that_a_node_that_was_set_back_repeats_numbers_is_found() {
-    is_found_from(121, Broken::NumbersRepeated);
+    is_found_from(121, Broken::NumbersRepeated, 121);
 }

@@ -3,6 +3,7 @@
 use ringway::engine::{Change, ChangeOptions, Durability, NewSegment};
 use ringway::ids::{NodeId, ShardId};
 use ringway::limits::{INLINE_CHANGES_MAX, INLINE_UNSYNCED_MAX};
+use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule};
 
@@ -68,15 +69,15 @@ fn dark(seed: u64, nodes: u64) -> Result<(), Found> {
 
 #[test]
 fn small_files_outlive_a_power_cut_although_nobody_has_flushed_them() {
-    seeds::campaign(6, (0, 1), |seed| dark(seed, 1));
-    seeds::campaign(4, (0, 1), |seed| dark(seed, 3));
+    seeds::campaign(Seeds::one_of(1..=6), |seed| dark(seed, 1));
+    seeds::campaign(Seeds::one_of(1..=4), |seed| dark(seed, 3));
 }
 
 /// The power fails before the file and its names are durable, but after the log is. So the origin has a torn file, or
 /// none. Its log has the content.
 #[test]
 fn a_small_file_that_a_power_cut_has_damaged_comes_from_the_log() {
-    seeds::campaign(8, (0, 1), |seed| {
+    seeds::campaign(Seeds::two_of(1..=8), |seed| {
         let nodes = if seed % 2 == 0 { 1 } else { 3 };
         let mut placed = Placed::found(seed, Shape { nodes, shards: 1, ..three() })?;
         let cluster = &mut placed.cluster;
@@ -104,7 +105,7 @@ fn a_small_file_that_a_power_cut_has_damaged_comes_from_the_log() {
 /// The origin and its disk are lost after the answer. The others have the content in their logs.
 #[test]
 fn a_small_file_outlives_the_disk_of_its_origin() {
-    seeds::campaign(4, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 3, shards: 1, ..three() })?;
         let cluster = &mut placed.cluster;
         let origin = NodeId(1 + seed % 3);
@@ -123,7 +124,7 @@ fn a_small_file_outlives_the_disk_of_its_origin() {
 /// has to give them up afterwards.
 #[test]
 fn the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
-    seeds::campaign(4, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 1, snapshot_entries: 16, ..three() })?;
         let (cluster, node) = (&mut placed.cluster, NodeId(1));
         let figures = |cluster: &Cluster| cluster.shard(node, SHARD).expect("it runs").group().figures();
@@ -156,7 +157,7 @@ fn the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
 /// The log cannot be cut before a file that is not flushed yet.
 #[test]
 fn registrations_do_not_run_away_from_the_flushes_of_their_files() {
-    seeds::campaign(1, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 1, ..three() })?;
         let (cluster, node) = (&mut placed.cluster, NodeId(1));
         let slow = Rule::new(Fault::Slow(millis(100))).on(OpKind::Sync).path("pins").times(10_000);

@@ -10,10 +10,11 @@ use ringway::engine::{
     NewSegment, Reply,
 };
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::broken::{first_found, is_quiet};
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -21,7 +22,7 @@ use super::host::{Shape, poll};
 use super::workload::content;
 use super::{millis, secs, seeds};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 24;
 /// Longest time from the end of a primary to the next accepted write, with the default settings.
 const FAILOVER_MAX: Nanos = secs(3);
@@ -210,19 +211,19 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn k3_two_epochs_never_both_write() {
-    seeds::campaign(SEEDS, (0, 1), scene);
+    seeds::campaign(Seeds::two_of(1..=SEEDS), scene);
 }
 
 #[test]
 fn one_epoch_finds_a_manifest_that_ignores_its_fence() {
-    is_quiet(1..=2, scene);
-    first_found(Broken::FenceIgnored, scene, "one_epoch");
+    seeds::campaign(Seeds::one_of(1..=2), scene);
+    found_by("one_epoch", Broken::FenceIgnored, 1, scene);
 }
 
 #[test]
 fn k3_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
     let longest = std::cell::Cell::new(Nanos(0));
-    seeds::campaign(24, (0, 1), |seed| {
+    seeds::campaign(Seeds::two_of(1..=24), |seed| {
         let mut leases = Leases::begin(seed)?;
         leases.work(secs(2))?;
         let (primary, before) = leases.primaries()[0];
@@ -238,7 +239,7 @@ fn k3_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
 
 #[test]
 fn k3_a_switchover_by_hand_refuses_no_write() {
-    seeds::campaign(12, (0, 1), |seed| {
+    seeds::campaign(Seeds::two_of(1..=12), |seed| {
         let mut leases = Leases::begin(seed)?;
         leases.work(secs(1))?;
         leases.refused.clear();

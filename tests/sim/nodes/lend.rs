@@ -4,6 +4,7 @@ use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::stats::TransferStats;
+use support::seeds::Seeds;
 
 use crate::simulator::{Loss, SimOptions};
 
@@ -53,7 +54,7 @@ fn brought(seed: u64, cluster: &mut Cluster, chunks: u64) {
 
 #[test]
 fn p6_free_cores_of_a_node_bring_their_part_and_every_chunk_comes_once() {
-    for seed in 1..=2 {
+    for seed in Seeds::one_of(1..=2) {
         let mut cluster = two(seed);
         assert!(sound(seed, cluster.until(secs(60), holds)), "seed {seed}");
         let lent = stat(&cluster, |stats| stats.bytes_lent.get());
@@ -67,7 +68,7 @@ fn p6_free_cores_of_a_node_bring_their_part_and_every_chunk_comes_once() {
 
 #[test]
 fn p6_a_node_that_goes_while_its_cores_help_comes_to_hold_the_right_bytes() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = two(seed);
         brought(seed, &mut cluster, 3 * seed);
         if seed.is_multiple_of(2) {
@@ -85,7 +86,7 @@ fn p6_a_node_that_goes_while_its_cores_help_comes_to_hold_the_right_bytes() {
 
 #[test]
 fn p6_a_new_version_takes_the_place_of_one_that_several_cores_bring() {
-    for seed in 1..=2 {
+    for seed in Seeds::one_of(1..=2) {
         let mut cluster = two(seed);
         brought(seed, &mut cluster, 8);
         let bytes = content(seed + 100, 3 * CHUNK_BYTES);

@@ -8,6 +8,7 @@ use ringway::stats::TransferStats;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 use ringway::uring::Errno;
+use support::seeds::{Seeds, search};
 
 use super::campaign::three;
 use super::checks::Found;
@@ -56,7 +57,7 @@ fn two(seed: u64, cores: u16) -> Cluster {
 #[test]
 fn p10_content_of_another_shard_is_linked_on_the_same_core_and_over_cores() {
     for cores in [1, 2, 3] {
-        for seed in 1..=2 {
+        for seed in Seeds::one_of(1..=2) {
             let mut cluster = two(seed, cores);
             register(seed, &mut cluster, SECOND, "x/second");
             register(seed, &mut cluster, FIRST, "x/third");
@@ -128,7 +129,7 @@ fn going(seed: u64, copies: bool, sabotage: Sabotage) -> Result<(), Found> {
 
 #[test]
 fn p10_a_node_that_goes_while_it_links_comes_to_hold_the_right_bytes() {
-    for seed in 1..=20 {
+    for seed in Seeds::one_of(1..=20) {
         sound(seed, going(seed, false, Sabotage::None));
         sound(seed, going(seed, true, Sabotage::None));
     }
@@ -137,8 +138,7 @@ fn p10_a_node_that_goes_while_it_links_comes_to_hold_the_right_bytes() {
 /// With this sabotage a copied segment gets its final name before its data is durable.
 #[test]
 fn p10_a_copy_that_is_named_before_it_is_durable_is_found() {
-    let found =
-        (1..=100).find_map(|seed| Some((seed, going(seed, true, Sabotage::RenameWithoutDataSync).err()?)));
-    let (seed, found) = found.expect("no seed has found it");
-    eprintln!("{} finds it with seed {seed}: {}", found.checker, found.what);
+    let attempt = |seed| going(seed, true, Sabotage::RenameWithoutDataSync).err();
+    let (_, found) = search("RenameWithoutDataSync", 1, 1..=100, attempt);
+    eprintln!("{}: {}", found.checker, found.what);
 }

@@ -3,9 +3,9 @@
 //!
 //! `cluster.rs` drives a cluster in slices of time. `host.rs` starts and ends the nodes' processes. `workload.rs` and
 //! `ledger.rs` play the storage engines, `faults.rs` injects faults, and `checks.rs` feeds the checkers of
-//! `sim::check`. `settle.rs` ends a run and compares all nodes. The other files are scenes and campaigns.
+//! `simulator::check`. `settle.rs` ends a run and compares all nodes. The other files are scenes and campaigns.
 //!
-//! `SEED=n` replays one seed of a campaign; `scripts/simulate.sh --seeds N` runs many.
+//! `support::seeds` selects the seeds of each tier. `scripts/simulate.sh --seeds N` runs many more.
 
 mod answers;
 mod asleep;

@@ -6,6 +6,7 @@ use std::cell::RefCell;
 
 use ringway::engine::{Seat, seal_here};
 use ringway::ids::{GroupId, NodeId};
+use support::seeds::Seeds;
 
 use super::campaign::three;
 use super::checks::Found;
@@ -15,7 +16,7 @@ use super::host::{PORT, Shape};
 use super::seeds;
 use super::{millis, secs};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 24;
 
 struct Moving {
@@ -160,6 +161,6 @@ fn run(seed: u64, struck: &Struck) -> Result<(), Found> {
 #[test]
 fn r1_a_cluster_takes_writes_again_wherever_its_nodes_have_moved() {
     let struck = RefCell::default();
-    seeds::campaign(SEEDS, (0, 1), |seed| run(seed, &struck));
+    seeds::campaign(Seeds::two_of(1..=SEEDS), |seed| run(seed, &struck));
     eprintln!("{:?}", struck.borrow());
 }

@@ -3,6 +3,7 @@
 use ringway::broken::Broken;
 use ringway::ids::{NodeId, ShardId};
 use ringway::manifest::ManifestMark;
+use support::seeds::search;
 
 use crate::simulator::SimOptions;
 
@@ -61,6 +62,5 @@ fn part(seed: u64, broken: Option<Broken>) -> bool {
 #[test]
 fn n6_nodes_whose_manifests_differ_name_each_other() {
     assert!(!part(1, None), "the manifests of a sound product are the same");
-    let parted = (1..=SEEDS).find(|seed| part(*seed, Some(Broken::CommandPassed)));
-    eprintln!("the manifests differ with seed {}", parted.expect("one of the seeds"));
+    search("CommandPassed", 1, 1..=SEEDS, |seed| part(seed, Some(Broken::CommandPassed)).then_some(()));
 }

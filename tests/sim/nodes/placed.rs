@@ -9,6 +9,7 @@ use ringway::engine::{
     PlacementReport, PlanChange, Reply,
 };
 use ringway::ids::{Digest, GroupId, Nanos, NodeId, SegmentId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
@@ -270,12 +271,12 @@ fn run(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn n2_shards_move_to_their_nodes_and_no_segment_ever_has_fewer_copies() {
-    seeds::campaign(1, (0, 1), run);
+    seeds::campaign(Seeds::one_of(1..=1), run);
 }
 
 #[test]
 fn n2_a_cluster_that_grows_gives_its_new_nodes_their_shards() {
-    seeds::campaign(1, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let shape = Shape { nodes: 5, shards: 6, cores: 1 + (seed % 2) as u16, grows: true, ..three() };
         let mut placed = Placed::found(seed, shape)?;
         for node in 2..=3 {
@@ -319,7 +320,7 @@ fn n2_a_cluster_that_grows_gives_its_new_nodes_their_shards() {
 
 #[test]
 fn n2_restarts_move_nothing_and_a_lost_zone_is_replaced() {
-    seeds::campaign(1, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 6, shards: 4, ..three() })?;
         let zones = ["a", "b", "c"];
         for node in 1..=6_u64 {
@@ -368,11 +369,11 @@ fn n2_restarts_move_nothing_and_a_lost_zone_is_replaced() {
     });
 }
 
-/// `NODES=100 cargo test --features sim --test sim many_peers -- --nocapture` shows how time and memory grow.
+/// `NODES=100 cargo test --test sim many_peers -- --nocapture` shows how time and memory grow.
 #[test]
 fn many_peers_get_a_segment_once_each() {
     let nodes = std::env::var("NODES").map_or(10, |nodes| nodes.parse().expect("a number"));
-    seeds::campaign(1, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let begun = std::time::Instant::now();
         let mut placed = Placed::found(seed, Shape { nodes, ..three() })?;
         let (shard, bytes) = (ShardId(0), content(seed, 100_000));

@@ -10,10 +10,11 @@ use ringway::broken::Broken;
 use ringway::engine::{ChangeOptions, Durability, RecoverError, RecoverRequest, Recovery, recover_here};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::uring::Priority;
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::broken::{first_found, is_quiet};
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -22,7 +23,7 @@ use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 24;
 const SHARD: ShardId = ShardId(0);
 
@@ -201,19 +202,19 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn r1_a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_nothing() {
-    seeds::campaign(SEEDS, (0, 1), scene);
+    seeds::campaign(Seeds::two_of(1..=SEEDS), scene);
 }
 
 /// This product lets an old node join the recovered cluster although only that node has some changes.
 #[test]
 fn that_a_node_joins_although_changes_are_lost_by_it_is_found() {
-    let (seed, _) = first_found(Broken::JoinsWithLoss, scene, "recovered");
-    is_quiet(seed..=seed, scene);
+    let (seed, _) = found_by("recovered", Broken::JoinsWithLoss, 1, scene);
+    seeds::campaign(Seeds::recorded([seed]), scene);
 }
 
 /// In this product all generations of a cluster have the same id on the wire.
 #[test]
 fn that_generations_are_not_told_apart_is_found() {
-    let (seed, _) = first_found(Broken::GenerationUnmarked, scene, "recovered");
-    is_quiet(seed..=seed, scene);
+    let (seed, _) = found_by("recovered", Broken::GenerationUnmarked, 1, scene);
+    seeds::campaign(Seeds::recorded([seed]), scene);
 }

@@ -4,15 +4,17 @@
 use ringway::broken::Broken;
 use ringway::engine::{Change, ChangeOptions, EnqueueError, Reply, Ticket};
 use ringway::ids::{NodeId, ShardId, UnixNanos};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::broken::{first_found, is_quiet};
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::poll;
 use super::ledger::file;
+use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
 
@@ -171,7 +173,7 @@ fn judge(cluster: &mut Cluster, one: &Queued) -> Result<(), Found> {
 /// leader.
 #[test]
 fn weak_06_each_queued_change_happens_once_whatever_befalls_the_nodes() {
-    is_quiet(1..=12, scene);
+    seeds::campaign(Seeds::one_of(1..=12), scene);
 }
 
 /// Ends a node after its queued change is registered and before the node has recorded this. Another node deletes the
@@ -210,11 +212,11 @@ fn deleted_meanwhile(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn m5_what_was_registered_and_deleted_while_its_node_was_down_does_not_come_back() {
-    is_quiet(1..=6, deleted_meanwhile);
+    seeds::campaign(Seeds::one_of(1..=6), deleted_meanwhile);
 }
 
 /// This registrar takes proposals of an earlier process for ones that never happened, and proposes them again.
 #[test]
 fn applied_once_finds_a_registrar_that_asks_again_for_what_may_have_happened() {
-    first_found(Broken::AskedAgain, deleted_meanwhile, "applied_once");
+    found_by("applied_once", Broken::AskedAgain, 1, deleted_meanwhile);
 }

@@ -4,6 +4,7 @@ use ringway::config::Rates;
 use ringway::engine::{ChangeOptions, Durability, NewSegment, Seat};
 use ringway::ids::{NodeId, ShardId};
 use ringway::uring::Errno;
+use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
@@ -34,7 +35,7 @@ fn settles(seed: u64, cluster: &mut Cluster) {
 /// was in place.
 #[test]
 fn an_origin_whose_disk_refuses_the_pin_pins_again() {
-    for seed in 1..=6 {
+    for seed in Seeds::one_of(1..=6) {
         let mut cluster = quiet(seed);
         let origin = NodeId(1 + seed % 3);
         let place = if seed % 2 == 0 { "pins" } else { "inventory" };
@@ -51,7 +52,7 @@ fn an_origin_whose_disk_refuses_the_pin_pins_again() {
 /// surplus and removed them. When all nodes started at once, every replica was lost.
 #[test]
 fn what_the_log_has_not_come_back_to_yet_is_not_removed() {
-    for seed in 1..=6 {
+    for seed in Seeds::one_of(1..=6) {
         let mut cluster = quiet(seed);
         for number in 0..5_u64 {
             let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
@@ -70,7 +71,7 @@ fn what_the_log_has_not_come_back_to_yet_is_not_removed() {
 /// pin. It was the only copy, because an engine may delete a file once its registration is acknowledged as committed.
 #[test]
 fn a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
-    for seed in 1..=3 {
+    for seed in Seeds::one_of(1..=3) {
         let mut cluster =
             Cluster::new(seed, SimOptions::default(), Shape { snapshot_entries: 16, ..three() });
         cluster.working = false;
@@ -114,7 +115,7 @@ fn a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
 /// after a start from a snapshot, and after a snapshot from the leader.
 #[test]
 fn installed_does_not_pass_what_a_snapshot_brought_and_nobody_has_looked_for() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let shape = Shape { snapshot_entries: 16, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         let mut go_on = |length| {
@@ -134,7 +135,7 @@ fn installed_does_not_pass_what_a_snapshot_brought_and_nobody_has_looked_for() {
 /// other entry. Another node led the group from then on, and no node ever committed the cluster's description.
 #[test]
 fn a_founding_goes_on_when_its_founder_was_killed_in_the_middle() {
-    for seed in 1..=6 {
+    for seed in Seeds::one_of(1..=6) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
         let has_members = |cluster: &mut Cluster| {
@@ -153,7 +154,7 @@ fn a_founding_goes_on_when_its_founder_was_killed_in_the_middle() {
 /// sealed.
 #[test]
 fn seeds_that_found_a_bug_stay_quiet() {
-    for seed in [144, 237, 254, 528, 624, 625, 1208, 1368, 1600, 2208, 2440, 2853] {
+    for seed in Seeds::recorded([144, 237, 254, 528, 624, 625, 1208, 1368, 1600, 2208, 2440, 2853]) {
         let as_it_was = Shape { anyone_updates: false, rates: Rates::default(), ..shape(seed) };
         let mut cluster = Cluster::new(seed, SimOptions::default(), as_it_was);
         let done = run(seed, &mut cluster);
@@ -164,7 +165,7 @@ fn seeds_that_found_a_bug_stay_quiet() {
 /// Campaign seed 7238: a removal that the disk refused once was never tried again.
 #[test]
 fn a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
-    for seed in 1..=3 {
+    for seed in Seeds::one_of(1..=3) {
         let mut cluster = quiet(seed);
         let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
         cluster.ask(NodeId(1), SHARD, vec![("gone".to_owned(), content(seed, 9000).to_vec())], ask);
@@ -186,7 +187,7 @@ fn a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
 /// to the deletion. So its manifest listed the segment as installed, and the file was gone.
 #[test]
 fn a_file_that_was_kept_for_readers_stays_until_the_log_deletes_it_again() {
-    seeds::campaign(3, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut placed = Placed::found(seed, three())?;
         let cluster = &mut placed.cluster;
         let origin = cluster.leader_of(SHARD.group()).expect("there is one");
@@ -218,7 +219,7 @@ fn a_file_that_was_kept_for_readers_stays_until_the_log_deletes_it_again() {
 /// `ringway delete` failed at once during an election, although its time was not over.
 #[test]
 fn a_question_for_registered_paths_waits_for_a_new_leader() {
-    seeds::campaign(3, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = quiet(seed);
         cluster.go_on(secs(2))?;
         let leader = cluster.leader_of(SHARD.group()).expect("there is one");

@@ -2,15 +2,17 @@
 
 use ringway::broken::Broken;
 use ringway::ids::{NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::{Loss, SimOptions};
 
-use super::broken::{first_found, is_quiet};
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::Shape;
 use super::losses::Losses;
+use super::seeds;
 use super::{millis, secs};
 
 const SHARD: ShardId = ShardId(0);
@@ -69,13 +71,13 @@ fn while_the_leader_is_away(seed: u64) -> Result<(), Found> {
 /// A healthy member is removed only when the remaining members have a majority of their own that answers.
 #[test]
 fn a_healthy_member_is_removed_once_those_that_stay_are_a_majority_by_themselves() {
-    is_quiet(1..=4, beside_an_emptied_one);
-    first_found(Broken::ChangeUnanswered, beside_an_emptied_one, "takes_writes");
+    seeds::campaign(Seeds::one_of(1..=4), beside_an_emptied_one);
+    found_by("takes_writes", Broken::ChangeUnanswered, 1, beside_an_emptied_one);
 }
 
 /// A removed member stays connected until no group needs its vote.
 #[test]
 fn a_removed_member_stays_until_no_group_needs_its_vote() {
-    is_quiet(1..=4, while_the_leader_is_away);
-    first_found(Broken::VoterDismissed, while_the_leader_is_away, "takes_writes");
+    seeds::campaign(Seeds::one_of(1..=4), while_the_leader_is_away);
+    found_by("takes_writes", Broken::VoterDismissed, 1, while_the_leader_is_away);
 }

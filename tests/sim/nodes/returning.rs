@@ -5,6 +5,7 @@ use ringway::ids::{GroupId, Incarnation, NodeId, ShardId};
 use ringway::raft::{GroupRole, MemberState};
 use ringway::shard::Shard;
 use ringway::uring::Errno;
+use support::seeds::Seeds;
 
 use crate::simulator::disk::Disk;
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
@@ -43,7 +44,7 @@ fn seat(cluster: &Cluster, knows: NodeId, of: NodeId) -> Option<(bool, Incarnati
 /// A node with an emptied disk joins as a learner first and votes later. It does not found a second group.
 #[test]
 fn s8_a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
         assert!(cluster.until(secs(20), |cluster| cluster.is_founded()).expect("no checker minds"));
@@ -78,7 +79,8 @@ fn s8_a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
 #[test]
 fn s8_a_vote_that_is_given_half_when_its_leader_is_lost_is_given_whole_by_the_next() {
     let mut halves = 0;
-    for seed in 1..=6 {
+    let seeds = Seeds::one_of(1..=6);
+    for seed in &seeds {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
         assert!(cluster.until(secs(20), |cluster| cluster.is_founded()).expect("no checker minds"));
@@ -98,7 +100,9 @@ fn s8_a_vote_that_is_given_half_when_its_leader_is_lost_is_given_whole_by_the_ne
         assert!(votes.expect("no checker minds") || !was_cut, "seed {seed}: node {lost} votes again");
         cluster.settle().unwrap_or_else(|found| panic!("seed {seed}: {}: {}", found.checker, found.what));
     }
-    assert!(halves > 0, "no leader was lost in between");
+    if seeds.is_complete() {
+        assert!(halves > 0, "no leader was lost in between");
+    }
 }
 
 /// Returns the leader of the shard's group while a change of voters that gives `lost` its vote is half done. A follower
@@ -115,7 +119,7 @@ fn leader_of_half(cluster: &Cluster, lost: NodeId) -> Option<NodeId> {
 /// A voter promises that committed segments exist on a majority, including their bytes.
 #[test]
 fn s8_a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {
-    for seed in 1..=2 {
+    for seed in Seeds::one_of(1..=2) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
         assert!(cluster.until(secs(20), |cluster| cluster.is_founded()).expect("no checker minds"));
@@ -143,7 +147,7 @@ fn s8_a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {
 /// A group of two voters stops if either of them fails, so the group must never have two.
 #[test]
 fn r2_a_group_of_one_grows_to_three_in_one_change() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { grows: true, ..three() });
         cluster.working = false;
         assert!(cluster.until(secs(20), |cluster| cluster.is_founded()).expect("no checker minds"));
@@ -167,7 +171,7 @@ fn r2_a_group_of_one_grows_to_three_in_one_change() {
 
 #[test]
 fn r2_an_emptied_node_votes_in_the_cluster_group_within_a_second_of_its_start() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
         assert!(cluster.until(secs(20), |cluster| cluster.is_founded()).expect("no checker minds"));

@@ -3,14 +3,16 @@
 
 use ringway::broken::Broken;
 use ringway::ids::{NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::broken::{first_found, is_quiet};
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::ledger::{Wish, file};
+use super::seeds;
 use super::{millis, secs};
 
 /// Unit in which a disk loses or misdirects writes.
@@ -156,8 +158,8 @@ fn damaged(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn x4_a_scrub_that_passes_over_damage_is_found_and_a_sound_one_repairs_it() {
-    first_found(Broken::DamagePassedOver, damaged, "no_unverified_byte");
-    is_quiet(1..=20, damaged);
+    found_by("no_unverified_byte", Broken::DamagePassedOver, 1, damaged);
+    seeds::campaign(Seeds::one_of(1..=20), damaged);
 }
 
 /// Nobody opens the file, and the node still notices that it is gone.

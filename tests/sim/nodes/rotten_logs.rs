@@ -4,6 +4,7 @@
 use std::cell::Cell;
 
 use ringway::ids::NodeId;
+use support::seeds::Seeds;
 
 use crate::simulator::Loss;
 
@@ -14,7 +15,7 @@ use super::host::Shape;
 use super::losses::{folder, rejoin};
 use super::{millis, secs, seeds};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 10;
 /// Damaged files in a run.
 const DAMAGES: u64 = 4;
@@ -91,8 +92,8 @@ fn rotten(seed: u64, sums: &Sums) -> Result<(), Found> {
 #[test]
 fn x4_a_node_whose_log_rots_says_so_and_comes_back() {
     let sums = Sums::default();
-    let runs = seeds::campaign(SEEDS, (0, 1), |seed| rotten(seed, &sums));
+    let ran = seeds::campaign(Seeds::two_of(1..=SEEDS), |seed| rotten(seed, &sums));
     let (damaged, refused) = (sums.damaged.get(), sums.refused.get());
     eprintln!("{damaged} damaged files, {refused} refused starts");
-    assert!(runs < SEEDS || refused > 0 && refused < damaged, "{refused} of {damaged}");
+    assert!(!ran.is_complete || refused > 0 && refused < damaged, "{refused} of {damaged}");
 }

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use ringway::engine::{Change, EnqueueError, Reply, Ticket};
 use ringway::ids::{GroupId, NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::Loss;
 
@@ -16,7 +17,7 @@ use super::losses::rejoin;
 use super::workload::content;
 use super::{millis, secs, seeds};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 5;
 /// Damaged files in a run.
 const DAMAGES: u64 = 9;
@@ -173,8 +174,8 @@ fn rotten(seed: u64, sums: &mut BTreeMap<String, (u64, u64)>) -> Result<(), Foun
 #[test]
 fn x4_a_node_whose_private_files_rot_starts_or_names_the_way_out() {
     let sums = std::cell::RefCell::new(BTreeMap::new());
-    let runs = seeds::campaign(SEEDS, (0, 1), |seed| rotten(seed, &mut sums.borrow_mut()));
+    let ran = seeds::campaign(Seeds::two_of(1..=SEEDS), |seed| rotten(seed, &mut sums.borrow_mut()));
     let sums = sums.into_inner();
     eprintln!("damaged files and refused starts: {sums:?}");
-    assert!(runs < SEEDS || sums.len() >= 6 && sums["identity"].1 > 0, "{sums:?}");
+    assert!(!ran.is_complete || sums.len() >= 6 && sums["identity"].1 > 0, "{sums:?}");
 }

@@ -1,38 +1,41 @@
-//! Seeds of a campaign: the default range of a test, or the seeds that the environment names.
+//! Runs a scene that returns what its checkers found, with the seeds that `support::seeds` selects.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
 
+use support::seeds::Seeds;
+
 use super::checks::Found;
 
-fn number(name: &str) -> Option<u64> {
-    std::env::var(name).ok().and_then(|text| text.parse().ok())
+/// Extent of a campaign that has passed.
+pub struct Ran {
+    /// Number of seeds that ran.
+    pub count: u64,
+    /// Whether enough seeds ran for the assertions about their sums.
+    pub is_complete: bool,
 }
 
-/// Runs one of `parts` equal parts of the seeds, and reports all seeds that fail. Returns the number of seeds that ran.
+/// Checks that the scene passes with each selected seed, and reports all seeds that fail.
 ///
-/// The seeds are 1 to `seeds`, FIRST_SEED to SEEDS, or SEED alone. With LOG set, the product's log goes to standard
-/// error.
-pub fn campaign(seeds: u64, (part, parts): (u64, u64), run: impl Fn(u64) -> Result<(), Found>) -> u64 {
+/// With LOG set, the product's log goes to standard error.
+pub fn campaign(seeds: Seeds, scene: impl Fn(u64) -> Result<(), Found>) -> Ran {
     #[cfg(feature = "daemon")]
     if std::env::var_os("LOG").is_some() {
         let log = tracing_subscriber::fmt().with_max_level(tracing::Level::DEBUG).with_ansi(false);
         let _set_before = log.with_writer(std::io::stderr).try_init();
     }
-    let range = number("FIRST_SEED").unwrap_or(1)..=number("SEEDS").unwrap_or(seeds);
-    let range = number("SEED").map_or(range, |seed| seed..=seed);
     let mut failed = Vec::new();
     let mut count = 0;
-    for seed in range.filter(|seed| seed % parts == part) {
+    for seed in &seeds {
         count += 1;
-        let why = match catch_unwind(AssertUnwindSafe(|| run(seed))) {
+        let why = match catch_unwind(AssertUnwindSafe(|| scene(seed))) {
             Ok(Ok(())) => continue,
             Ok(Err(found)) => format!("{}: {}", found.checker, found.what),
             Err(_) => "a panic, printed above".to_owned(),
         };
-        eprintln!("SEED={seed} fails: {why}");
+        eprintln!("seed {seed} fails: {why}\nreplay: {}", seeds.replay_command(seed));
         failed.push(seed);
     }
     eprintln!("{count} seeds");
-    assert!(failed.is_empty(), "seeds {failed:?} fail; SEED=n replays one");
-    count
+    assert!(failed.is_empty(), "seeds {failed:?} fail");
+    Ran { count, is_complete: seeds.is_complete() }
 }

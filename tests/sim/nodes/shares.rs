@@ -8,15 +8,17 @@ use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::{CHUNK_BYTES, RATE_BURST_BYTES_MIN, RATE_BURST_TIME};
 use ringway::shard::Shard;
 use ringway::transfer::LimitFigures;
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 use crate::simulator::check::{Limit, Passed};
 
-use super::broken::{first_found, is_quiet};
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::{Checks, Found};
 use super::cluster::Cluster;
 use super::host::{Host, Shape};
+use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
 
@@ -95,14 +97,14 @@ fn beside_catch_up(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn p7_limits_hold_and_live_has_its_share_beside_a_replica_that_catches_up() {
-    is_quiet(1..=6, beside_catch_up);
+    seeds::campaign(Seeds::one_of(1..=6), beside_catch_up);
 }
 
 /// Three faults are found: chunks that pass before the limit allows it, chunks that bypass the limit, and live work
 /// that comes last.
 #[test]
 fn shares_respected_finds_chunks_that_pass_early_or_unasked_and_live_that_goes_last() {
-    for broken in [Broken::RateIgnored, Broken::LimitPassedBy, Broken::SharesIgnored] {
-        first_found(broken, beside_catch_up, "shares_respected");
-    }
+    found_by("shares_respected", Broken::RateIgnored, 1, beside_catch_up);
+    found_by("shares_respected", Broken::LimitPassedBy, 1, beside_catch_up);
+    found_by("shares_respected", Broken::SharesIgnored, 1, beside_catch_up);
 }

@@ -5,6 +5,7 @@ use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::{CHUNK_BYTES, SPREAD_PATIENCE};
 use ringway::stats::TransferStats;
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
@@ -58,7 +59,7 @@ fn begun(cluster: &mut Cluster) -> bool {
 
 #[test]
 fn p6_weak_19_a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_to_each_replica_once() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = four(seed);
         register(seed, &mut cluster);
         assert!(sound(seed, cluster.until(secs(60), all_hold)), "seed {seed}");
@@ -79,7 +80,7 @@ fn p6_weak_19_a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_t
 
 #[test]
 fn p6_a_replica_that_is_killed_while_it_serves_on_costs_the_others_nothing_but_time() {
-    for seed in 1..=4 {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = four(seed);
         register(seed, &mut cluster);
         assert!(sound(seed, cluster.until(secs(30), begun)), "seed {seed}");
@@ -95,7 +96,7 @@ fn p6_a_replica_that_is_killed_while_it_serves_on_costs_the_others_nothing_but_t
 /// Regression test: a share was waited for as long as one of its chunks came every two seconds.
 #[test]
 fn p6_a_replica_behind_a_slow_line_costs_the_others_two_seconds_and_sends_no_more_then() {
-    for seed in 1..=3 {
+    for seed in Seeds::one_of(1..=3) {
         let mut cluster = four(seed);
         // At one megabyte per second, eight chunks take more than eight seconds.
         cluster.sim.link(NodeId(4), NodeId(2)).rate = 1;
@@ -116,7 +117,7 @@ fn p6_a_replica_behind_a_slow_line_costs_the_others_two_seconds_and_sends_no_mor
 
 #[test]
 fn p6_replicas_that_do_not_reach_each_other_get_all_of_it_from_the_origin() {
-    for seed in 1..=3 {
+    for seed in Seeds::one_of(1..=3) {
         let mut cluster = four(seed);
         cluster.sim.partition(&[NodeId(2)], &[NodeId(3), NodeId(4)]);
         register(seed, &mut cluster);

@@ -1,6 +1,7 @@
 //! No write is refused while a node is synchronized.
 
 use ringway::ids::{NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
@@ -14,7 +15,7 @@ const SHARD: ShardId = ShardId(0);
 
 #[test]
 fn s3_while_a_node_comes_back_and_is_synced_no_write_is_refused() {
-    seeds::campaign(6, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.until(secs(20), |cluster| cluster.is_founded())?;
         cluster.go_on(secs(3))?;

@@ -15,10 +15,11 @@ use ringway::engine::{
     TailOptions, TailPlace,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::broken::first_found;
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -26,7 +27,7 @@ use super::host::{ROOT, Shape, poll};
 use super::returning::empty;
 use super::{millis, secs, seeds};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 24;
 const PATH: &str = "wal/1.log";
 /// Time in which some engine can open the file after the last fault.
@@ -395,12 +396,12 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn w1_every_acknowledged_record_is_on_every_node_once_and_in_order() {
-    seeds::campaign(SEEDS, (0, 1), scene);
+    seeds::campaign(Seeds::two_of(1..=SEEDS), scene);
 }
 
 #[test]
 fn the_checker_finds_a_writer_that_begins_without_promises() {
-    first_found(Broken::TailUnpromised, scene, "acknowledged_records");
+    found_by("acknowledged_records", Broken::TailUnpromised, 1, scene);
 }
 
 /// Lets the writer and one replica have acknowledged records that the third node lacks. Then the replica loses its
@@ -432,17 +433,17 @@ fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn w1_a_node_that_lost_its_disk_votes_when_acknowledged_records_are_safe_without_it() {
-    seeds::campaign(12, (0, 1), a_copy_is_lost);
+    seeds::campaign(Seeds::two_of(1..=12), a_copy_is_lost);
 }
 
 #[test]
 fn the_checker_finds_voters_that_lack_acknowledged_records() {
-    first_found(Broken::TailVotersUnasked, a_copy_is_lost, "acknowledged_records");
+    found_by("acknowledged_records", Broken::TailVotersUnasked, 1, a_copy_is_lost);
 }
 
 #[test]
 fn w1_a_replica_that_does_not_answer_slows_no_append() {
-    seeds::campaign(6, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut tails = Tails::begin(seed)?;
         while tails.acknowledged.is_empty() {
             tails.work(millis(100))?;

@@ -3,15 +3,17 @@
 use ringway::broken::Broken;
 use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
-use super::broken::{first_found, is_quiet, leader_first};
+use super::broken::{found_by, leader_first};
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::Shape;
 use super::ledger::{Task, Wish};
+use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
 
@@ -73,7 +75,7 @@ fn restarted(seed: u64) -> Result<(), Found> {
 /// - Seed 3 of this scene: a pin had its name but no record yet. The start released the pin, which was the only copy.
 #[test]
 fn what_the_engine_has_proposed_stands_under_its_name_after_a_restart() {
-    is_quiet(1..=24, restarted);
+    seeds::campaign(Seeds::one_of(1..=24), restarted);
 }
 
 /// Two nodes update a path. The version that is committed first lands where the other node's engine has already put its
@@ -100,8 +102,8 @@ fn overtaken(seed: u64) -> Result<(), Found> {
 /// A version may land under a name that already has a newer one. The newest version has to get its name back.
 #[test]
 fn the_newest_version_takes_its_name_back_from_one_that_landed_there_late() {
-    is_quiet(1..=8, overtaken);
-    first_found(Broken::NameLeft, overtaken, "never_older");
+    seeds::campaign(Seeds::one_of(1..=8), overtaken);
+    found_by("never_older", Broken::NameLeft, 1, overtaken);
 }
 
 /// A version lands on a node and is superseded before the node's shard is told of the landing.
@@ -134,5 +136,5 @@ fn superseded_untold(seed: u64) -> Result<(), Found> {
 /// it.
 #[test]
 fn what_landed_and_was_superseded_untold_is_not_missed() {
-    is_quiet(1..=4, superseded_untold);
+    seeds::campaign(Seeds::one_of(1..=4), superseded_untold);
 }

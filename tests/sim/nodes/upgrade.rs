@@ -7,8 +7,9 @@ use ringway::broken::Broken;
 use ringway::cluster::Level;
 use ringway::engine::{LevelError, Reply, Seat};
 use ringway::ids::NodeId;
+use support::seeds::Seeds;
 
-use super::broken::{first_found, is_quiet};
+use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::history::History;
@@ -16,7 +17,7 @@ use super::host::{Shape, poll};
 use super::seeds;
 use super::{millis, secs};
 
-/// Number of seeds in a plain test run.
+/// Number of seeds in the long tier.
 const SEEDS: u64 = 16;
 
 thread_local! {
@@ -142,13 +143,13 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn r1_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
-    let count = seeds::campaign(SEEDS, (0, 1), scene);
-    eprintln!("of {count}, raised amid the replacements: {}", RAISED_EARLY.get());
+    let ran = seeds::campaign(Seeds::two_of(1..=SEEDS), scene);
+    eprintln!("of {}, raised amid the replacements: {}", ran.count, RAISED_EARLY.get());
 }
 
 /// This product raises the level of the cluster although no member has promised it.
 #[test]
 fn that_the_level_is_raised_without_promises_is_found() {
-    let (seed, _) = first_found(Broken::LevelUnpromised, scene, "old_builds");
-    is_quiet(seed..=seed, scene);
+    let (seed, _) = found_by("old_builds", Broken::LevelUnpromised, 1, scene);
+    seeds::campaign(Seeds::recorded([seed]), scene);
 }

@@ -8,6 +8,7 @@ use ringway::engine::{
     ChangeOptions, Durability, Engine, NewSegment, VERSION_LABEL, VersionOrder, VersionVector,
 };
 use ringway::ids::{NodeId, ShardId};
+use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
@@ -95,5 +96,5 @@ fn run(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn n4_both_sides_of_a_partition_update_a_file_and_every_node_gets_the_merged_one() {
-    seeds::campaign(2, (0, 1), run);
+    seeds::campaign(Seeds::one_of(1..=2), run);
 }

@@ -2,8 +2,9 @@
 
 use ringway::ids::{Nanos, NodeId};
 use ringway::raft::{CommandBytes, GroupRole, ProposeError};
+use support::seeds::Seeds;
 
-use crate::simulator::{SimOptions, each_seed, twice};
+use crate::simulator::{SimOptions, twice};
 
 use super::cluster::Cluster;
 use super::secs;
@@ -48,25 +49,25 @@ fn storm(cluster: &mut Cluster, count: u64, rounds: u64) {
 
 #[test]
 fn r1_three_nodes_lose_nothing_that_was_acknowledged() {
-    each_seed(10, |seed| {
+    for seed in Seeds::two_of(1..=10) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         storm(&mut cluster, 3, 8);
         assert!(cluster.checks.borrow().acknowledged > 100, "{:?}", cluster.checks.borrow().refused);
-    });
+    }
 }
 
 #[test]
 fn r1_five_nodes_lose_nothing_that_was_acknowledged() {
-    each_seed(4, |seed| {
+    for seed in Seeds::two_of(1..=4) {
         let mut cluster = Cluster::bootstrapped(1000 + seed, SimOptions::default(), 5);
         storm(&mut cluster, 5, 8);
         assert!(cluster.checks.borrow().acknowledged > 100, "{:?}", cluster.checks.borrow().refused);
-    });
+    }
 }
 
 #[test]
 fn all_nodes_lose_power_at_once_and_nothing_is_lost() {
-    each_seed(6, |seed| {
+    for seed in Seeds::two_of(1..=6) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         for _ in 0..3 {
             for node in nodes(3) {
@@ -77,7 +78,7 @@ fn all_nodes_lose_power_at_once_and_nothing_is_lost() {
             nodes(3).into_iter().for_each(|node| cluster.restart(node));
         }
         cluster.converge(secs(30));
-    });
+    }
 }
 
 #[test]
@@ -91,7 +92,7 @@ fn the_same_seed_gives_the_same_run_of_three_nodes() {
 
 #[test]
 fn r4_a_new_leader_stands_within_a_second_of_a_kill_at_default_settings() {
-    each_seed(12, |seed| {
+    for seed in Seeds::two_of(1..=12) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         cluster.propose(b"settled");
         cluster.sim.run_for(secs(1));
@@ -103,12 +104,12 @@ fn r4_a_new_leader_stands_within_a_second_of_a_kill_at_default_settings() {
         assert!(took < secs(1), "seed {seed}: {} ms", took.0 / 1_000_000);
         cluster.restart(leader);
         cluster.converge(secs(20));
-    });
+    }
 }
 
 #[test]
 fn r5_without_a_quorum_writes_are_refused_and_resume_by_themselves() {
-    each_seed(4, |seed| {
+    for seed in Seeds::two_of(1..=4) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         cluster.propose(b"before");
         let leader = cluster.leader(secs(5));
@@ -127,7 +128,7 @@ fn r5_without_a_quorum_writes_are_refused_and_resume_by_themselves() {
         others.iter().for_each(|node| cluster.restart(*node));
         cluster.propose(b"after");
         cluster.converge(secs(20));
-    });
+    }
 }
 
 #[test]

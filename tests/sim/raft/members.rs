@@ -3,8 +3,9 @@
 use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::raft::{MembersError, TransferError};
 use ringway::uring::{Priority, sleep};
+use support::seeds::Seeds;
 
-use crate::simulator::{SimOptions, each_seed};
+use crate::simulator::SimOptions;
 
 use super::cluster::Cluster;
 use super::secs;
@@ -15,7 +16,7 @@ fn three(seed: u64) -> Cluster {
 
 #[test]
 fn leadership_is_handed_over_to_the_voter_that_is_named() {
-    each_seed(5, |seed| {
+    for seed in Seeds::two_of(1..=5) {
         let mut cluster = three(seed);
         cluster.propose(b"settled");
         let leader = cluster.leader(secs(5));
@@ -30,12 +31,12 @@ fn leadership_is_handed_over_to_the_voter_that_is_named() {
         let refused = cluster.sim.block_on(&core, async move { group.transfer_leader(to, secs(5)).await });
         assert!(matches!(refused, Err(TransferError::NotLeader { .. })), "{refused:?}");
         cluster.converge(secs(10));
-    });
+    }
 }
 
 #[test]
 fn r2_r3_a_node_joins_as_learner_becomes_a_voter_and_the_leader_is_removed_after_it_handed_over() {
-    each_seed(4, |seed| {
+    for seed in Seeds::two_of(1..=4) {
         let mut cluster = three(seed);
         for n in 0..30_u8 {
             cluster.propose(&[n; 200]);
@@ -69,7 +70,7 @@ fn r2_r3_a_node_joins_as_learner_becomes_a_voter_and_the_leader_is_removed_after
         assert!(group.members().iter().all(|member| member.node != leader));
         cluster.kill(leader);
         cluster.converge(secs(20));
-    });
+    }
 }
 
 /// While a change is half done, an election needs a majority of the old voters and of the new ones. With two old voters
@@ -77,7 +78,8 @@ fn r2_r3_a_node_joins_as_learner_becomes_a_voter_and_the_leader_is_removed_after
 #[test]
 fn a_change_that_its_leader_has_left_half_done_is_ended_by_the_next_and_counts_for_nobody_until_then() {
     let mut left = 0;
-    each_seed(6, |seed| {
+    let seeds = Seeds::two_of(1..=6);
+    for seed in &seeds {
         let mut cluster = three(seed);
         cluster.propose(b"settled");
         let four = cluster.sim.node(4);
@@ -116,8 +118,10 @@ fn a_change_that_its_leader_has_left_half_done_is_ended_by_the_next_and_counts_f
         assert!(!group.is_changing() && group.voters().contains_key(&four), "{:?}", group.voters());
         cluster.restart(leader);
         cluster.converge(secs(20));
-    });
-    assert!(left > 0, "no leader was lost in between");
+    }
+    if seeds.is_complete() {
+        assert!(left > 0, "no leader was lost in between");
+    }
 }
 
 #[test]
@@ -130,7 +134,7 @@ fn the_last_voter_stays() {
 
 #[test]
 fn weak_08_a_read_barrier_on_a_follower_waits_for_what_was_acknowledged_before() {
-    each_seed(5, |seed| {
+    for seed in Seeds::two_of(1..=5) {
         let mut cluster = three(seed);
         let leader = cluster.leader(secs(5));
         let follower = NodeId(leader.0 % 3 + 1);
@@ -144,12 +148,12 @@ fn weak_08_a_read_barrier_on_a_follower_waits_for_what_was_acknowledged_before()
             });
             assert!(due >= index, "{due} is before {index}");
         }
-    });
+    }
 }
 
 #[test]
 fn s8_a_node_that_comes_back_with_an_empty_disk_is_not_the_old_voter() {
-    each_seed(3, |seed| {
+    for seed in Seeds::two_of(1..=3) {
         let mut cluster = three(seed);
         let index = cluster.propose(b"precious");
         let leader = cluster.leader(secs(5));
@@ -173,5 +177,5 @@ fn s8_a_node_that_comes_back_with_an_empty_disk_is_not_the_old_voter() {
         });
         cluster.converge(secs(20));
         assert!(cluster.group(lost).watermarks().applied >= index);
-    });
+    }
 }

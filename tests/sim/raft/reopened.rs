@@ -4,6 +4,7 @@
 use ringway::ids::{Nanos, NodeId, Term};
 use ringway::raft::LogPosition;
 use ringway::uring::Errno;
+use support::seeds::Seeds;
 
 use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule, SimOptions};
 
@@ -87,7 +88,7 @@ fn what_a_failed_flush_has_left_in_the_cache_is_written_again_before_it_counts()
 #[test]
 fn the_name_of_a_log_file_is_durable_before_anything_is_written_into_it_by_the_next_process() {
     let named = Fault::Crash(Crash { how: How::Kill, after: true });
-    for seed in 1..=4 {
+    for seed in Seeds::two_of(1..=4) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 1);
         let rule = Rule::new(named).on(OpKind::Rename).path("log.new");
         let fault = cluster.sim.fault(ONE, rule);

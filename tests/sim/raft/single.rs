@@ -5,8 +5,9 @@ use std::collections::BTreeMap;
 use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::raft::{BootstrapError, GroupRole, ProposeError};
 use ringway::uring::Errno;
+use support::seeds::Seeds;
 
-use crate::simulator::{Fault, OpKind, Rule, SimOptions, each_seed, twice};
+use crate::simulator::{Fault, OpKind, Rule, SimOptions, twice};
 
 use super::cluster::Cluster;
 use super::secs;
@@ -19,7 +20,7 @@ fn one(seed: u64) -> Cluster {
 
 #[test]
 fn r1_r7_a_group_of_one_commits_alone_and_keeps_it_through_kills_and_power_cuts() {
-    each_seed(12, |seed| {
+    for seed in Seeds::two_of(1..=12) {
         let mut cluster = one(seed);
         for round in 0..6_u64 {
             cluster.client(ONE, Nanos::from_millis(1), 100 + 700 * round as usize);
@@ -33,7 +34,7 @@ fn r1_r7_a_group_of_one_commits_alone_and_keeps_it_through_kills_and_power_cuts(
         }
         cluster.converge(secs(20));
         assert!(cluster.checks.borrow().acknowledged > 50, "there was something to lose");
-    });
+    }
 }
 
 #[test]
@@ -83,7 +84,7 @@ fn a_group_that_was_never_bootstrapped_refuses_and_a_second_bootstrap_is_refused
 
 #[test]
 fn a_flush_that_fails_stops_the_group_and_a_restart_recovers_what_was_acknowledged() {
-    each_seed(8, |seed| {
+    for seed in Seeds::two_of(1..=8) {
         let mut cluster = one(seed);
         for n in 0..20_u8 {
             cluster.propose(&[n; 300]);
@@ -105,7 +106,7 @@ fn a_flush_that_fails_stops_the_group_and_a_restart_recovers_what_was_acknowledg
         cluster.sim.clear_faults(ONE);
         cluster.restart(ONE);
         cluster.converge(secs(20));
-    });
+    }
 }
 
 #[test]

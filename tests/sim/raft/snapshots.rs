@@ -4,8 +4,9 @@
 use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::raft::GroupConfig;
 use ringway::uring::Errno;
+use support::seeds::Seeds;
 
-use crate::simulator::{Fault, OpKind, Rule, SimOptions, each_seed};
+use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::cluster::Cluster;
 use super::secs;
@@ -34,7 +35,7 @@ fn small(seed: u64, count: u64) -> Cluster {
 /// After a snapshot the log purges the entries that the snapshot covers. A restart begins from the snapshot.
 #[test]
 fn m7_the_log_is_let_go_behind_a_snapshot_and_a_restart_begins_there() {
-    each_seed(6, |seed| {
+    for seed in Seeds::two_of(1..=6) {
         let mut cluster = small(seed, 1);
         let one = NodeId(1);
         for n in 0..150_u8 {
@@ -50,13 +51,13 @@ fn m7_the_log_is_let_go_behind_a_snapshot_and_a_restart_begins_there() {
         cluster.restart(one);
         cluster.converge(secs(10));
         assert!(cluster.group(one).machine().borrow().commands().len() > 150);
-    });
+    }
 }
 
 /// A follower needs entries that the leader's log has purged. It gets the snapshot and then the entries after it.
 #[test]
 fn m7_a_follower_that_is_behind_the_log_gets_the_snapshot_and_then_the_rest() {
-    each_seed(8, |seed| {
+    for seed in Seeds::two_of(1..=8) {
         let mut cluster = small(seed, 3);
         let leader = cluster.leader(secs(5));
         let late = NodeId(leader.0 % 3 + 1);
@@ -75,7 +76,7 @@ fn m7_a_follower_that_is_behind_the_log_gets_the_snapshot_and_then_the_rest() {
         assert!(cluster.checks.borrow().installed >= 1, "it came by snapshot");
         let machine = cluster.group(late).machine();
         assert!(machine.borrow().commands().len() > 200);
-    });
+    }
 }
 
 #[test]

@@ -7,6 +7,7 @@ use ringway::uring::{
     Buffer, Core, Dir, Errno, File, FileKind, KernelOptions, KernelRing, Listener, OpenOptions, Ring,
     RingError, Socket, SocketOptions, Stat, ThreadRing, Turn, sleep,
 };
+use support::seeds::Seeds;
 
 use crate::simulator::{Chance, Sim, SimOptions};
 
@@ -278,7 +279,7 @@ fn assert_same(what: &str, one: &[String], other: &[String]) {
 fn the_simulator_answers_as_the_kernel_does() {
     let refused = RingError::Refused { call: "io_uring_setup", errno: Errno(libc::EPERM), disabled: None };
     let threads = on_this_machine(Box::new(ThreadRing::open(refused).expect("openat2 is there")));
-    for seed in 1..=5 {
+    for seed in Seeds::all_of(1..=5) {
         assert_same("(threads, simulator)", &threads, &simulated(seed));
     }
     match KernelRing::open(KernelOptions::default()) {

@@ -4,10 +4,9 @@ use std::rc::Rc;
 
 use ringway::ids::Nanos;
 use ringway::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
+use support::seeds::Seeds;
 
-use crate::simulator::{
-    Chance, Crash, DiskOptions, Fault, How, Loss, OpKind, Rule, Sim, SimOptions, each_seed, twice,
-};
+use crate::simulator::{Chance, Crash, DiskOptions, Fault, How, Loss, OpKind, Rule, Sim, SimOptions, twice};
 
 const NEW: OpenOptions =
     OpenOptions { write: true, create: true, exclusive: false, direct: false, directory: false };
@@ -68,28 +67,29 @@ fn medley(seed: u64) -> u64 {
 
 #[test]
 fn one_seed_gives_one_run_and_another_seed_another() {
-    let mut digests: Vec<u64> = (1..=20).map(|seed| twice(seed, medley)).collect();
-    digests.sort_unstable();
-    digests.dedup();
-    assert_eq!(digests.len(), 20, "every seed has its own run");
+    let mut digests = std::collections::BTreeSet::new();
+    for seed in Seeds::all_of(1..=20) {
+        assert!(digests.insert(twice(seed, medley)), "every seed has its own run");
+    }
 }
 
 #[test]
 fn what_is_synced_survives_every_power_cut() {
-    each_seed(50, |seed| {
+    for seed in Seeds::all_of(1..=50) {
         let (mut sim, node, core) = one_node(seed);
         let bytes: Vec<u8> = (0..20_000_u32).map(|at| at as u8).collect();
         let theirs = bytes.clone();
         sim.block_on(&core, async move { make("kept", &theirs).await }).expect("nothing is broken");
         sim.power_cut_with(node, if seed % 2 == 0 { Loss::All } else { Loss::Drawn });
         assert_eq!(sim.host(node).disk.file("/data/kept"), Some(bytes));
-    });
+    }
 }
 
 #[test]
 fn what_is_not_synced_is_kept_lost_or_torn() {
     let (mut kept, mut lost, mut torn) = (0, 0, 0);
-    each_seed(60, |seed| {
+    let seeds = Seeds::all_of(1..=60);
+    for seed in &seeds {
         let (mut sim, node, core) = one_node(seed);
         // If a write is split in two, the first part may end within a sector.
         sim.host(node).disk.options().short = Chance::NEVER;
@@ -109,8 +109,8 @@ fn what_is_not_synced_is_kept_lost_or_torn() {
             8192 => kept += 1,
             _ => torn += 1,
         }
-    });
-    if std::env::var_os("SEED").is_none() {
+    }
+    if seeds.is_complete() {
         assert!(kept > 5 && lost > 5 && torn > 5, "{kept} kept, {lost} lost, {torn} torn");
     }
 }
@@ -118,7 +118,8 @@ fn what_is_not_synced_is_kept_lost_or_torn() {
 #[test]
 fn a_kept_size_over_lost_blocks_shows_zeros() {
     let mut seen = 0;
-    for seed in 1..=60 {
+    let seeds = Seeds::all_of(1..=60);
+    for seed in &seeds {
         let (mut sim, node, core) = one_node(seed);
         let append = async {
             make("log", b"").await?;
@@ -129,13 +130,16 @@ fn a_kept_size_over_lost_blocks_shows_zeros() {
         let bytes = sim.host(node).disk.file("/data/log").expect("its name was synced");
         seen += u32::from(bytes.len() == 6000 && bytes[..512] == [0; 512]);
     }
-    assert!(seen > 0, "a torn tail comes up in sixty power cuts");
+    if seeds.is_complete() {
+        assert!(seen > 0, "a torn tail comes up in sixty power cuts");
+    }
 }
 
 #[test]
 fn a_name_without_its_directory_synced_may_be_lost_and_with_it_never() {
     let (mut there, mut gone) = (0, 0);
-    for seed in 1..=60 {
+    let seeds = Seeds::all_of(1..=60);
+    for seed in &seeds {
         let (mut sim, node, core) = one_node(seed);
         let land = async {
             make("staged", b"content").await?;
@@ -152,7 +156,9 @@ fn a_name_without_its_directory_synced_may_be_lost_and_with_it_never() {
             both => panic!("a rename within a directory is atomic: {both:?}"),
         }
     }
-    assert!(there > 5 && gone > 5, "{there} renamed, {gone} not");
+    if seeds.is_complete() {
+        assert!(there > 5 && gone > 5, "{there} renamed, {gone} not");
+    }
     let (mut sim, node, core) = one_node(1);
     let land = async {
         make("staged", b"content").await?;
@@ -168,7 +174,8 @@ fn a_name_without_its_directory_synced_may_be_lost_and_with_it_never() {
 #[test]
 fn a_rename_between_directories_never_loses_the_file() {
     let mut both = 0;
-    for seed in 1..=80 {
+    let seeds = Seeds::all_of(1..=80);
+    for seed in &seeds {
         let (mut sim, node, core) = one_node(seed);
         let land = async move {
             let root = root().await;
@@ -186,14 +193,17 @@ fn a_rename_between_directories_never_loses_the_file() {
         assert!(names.iter().any(Option::is_some), "seed {seed} lost the file");
         both += u32::from(names.iter().all(Option::is_some));
     }
-    assert!(both > 0, "the halves of a rename may part");
+    if seeds.is_complete() {
+        assert!(both > 0, "the halves of a rename may part");
+    }
 }
 
 /// A failed sync marks its pages clean. The next sync therefore succeeds, although the data never reached the medium.
 #[test]
 fn a_failing_sync_loses_data_and_the_next_one_says_nothing() {
     let mut lost = 0;
-    for seed in 1..=20 {
+    let seeds = Seeds::all_of(1..=20);
+    for seed in &seeds {
         let (mut sim, node, core) = one_node(seed);
         sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("file"));
         let syncs = sim.block_on(&core, async {
@@ -209,14 +219,17 @@ fn a_failing_sync_loses_data_and_the_next_one_says_nothing() {
         sim.power_cut_with(node, Loss::Nothing);
         lost += u32::from(sim.host(node).disk.file("/data/file") != Some(vec![5; 4096]));
     }
-    assert!(lost > 5, "the retried sync had nothing left to write");
+    if seeds.is_complete() {
+        assert!(lost > 5, "the retried sync had nothing left to write");
+    }
 }
 
 #[test]
 fn a_lying_device_loses_or_misplaces_a_synced_write() {
     for (fault, there) in [(Fault::Lose, vec![1; 4096]), (Fault::Misdirect, vec![2; 4096])] {
         let (mut wrong, mut told) = (0, 0);
-        for seed in 1..=20 {
+        let seeds = Seeds::all_of(1..=20);
+        for seed in &seeds {
             let (mut sim, node, core) = one_node(seed);
             sim.block_on(&core, make("file", &[1; 16_384])).expect("nothing is broken");
             sim.fault(node, Rule::new(fault).on(OpKind::Write));
@@ -233,7 +246,10 @@ fn a_lying_device_loses_or_misplaces_a_synced_write() {
                 assert!(bytes.chunks(4096).any(|block| block == there), "it landed somewhere");
             }
         }
-        assert!(told == 0 && wrong > 10, "{fault:?}: {wrong} of 20 wrong, {told} told");
+        assert_eq!(told, 0, "{fault:?}");
+        if seeds.is_complete() {
+            assert!(wrong > 10, "{fault:?}: only {wrong} wrong");
+        }
     }
 }
 
@@ -325,7 +341,7 @@ fn direct_io_wants_alignment_and_sees_the_medium() {
 
 #[test]
 fn a_lock_is_free_soon_after_its_holder_was_killed() {
-    each_seed(20, |seed| {
+    for seed in Seeds::all_of(1..=20) {
         let (mut sim, node, core) = one_node(seed);
         let lock = || async {
             let file = root().await.open("lock", NEW).await?;
@@ -354,7 +370,7 @@ fn a_lock_is_free_soon_after_its_holder_was_killed() {
             Ok::<_, Errno>(false)
         });
         assert_eq!(taken, Ok(true));
-    });
+    }
 }
 
 /// Cuts the power before and after each step that makes a file durable. The file can be made after each of them.

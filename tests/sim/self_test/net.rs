@@ -5,8 +5,9 @@ use ringway::uring::{
     Buffer, Dir, Errno, Listener, Loose, OpenOptions, Priority, Socket, SocketOptions, mailbox, sleep,
     timeout,
 };
+use support::seeds::Seeds;
 
-use crate::simulator::{Chance, NetOptions, Sim, SimOptions, each_seed, twice};
+use crate::simulator::{Chance, NetOptions, Sim, SimOptions, twice};
 
 const PORT: u16 = 7000;
 
@@ -63,7 +64,7 @@ async fn drain(socket: &Socket) -> (Vec<u8>, Option<Errno>) {
 
 #[test]
 fn bytes_arrive_whole_and_in_order_however_they_are_cut() {
-    each_seed(20, |seed| {
+    for seed in Seeds::all_of(1..=20) {
         let net = NetOptions { window: (1000, 40_000), loss: Chance::percent(2), ..NetOptions::default() };
         let (mut sim, one, other) = pair(seed, net);
         let (address, core, peer) = (sim.address(one, PORT), sim.core(one, 0), sim.core(other, 0));
@@ -83,7 +84,7 @@ fn bytes_arrive_whole_and_in_order_however_they_are_cut() {
         assert_eq!(error, None);
         assert_eq!(bytes[..40_000], pattern(50_000)[10_000..]);
         assert_eq!(bytes[40_000..], pattern(30_000));
-    });
+    }
 }
 
 #[test]
@@ -104,7 +105,7 @@ fn nobody_listens_means_refused_and_a_taken_port_is_taken() {
 
 #[test]
 fn a_partition_is_silence_and_healing_delivers_what_was_sent() {
-    each_seed(20, |seed| {
+    for seed in Seeds::all_of(1..=20) {
         let (mut sim, one, other) = pair(seed, NetOptions::default());
         let (address, core, peer) = (sim.address(one, PORT), sim.core(one, 0), sim.core(other, 0));
         let server = core.spawn(Priority::Urgent, async move {
@@ -138,13 +139,14 @@ fn a_partition_is_silence_and_healing_delivers_what_was_sent() {
         assert_eq!(error, None);
         // A cancelled receive loses bytes only if they arrived before its cancellation. None had arrived here.
         assert_eq!(bytes, pattern(4000));
-    });
+    }
 }
 
 #[test]
 fn a_killed_process_is_seen_by_its_peers() {
     let (mut resets, mut ends) = (0, 0);
-    for seed in 1..=40 {
+    let seeds = Seeds::all_of(1..=40);
+    for seed in &seeds {
         let (mut sim, one, other) = pair(seed, NetOptions::default());
         let (address, core, peer) = (sim.address(one, PORT), sim.core(one, 0), sim.core(other, 0));
         core.spawn(Priority::Urgent, async move {
@@ -166,13 +168,15 @@ fn a_killed_process_is_seen_by_its_peers() {
         core.spawn(Priority::Urgent, async move { accept_one(address).await });
         sim.block_on(&peer, async move { drop(reach(address).await) });
     }
-    assert_eq!(resets + ends, 40);
-    assert!(resets > 10 && ends > 2, "{resets} resets, {ends} ordinary ends");
+    assert_eq!((resets + ends) as usize, seeds.selected().len());
+    if seeds.is_complete() {
+        assert!(resets > 10 && ends > 2, "{resets} resets, {ends} ordinary ends");
+    }
 }
 
 #[test]
 fn a_host_without_power_is_silent_until_it_is_back() {
-    each_seed(10, |seed| {
+    for seed in Seeds::all_of(1..=10) {
         let (mut sim, one, other) = pair(seed, NetOptions::default());
         let (address, core, peer) = (sim.address(one, PORT), sim.core(one, 0), sim.core(other, 0));
         core.spawn(Priority::Urgent, async move {
@@ -195,7 +199,7 @@ fn a_host_without_power_is_silent_until_it_is_back() {
             (sent, receive(&socket, 10).await)
         });
         assert_eq!(told, (Ok(()), Err(Errno::RESET)), "the new system does not know the connection");
-    });
+    }
 }
 
 #[test]
@@ -238,7 +242,8 @@ fn a_planned_cut_lets_exactly_so_many_bytes_pass() {
 #[test]
 fn a_receive_that_is_given_up_never_returns_bytes_twice() {
     let (mut lost, mut kept) = (0, 0);
-    for seed in 1..=60 {
+    let seeds = Seeds::all_of(1..=60);
+    for seed in &seeds {
         let (mut sim, one, other) = pair(seed, NetOptions::default());
         let (address, core, peer) = (sim.address(one, PORT), sim.core(one, 0), sim.core(other, 0));
         core.spawn(Priority::Urgent, async move {
@@ -255,7 +260,13 @@ fn a_receive_that_is_given_up_never_returns_bytes_twice() {
         assert!(pattern(600).ends_with(&bytes), "what is left is the stream's tail");
         if bytes.len() == 600 { kept += 1 } else { lost += 1 }
     }
-    assert!(lost > 0 && kept > 0, "a cancelled receive may take bytes with it: {lost} of {}", lost + kept);
+    if seeds.is_complete() {
+        assert!(
+            lost > 0 && kept > 0,
+            "a cancelled receive may take bytes with it: {lost} of {}",
+            lost + kept
+        );
+    }
 }
 
 #[test]
@@ -357,7 +368,7 @@ fn copy(seed: u64) -> u64 {
 
 #[test]
 fn a_copy_between_nodes_runs_the_same_twice() {
-    each_seed(10, |seed| {
+    for seed in Seeds::all_of(1..=10) {
         twice(seed, copy);
-    });
+    }
 }

@@ -8,8 +8,9 @@ use ringway::uring::{
     Buffer, Core, Dir, Errno, Listener, OpenOptions, Priority, Socket, SocketOptions, mailbox, sleep,
     timeout, yield_now,
 };
+use support::seeds::Seeds;
 
-use crate::simulator::{Chance, Ended, Fault, OpKind, Rule, Sim, SimOptions, each_seed, twice};
+use crate::simulator::{Chance, Ended, Fault, OpKind, Rule, Sim, SimOptions, twice};
 
 const NODES: u64 = 3;
 const PORT: u16 = 7000;
@@ -121,9 +122,9 @@ fn swarm(seed: u64) -> u64 {
 
 #[test]
 fn a_swarm_of_faults_runs_the_same_twice() {
-    each_seed(12, |seed| {
+    for seed in Seeds::all_of(1..=12) {
         twice(seed, swarm);
-    });
+    }
 }
 
 #[test]
@@ -142,7 +143,7 @@ fn the_digest_sees_what_the_seed_does_not_decide() {
 
 #[test]
 fn a_killed_process_does_nothing_more() {
-    each_seed(20, |seed| {
+    for seed in Seeds::all_of(1..=20) {
         let (mut sim, node, core) = one_node(seed);
         let ticks = Rc::new(Cell::new(0));
         let theirs = Rc::clone(&ticks);
@@ -163,7 +164,7 @@ fn a_killed_process_does_nothing_more() {
         assert_eq!((ticks.get(), sim.host(node).disk.paths("/data").len()), (before, files));
         assert!(sim.host(node).descriptors.is_empty(), "its descriptors are closed");
         assert_eq!(Rc::strong_count(&ticks), 1, "its memory is gone");
-    });
+    }
 }
 
 #[test]

@@ -55,21 +55,6 @@ pub enum Ended {
     Idle,
 }
 
-/// Returns the seed of this run: `SEED` of the environment, or `default`.
-#[must_use]
-pub fn seed_or(default: u64) -> u64 {
-    std::env::var("SEED").ok().and_then(|seed| seed.parse().ok()).unwrap_or(default)
-}
-
-/// Runs `test` with the seeds 1 to `count`. The environment may give one seed (`SEED`) or another count (`SEEDS`).
-pub fn each_seed(count: u64, mut test: impl FnMut(u64)) {
-    let number = |name| std::env::var(name).ok().and_then(|text| text.parse().ok());
-    match number("SEED") {
-        Some(seed) => test(seed),
-        None => (1..=number("SEEDS").unwrap_or(count)).for_each(test),
-    }
-}
-
 /// Runs `test` twice and asserts that the seed alone decides the run. Returns the digest of the event log.
 ///
 /// # Panics
@@ -449,7 +434,7 @@ impl Drop for Sim {
     fn drop(&mut self) {
         if std::thread::panicking() {
             let now = self.world.try_borrow().map_or(Nanos(0), |world| world.now);
-            eprintln!("the run failed with SEED={} at {now}", self.seed);
+            eprintln!("the world of seed {} failed at {now}", self.seed);
             // Destructors of half-run tasks could panic again, so the remaining cores are leaked.
             self.cores.values().for_each(|driven| std::mem::forget(driven.core.clone()));
             return;

@@ -2,7 +2,7 @@
 //! `ringway::uring::Ring`, which also has an implementation for the kernel.
 //!
 //! ```ignore
-//! each_seed(100, |seed| {
+//! for seed in Seeds::two_of(1..=100) {
 //!     let mut sim = Sim::new(seed, SimOptions::default());
 //!     let node = sim.node(1);                             // a host with an empty /data, address 10.0.0.1
 //!     let core = sim.core(node, 0);                       // a core of its process, over a simulated ring
@@ -11,10 +11,11 @@
 //!     sim.restart(node);                                  // the old core is dead: get a new one
 //!     let core = sim.core(node, 0);
 //!     assert_eq!(sim.block_on(&core, read_it_back()), done);
-//! });
+//! }
 //! ```
 //!
-//! `SEED=n` runs one seed, `SEEDS=n` runs n seeds, and `TRACE=1` prints the event log. A failing run prints its seed.
+//! `support::seeds` selects the seeds that run, and prints the command that replays a failing one. `TRACE=1` prints the
+//! event log.
 //!
 //! - **Disk** (`disk/`): a sync covers the writes that were complete when the sync was submitted. At a power cut every
 //!   unsynced block is kept, lost or torn by sectors. File sizes and the names of a directory survive in the order of
@@ -32,7 +33,7 @@
 //!   before or after the nth step that changes its disk.
 //! - **Invariants** (`check/`): one checker in each file. Tests feed the checkers with plain facts.
 #![expect(clippy::wildcard_enum_match_arm, reason = "operations are matched family by family")]
-#![allow(dead_code, unused_imports, reason = "each test binary takes what it needs of this toolbox")]
+#![allow(dead_code, unused_imports, reason = "the tests take what they need of this toolbox")]
 
 pub mod check;
 pub mod disk;
@@ -51,7 +52,7 @@ pub mod world;
 
 pub use disk::Loss;
 pub use faults::{Crash, Fault, How, Rule};
-pub use harness::{Ended, Sim, each_seed, seed_or, twice};
+pub use harness::{Ended, Sim, twice};
 pub use job::OpKind;
 pub use net::Link;
 pub use options::{DiskOptions, NetOptions, SimOptions};

@@ -8,32 +8,33 @@ use ringway::limits::{
 use ringway::transfer::Failure;
 use ringway::uring::Errno;
 use ringway::wire::Refusal;
+use support::seeds::Seeds;
 
 use super::{Rig, SIZES};
-use crate::simulator::{Chance, Fault, OpKind, Rule, each_seed, twice};
+use crate::simulator::{Chance, Fault, OpKind, Rule, twice};
 
 #[test]
 fn p5_segments_of_every_awkward_size_arrive_once() {
-    each_seed(20, |seed| {
+    for seed in Seeds::two_of(1..=20) {
         let mut rig = Rig::new(seed, &SIZES);
         let target = rig.start_target();
         rig.finish(&target);
         assert_eq!(target.stats.bytes_fetched.get(), rig.total(), "nothing is fetched twice");
         assert_eq!(target.stats.chunks_refetched.get(), 0);
-    });
+    }
 }
 
 /// Regression test: a segment that waited for its next chunk neglected its pending writes, and these kept their places
 /// at the write gate.
 #[test]
 fn many_large_segments_at_once_do_not_wait_for_each_other_for_ever() {
-    each_seed(4, |seed| {
+    for seed in Seeds::two_of(1..=4) {
         let mut rig = Rig::new(seed, &[3 << 20; 24]);
         let target = rig.start_target();
         rig.finish(&target);
         assert_eq!(target.stats.failed.get(), 0, "no fetch had to begin again");
         assert_eq!(target.stats.bytes_fetched.get(), rig.total());
-    });
+    }
 }
 
 /// The source has announced a chunk's length and can no longer send all its bytes, so it has to close the connection.
@@ -59,7 +60,7 @@ fn a_file_that_shrinks_while_it_is_sent_out_of_the_page_cache_costs_its_connecti
 /// A simulated source has eight buffers.
 #[test]
 fn peers_that_stop_reading_leave_buffers_for_the_others() {
-    each_seed(4, |seed| {
+    for seed in Seeds::two_of(1..=4) {
         let mut rig = Rig::new(seed, &[6 << 20, 6 << 20]);
         let asking = [rig.sim.node(3), rig.sim.node(4)];
         let _asked = asking.map(|node| rig.greedy(node, 1, 12));
@@ -70,7 +71,7 @@ fn peers_that_stop_reading_leave_buffers_for_the_others() {
         let took = rig.sim.now().since(begun);
         assert!(took < Nanos::from_secs(5), "{took:?}: it waited until the silent ones were cut");
         assert_eq!(target.stats.failed.get(), 0);
-    });
+    }
 }
 
 /// Regression test: each connection of a peer held as many payloads as a single connection may hold. The file is not in
@@ -159,21 +160,25 @@ fn a_source_that_hangs_in_the_middle_is_asked_again_on_another_stream() {
 #[test]
 fn p3_a_chunk_that_arrives_damaged_is_fetched_again_alone() {
     let mut refetched = 0;
-    each_seed(20, |seed| {
+    let seeds = Seeds::two_of(1..=20);
+    for seed in &seeds {
         let mut rig = Rig::new(seed, &SIZES);
         let (source, target) = (rig.source, rig.target);
         rig.sim.link(source, target).corruption = Chance::percent(1);
         let target = rig.start_target();
         rig.finish(&target);
         refetched += target.stats.chunks_refetched.get();
-    });
-    assert!(refetched > 0, "the network did damage chunks");
+    }
+    if seeds.is_complete() {
+        assert!(refetched > 0, "the network did damage chunks");
+    }
 }
 
 #[test]
 fn p4_a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
     let mut resumed = 0;
-    each_seed(30, |seed| {
+    let seeds = Seeds::two_of(1..=30);
+    for seed in &seeds {
         let mut rig = Rig::new(seed, &[6 << 20, 3 << 20]);
         let first = rig.start_target();
         let pause = Nanos::MILLISECOND.0 * (1 + rig.sim.draw(40));
@@ -193,13 +198,15 @@ fn p4_a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
             "what is there is not fetched again"
         );
         resumed += u64::from(kept > held);
-    });
-    assert!(resumed > 0, "some were killed in the middle of a segment");
+    }
+    if seeds.is_complete() {
+        assert!(resumed > 0, "some were killed in the middle of a segment");
+    }
 }
 
 #[test]
 fn p4_a_fetch_goes_on_when_its_connection_is_cut() {
-    each_seed(20, |seed| {
+    for seed in Seeds::two_of(1..=20) {
         let mut rig = Rig::new(seed, &[6 << 20, 3 << 20, 70_000]);
         let (source, target) = (rig.source, rig.target);
         let after = 1 + rig.sim.draw(8 << 20);
@@ -210,12 +217,12 @@ fn p4_a_fetch_goes_on_when_its_connection_is_cut() {
         assert!(target.stats.failed.get() > 0, "cut after {after} bytes");
         let took = rig.sim.now().since(begun);
         assert!(took < PROGRESS_TIMEOUT, "{took:?}: a cut is seen at once");
-    });
+    }
 }
 
 #[test]
 fn a_power_cut_at_the_target_leaves_nothing_unverified_under_a_final_name() {
-    each_seed(30, |seed| {
+    for seed in Seeds::two_of(1..=30) {
         let mut rig = Rig::new(seed, &SIZES);
         let first = rig.start_target();
         let pause = Nanos::MILLISECOND.0 * (1 + rig.sim.draw(60));
@@ -226,12 +233,12 @@ fn a_power_cut_at_the_target_leaves_nothing_unverified_under_a_final_name() {
         rig.sim.restart(target);
         let second = rig.start_target();
         rig.finish(&second);
-    });
+    }
 }
 
 #[test]
 fn a_full_disk_pauses_the_fetches_and_room_resumes_them() {
-    each_seed(10, |seed| {
+    for seed in Seeds::two_of(1..=10) {
         let mut rig = Rig::new(seed, &[4 << 20, 4 << 20, 100]);
         let target_node = rig.target;
         rig.sim.host(target_node).disk.set_capacity("/data", 5 << 20);
@@ -241,7 +248,7 @@ fn a_full_disk_pauses_the_fetches_and_room_resumes_them() {
         rig.nothing_wrong_stands();
         rig.sim.host(target_node).disk.set_capacity("/data", 1 << 30);
         rig.finish(&target);
-    });
+    }
 }
 
 /// Regression test: a segment that did not fit took all free space and kept it while it waited for the rest. ext4 keeps
@@ -274,7 +281,7 @@ fn the_same_seed_moves_the_same_bytes_in_the_same_order() {
 /// Regression test: a segment was fetched again as a whole if a full disk refused its record.
 #[test]
 fn p3_a_segment_that_has_landed_and_has_no_room_for_its_record_is_not_fetched_again() {
-    each_seed(4, |seed| {
+    for seed in Seeds::two_of(1..=4) {
         let mut rig = Rig::new(seed, &[3_500_000]);
         let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("inventory").skip(1);
         let full = rig.sim.fault(rig.target, full.times(4));
@@ -288,5 +295,5 @@ fn p3_a_segment_that_has_landed_and_has_no_room_for_its_record_is_not_fetched_ag
         rig.finish(&target);
         assert_eq!(rig.sim.hits(target_node, full), 4, "the record was refused twice");
         assert_eq!(target.stats.bytes_fetched.get(), rig.total(), "nothing is fetched twice");
-    });
+    }
 }

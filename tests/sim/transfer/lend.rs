@@ -11,9 +11,10 @@ use ringway::stats::TransferStats;
 use ringway::transfer::{HelpRequest, Helper, Helpers};
 use ringway::transport::Transport;
 use ringway::uring::{Core, Errno, MailReceiver, Priority, mailbox};
+use support::seeds::Seeds;
 
 use super::{Rig, Target, transport};
-use crate::simulator::{Fault, Loss, OpKind, Rule, each_seed, twice};
+use crate::simulator::{Fault, Loss, OpKind, Rule, twice};
 
 const CHUNKS: u64 = 81;
 const BYTES: usize = 80 * CHUNK_BYTES + 1000;
@@ -68,7 +69,8 @@ fn stands(rig: &Rig) -> bool {
 #[test]
 fn p6_a_free_core_brings_a_part_of_a_large_segment_and_every_chunk_comes_once() {
     let (mut lent, mut runs) = (0, 0);
-    each_seed(16, |seed| {
+    let seeds = Seeds::two_of(1..=16);
+    for seed in &seeds {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
         rig.finish(&team.target);
@@ -82,8 +84,10 @@ fn p6_a_free_core_brings_a_part_of_a_large_segment_and_every_chunk_comes_once() 
         assert_eq!(stats.bytes_fetched.get(), rig.total(), "nothing is fetched twice");
         assert_eq!((stats.failed.get(), stats.landed.get(), stats.chunks_refetched.get()), (0, 1, 0));
         assert!(team.helper.is_free(), "it has given back what it had");
-    });
-    assert!(runs == 1 || lent * 3 > runs * CHUNKS, "{lent} of {} chunks", runs * CHUNKS);
+    }
+    if seeds.is_complete() {
+        assert!(lent * 3 > runs * CHUNKS, "{lent} of {} chunks", runs * CHUNKS);
+    }
 }
 
 /// Segments below `LEND_CHUNKS_MIN` chunks are fetched by their owner alone. A helper that is busy is asked again
@@ -105,20 +109,20 @@ fn a_small_segment_is_lent_to_nobody_and_a_core_that_is_busy_is_asked_again() {
 
 #[test]
 fn p6_of_a_segment_that_is_just_large_enough_another_core_brings_a_part() {
-    each_seed(6, |seed| {
+    for seed in Seeds::two_of(1..=6) {
         let mut rig = Rig::new(seed, &[LEND_CHUNKS_MIN as usize * CHUNK_BYTES]);
         let team = start(&mut rig);
         rig.finish(&team.target);
         let stats = &team.target.stats;
         assert!((1..=LEND_CHUNKS_MIN / 2).contains(&(stats.chunks_lent.get() as u32)), "{stats:?}");
         assert_eq!(stats.bytes_fetched.get(), rig.total(), "nothing is fetched twice");
-    });
+    }
 }
 
 /// The segments are fetched one after the other, so that the first land soon and the other core helps with most.
 #[test]
 fn p6_of_many_large_segments_another_core_brings_a_large_part() {
-    each_seed(4, |seed| {
+    for seed in Seeds::two_of(1..=4) {
         let chunks = |index: u64| LEND_CHUNKS_MIN as usize + (seed * 7 + index * 5) as usize % 13;
         let sizes: Vec<usize> =
             (0..9).map(|index| chunks(index) * CHUNK_BYTES - (index as usize * 911)).collect();
@@ -137,12 +141,12 @@ fn p6_of_many_large_segments_another_core_brings_a_large_part() {
         assert_eq!(stats.bytes_fetched.get(), rig.total(), "nothing is fetched twice");
         assert_eq!((stats.failed.get(), stats.landed.get()), (0, 9), "{stats:?}");
         assert!(team.helper.is_free(), "it has given back what it had");
-    });
+    }
 }
 
 #[test]
 fn p6_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
-    each_seed(3, |seed| {
+    for seed in Seeds::two_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
         brought(&mut rig, &team, SOON);
@@ -153,12 +157,12 @@ fn p6_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
         assert_eq!((stats.failed.get(), stats.landed.get()), (0, 1), "the fetch went on");
         assert!(stats.chunks_lent.get() < CHUNKS / 2, "{stats:?}: it brought no more");
         assert!(team.helper.is_free());
-    });
+    }
 }
 
 #[test]
 fn p6_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_brings_the_rest() {
-    each_seed(3, |seed| {
+    for seed in Seeds::two_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
         brought(&mut rig, &team, SOON);
@@ -170,13 +174,13 @@ fn p6_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_brings_t
         let stats = &team.target.stats;
         assert!(stats.chunks_lent.get() <= lent + 4, "{lent} before, {stats:?}: it has stopped");
         assert_eq!((stats.failed.get(), stats.landed.get()), (0, 1), "the fetch went on");
-    });
+    }
 }
 
 /// A helper that gets work of its own finishes the chunks that it has accepted, and accepts no more.
 #[test]
 fn a_core_that_gets_work_of_its_own_brings_what_it_has_been_given_and_no_more() {
-    each_seed(2, |seed| {
+    for seed in Seeds::two_of(1..=2) {
         let mut rig = Rig::new(seed, &[3 * BYTES]);
         let busy = Rc::new(Cell::new(false));
         let is_busy = Rc::clone(&busy);
@@ -188,7 +192,7 @@ fn a_core_that_gets_work_of_its_own_brings_what_it_has_been_given_and_no_more() 
         assert!(stats.chunks_lent.get() <= LEND_OUT_CHUNKS_MAX.into(), "{stats:?}");
         assert_eq!((stats.failed.get(), stats.landed.get()), (0, 1));
         assert_eq!(stats.bytes_fetched.get(), rig.total(), "nothing that was on its way was given up");
-    });
+    }
 }
 
 /// Other streams of the node occupy all of its places at the source but one.
@@ -223,7 +227,7 @@ fn with_a_damaged_chunk(seed: u64, chunk: u64) -> Rc<TransferStats> {
 /// The first piece that a helper gets is the end of the segment, and chunk 75 lies there.
 #[test]
 fn p6_a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
-    for seed in [1, 3] {
+    for seed in Seeds::two_of([1, 3]) {
         let stats = with_a_damaged_chunk(seed, 75);
         assert_eq!((stats.chunks_refetched.get(), stats.failed.get(), stats.landed.get()), (1, 0, 1));
     }
@@ -239,7 +243,8 @@ fn p3_a_chunk_that_arrives_damaged_at_the_owner_costs_no_other_chunk() {
 #[test]
 fn p6_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
     let mut through_helper = 0;
-    each_seed(4, |seed| {
+    let seeds = Seeds::two_of(1..=4);
+    for seed in &seeds {
         let mut rig = Rig::new(seed, &[BYTES]);
         let failing = Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Write).path("staging").skip(10 + seed * 3);
         let (node, failing) = (rig.target, rig.sim.fault(rig.target, failing));
@@ -248,8 +253,10 @@ fn p6_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
         let stats = &team.target.stats;
         assert_eq!((rig.sim.hits(node, failing), stats.landed.get()), (1, 1));
         through_helper += u64::from(stats.failed.get() == 0);
-    });
-    assert!(through_helper > 0, "no write of a helper failed");
+    }
+    if seeds.is_complete() {
+        assert!(through_helper > 0, "no write of a helper failed");
+    }
 }
 
 /// One write takes ten seconds, either the helper's or the owner's. Nothing lands before it has ended.
@@ -299,7 +306,7 @@ fn cut_in_the_middle(seed: u64, sabotage: Sabotage) -> (u64, u64) {
 /// Chunks that a checkpoint records survive a power cut, whichever core has written them.
 #[test]
 fn p6_what_a_checkpoint_counts_survives_the_power_whoever_has_written_it() {
-    for seed in 1..=4 {
+    for seed in Seeds::two_of(1..=4) {
         let (lent, kept) = cut_in_the_middle(seed, Sabotage::None);
         assert!(
             kept >= lent && lent > seed,
@@ -317,7 +324,7 @@ fn a_checkpoint_that_counts_what_no_disk_has_is_found_out() {
 
 #[test]
 fn p6_what_has_landed_survives_the_power_whoever_has_written_it() {
-    each_seed(2, |seed| {
+    for seed in Seeds::two_of(1..=2) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let first = start(&mut rig);
         rig.finish(&first.target);
@@ -330,13 +337,13 @@ fn p6_what_has_landed_survives_the_power_whoever_has_written_it() {
         assert_eq!(second.target.store.held().count(), 1, "it is believed");
         rig.finish(&second.target);
         assert_eq!(second.target.stats.bytes_fetched.get(), 0);
-    });
+    }
 }
 
 /// If a fetch is cancelled, its helper stops too. The segment can be wanted again.
 #[test]
 fn a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_again() {
-    each_seed(3, |seed| {
+    for seed in Seeds::two_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
         brought(&mut rig, &team, SOON);
@@ -353,7 +360,7 @@ fn a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_again() 
         assert!(rig.sim.block_on(&core, async move { driver.want(want) }));
         rig.finish(&team.target);
         assert_eq!((team.target.stats.failed.get(), team.target.stats.landed.get()), (0, 1));
-    });
+    }
 }
 
 #[test]

@@ -5,9 +5,10 @@ use std::rc::Rc;
 use ringway::ids::Nanos;
 use ringway::limits::CHUNK_BYTES;
 use ringway::transfer::Plan;
+use support::seeds::Seeds;
 
 use super::{LONG, Rig, Sample, Target};
-use crate::simulator::{Fault, Loss, OpKind, Rule, each_seed};
+use crate::simulator::{Fault, Loss, OpKind, Rule};
 
 const LARGE: usize = 3 * CHUNK_BYTES + 777;
 const SMALL: usize = 40_000;
@@ -61,7 +62,7 @@ fn staged(rig: &mut Rig) -> Vec<String> {
 
 #[test]
 fn p10_the_same_content_under_several_names_is_fetched_once_and_each_name_lands() {
-    each_seed(6, |seed| {
+    for seed in Seeds::two_of(1..=6) {
         let mut rig = rig(seed, &[2, 2, 1, 1, 1, 4, 2, 3]);
         let target = rig.start_target();
         rig.finish(&target);
@@ -76,7 +77,7 @@ fn p10_the_same_content_under_several_names_is_fetched_once_and_each_name_lands(
         assert_eq!(again.store.held().count(), 8, "each has a record of its own");
         rig.finish(&again);
         assert_eq!(again.stats.bytes_fetched.get(), 0);
-    });
+    }
 }
 
 /// Content that the target already holds lands even if no source can be reached.
@@ -176,7 +177,8 @@ fn p10_a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
 #[test]
 fn p10_a_node_that_ends_while_it_links_goes_on_and_nothing_unverified_stands() {
     let mut again = 0;
-    each_seed(40, |seed| {
+    let seeds = Seeds::two_of(1..=40);
+    for seed in &seeds {
         let mut rig = rig(seed, &[2, 2, 1, 1]);
         let first = with_first(&mut rig);
         want_rest(&mut rig, &first);
@@ -194,6 +196,8 @@ fn p10_a_node_that_ends_while_it_links_goes_on_and_nothing_unverified_stands() {
         rig.finish(&second);
         again += second.stats.linked.get();
         assert_eq!(second.store.held().count(), 4);
-    });
-    assert!(again > 5, "{again} were linked in the second life");
+    }
+    if seeds.is_complete() {
+        assert!(again > 5, "{again} were linked in the second life");
+    }
 }

@@ -8,9 +8,10 @@ use ringway::config::{Rates, Work, WorkShares};
 use ringway::ids::Nanos;
 use ringway::limits::{CHUNK_BYTES, PROGRESS_TIMEOUT};
 use ringway::transfer::{Failure, Limits, Passed};
+use support::seeds::Seeds;
 
 use super::{Rig, Target, lend};
-use crate::simulator::{each_seed, twice};
+use crate::simulator::twice;
 
 const MIB: u64 = 1 << 20;
 /// Limit in bytes per second.
@@ -75,7 +76,7 @@ fn p7_in_no_time_does_more_pass_than_the_limit_and_a_burst_and_nothing_is_left_o
     // Bytes that have passed the limit arrive later. Each of the two streams has a chunk under way, and the next one.
     let on_the_way = [0, 4 * MIB];
     for end in [0, 1] {
-        each_seed(6, |seed| {
+        for seed in Seeds::two_of(1..=6) {
             let mut rig = Rig::lossless(seed, &sizes(seed));
             rig.work = odd_is_behind;
             rig.limits[end].set(&rates(end));
@@ -102,7 +103,7 @@ fn p7_in_no_time_does_more_pass_than_the_limit_and_a_burst_and_nothing_is_left_o
             // A source counts whole blocks, as it reads them.
             assert!((total..total + 24 * 4096).contains(&counted), "{counted} of {total}");
             assert!(passed(&rig.limits[end], end)[0].waits > 0);
-        });
+        }
     }
 }
 
@@ -110,7 +111,7 @@ fn p7_in_no_time_does_more_pass_than_the_limit_and_a_burst_and_nothing_is_left_o
 #[test]
 fn p7_live_has_its_share_beside_what_is_behind_which_has_all_of_it_alone() {
     for end in [0, 1] {
-        each_seed(6, |seed| {
+        for seed in Seeds::two_of(1..=6) {
             let mut rig = Rig::lossless(seed, &[4 * CHUNK_BYTES; 24]);
             rig.work = odd_is_behind;
             rig.limits[end].set(&rates(end));
@@ -134,7 +135,7 @@ fn p7_live_has_its_share_beside_what_is_behind_which_has_all_of_it_alone() {
             assert!(alone + 2 * MIB >= RATE, "{alone} of {RATE} in a second alone");
             rig.finish(&target);
             assert_eq!(target.stats.failed.get(), 0);
-        });
+        }
     }
 }
 
@@ -143,7 +144,7 @@ fn p7_live_has_its_share_beside_what_is_behind_which_has_all_of_it_alone() {
 #[test]
 fn p7_live_is_not_starved_by_what_is_behind() {
     for end in [0, 1] {
-        each_seed(4, |seed| {
+        for seed in Seeds::two_of(1..=4) {
             let mut sizes = vec![CHUNK_BYTES / 2 + 1; 300];
             sizes.extend([CHUNK_BYTES / 2 + 1, 3 * CHUNK_BYTES, 1000]);
             let mut rig = Rig::lossless(seed, &sizes);
@@ -168,14 +169,14 @@ fn p7_live_is_not_starved_by_what_is_behind() {
             assert!(took < Nanos::from_millis(500), "{took}");
             let behind = target.driver.with_plan(|plan| plan.len());
             assert!(behind > 150, "{behind} are left");
-        });
+        }
     }
 }
 
 #[test]
 fn p7_what_another_core_brings_passes_the_same_limit() {
     for end in [0, 1] {
-        each_seed(2, |seed| {
+        for seed in Seeds::two_of(1..=2) {
             let mut rig = Rig::lossless(seed, &[80 * CHUNK_BYTES]);
             rig.limits[end].set(&rates(end));
             let (team, begun) = (lend::start(&mut rig), rig.sim.now());
@@ -185,7 +186,7 @@ fn p7_what_another_core_brings_passes_the_same_limit() {
             assert!(stats.chunks_lent.get() > 0 && took >= least, "{took}: {stats:?}");
             assert!(took < Nanos::from_secs(5), "{took}");
             assert_eq!((stats.failed.get(), stats.bytes_fetched.get()), (0, rig.total()));
-        });
+        }
     }
 }
 

@@ -5,16 +5,18 @@ use std::rc::Rc;
 use ringway::ids::Nanos;
 use ringway::transfer::Failure;
 use ringway::uring::Errno;
+use support::seeds::Seeds;
 
 use super::{Rig, Sample, Target};
-use crate::simulator::{Chance, Fault, OpKind, Rule, each_seed};
+use crate::simulator::{Chance, Fault, OpKind, Rule};
 
 const LEAF: usize = 65_536;
 
 #[test]
 fn small_segments_are_digested_together_and_a_damaged_one_among_them_is_fetched_again_alone() {
     let (mut refetched, mut together) = (0, 0);
-    each_seed(20, |seed| {
+    let seeds = Seeds::two_of(1..=20);
+    for seed in &seeds {
         let sizes: Vec<usize> = (0..60).map(|index| LEAF - index % 5 * 13_001).collect();
         let mut rig = Rig::new(seed, &sizes);
         let (source, target) = (rig.source, rig.target);
@@ -25,9 +27,11 @@ fn small_segments_are_digested_together_and_a_damaged_one_among_them_is_fetched_
         together += target.stats.chunks_together.get();
         let again = target.stats.bytes_fetched.get() - target.stats.bytes_refetched.get();
         assert_eq!(again, rig.total(), "what came right is not fetched again");
-    });
-    assert!(refetched > 0, "the network did damage chunks");
-    assert!(together > 20 * 60 / 2, "{together} of {} together", 20 * 60);
+    }
+    if seeds.is_complete() {
+        assert!(refetched > 0, "the network did damage chunks");
+        assert!(together > 20 * 60 / 2, "{together} of {} together", 20 * 60);
+    }
 }
 
 #[test]
@@ -54,7 +58,7 @@ fn a_small_segment_waits_for_no_large_one() {
 /// A segment that the source lacks fails alone. The others of its batch land.
 #[test]
 fn what_the_source_does_not_have_fails_alone() {
-    each_seed(8, |seed| {
+    for seed in Seeds::two_of(1..=8) {
         let mut rig = Rig::new(seed, &[LEAF; 6]);
         let absent = Sample { path: "dir-0/absent".to_owned(), bytes: vec![7; 5_000] };
         rig.samples.insert(3, absent);
@@ -68,7 +72,7 @@ fn what_the_source_does_not_have_fails_alone() {
         let failed: Vec<_> =
             target.driver.with_plan(|plan| plan.unavailable().map(|one| (one.id, one.failure)).collect());
         assert_eq!(failed, [(absent, Failure::NotHere)]);
-    });
+    }
 }
 
 /// Starts a batch of sixteen segments and runs until half of their bytes have arrived.
@@ -86,7 +90,7 @@ fn half_a_batch(seed: u64) -> (Rig, Target) {
 /// A segment that is forgotten during its transfer does not land. The others of its batch do.
 #[test]
 fn what_is_forgotten_on_its_way_is_left_and_the_others_land() {
-    each_seed(8, |seed| {
+    for seed in Seeds::two_of(1..=8) {
         let (mut rig, target) = half_a_batch(seed);
         let (core, forgotten) = (rig.sim.core(rig.target, 0), rig.want(2));
         core.enter(|| target.driver.forget(forgotten.id));
@@ -96,13 +100,13 @@ fn what_is_forgotten_on_its_way_is_left_and_the_others_land() {
         assert!(!target.store.is_staged(forgotten.id, forgotten.root));
         let path = format!("/data/dest/{}", rig.samples[2].path);
         assert_eq!(rig.sim.host(rig.target).disk.file(&path), None);
-    });
+    }
 }
 
 /// The segment is wanted again while its first batch continues. It lands once, from the second request.
 #[test]
 fn what_is_forgotten_and_wanted_again_lands() {
-    each_seed(8, |seed| {
+    for seed in Seeds::two_of(1..=8) {
         let (mut rig, target) = half_a_batch(seed);
         let (core, again) = (rig.sim.core(rig.target, 0), rig.want(2));
         core.enter(|| {
@@ -112,13 +116,14 @@ fn what_is_forgotten_and_wanted_again_lands() {
         rig.finish(&target);
         assert_eq!((target.stats.landed.get(), target.stats.failed.get()), (16, 0));
         assert_eq!(target.stats.bytes_fetched.get(), 17 * LEAF as u64, "by both");
-    });
+    }
 }
 
 #[test]
 fn what_has_come_before_the_connection_broke_is_not_fetched_again() {
     let mut failed = 0;
-    each_seed(20, |seed| {
+    let seeds = Seeds::two_of(1..=20);
+    for seed in &seeds {
         let mut rig = Rig::new(seed, &[LEAF; 48]);
         let (source, node) = (rig.source, rig.target);
         rig.sim.link(source, node).cut_after = Some(5 * LEAF as u64 + seed * 30_011);
@@ -126,15 +131,17 @@ fn what_has_come_before_the_connection_broke_is_not_fetched_again() {
         rig.finish(&target);
         assert_eq!(target.stats.bytes_fetched.get(), rig.total(), "each payload came once");
         failed += target.stats.failed.get();
-    });
-    assert!(failed > 0, "connections did break");
+    }
+    if seeds.is_complete() {
+        assert!(failed > 0, "connections did break");
+    }
 }
 
 /// If the disk has no space for one segment of a batch, only that segment is fetched again.
 #[test]
 fn one_for_which_there_is_no_room_is_fetched_again_when_there_is() {
     for kind in [OpKind::Open, OpKind::Write] {
-        each_seed(4, |seed| {
+        for seed in Seeds::two_of(1..=4) {
             let mut rig = Rig::new(seed, &[LEAF; 16]);
             let node = rig.target;
             let rule = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(kind).path("staging").skip(7);
@@ -143,6 +150,6 @@ fn one_for_which_there_is_no_room_is_fetched_again_when_there_is() {
             rig.finish(&target);
             assert_eq!(rig.sim.hits(node, full), 1, "{kind:?}");
             assert_eq!((target.stats.failed.get(), target.stats.landed.get()), (1, 16), "{kind:?}");
-        });
+        }
     }
 }

@@ -7,14 +7,15 @@ use ringway::ids::Nanos;
 use ringway::limits::{CHUNK_BYTES, RECEIVE_CREDIT_BYTES, STREAM_CREDIT_BYTES};
 use ringway::transport::{Class, Purpose, Transport};
 use ringway::uring::{Core, Priority, sleep};
+use support::seeds::Seeds;
 
 use super::scenes::{self, GROUP, call, fetch, fetch_of, is_chunk};
 use super::{Pair, place, secs};
-use crate::simulator::{NetOptions, each_seed};
+use crate::simulator::NetOptions;
 
 #[test]
 fn a_slow_consumer_gets_no_more_than_its_credit_and_holds_up_no_other_stream() {
-    each_seed(6, |seed| {
+    for seed in Seeds::two_of(1..=6) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, peer) = (pair.user(), pair.peer());
         let theirs = user.clone();
@@ -39,7 +40,7 @@ fn a_slow_consumer_gets_no_more_than_its_credit_and_holds_up_no_other_stream() {
                 assert!(is_chunk(&slow.receive().await.expect("it comes"), chunk));
             }
         });
-    });
+    }
 }
 
 /// Sends messages that the peer does not read, as long as credit allows. Returns a counter of these messages.
@@ -95,7 +96,7 @@ fn a_peer_that_was_granted_all_that_the_core_has_leaves_another_its_window() {
 
 #[test]
 fn two_nodes_that_serve_each_other_with_few_buffers_never_wait_for_each_other() {
-    each_seed(6, |seed| {
+    for seed in Seeds::two_of(1..=6) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let done = place(0);
         // Node 2 serves, too.
@@ -114,7 +115,7 @@ fn two_nodes_that_serve_each_other_with_few_buffers_never_wait_for_each_other() 
             }));
         }
         pair.sim.run_until(|| *done.borrow() == 12, secs(120));
-    });
+    }
 }
 
 #[test]

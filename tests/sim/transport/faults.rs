@@ -3,14 +3,15 @@
 use ringway::transport::{Class, Cut, Purpose, StreamError};
 use ringway::uring::{Priority, sleep};
 use ringway::wire::RaftRequest;
+use support::seeds::Seeds;
 
 use super::scenes::{self, GROUP, call, expect_answer, fetch};
 use super::{Pair, place, secs};
-use crate::simulator::{Chance, NetOptions, each_seed};
+use crate::simulator::{Chance, NetOptions};
 
 #[test]
 fn a_connection_cut_at_any_byte_ends_its_streams_and_the_next_dial_works() {
-    each_seed(24, |seed| {
+    for seed in Seeds::two_of(1..=24) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, peer) = (pair.user(), pair.peer());
         let after = 1 + pair.sim.draw(400_000);
@@ -33,13 +34,14 @@ fn a_connection_cut_at_any_byte_ends_its_streams_and_the_next_dial_works() {
         });
         let cut_it = pair.sim.link(from, to).cut_after.is_none();
         assert_eq!(broken, cut_it, "the call fails if its connection was cut, after {after} bytes");
-    });
+    }
 }
 
 #[test]
 fn corruption_on_the_way_never_delivers_a_changed_control_frame() {
     let (mut noticed, mut damaged) = (0, 0);
-    each_seed(10, |seed| {
+    let seeds = Seeds::two_of(1..=10);
+    for seed in &seeds {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
         for (from, to) in [(0, 1), (1, 0)] {
@@ -58,14 +60,16 @@ fn corruption_on_the_way_never_delivers_a_changed_control_frame() {
         });
         damaged += wrong;
         noticed += [user, server].iter().map(|side| side.stats().cut_for_rubbish.get()).sum::<u64>();
-    });
-    assert!(noticed > 20, "{noticed} connections cut: corruption was there");
-    assert!(damaged > 0, "payload is not ours to check");
+    }
+    if seeds.is_complete() {
+        assert!(noticed > 20, "{noticed} connections cut: corruption was there");
+        assert!(damaged > 0, "payload is not ours to check");
+    }
 }
 
 #[test]
 fn a_partition_ends_the_connection_by_silence_and_a_healed_one_is_dialled_again() {
-    each_seed(10, |seed| {
+    for seed in Seeds::two_of(1..=10) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
         let theirs = user.clone();
@@ -101,12 +105,12 @@ fn a_partition_ends_the_connection_by_silence_and_a_healed_one_is_dialled_again(
         });
         pair.sim.run_for(secs(30));
         assert_eq!(server.connections().len(), 1, "the silent one is gone here too");
-    });
+    }
 }
 
 #[test]
 fn a_peer_that_is_killed_and_started_again_is_reached_again() {
-    each_seed(10, |seed| {
+    for seed in Seeds::two_of(1..=10) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, peer) = (pair.user(), pair.peer());
         let failed = place(false);
@@ -134,7 +138,7 @@ fn a_peer_that_is_killed_and_started_again_is_reached_again() {
                 sleep(ringway::ids::Nanos::from_millis(100)).await;
             }
         });
-    });
+    }
 }
 
 #[test]

@@ -8,11 +8,12 @@ use ringway::limits::{CHUNK_BYTES, RECEIVE_QUEUED_BYTES_MAX};
 use ringway::transport::{Class, DialError, PeerIdentity, Purpose, RefusedCode, Role, TransportOptions};
 use ringway::uring::{Core, Priority, sleep, timeout};
 use ringway::wire::{Body, Chunk, Close, Credit, Open, Ping, RaftRequest, Ready, Reset, Text};
+use support::seeds::Seeds;
 
 use super::raw::{Claims, Ended, Raw, plain};
 use super::scenes::{self, CLUSTER, GROUP, call, fetch, fetch_of, secrets};
 use super::{Pair, place, secs};
-use crate::simulator::{NetOptions, each_seed};
+use crate::simulator::NetOptions;
 
 fn opened(user: TransportOptions) -> Result<(), DialError> {
     let mut pair = Pair::with(1, NetOptions::default(), scenes::options(1), user);
@@ -141,7 +142,7 @@ fn a5_a_version_that_is_not_spoken_is_refused_with_its_code() {
 
 #[test]
 fn a6_a_thousand_that_never_speak_are_dropped_in_time_and_an_honest_peer_works() {
-    each_seed(2, |seed| {
+    for seed in Seeds::two_of(1..=2) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, server, peer, address) = (pair.user(), pair.server(), pair.peer(), pair.address);
         let stranger = pair.sim.node(3);
@@ -174,7 +175,7 @@ fn a6_a_thousand_that_never_speak_are_dropped_in_time_and_an_honest_peer_works()
         let dropped = stats.unproven_evicted.get() + stats.unproven_timed_out.get();
         assert_eq!(dropped, 1000, "{stats:?}");
         assert!(stats.unproven_timed_out.get() > 0 && stats.unproven_evicted.get() > 0);
-    });
+    }
 }
 
 #[test]
@@ -199,7 +200,7 @@ fn connections_of_one_peer_are_bounded_and_free_again() {
 
 #[test]
 fn a10_recorded_bytes_of_a_session_prove_nothing_later() {
-    each_seed(10, |seed| {
+    for seed in Seeds::two_of(1..=10) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (server, address) = (pair.server(), pair.address);
         // The recording has the exact bytes that the honest side sent.
@@ -228,7 +229,7 @@ fn a10_recorded_bytes_of_a_session_prove_nothing_later() {
         });
         assert_eq!(server.stats().tag_failures.get(), 2);
         assert_eq!(server.stats().streams_accepted.get(), accepted, "nothing was acted on");
-    });
+    }
 }
 
 #[test]
@@ -375,7 +376,7 @@ fn a_stream_that_the_peer_gives_up_is_given_up_here_and_late_credit_is_no_breach
 
 #[test]
 fn random_and_truncated_bytes_end_in_nothing_but_a_closed_connection() {
-    each_seed(30, |seed| {
+    for seed in Seeds::two_of(1..=30) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, peer, address) = (pair.user(), pair.peer(), pair.address);
         let drawn: Vec<u64> = (0..64).map(|_| pair.sim.draw(u64::MAX)).collect();
@@ -403,7 +404,7 @@ fn random_and_truncated_bytes_end_in_nothing_but_a_closed_connection() {
         });
         let core = pair.cores[0].clone();
         assert_eq!(core.slab().free(), usize::from(core.slab().count()), "no buffer stays behind");
-    });
+    }
 }
 
 /// Regression test: the bytes that a frame was charged at its begin were never released. After as many broken

@@ -7,14 +7,15 @@ use ringway::transport::{
 };
 use ringway::uring::{Errno, Priority, mailbox, sleep};
 use ringway::wire::{Ping, RaftRequest};
+use support::seeds::Seeds;
 
 use super::scenes::{self, GROUP, call, fetch};
 use super::{Pair, place, secs};
-use crate::simulator::{Chance, Fault, NetOptions, OpKind, Rule, each_seed, twice};
+use crate::simulator::{Chance, Fault, NetOptions, OpKind, Rule, twice};
 
 #[test]
 fn many_streams_run_side_by_side_over_one_connection_of_each_class() {
-    each_seed(8, |seed| {
+    for seed in Seeds::two_of(1..=8) {
         let net = NetOptions { window: (2000, 300_000), loss: Chance::percent(1), ..NetOptions::default() };
         let mut pair = Pair::new(seed, net);
         let (user, peer) = (pair.user(), pair.peer());
@@ -38,7 +39,7 @@ fn many_streams_run_side_by_side_over_one_connection_of_each_class() {
         for core in &pair.cores {
             assert_eq!(core.slab().free(), usize::from(core.slab().count()), "all buffers are home");
         }
-    });
+    }
 }
 
 #[test]
@@ -66,7 +67,7 @@ fn most_of_a_payload_is_received_where_it_stays() {
 
 #[test]
 fn d10_payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buffer() {
-    each_seed(6, |seed| {
+    for seed in Seeds::two_of(1..=6) {
         // Notifications arrive late, as over a long route.
         let late = (Nanos::from_millis(20), Nanos::from_millis(40));
         let net = NetOptions { notice: late, ..NetOptions::default() };
@@ -97,7 +98,7 @@ fn d10_payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buf
         assert_eq!((sent.zero_copy_sends_copied, sent.bytes_copied_by_kernel), (0, 0));
         assert_eq!(sent.bytes_copied, 8 * 2 * (1 + 4096), "the small ones");
         assert_eq!(sent.bytes_zero_copy + sent.bytes_copied, server.stats().payload_bytes_out.get());
-    });
+    }
 }
 
 /// Regression test: the connection was closed, with all of its streams.
@@ -127,7 +128,7 @@ fn d10_a_kernel_that_cannot_send_without_copying_is_told_by_each_connection() {
 
 #[test]
 fn a_stream_to_another_core_gets_its_own_connection_there() {
-    each_seed(4, |seed| {
+    for seed in Seeds::two_of(1..=4) {
         let (sender, mut receiver) = mailbox(8);
         let carry: ringway::transport::Carry = std::rc::Rc::new(move |core, hand_over| {
             assert_eq!(core, 1);
@@ -161,7 +162,7 @@ fn a_stream_to_another_core_gets_its_own_connection_there() {
         assert_eq!(other.connections().len(), 1);
         assert_eq!(pair.server().stats().hand_overs.get(), 1);
         assert_eq!(other.stats().streams_accepted.get(), 3);
-    });
+    }
 }
 
 #[test]

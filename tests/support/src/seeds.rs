@@ -12,9 +12,12 @@
 //! | `FIRST_SEED=m`, `SEEDS=n` | m to n in every tier. The defaults are 1 and the test's highest seed |
 //! | `SEED=n` | n alone |
 //!
-//! A seed that panics prints the command that replays it.
+//! A seed that panics prints the command that replays it. [`search`] finds the seed that shows an injected fault.
 
 use std::env::{self, VarError};
+use std::io::{self, Write};
+use std::iter::once;
+use std::ops::RangeInclusive;
 use std::thread;
 
 /// Number of rotations in which the CI tier runs all seeds.
@@ -56,7 +59,7 @@ impl Seeds {
 
     /// Returns seeds that all run in every tier, for a scene that takes milliseconds.
     pub fn all_of(all: impl IntoIterator<Item = u64>) -> Self {
-        let test = thread::current().name().unwrap_or("NAME_OF_THE_TEST").to_owned();
+        let test = test_name();
         Self { all: all.into_iter().collect(), quick: None, extent: Extent::Range, part: (0, 1), test }
     }
 
@@ -85,10 +88,9 @@ impl Seeds {
         self.select(&variable).unwrap_or_else(|error| panic!("{error}"))
     }
 
-    /// Returns whether all seeds of the test run. An assertion that needs many seeds holds only then.
+    /// Returns whether all seeds of the test run, or as many others. An assertion about sums holds only then.
     pub fn is_complete(&self) -> bool {
-        let selected = self.selected();
-        self.in_part(self.all.iter().copied()).iter().all(|seed| selected.contains(seed))
+        self.selected().len() >= self.in_part(self.all.iter().copied()).len()
     }
 
     /// Returns the command that runs this test with one seed.
@@ -156,6 +158,15 @@ impl IntoIterator for Seeds {
     }
 }
 
+impl IntoIterator for &Seeds {
+    type Item = u64;
+    type IntoIter = SeedIter;
+
+    fn into_iter(self) -> SeedIter {
+        self.clone().into_iter()
+    }
+}
+
 /// Iterator over the selected seeds. A panic in the loop prints the command that replays the current seed.
 pub struct SeedIter {
     seeds: Seeds,
@@ -188,6 +199,31 @@ impl Drop for ReplayGuard {
     }
 }
 
+/// Returns a seed with which `attempt` finds an injected fault or a rare state, and the result of that attempt.
+///
+/// The search is the same in every tier. It tries the `recorded` seed first. A change of the product can move the fault
+/// to other seeds. The search then tries `others`, and prints the seed that the test should record.
+///
+/// # Panics
+/// If no seed finds `target`.
+pub fn search<T>(
+    target: &str,
+    recorded: u64,
+    others: RangeInclusive<u64>,
+    mut attempt: impl FnMut(u64) -> Option<T>,
+) -> (u64, T) {
+    let mut seeds = once(recorded).chain(others.clone().filter(|seed| *seed != recorded));
+    let found = seeds.find_map(|seed| Some((seed, attempt(seed)?)));
+    let (seed, found) = found.unwrap_or_else(|| panic!("no seed in {others:?} finds {target}"));
+    if seed != recorded {
+        // The harness would hide the output of `eprintln!`, because the test passes.
+        let test = test_name();
+        let note = format!("{test}: seed {recorded} no longer finds {target}; record seed {seed}\n");
+        let _only_a_hint = io::stderr().write_all(note.as_bytes());
+    }
+    (seed, found)
+}
+
 #[derive(Clone, Copy)]
 enum Tier {
     Quick,
@@ -204,6 +240,10 @@ impl Tier {
             Some(text) => Err(format!("RINGWAY_TIER is {text:?}: give ci or long, or unset it")),
         }
     }
+}
+
+fn test_name() -> String {
+    thread::current().name().unwrap_or("NAME_OF_THE_TEST").to_owned()
 }
 
 fn variable(name: &str) -> Option<String> {
@@ -283,6 +323,24 @@ mod tests {
             let error = select(&Seeds::all_of(1..=4), &[(name, "lang")]).unwrap_err();
             assert!(error.starts_with(&format!("{name} is \"lang\": give ")), "{error}");
         }
+    }
+
+    #[test]
+    fn a_search_tries_other_seeds_only_if_the_recorded_one_misses() {
+        for (recorded, expected) in [(6, vec![6]), (2, vec![2, 1, 3])] {
+            let mut tried = Vec::new();
+            let (seed, ()) = search("an example", recorded, 1..=9, |seed| {
+                tried.push(seed);
+                seed.is_multiple_of(3).then_some(())
+            });
+            assert_eq!((Some(&seed), &tried), (expected.last(), &expected));
+        }
+    }
+
+    #[test]
+    #[should_panic(expected = "no seed in 1..=9 finds an example")]
+    fn a_search_that_finds_nothing_fails() {
+        search("an example", 4, 1..=9, |_| None::<()>);
     }
 
     #[test]

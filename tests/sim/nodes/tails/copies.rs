@@ -3,8 +3,9 @@
 use ringway::broken::Broken;
 use ringway::engine::Tail;
 use ringway::ids::{Nanos, NodeId, ShardId};
+use support::seeds::Seeds;
 
-use crate::nodes::broken::first_found;
+use crate::nodes::broken::found_by;
 use crate::nodes::checks::Found;
 use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
@@ -79,19 +80,19 @@ fn all_lose_their_power(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn w1_acknowledged_records_that_only_the_records_of_replicas_have_outlive_a_power_cut() {
-    seeds::campaign(8, (0, 1), all_lose_their_power);
+    seeds::campaign(Seeds::two_of(1..=8), all_lose_their_power);
 }
 
 #[test]
 fn the_checker_finds_a_start_that_forgets_the_bytes_of_a_record() {
-    first_found(Broken::TailBytesForgotten, all_lose_their_power, "whole_records");
+    found_by("whole_records", Broken::TailBytesForgotten, 1, all_lose_their_power);
 }
 
 /// The writer ended while its first append was on its way. The next writer kept the part that its copy had, because it
 /// took that for bytes of its own engine.
 #[test]
 fn w1_a_new_writer_does_not_begin_with_a_part_of_the_first_append() {
-    seeds::campaign(2, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut tails = Tails::with_nodes(3, seed)?;
         let (writer, next) = (NodeId(1), NodeId(2));
         let tail = tails.opened_by(writer)?;
@@ -110,7 +111,7 @@ fn w1_a_new_writer_does_not_begin_with_a_part_of_the_first_append() {
 /// crash in between, its readers got these bytes at the places of the earlier writer.
 #[test]
 fn w3_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoch() {
-    seeds::campaign(2, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [first, second, third]) = Tails::written(seed)?;
         tails.cluster.sim.partition(&[first], &[second, third]);
         tails.work(millis(100))?;
@@ -147,7 +148,7 @@ fn w3_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoc
 /// A node without a copy fetched the bytes into the engine's file. Their source failed, and the engine got the part.
 #[test]
 fn w1_a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {
-    seeds::campaign(2, (0, 1), |seed| {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut tails = Tails::with_nodes(3, seed)?;
         let (writer, next) = (NodeId(1), NodeId(2));
         // The level of the cluster rises only with all nodes.
