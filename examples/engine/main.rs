@@ -11,15 +11,16 @@
 use std::error::Error;
 use std::fs;
 use std::io::{Read, Write};
-use std::net::{SocketAddr, TcpListener};
-use std::path::PathBuf;
-use std::process::{Command, ExitCode};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, ExitCode};
 use std::time::{Duration, Instant};
 
 use futures_util::StreamExt;
 use ringway::config::Rates;
 use ringway::engine::{
-    Change, Durability, Engine, SegmentFilter, Shard, View, block_on, new_cluster_id, new_secret,
+    Change, ChangeOptions, Durability, Engine, SegmentFilter, Shard, View, block_on, new_cluster_id,
+    new_secret,
 };
 use ringway::ids::{NodeId, ShardId};
 
@@ -33,6 +34,10 @@ const MERGED: usize = 4;
 const PAUSE: Duration = Duration::from_millis(100);
 /// Bytes that node 3 receives in a second.
 const SLOW: u64 = 2 << 20;
+/// Least number of views that the reader checks. A slow machine runs longer than it was told.
+const VIEWS_MIN: u64 = 20;
+/// Time after which a wait counts as a hang.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -52,10 +57,12 @@ fn main() -> ExitCode {
 
 /// Starts three processes of this program, and waits for them.
 fn run_all(seconds: &str) -> Result<(), Failure> {
+    let time = Duration::from_secs(seconds.parse()?);
     let dir = std::env::temp_dir().join(format!("ringway-engine-{}", std::process::id()));
-    // The listeners choose free ports, and are closed before the nodes use them.
-    let listeners: Vec<TcpListener> =
-        (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
+    // The listeners choose free ports, and are closed before the nodes use them. No other program takes the ports
+    // meanwhile, because the loopback address is made of this process's id.
+    let host = Ipv4Addr::from_bits(127 << 24 | std::process::id());
+    let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind((host, 0))).collect::<Result<_, _>>()?;
     let addresses = listeners.iter().map(|one| Ok(one.local_addr()?.to_string()));
     let addresses = addresses.collect::<Result<Vec<_>, Failure>>()?.join(",");
     drop(listeners);
@@ -67,16 +74,34 @@ fn run_all(seconds: &str) -> Result<(), Failure> {
             .envs([("SECRET", secret.as_str()), ("CLUSTER", &cluster)])
             .spawn()
     };
-    let nodes = [start(1)?, start(2)?, start(3)?];
-    let ended: Vec<_> = nodes.into_iter().map(|mut node| node.wait()).collect();
-    fs::remove_dir_all(&dir)?;
-    for (node, status) in (1..).zip(ended) {
-        let status = status?;
-        if !status.success() {
-            return Err(format!("node {node} ended with {status}").into());
-        }
+    let mut nodes = [start(1)?, start(2)?, start(3)?];
+    let done = wait_for_all(&mut nodes, Instant::now() + time + PATIENCE);
+    for node in &mut nodes {
+        let _ended_already = node.kill();
+        node.wait()?;
     }
-    Ok(())
+    let removed = fs::remove_dir_all(&dir);
+    done?;
+    Ok(removed?)
+}
+
+/// Waits until all nodes have ended, or one has failed.
+fn wait_for_all(nodes: &mut [Child], end: Instant) -> Result<(), Failure> {
+    while Instant::now() < end {
+        let mut running = 0;
+        for (number, node) in (1..).zip(&mut *nodes) {
+            match node.try_wait()? {
+                None => running += 1,
+                Some(status) if status.success() => {}
+                Some(status) => return Err(format!("node {number} ended with {status}").into()),
+            }
+        }
+        if running == 0 {
+            return Ok(());
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Err("the nodes do not end".into())
 }
 
 fn run_node(node: &str, seconds: &str, dir: PathBuf, addresses: &str) -> Result<(), Failure> {
@@ -98,36 +123,43 @@ fn run_node(node: &str, seconds: &str, dir: PathBuf, addresses: &str) -> Result<
     }
     let engine = builder.open()?;
     let shard = engine.shard(ShardId(0))?;
-    let end = Instant::now() + Duration::from_secs(seconds);
+    // The reader ends first, then the writer, and then the nodes. Two empty files tell the other processes.
+    let (read, written) = (dir.join("read"), dir.join("written"));
     match number {
         1 => {
             engine.bootstrap().wait()?;
-            write_tables(&shard, end + Duration::from_secs(1))?;
+            write_tables(&shard, &read)?;
+            fs::write(&written, "")?;
         }
-        3 => read_views(&shard, end)?,
+        3 => {
+            read_views(&shard, Instant::now() + Duration::from_secs(seconds))?;
+            fs::write(&read, "")?;
+        }
         _ => {}
     }
-    // The others may still need this node.
-    std::thread::sleep((end + Duration::from_secs(2)).saturating_duration_since(Instant::now()));
+    while !written.exists() {
+        std::thread::sleep(PAUSE);
+    }
     engine.shut_down();
     Ok(())
 }
 
-/// Writes one table after the other, and merges tables of the same level.
-fn write_tables(shard: &Shard, end: Instant) -> Result<(), Failure> {
+/// Writes one table after the other, and merges tables of the same level, until the file `stop` exists.
+fn write_tables(shard: &Shard, stop: &Path) -> Result<(), Failure> {
+    let options = ChangeOptions::durable(Durability::Committed).within(PATIENCE);
     let mut levels: Vec<Vec<String>> = vec![Vec::new()];
     let (mut records, mut tables) = (0_u64, 0_u64);
     let mut name = || {
         tables += 1;
         format!("{tables:06}.table")
     };
-    while Instant::now() < end {
+    while !stop.exists() {
         records += 1;
         let table = name();
         let mut content = vec![0; RECORD_BYTES];
         content[..8].copy_from_slice(&records.to_le_bytes());
         fs::write(shard.directory().join(&table), content)?;
-        shard.register_file(table.as_str(), Durability::Committed).wait()?;
+        shard.register_file(table.as_str(), options).wait()?;
         levels[0].push(table);
         for level in 0.. {
             if levels[level].len() < MERGED {
@@ -140,7 +172,7 @@ fn write_tables(shard: &Shard, end: Instant) -> Result<(), Failure> {
             }
             let deletions = sources.iter().map(|source| Change::delete(source.as_str(), "merged"));
             let changes = [Change::register(merged.as_str())].into_iter().chain(deletions);
-            shard.apply(changes, Durability::Committed).wait()?;
+            shard.apply(changes, options).wait()?;
             for source in &sources {
                 fs::remove_file(shard.directory().join(source))?;
             }
@@ -157,7 +189,7 @@ fn write_tables(shard: &Shard, end: Instant) -> Result<(), Failure> {
 fn read_views(shard: &Shard, end: Instant) -> Result<(), Failure> {
     let (mut views, mut read, mut files) = (shard.views(), 0, 0);
     let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
-    while Instant::now() < end {
+    while Instant::now() < end || read < VIEWS_MIN {
         let view = block_on(views.next()).ok_or("the stream of views has ended")??;
         longest = longest.max(last.elapsed());
         last = Instant::now();

@@ -7,22 +7,25 @@
 //! Nodes 1 and 2 can write, and node 3 reads. Ringway chooses one of the writers as the primary, and the other one
 //! stands by. After a third of the time the program kills the primary. The standby continues the series, and the killed
 //! node comes back as its standby. The reader checks that no point is missing and that none is there twice.
+//!
+//! Each step also waits for the one before, so a slow machine runs longer than it was told. The processes tell each
+//! other their progress in small files.
 
 use std::error::Error;
 use std::fs;
 use std::io::Read;
-use std::net::{SocketAddr, TcpListener};
+use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
-use std::sync::mpsc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt;
 use ringway::engine::{
-    Durability, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, PlanChange, SegmentFilter, Shard,
-    View, block_on, new_cluster_id, new_secret,
+    ChangeOptions, Durability, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, PlanChange,
+    SegmentFilter, Shard, View, block_on, new_cluster_id, new_secret,
 };
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::ids::{NodeId, ShardId};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -32,13 +35,13 @@ const BLOCK_POINTS: u64 = 100;
 const POINT_BYTES: usize = 16;
 /// Pause between two blocks.
 const PAUSE: Duration = Duration::from_millis(20);
-/// Time limit of one change to the cluster.
-const WITHIN: Nanos = Nanos::from_secs(5);
+/// Time after which a wait counts as a hang.
+const PATIENCE: Duration = Duration::from_secs(120);
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
     let done = match &args[..] {
-        [node, seconds, dir, addresses] => run_node(node, seconds, dir.as_ref(), addresses),
+        [node, dir, addresses] => run_node(node, dir.as_ref(), addresses),
         [] => run_all("12"),
         [seconds, ..] => run_all(seconds),
     };
@@ -54,43 +57,78 @@ fn main() -> ExitCode {
 /// Starts three processes of this program, kills the primary, starts it again, and waits for all of them.
 fn run_all(seconds: &str) -> Result<(), Failure> {
     let time = Duration::from_secs(seconds.parse()?);
-    let end = Instant::now() + time;
     let dir = std::env::temp_dir().join(format!("ringway-series-{}", std::process::id()));
-    // The listeners choose free ports, and are closed before the nodes use them.
-    let listeners: Vec<TcpListener> =
-        (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
+    // The listeners choose free ports, and are closed before the nodes use them. No other program takes the ports
+    // meanwhile, because the loopback address is made of this process's id.
+    let host = Ipv4Addr::from_bits(127 << 24 | std::process::id());
+    let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind((host, 0))).collect::<Result<_, _>>()?;
     let addresses = listeners.iter().map(|one| Ok(one.local_addr()?.to_string()));
     let addresses = addresses.collect::<Result<Vec<_>, Failure>>()?.join(",");
     drop(listeners);
     let (secret, cluster) = (new_secret(), new_cluster_id().to_string());
-    let start = |node: u64| -> Result<Child, Failure> {
-        let left = end.saturating_duration_since(Instant::now()).as_secs();
-        let mut command = Command::new(std::env::current_exe()?);
-        command.args([node.to_string(), left.to_string()]).args([dir.as_os_str(), addresses.as_ref()]);
-        Ok(command.envs([("SECRET", secret.as_str()), ("CLUSTER", &cluster)]).spawn()?)
+    let start = |node: usize| {
+        Command::new(std::env::current_exe()?)
+            .args([node.to_string().as_ref(), dir.as_os_str(), addresses.as_ref()])
+            .envs([("SECRET", secret.as_str()), ("CLUSTER", &cluster)])
+            .spawn()
     };
-    let mut first = start(1)?;
-    let others = [start(2)?, start(3)?];
-    std::thread::sleep(time / 3);
-    println!("node 1 is killed");
-    first.kill()?;
-    first.wait()?;
-    std::thread::sleep(time / 3);
-    let nodes = others.into_iter().chain([start(1)?]);
-    let ended: Vec<_> = nodes.map(|mut node| node.wait()).collect();
-    fs::remove_dir_all(&dir)?;
-    for status in ended {
-        let status = status?;
+    let mut nodes = [start(1)?, start(2)?, start(3)?];
+    let done = fail_over(&mut nodes, start, &dir, time / 3);
+    for node in &mut nodes {
+        let _ended_already = node.kill();
+        node.wait()?;
+    }
+    let removed = fs::remove_dir_all(&dir);
+    done?;
+    Ok(removed?)
+}
+
+/// Runs three steps, each for `step` at least: with the first primary, without it, and with it as the standby.
+fn fail_over(
+    nodes: &mut [Child; 3],
+    start: impl Fn(usize) -> std::io::Result<Child>,
+    dir: &Path,
+    step: Duration,
+) -> Result<(), Failure> {
+    let written = |node: usize| point_in(&dir.join(format!("written-{node}")));
+    std::thread::sleep(step);
+    let primary = until("no node writes", || (1..=2).find(|node| written(*node).is_some()))?;
+    println!("node {primary} is killed");
+    nodes[primary - 1].kill()?;
+    nodes[primary - 1].wait()?;
+    std::thread::sleep(step);
+    let continued = until("the standby does not write", || written(3 - primary))?;
+    nodes[primary - 1] = start(primary)?;
+    std::thread::sleep(step);
+    fs::write(dir.join("stop"), continued.to_string())?;
+    for (number, node) in (1..).zip(nodes) {
+        let status = until("a node does not end", || node.try_wait().transpose())??;
         if !status.success() {
-            return Err(format!("a node ended with {status}").into());
+            return Err(format!("node {number} ended with {status}").into());
         }
     }
     Ok(())
 }
 
-fn run_node(node: &str, seconds: &str, dir: &Path, addresses: &str) -> Result<(), Failure> {
-    let (number, seconds): (u64, u64) = (node.parse()?, seconds.parse()?);
-    let end = Instant::now() + Duration::from_secs(seconds);
+/// Waits until `look` returns a value.
+fn until<T>(failure: &str, mut look: impl FnMut() -> Option<T>) -> Result<T, Failure> {
+    let since = Instant::now();
+    while since.elapsed() < PATIENCE {
+        if let Some(found) = look() {
+            return Ok(found);
+        }
+        std::thread::sleep(PAUSE);
+    }
+    Err(failure.into())
+}
+
+/// Returns the number of a point that another process has written into a file.
+fn point_in(file: &Path) -> Option<u64> {
+    fs::read_to_string(file).ok()?.parse().ok()
+}
+
+fn run_node(node: &str, dir: &Path, addresses: &str) -> Result<(), Failure> {
+    let number: u64 = node.parse()?;
     let addresses: Vec<SocketAddr> = addresses.split(',').map(str::parse).collect::<Result<_, _>>()?;
     let root: PathBuf = dir.join(node);
     let is_new = !root.exists();
@@ -112,11 +150,13 @@ fn run_node(node: &str, seconds: &str, dir: &Path, addresses: &str) -> Result<()
         set_duties(&engine)?;
     }
     match number {
-        3 => read_series(&shard, end)?,
-        _ => write_series(&engine, &shard, number, end)?,
+        3 => read_series(&shard, dir)?,
+        _ => write_series(&engine, &shard, number, dir)?,
     }
     // The others may still need this node.
-    std::thread::sleep((end + Duration::from_secs(2)).saturating_duration_since(Instant::now()));
+    fs::write(dir.join(format!("done-{node}")), "")?;
+    let all_done = || (1..=3).all(|node| dir.join(format!("done-{node}")).exists());
+    until("another node does not end", || all_done().then_some(()))?;
     engine.shut_down();
     Ok(())
 }
@@ -124,22 +164,24 @@ fn run_node(node: &str, seconds: &str, dir: &Path, addresses: &str) -> Result<()
 /// Makes node 3 a reader, lets node 1 be the first primary, and switches the writer lease on.
 fn set_duties(engine: &Engine) -> Result<(), Failure> {
     // The members have to tell first that they know duties.
-    while let Err(error) = engine.plan_member(NodeId(3), PlanChange::Duty(Duty::Reader), WITHIN).wait() {
+    while let Err(error) = engine.plan_member(NodeId(3), PlanChange::Duty(Duty::Reader), PATIENCE).wait() {
         if error != DutyError::LevelTooLow {
             return Err(error.into());
         }
         std::thread::sleep(PAUSE);
     }
-    engine.plan_member(NodeId(1), PlanChange::Priority(200), WITHIN).wait()?;
+    engine.plan_member(NodeId(1), PlanChange::Priority(200), PATIENCE).wait()?;
     let automatic = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-    engine.set_lease(LeaseKind::Writer, automatic, WITHIN).wait()?;
+    engine.set_lease(LeaseKind::Writer, automatic, PATIENCE).wait()?;
     Ok(())
 }
 
 /// Writes blocks of points while this node is the primary. A new primary continues the series of the one before.
-fn write_series(engine: &Engine, shard: &Shard, node: u64, end: Instant) -> Result<(), Failure> {
-    let (mut present, mut next) = (None, 1);
-    while Instant::now() < end {
+fn write_series(engine: &Engine, shard: &Shard, node: u64, dir: &Path) -> Result<(), Failure> {
+    // A majority has the bytes before a block counts, so the block survives the loss of this node.
+    let options = ChangeOptions::durable(Durability::LandedQuorum).within(PATIENCE);
+    let (mut present, mut next, written) = (None, 1, dir.join(format!("written-{node}")));
+    while !dir.join("stop").exists() {
         let Some(epoch) = engine.primary_writer() else {
             present = None;
             std::thread::sleep(PAUSE);
@@ -155,9 +197,13 @@ fn write_series(engine: &Engine, shard: &Shard, node: u64, end: Instant) -> Resu
         let block: Vec<u8> = points.flat_map(u64::to_le_bytes).collect();
         let name = format!("{next:012}.points");
         fs::write(shard.directory().join(&name), block)?;
-        // A majority has the bytes before the block counts, so it survives the loss of this node.
-        match shard.register_file(name.as_str(), Durability::LandedQuorum).wait() {
-            Ok(_) => next += BLOCK_POINTS,
+        match shard.register_file(name.as_str(), options).wait() {
+            Ok(_) => {
+                next += BLOCK_POINTS;
+                if !written.exists() {
+                    fs::write(&written, (next - 1).to_string())?;
+                }
+            }
             // Another node may be the primary now, or the block may be registered after all. The manifest knows it.
             Err(_) => present = None,
         }
@@ -181,10 +227,11 @@ fn last_point(shard: &Shard) -> Result<u64, Failure> {
     }
 }
 
-/// Reads each new view, and checks that it has every point up to its last one, once.
-fn read_series(shard: &Shard, end: Instant) -> Result<(), Failure> {
+/// Reads each new view, and checks that it has every point up to its last one, once. Ends when it has read the point in
+/// the file `stop`.
+fn read_series(shard: &Shard, dir: &Path) -> Result<(), Failure> {
     // A view comes when something has changed, so the last one may come long before the end.
-    let (mut views, (sender, receiver)) = (shard.views(), mpsc::channel());
+    let (mut views, (sender, receiver)) = (shard.views(), mpsc::sync_channel(0));
     std::thread::spawn(move || {
         while let Some(view) = block_on(views.next())
             && sender.send(view).is_ok()
@@ -192,8 +239,12 @@ fn read_series(shard: &Shard, end: Instant) -> Result<(), Failure> {
     });
     let (mut count, mut read) = (0, 0);
     let (mut last_new, mut longest) = (None::<Instant>, Duration::ZERO);
-    while let Ok(view) = receiver.recv_timeout(end.saturating_duration_since(Instant::now())) {
-        let view = view?;
+    while point_in(&dir.join("stop")).is_none_or(|last| (count as u64) < last) {
+        let view = match receiver.recv_timeout(PAUSE) {
+            Ok(view) => view?,
+            Err(RecvTimeoutError::Timeout) => continue,
+            Err(RecvTimeoutError::Disconnected) => return Err("the stream of views has ended".into()),
+        };
         let points = read_view(&view)?;
         if !points.iter().copied().eq(1..=points.len() as u64) {
             return Err(format!("version {} lacks points, or has some twice", view.index()).into());

@@ -15,13 +15,14 @@ use ringway::engine::{
 };
 use ringway::ids::{NodeId, ShardId};
 
-use super::Failure;
+use super::{Failure, PATIENCE};
 
 /// Bytes of a record: its number, a key and a value. The number is the time, so it grows on every node.
 pub const RECORD_BYTES: usize = 16;
 /// Number of records after which a log file is sealed.
 const FILE_RECORDS: usize = 300;
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Time-out of one attempt to open a log file. A node without the lease waits it out, and then looks for the end again.
+const OPEN_TIME: Duration = Duration::from_secs(2);
 /// Node whose reader is slow: it pauses in the middle of every fourth file.
 const SLOW_NODE: u64 = 3;
 
@@ -93,7 +94,7 @@ fn write_logs(shard: &Shard, node: u64, dir: &Path) -> Result<(), Failure> {
     let mut acknowledged =
         File::options().create(true).append(true).open(dir.join(format!("acknowledged-{node}")))?;
     while !last.exists() {
-        let options = TailOptions::default().within(Duration::from_millis(500));
+        let options = TailOptions::default().within(OPEN_TIME);
         match shard.open_tail(log_file(number), options).wait() {
             Ok(tail) => {
                 replace(&dir.join("writer"), node, &node.to_string())?;

@@ -12,7 +12,7 @@ mod engine;
 
 use std::error::Error;
 use std::fs;
-use std::net::TcpListener;
+use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::process::{Child, Command, ExitCode};
 use std::thread;
@@ -24,8 +24,10 @@ type Failure = Box<dyn Error + Send + Sync>;
 const LIFE_MILLIS: u64 = 2500;
 /// Time for which a node is frozen. Another node has the writer lease when it wakes up.
 const FREEZE: Duration = Duration::from_secs(4);
-/// Time in which a writer has to begin.
-const PATIENCE: Duration = Duration::from_secs(60);
+/// Time after which a wait counts as a hang.
+const PATIENCE: Duration = Duration::from_secs(120);
+/// Least number of acknowledged records in a run. A slow machine writes on after the last failure.
+const ACKNOWLEDGED_MIN: u64 = 300;
 
 fn main() -> ExitCode {
     let args: Vec<String> = std::env::args().skip(1).collect();
@@ -50,9 +52,10 @@ fn main() -> ExitCode {
 fn run_all(kills: u32, freezes: u32) -> Result<(), Failure> {
     let dir = std::env::temp_dir().join(format!("ringway-wal-{}", std::process::id()));
     fs::create_dir_all(&dir)?;
-    // The listeners choose free ports, and are closed before the nodes use them.
-    let listeners: Vec<TcpListener> =
-        (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
+    // The listeners choose free ports, and are closed before the nodes use them. No other program takes the ports
+    // meanwhile, because the loopback address is made of this process's id.
+    let host = Ipv4Addr::from_bits(127 << 24 | std::process::id());
+    let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind((host, 0))).collect::<Result<_, _>>()?;
     let addresses = listeners.iter().map(|one| Ok(one.local_addr()?.to_string()));
     let addresses = addresses.collect::<Result<Vec<_>, Failure>>()?.join(",");
     drop(listeners);
@@ -115,6 +118,14 @@ fn fail_writers(
         }
     }
     next_writer(dir)?;
+    let bytes = |node| fs::metadata(dir.join(format!("acknowledged-{node}"))).map_or(0, |file| file.len());
+    let since = Instant::now();
+    while (1..=3).map(bytes).sum::<u64>() / 8 < ACKNOWLEDGED_MIN {
+        if since.elapsed() > PATIENCE {
+            return Err("too few records are acknowledged".into());
+        }
+        thread::sleep(Duration::from_millis(10));
+    }
     Ok(())
 }
 
@@ -137,7 +148,8 @@ fn random_time(below_millis: u64) -> Result<Duration, Failure> {
 }
 
 fn signal(node: &Child, signal: &str) -> Result<(), Failure> {
-    let sent = Command::new("kill").args([signal, &node.id().to_string()]).status()?;
+    // Every shell has `kill` built in. The program of that name is not always installed.
+    let sent = Command::new("sh").args(["-c", &format!("kill {signal} {}", node.id())]).status()?;
     sent.success().then_some(()).ok_or_else(|| "a node does not run".into())
 }
 
