@@ -18,8 +18,11 @@ impl Disk {
     /// Mounts an empty disk of `mib` MiB at `at`. Returns `None` and prints a line if this machine does not allow it.
     pub fn mount(at: &Path, mib: u64) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
-        let image =
-            tempfile::NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")).expect("a file").into_temp_path();
+        let Ok(image) = tempfile::NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")) else {
+            println!("skipped: the right to write to the target folder, for a small disk");
+            return None;
+        };
+        let image = image.into_temp_path();
         File::options().write(true).open(&image).and_then(|file| file.set_len(mib << 20)).expect("sparse");
         // Without a journal and a reserve, the test can use nearly the whole disk.
         let options = ["-q", "-F", "-m", "0", "-O", "^has_journal"];

@@ -31,11 +31,12 @@ impl Place {
 /// Returns a `ringway up` command that reports in JSON.
 pub fn up_command(root: &Path, more: &[&str]) -> Command {
     let mut command = ringway();
-    command.arg("up").arg("--root").arg(root).args(["-o", "json"]).args(more).stdin(Stdio::null());
+    command.arg("up").arg("--root").arg(root).args(["-o", "json"]).stdin(Stdio::null());
     // Free ports that `up` has found could go to another test between two starts. Three nodes need six.
     if !more.contains(&"--port") && !config(root, 1).exists() {
         command.args(["--port", &ports::consecutive(6).to_string()]);
     }
+    command.args(more);
     command
 }
 

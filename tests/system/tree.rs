@@ -86,8 +86,8 @@ fn slow_p5_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_
 }
 
 #[test]
-#[ignore = "CI tier"]
-fn slow_p5_ten_thousand_files_of_all_awkward_kinds_are_imported_to_every_node_and_again_nothing_moves() {
+#[ignore = "long tier"]
+fn long_p5_ten_thousand_files_of_all_awkward_kinds_are_imported_to_every_node_and_again_nothing_moves() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, root) = (dir.path().join("source"), dir.path().join("root"));
     let (segments, bytes) = tree(&source);

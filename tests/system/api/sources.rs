@@ -11,16 +11,13 @@ use support::wait::until;
 const COUNT: usize = 20;
 
 /// Returns three nodes. The third was stopped while the others received all segments.
-///
-/// The files once had 10,000 bytes. If the cluster's level rose before the third node stopped, they travelled in the
-/// log, and no source was counted.
-fn with_third_away() -> Nodes {
+fn with_third_away(bytes: usize) -> Nodes {
     let mut nodes = Nodes::new(3);
     until("a leader", || nodes.engine(1).status().wait().is_ok_and(|status| status.ready));
     nodes.stop(3);
     let shard = nodes.shard(1);
     for index in 0..COUNT {
-        register(&shard, &format!("{index}.seg"), &vec![index as u8 + 1; FETCHED_BYTES + index]);
+        register(&shard, &format!("{index}.seg"), &vec![index as u8 + 1; bytes + index]);
     }
     until("the second has all", || has_all(&nodes, 2));
     nodes
@@ -39,7 +36,7 @@ fn landed_from(nodes: &Nodes, peer: u64) -> u64 {
 
 #[test]
 fn p2_all_segments_come_from_the_node_that_the_engine_names() {
-    let mut nodes = with_third_away();
+    let mut nodes = with_third_away(FETCHED_BYTES);
     let asked = Arc::new(AtomicU64::new(0));
     let count = Arc::clone(&asked);
     nodes.open_as(3, |builder| {
@@ -56,8 +53,18 @@ fn p2_all_segments_come_from_the_node_that_the_engine_names() {
 
 #[test]
 fn p2_an_engine_whose_choice_panics_gets_its_segments_all_the_same() {
-    let mut nodes = with_third_away();
+    let mut nodes = with_third_away(FETCHED_BYTES);
     nodes.open_as(3, |builder| builder.sources(|_, _| panic!("a mistake of the engine's")));
     until("the third has all", || has_all(&nodes, 3));
     assert_eq!(landed_from(&nodes, 2) + landed_from(&nodes, 1), COUNT as u64);
+}
+
+/// The tests above once had files of this size. They failed on a busy machine, where the cluster's level rose before
+/// the third node stopped.
+#[test]
+fn p2_segments_that_travel_in_the_log_have_no_source() {
+    let mut nodes = with_third_away(10_000);
+    nodes.open_as(3, |builder| builder.sources(|_, _| vec![NodeId(2)]));
+    until("the third has all", || has_all(&nodes, 3));
+    assert_eq!((landed_from(&nodes, 2), landed_from(&nodes, 1)), (0, 0));
 }

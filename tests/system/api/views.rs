@@ -7,7 +7,6 @@ use futures_util::StreamExt;
 use ringway::config::Rates;
 use ringway::engine::{Change, Durability, SegmentFilter, Shard, View, ViewError, block_on};
 use ringway::ids::LogIndex;
-use ringway::limits::RATE_LEAST_BYTES;
 
 use crate::nodes::{Nodes, patient, register, seal};
 use support::wait::{PATIENCE, until};
@@ -43,10 +42,10 @@ fn a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
     let files = vec![("a".to_owned(), MIB), ("b".to_owned(), MIB)];
     assert_eq!(read(&before), files);
 
-    // At this rate the merged file needs minutes. The test lifts the limit when it has seen enough.
-    let rates = Rates { receive: Some(RATE_LEAST_BYTES), ..Rates::default() };
+    // At the lowest rate the merged file needs half a minute. The test lifts the limit when it has seen enough.
+    let rates = Rates { receive: Some(1 << 20), ..Rates::default() };
     assert_eq!(nodes.engine(2).set_rates(rates).wait(), Ok(()));
-    seal(&writer, "merged", &vec![2; 16 * MIB]);
+    seal(&writer, "merged", &vec![2; 32 * MIB]);
     let changes = [Change::register("merged"), Change::delete("a", "merged"), Change::delete("b", "merged")];
     let merged = writer.apply(changes, patient(Durability::Committed)).wait().expect("committed");
     until("the replica has applied it", || {
@@ -73,7 +72,7 @@ fn a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
 
     assert_eq!(nodes.engine(2).set_rates(Rates::default()).wait(), Ok(()));
     let after = view(&replica, merged.index);
-    assert_eq!(read(&after), [("merged".to_owned(), 16 * MIB)]);
+    assert_eq!(read(&after), [("merged".to_owned(), 32 * MIB)]);
     assert_eq!(read(&restarted), files, "a view keeps its files");
     drop(restarted);
     until("the sources go with their last reader", || !replica.directory().join("a").exists());
