@@ -6,8 +6,6 @@ use std::fs;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
-use std::thread;
-use std::time::{Duration, Instant};
 
 use ringway::engine::ChangeOptions;
 
@@ -15,29 +13,16 @@ use ringway_fjall_example::cluster::{CLUSTER, Place, SHARD, SLAB_BUFFERS, builde
 use ringway_fjall_example::load::Load;
 use ringway_fjall_example::source::{Named, Source, compare, landed};
 
-/// Time limit, far above the time that any step here takes.
-const SOON: Duration = Duration::from_secs(30);
-
-#[track_caller]
-fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    let until = Instant::now() + SOON;
-    while !done() {
-        assert!(Instant::now() < until, "not within {SOON:?}: {what}");
-        thread::sleep(Duration::from_millis(1));
-    }
-}
-
-/// Waits until the writer has written `more` batches.
-fn wait_for_batches(load: &Load, more: u64) {
-    let goal = load.batches() + more;
-    wait_until("the writer writes", || load.batches() >= goal);
-}
+use crate::wait_for_batches;
+use support::ports;
+use support::wait::{PATIENCE, until};
 
 /// Node that runs as a process.
 struct Process(Child);
 
 impl Process {
     fn start(places: &[Place], place: &Place, secret: &Path) -> Self {
+        ports::until_free(place.address);
         let home = secret.parent().expect("a directory");
         let config = home.join(format!("node-{}.toml", place.node));
         fs::write(&config, toml(places, place, secret)).expect("written");
@@ -85,7 +70,8 @@ fn secret_file(base: &Path, secret: &str) -> PathBuf {
 #[test]
 fn a_replica_killed_under_load_comes_back_and_every_copy_opens_and_equals_the_source() {
     let base = tempfile::tempdir().expect("a directory");
-    let places = places(base.path()).expect("ports");
+    let mut places = places(base.path()).expect("ports");
+    places.iter_mut().for_each(|place| place.address = ports::address());
     let secret = secret().expect("random bytes");
     let secret_at = secret_file(base.path(), &secret);
     let start = |place: usize| Process::start(&places, &places[place], &secret_at);
@@ -109,32 +95,32 @@ fn a_replica_killed_under_load_comes_back_and_every_copy_opens_and_equals_the_so
     };
     let (last, _third) = load
         .while_writing(|| {
-            let whole = next(landed(3, 30));
+            let whole = next(landed(3, PATIENCE.as_secs()));
             assert!(whole.committed.reached, "{:?}", whole.committed);
             same(&places[1..], &whole);
             // Two nodes commit the next cut. Node 3 is killed at whatever point of its fetch it has reached.
-            next(ChangeOptions::default());
+            next(ChangeOptions::default().within(PATIENCE));
             third.kill();
             for _ in 0..4 {
-                let without = next(landed(2, 30));
+                let without = next(landed(2, PATIENCE.as_secs()));
                 assert!(without.committed.reached, "{:?}", without.committed);
                 same(&places[1..2], &without);
             }
             let third = start(2);
             for _ in 0..3 {
-                next(ChangeOptions::default());
+                next(ChangeOptions::default().within(PATIENCE));
             }
-            (next(landed(3, 30)), third)
+            (next(landed(3, PATIENCE.as_secs())), third)
         })
         .expect("it wrote");
     assert!(last.committed.reached, "node 3 has caught up: {:?}", last.committed);
     same(&places[1..], &last);
     for place in &places[1..] {
-        wait_until("old cuts go", || !place.segments.join("cut-0000/version").exists());
+        until("old cuts go", || !place.segments.join("cut-0000/version").exists());
     }
 
     let model = load.close();
-    let closed = source.closed(model, landed(3, 30)).expect("committed");
+    let closed = source.closed(model, landed(3, PATIENCE.as_secs())).expect("committed");
     assert!(closed.committed.reached, "{:?}", closed.committed);
     same(&places[1..], &closed);
     first.shut_down();

@@ -4,30 +4,15 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 use std::thread;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
+use crate::wait_for_batches;
 use ringway_fjall_example::cut::{copy_to_open, cut_closed, remove, take_cut};
 use ringway_fjall_example::load::{Load, Model, difference, read_all};
 use support::binary::{Running, errors, json, ringway, secret, serve};
+use support::wait::until;
 
 const CUTS: usize = 20;
-/// Time limit, far above the time that any step here takes.
-const SOON: Duration = Duration::from_secs(30);
-
-#[track_caller]
-fn wait_until(what: &str, mut done: impl FnMut() -> bool) {
-    let until = Instant::now() + SOON;
-    while !done() {
-        assert!(Instant::now() < until, "not within {SOON:?}: {what}");
-        thread::sleep(Duration::from_millis(1));
-    }
-}
-
-/// Waits until the writer has written `more` batches.
-fn wait_for_batches(load: &Load, more: u64) {
-    let goal = load.batches() + more;
-    wait_until("the writer writes", || load.batches() >= goal);
-}
 
 /// Returns the names of the cut's table and blob files.
 fn tables(cut: &Path) -> Vec<String> {
@@ -55,8 +40,13 @@ fn each_of_twenty_cuts_under_load_opens_and_is_the_database_as_it_was() {
             model.clone()
         })
     };
-    let models: Vec<Model> = load.while_writing(|| (0..CUTS).map(take).collect()).expect("it wrote");
-    assert!(load.db().compactions_completed() > CUTS, "the load made compactions");
+    let models: Vec<Model> = load
+        .while_writing(|| {
+            let models = (0..CUTS).map(take).collect();
+            until("the load makes compactions", || load.db().compactions_completed() > CUTS);
+            models
+        })
+        .expect("it wrote");
     load.close();
     let last = tables(&at(CUTS - 1));
     let gone = tables(&at(0)).into_iter().filter(|table| !last.contains(table)).count();
