@@ -4,13 +4,13 @@
 #
 #   scripts/simulate.sh --seeds 5000 [--first 1] [--churn|--histories]
 set -euo pipefail
-seeds=1000 first=1 tests=nodes::campaign::clusters
+seeds=1000 first=1 tests=(nodes::campaign::clusters)
 while [ $# -gt 0 ]; do
     case $1 in
         --seeds) seeds=$2; shift ;;
         --first) first=$2; shift ;;
-        --churn) tests=nodes::churn::r2 ;;
-        --histories) tests=nodes::history::r1 ;;
+        --churn) tests=(nodes::churn::r2 r2_members_come_and_go) ;;
+        --histories) tests=(nodes::history::r1) ;;
         *) echo "usage: $0 --seeds N [--first N] [--churn|--histories]" >&2; exit 2 ;;
     esac
     shift
@@ -21,7 +21,7 @@ out=$(mktemp)
 trap 'rm -f "$out"' EXIT
 status=0
 FIRST_SEED=$first SEEDS=$((first + seeds - 1)) RUST_BACKTRACE=0 \
-    cargo test --quiet --test sim -- "$tests" --nocapture >"$out" 2>&1 || status=$?
+    cargo test --quiet --test sim -- "${tests[@]}" --include-ignored --nocapture >"$out" 2>&1 || status=$?
 grep -aoE '(seed [0-9]+ fails|replay): .*' "$out" || true
 { grep -aoE '^([0-9]+ seeds|of these: .*)$' "$out" || tail -20 "$out"; }
 exit $status

@@ -168,20 +168,23 @@ fn an_exchange_that_is_cut_off_at_any_operation_is_ended_and_sets_nothing_of_our
 }
 
 #[test]
-fn who_comes_before_an_exchange_that_is_cut_off_loses_nothing() {
+#[ignore = "CI tier"]
+fn slow_who_comes_before_an_exchange_that_is_cut_off_loses_nothing() {
     at_every_operation(Comers { before: true, after: false });
 }
 
 /// Regression test: after an exchange the earlier file has the staged file's name. It was then taken for the staged
 /// file.
 #[test]
-fn who_changes_the_name_behind_an_exchange_that_is_cut_off_loses_nothing() {
+#[ignore = "CI tier"]
+fn slow_who_changes_the_name_behind_an_exchange_that_is_cut_off_loses_nothing() {
     at_every_operation(Comers { before: false, after: true });
 }
 
 /// Regression test: a fetch wrote over the file that the exchange had moved to staging.
 #[test]
-fn of_two_who_come_before_and_behind_an_exchange_that_is_cut_off_neither_loses_anything() {
+#[ignore = "CI tier"]
+fn slow_of_two_who_come_before_and_behind_an_exchange_that_is_cut_off_neither_loses_anything() {
     at_every_operation(Comers { before: true, after: true });
 }
 

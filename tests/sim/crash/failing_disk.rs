@@ -228,7 +228,8 @@ fn sweep(errno: Errno, kinds: &[OpKind]) -> u64 {
 }
 
 #[test]
-fn an_error_at_any_operation_loses_nothing_that_was_promised() {
+#[ignore = "CI tier"]
+fn slow_an_error_at_any_operation_loses_nothing_that_was_promised() {
     use OpKind::{
         Allocate, Link, MakeDir, Open, Rename, Stat, StatName, StatNames, Sync, Truncate, Unlink, Write,
     };

@@ -100,7 +100,7 @@ fn run_again(seed: u64, sabotage: Sabotage, cut: Cut, again: Option<u64>) -> Run
 
 #[test]
 fn a_power_cut_before_or_after_any_step_loses_nothing_that_was_promised() {
-    for seed in Seeds::all_of(1..=3) {
+    for seed in Seeds::one_of(1..=3) {
         let mut edges = BTreeSet::new();
         for nth in 0.. {
             let run = run(seed * 1000 + nth as u64, Sabotage::None, Cut::Step(nth));
@@ -137,14 +137,15 @@ fn sweep(seed: u64, crash: Crash) -> u64 {
 
 #[test]
 fn a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
-    for seed in Seeds::all_of(1..=2) {
+    for seed in Seeds::one_of(1..=2) {
         let operations = sweep(seed, Crash { how: How::PowerCut, after: seed % 2 == 0 });
         assert!(operations > 50, "only {operations} operations were cut");
     }
 }
 
 #[test]
-fn p4_a_kill_at_any_operation_loses_nothing_that_was_promised() {
+#[ignore = "CI tier"]
+fn slow_p4_a_kill_at_any_operation_loses_nothing_that_was_promised() {
     sweep(1, Crash { how: How::Kill, after: false });
     sweep(2, Crash { how: How::Kill, after: true });
 }

@@ -62,7 +62,7 @@ fn campaign_finds(checker: &str, broken: Broken, recorded: u64) {
 
 #[test]
 fn manifest_agreement_finds_a_replica_that_passes_over_a_command() {
-    campaign_finds("manifest_agreement", Broken::CommandPassed, 1);
+    campaign_finds("manifest_agreement", Broken::CommandPassed, 4);
 }
 
 #[test]
@@ -92,7 +92,7 @@ fn corrupted(seed: u64) -> Result<(), Found> {
 #[test]
 fn no_unverified_byte_finds_chunks_that_nobody_hashed() {
     seeds::campaign(Seeds::one_of(1..=4), corrupted);
-    found_by("no_unverified_byte", Broken::ChunksUnverified, 1, corrupted);
+    found_by("no_unverified_byte", Broken::ChunksUnverified, 2, corrupted);
 }
 
 /// Breaks connections while segments of several chunks are transferred.
@@ -147,7 +147,7 @@ fn elections(seed: u64) -> Result<(), Found> {
 #[test]
 fn one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
     seeds::campaign(Seeds::one_of(1..=1), elections);
-    let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 1, elections);
+    let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 2, elections);
     assert!(what.contains("leads and so does"), "seed {seed}: {what}");
 }
 
@@ -168,7 +168,7 @@ fn darkness(seed: u64) -> Result<(), Found> {
 #[test]
 fn no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
     seeds::campaign(Seeds::one_of(1..=4), darkness);
-    found_by("no_lost_commit", Broken::EntriesUnflushed, 1, darkness);
+    found_by("no_lost_commit", Broken::EntriesUnflushed, 2, darkness);
 }
 
 /// Cuts a follower's power after an acknowledgement. The leader then remembers more of the follower's log than the

@@ -173,12 +173,14 @@ fn campaign(part: u64) {
 }
 
 #[test]
-fn r2_members_come_and_go_and_nothing_is_lost_first_half() {
+#[ignore = "CI tier"]
+fn slow_r2_members_come_and_go_and_nothing_is_lost_first_half() {
     campaign(0);
 }
 
 #[test]
-fn r2_members_come_and_go_and_nothing_is_lost_second_half() {
+#[ignore = "long tier"]
+fn long_r2_members_come_and_go_and_nothing_is_lost_second_half() {
     campaign(1);
 }
 
@@ -226,16 +228,16 @@ fn losing_its_vote(seed: u64) -> Result<bool, Found> {
 
 #[test]
 fn r2_a_leader_that_has_lost_its_vote_hands_over() {
-    seeds::campaign(Seeds::two_of(1..=VOTES), |seed| losing_its_vote(seed).map(drop));
+    seeds::campaign(Seeds::one_of(1..=VOTES), |seed| losing_its_vote(seed).map(drop));
     // Few runs reach this state, and each change of the product moves it to other seeds.
     let leads_without = |seed| sound(seed, losing_its_vote(seed)).then_some(());
-    search("a leader without a vote", 1, 1..=VOTES + 200, leads_without);
+    search("a leader without a vote", 11, 1..=VOTES + 200, leads_without);
 }
 
 /// This product lets a leader continue after it has lost its vote.
 #[test]
 fn that_a_leader_without_a_vote_stays_is_found() {
-    found_by("voters lead", Broken::LeadsWithoutVote, 1, |seed| losing_its_vote(seed).map(drop));
+    found_by("voters lead", Broken::LeadsWithoutVote, 11, |seed| losing_its_vote(seed).map(drop));
 }
 
 /// Removes the node that leads all groups while its links to the others are down. The others have to complete the

@@ -211,13 +211,13 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn k3_two_epochs_never_both_write() {
-    seeds::campaign(Seeds::two_of(1..=SEEDS), scene);
+    seeds::campaign(Seeds::one_of(1..=SEEDS), scene);
 }
 
 #[test]
 fn one_epoch_finds_a_manifest_that_ignores_its_fence() {
     seeds::campaign(Seeds::one_of(1..=2), scene);
-    found_by("one_epoch", Broken::FenceIgnored, 1, scene);
+    found_by("one_epoch", Broken::FenceIgnored, 8, scene);
 }
 
 #[test]

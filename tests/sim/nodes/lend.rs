@@ -53,7 +53,8 @@ fn brought(seed: u64, cluster: &mut Cluster, chunks: u64) {
 }
 
 #[test]
-fn p6_free_cores_of_a_node_bring_their_part_and_every_chunk_comes_once() {
+#[ignore = "CI tier"]
+fn slow_p6_free_cores_of_a_node_bring_their_part_and_every_chunk_comes_once() {
     for seed in Seeds::one_of(1..=2) {
         let mut cluster = two(seed);
         assert!(sound(seed, cluster.until(secs(60), holds)), "seed {seed}");
@@ -67,7 +68,8 @@ fn p6_free_cores_of_a_node_bring_their_part_and_every_chunk_comes_once() {
 }
 
 #[test]
-fn p6_a_node_that_goes_while_its_cores_help_comes_to_hold_the_right_bytes() {
+#[ignore = "CI tier"]
+fn slow_p6_a_node_that_goes_while_its_cores_help_comes_to_hold_the_right_bytes() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = two(seed);
         brought(seed, &mut cluster, 3 * seed);

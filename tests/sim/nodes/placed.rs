@@ -270,7 +270,8 @@ fn run(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn n2_shards_move_to_their_nodes_and_no_segment_ever_has_fewer_copies() {
+#[ignore = "CI tier"]
+fn slow_n2_shards_move_to_their_nodes_and_no_segment_ever_has_fewer_copies() {
     seeds::campaign(Seeds::one_of(1..=1), run);
 }
 
@@ -319,7 +320,8 @@ fn n2_a_cluster_that_grows_gives_its_new_nodes_their_shards() {
 }
 
 #[test]
-fn n2_restarts_move_nothing_and_a_lost_zone_is_replaced() {
+#[ignore = "CI tier"]
+fn slow_n2_restarts_move_nothing_and_a_lost_zone_is_replaced() {
     seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 6, shards: 4, ..three() })?;
         let zones = ["a", "b", "c"];

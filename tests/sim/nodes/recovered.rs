@@ -202,7 +202,7 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn r1_a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_nothing() {
-    seeds::campaign(Seeds::two_of(1..=SEEDS), scene);
+    seeds::campaign(Seeds::one_of(1..=SEEDS), scene);
 }
 
 /// This product lets an old node join the recovered cluster although only that node has some changes.

@@ -90,9 +90,10 @@ fn rotten(seed: u64, sums: &Sums) -> Result<(), Found> {
 }
 
 #[test]
-fn x4_a_node_whose_log_rots_says_so_and_comes_back() {
+#[ignore = "CI tier"]
+fn slow_x4_a_node_whose_log_rots_says_so_and_comes_back() {
     let sums = Sums::default();
-    let ran = seeds::campaign(Seeds::two_of(1..=SEEDS), |seed| rotten(seed, &sums));
+    let ran = seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| rotten(seed, &sums));
     let (damaged, refused) = (sums.damaged.get(), sums.refused.get());
     eprintln!("{damaged} damaged files, {refused} refused starts");
     assert!(!ran.is_complete || refused > 0 && refused < damaged, "{refused} of {damaged}");

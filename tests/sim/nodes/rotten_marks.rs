@@ -172,9 +172,10 @@ fn rotten(seed: u64, sums: &mut BTreeMap<String, (u64, u64)>) -> Result<(), Foun
 }
 
 #[test]
-fn x4_a_node_whose_private_files_rot_starts_or_names_the_way_out() {
+#[ignore = "CI tier"]
+fn slow_x4_a_node_whose_private_files_rot_starts_or_names_the_way_out() {
     let sums = std::cell::RefCell::new(BTreeMap::new());
-    let ran = seeds::campaign(Seeds::two_of(1..=SEEDS), |seed| rotten(seed, &mut sums.borrow_mut()));
+    let ran = seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| rotten(seed, &mut sums.borrow_mut()));
     let sums = sums.into_inner();
     eprintln!("damaged files and refused starts: {sums:?}");
     assert!(!ran.is_complete || sums.len() >= 6 && sums["identity"].1 > 0, "{sums:?}");

@@ -79,7 +79,8 @@ fn p6_weak_19_a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_t
 }
 
 #[test]
-fn p6_a_replica_that_is_killed_while_it_serves_on_costs_the_others_nothing_but_time() {
+#[ignore = "CI tier"]
+fn slow_p6_a_replica_that_is_killed_while_it_serves_on_costs_the_others_nothing_but_time() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = four(seed);
         register(seed, &mut cluster);
@@ -95,7 +96,8 @@ fn p6_a_replica_that_is_killed_while_it_serves_on_costs_the_others_nothing_but_t
 
 /// Regression test: a share was waited for as long as one of its chunks came every two seconds.
 #[test]
-fn p6_a_replica_behind_a_slow_line_costs_the_others_two_seconds_and_sends_no_more_then() {
+#[ignore = "CI tier"]
+fn slow_p6_a_replica_behind_a_slow_line_costs_the_others_two_seconds_and_sends_no_more_then() {
     for seed in Seeds::one_of(1..=3) {
         let mut cluster = four(seed);
         // At one megabyte per second, eight chunks take more than eight seconds.
@@ -116,7 +118,8 @@ fn p6_a_replica_behind_a_slow_line_costs_the_others_two_seconds_and_sends_no_mor
 }
 
 #[test]
-fn p6_replicas_that_do_not_reach_each_other_get_all_of_it_from_the_origin() {
+#[ignore = "CI tier"]
+fn slow_p6_replicas_that_do_not_reach_each_other_get_all_of_it_from_the_origin() {
     for seed in Seeds::one_of(1..=3) {
         let mut cluster = four(seed);
         cluster.sim.partition(&[NodeId(2)], &[NodeId(3), NodeId(4)]);

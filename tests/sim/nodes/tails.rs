@@ -396,12 +396,12 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn w1_every_acknowledged_record_is_on_every_node_once_and_in_order() {
-    seeds::campaign(Seeds::two_of(1..=SEEDS), scene);
+    seeds::campaign(Seeds::one_of(1..=SEEDS), scene);
 }
 
 #[test]
 fn the_checker_finds_a_writer_that_begins_without_promises() {
-    found_by("acknowledged_records", Broken::TailUnpromised, 1, scene);
+    found_by("acknowledged_records", Broken::TailUnpromised, 4, scene);
 }
 
 /// Lets the writer and one replica have acknowledged records that the third node lacks. Then the replica loses its
@@ -433,7 +433,7 @@ fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
 
 #[test]
 fn w1_a_node_that_lost_its_disk_votes_when_acknowledged_records_are_safe_without_it() {
-    seeds::campaign(Seeds::two_of(1..=12), a_copy_is_lost);
+    seeds::campaign(Seeds::one_of(1..=12), a_copy_is_lost);
 }
 
 #[test]

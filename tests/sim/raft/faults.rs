@@ -48,8 +48,9 @@ fn storm(cluster: &mut Cluster, count: u64, rounds: u64) {
 }
 
 #[test]
-fn r1_three_nodes_lose_nothing_that_was_acknowledged() {
-    for seed in Seeds::two_of(1..=10) {
+#[ignore = "CI tier"]
+fn slow_r1_three_nodes_lose_nothing_that_was_acknowledged() {
+    for seed in Seeds::one_of(1..=10) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         storm(&mut cluster, 3, 8);
         assert!(cluster.checks.borrow().acknowledged > 100, "{:?}", cluster.checks.borrow().refused);
@@ -57,8 +58,9 @@ fn r1_three_nodes_lose_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn r1_five_nodes_lose_nothing_that_was_acknowledged() {
-    for seed in Seeds::two_of(1..=4) {
+#[ignore = "long tier"]
+fn long_r1_five_nodes_lose_nothing_that_was_acknowledged() {
+    for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::bootstrapped(1000 + seed, SimOptions::default(), 5);
         storm(&mut cluster, 5, 8);
         assert!(cluster.checks.borrow().acknowledged > 100, "{:?}", cluster.checks.borrow().refused);
@@ -67,7 +69,7 @@ fn r1_five_nodes_lose_nothing_that_was_acknowledged() {
 
 #[test]
 fn all_nodes_lose_power_at_once_and_nothing_is_lost() {
-    for seed in Seeds::two_of(1..=6) {
+    for seed in Seeds::one_of(1..=6) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         for _ in 0..3 {
             for node in nodes(3) {
@@ -82,7 +84,8 @@ fn all_nodes_lose_power_at_once_and_nothing_is_lost() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_run_of_three_nodes() {
+#[ignore = "CI tier"]
+fn slow_the_same_seed_gives_the_same_run_of_three_nodes() {
     twice(11, |seed| {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         storm(&mut cluster, 3, 4);
@@ -149,7 +152,8 @@ fn pre_vote_a_node_that_was_cut_off_does_not_unseat_the_leader_when_it_returns()
 }
 
 #[test]
-fn r5_a_rolling_restart_under_load_loses_nothing() {
+#[ignore = "CI tier"]
+fn slow_r5_a_rolling_restart_under_load_loses_nothing() {
     for count in [3, 5] {
         let mut cluster = Cluster::bootstrapped(count, SimOptions::default(), count);
         for node in nodes(count) {

@@ -16,7 +16,7 @@ fn three(seed: u64) -> Cluster {
 
 #[test]
 fn leadership_is_handed_over_to_the_voter_that_is_named() {
-    for seed in Seeds::two_of(1..=5) {
+    for seed in Seeds::all_of(1..=5) {
         let mut cluster = three(seed);
         cluster.propose(b"settled");
         let leader = cluster.leader(secs(5));
@@ -134,7 +134,7 @@ fn the_last_voter_stays() {
 
 #[test]
 fn weak_08_a_read_barrier_on_a_follower_waits_for_what_was_acknowledged_before() {
-    for seed in Seeds::two_of(1..=5) {
+    for seed in Seeds::all_of(1..=5) {
         let mut cluster = three(seed);
         let leader = cluster.leader(secs(5));
         let follower = NodeId(leader.0 % 3 + 1);
@@ -153,7 +153,7 @@ fn weak_08_a_read_barrier_on_a_follower_waits_for_what_was_acknowledged_before()
 
 #[test]
 fn s8_a_node_that_comes_back_with_an_empty_disk_is_not_the_old_voter() {
-    for seed in Seeds::two_of(1..=3) {
+    for seed in Seeds::all_of(1..=3) {
         let mut cluster = three(seed);
         let index = cluster.propose(b"precious");
         let leader = cluster.leader(secs(5));

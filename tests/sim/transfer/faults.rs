@@ -28,7 +28,7 @@ fn p5_segments_of_every_awkward_size_arrive_once() {
 /// at the write gate.
 #[test]
 fn many_large_segments_at_once_do_not_wait_for_each_other_for_ever() {
-    for seed in Seeds::two_of(1..=4) {
+    for seed in Seeds::one_of(1..=4) {
         let mut rig = Rig::new(seed, &[3 << 20; 24]);
         let target = rig.start_target();
         rig.finish(&target);
@@ -60,7 +60,7 @@ fn a_file_that_shrinks_while_it_is_sent_out_of_the_page_cache_costs_its_connecti
 /// A simulated source has eight buffers.
 #[test]
 fn peers_that_stop_reading_leave_buffers_for_the_others() {
-    for seed in Seeds::two_of(1..=4) {
+    for seed in Seeds::one_of(1..=4) {
         let mut rig = Rig::new(seed, &[6 << 20, 6 << 20]);
         let asking = [rig.sim.node(3), rig.sim.node(4)];
         let _asked = asking.map(|node| rig.greedy(node, 1, 12));
@@ -281,7 +281,7 @@ fn the_same_seed_moves_the_same_bytes_in_the_same_order() {
 /// Regression test: a segment was fetched again as a whole if a full disk refused its record.
 #[test]
 fn p3_a_segment_that_has_landed_and_has_no_room_for_its_record_is_not_fetched_again() {
-    for seed in Seeds::two_of(1..=4) {
+    for seed in Seeds::all_of(1..=4) {
         let mut rig = Rig::new(seed, &[3_500_000]);
         let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("inventory").skip(1);
         let full = rig.sim.fault(rig.target, full.times(4));

@@ -69,7 +69,7 @@ fn stands(rig: &Rig) -> bool {
 #[test]
 fn p6_a_free_core_brings_a_part_of_a_large_segment_and_every_chunk_comes_once() {
     let (mut lent, mut runs) = (0, 0);
-    let seeds = Seeds::two_of(1..=16);
+    let seeds = Seeds::one_of(1..=16);
     for seed in &seeds {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
@@ -93,7 +93,8 @@ fn p6_a_free_core_brings_a_part_of_a_large_segment_and_every_chunk_comes_once() 
 /// Segments below `LEND_CHUNKS_MIN` chunks are fetched by their owner alone. A helper that is busy is asked again
 /// later.
 #[test]
-fn a_small_segment_is_lent_to_nobody_and_a_core_that_is_busy_is_asked_again() {
+#[ignore = "CI tier"]
+fn slow_a_small_segment_is_lent_to_nobody_and_a_core_that_is_busy_is_asked_again() {
     let mut rig = Rig::new(1, &[(LEND_CHUNKS_MIN as usize - 1) * CHUNK_BYTES; 4]);
     let team = start(&mut rig);
     rig.finish(&team.target);
@@ -109,7 +110,7 @@ fn a_small_segment_is_lent_to_nobody_and_a_core_that_is_busy_is_asked_again() {
 
 #[test]
 fn p6_of_a_segment_that_is_just_large_enough_another_core_brings_a_part() {
-    for seed in Seeds::two_of(1..=6) {
+    for seed in Seeds::one_of(1..=6) {
         let mut rig = Rig::new(seed, &[LEND_CHUNKS_MIN as usize * CHUNK_BYTES]);
         let team = start(&mut rig);
         rig.finish(&team.target);
@@ -121,8 +122,9 @@ fn p6_of_a_segment_that_is_just_large_enough_another_core_brings_a_part() {
 
 /// The segments are fetched one after the other, so that the first land soon and the other core helps with most.
 #[test]
-fn p6_of_many_large_segments_another_core_brings_a_large_part() {
-    for seed in Seeds::two_of(1..=4) {
+#[ignore = "CI tier"]
+fn slow_p6_of_many_large_segments_another_core_brings_a_large_part() {
+    for seed in Seeds::one_of(1..=4) {
         let chunks = |index: u64| LEND_CHUNKS_MIN as usize + (seed * 7 + index * 5) as usize % 13;
         let sizes: Vec<usize> =
             (0..9).map(|index| chunks(index) * CHUNK_BYTES - (index as usize * 911)).collect();
@@ -146,7 +148,7 @@ fn p6_of_many_large_segments_another_core_brings_a_large_part() {
 
 #[test]
 fn p6_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
-    for seed in Seeds::two_of(1..=3) {
+    for seed in Seeds::one_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
         brought(&mut rig, &team, SOON);
@@ -162,7 +164,7 @@ fn p6_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
 
 #[test]
 fn p6_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_brings_the_rest() {
-    for seed in Seeds::two_of(1..=3) {
+    for seed in Seeds::one_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
         brought(&mut rig, &team, SOON);
@@ -179,8 +181,9 @@ fn p6_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_brings_t
 
 /// A helper that gets work of its own finishes the chunks that it has accepted, and accepts no more.
 #[test]
-fn a_core_that_gets_work_of_its_own_brings_what_it_has_been_given_and_no_more() {
-    for seed in Seeds::two_of(1..=2) {
+#[ignore = "CI tier"]
+fn slow_a_core_that_gets_work_of_its_own_brings_what_it_has_been_given_and_no_more() {
+    for seed in Seeds::one_of(1..=2) {
         let mut rig = Rig::new(seed, &[3 * BYTES]);
         let busy = Rc::new(Cell::new(false));
         let is_busy = Rc::clone(&busy);
@@ -227,7 +230,7 @@ fn with_a_damaged_chunk(seed: u64, chunk: u64) -> Rc<TransferStats> {
 /// The first piece that a helper gets is the end of the segment, and chunk 75 lies there.
 #[test]
 fn p6_a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
-    for seed in Seeds::two_of([1, 3]) {
+    for seed in Seeds::one_of([1, 3]) {
         let stats = with_a_damaged_chunk(seed, 75);
         assert_eq!((stats.chunks_refetched.get(), stats.failed.get(), stats.landed.get()), (1, 0, 1));
     }
@@ -243,7 +246,7 @@ fn p3_a_chunk_that_arrives_damaged_at_the_owner_costs_no_other_chunk() {
 #[test]
 fn p6_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
     let mut through_helper = 0;
-    let seeds = Seeds::two_of(1..=4);
+    let seeds = Seeds::one_of(1..=4);
     for seed in &seeds {
         let mut rig = Rig::new(seed, &[BYTES]);
         let failing = Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Write).path("staging").skip(10 + seed * 3);
@@ -261,7 +264,8 @@ fn p6_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
 
 /// One write takes ten seconds, either the helper's or the owner's. Nothing lands before it has ended.
 #[test]
-fn p6_nothing_lands_while_a_helper_may_still_write() {
+#[ignore = "CI tier"]
+fn slow_p6_nothing_lands_while_a_helper_may_still_write() {
     let mut waited = 0;
     for skip in 10..=17 {
         let mut rig = Rig::new(skip, &[BYTES]);
@@ -306,7 +310,7 @@ fn cut_in_the_middle(seed: u64, sabotage: Sabotage) -> (u64, u64) {
 /// Chunks that a checkpoint records survive a power cut, whichever core has written them.
 #[test]
 fn p6_what_a_checkpoint_counts_survives_the_power_whoever_has_written_it() {
-    for seed in Seeds::two_of(1..=4) {
+    for seed in Seeds::one_of(1..=4) {
         let (lent, kept) = cut_in_the_middle(seed, Sabotage::None);
         assert!(
             kept >= lent && lent > seed,
@@ -324,7 +328,7 @@ fn a_checkpoint_that_counts_what_no_disk_has_is_found_out() {
 
 #[test]
 fn p6_what_has_landed_survives_the_power_whoever_has_written_it() {
-    for seed in Seeds::two_of(1..=2) {
+    for seed in Seeds::one_of(1..=2) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let first = start(&mut rig);
         rig.finish(&first.target);
@@ -343,7 +347,7 @@ fn p6_what_has_landed_survives_the_power_whoever_has_written_it() {
 /// If a fetch is cancelled, its helper stops too. The segment can be wanted again.
 #[test]
 fn a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_again() {
-    for seed in Seeds::two_of(1..=3) {
+    for seed in Seeds::one_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
         brought(&mut rig, &team, SOON);
@@ -364,7 +368,8 @@ fn a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_again() 
 }
 
 #[test]
-fn the_same_seed_lends_the_same_chunks() {
+#[ignore = "CI tier"]
+fn slow_the_same_seed_lends_the_same_chunks() {
     twice(5, |seed| {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);

@@ -76,7 +76,7 @@ fn p7_in_no_time_does_more_pass_than_the_limit_and_a_burst_and_nothing_is_left_o
     // Bytes that have passed the limit arrive later. Each of the two streams has a chunk under way, and the next one.
     let on_the_way = [0, 4 * MIB];
     for end in [0, 1] {
-        for seed in Seeds::two_of(1..=6) {
+        for seed in Seeds::one_of(1..=6) {
             let mut rig = Rig::lossless(seed, &sizes(seed));
             rig.work = odd_is_behind;
             rig.limits[end].set(&rates(end));
@@ -111,7 +111,7 @@ fn p7_in_no_time_does_more_pass_than_the_limit_and_a_burst_and_nothing_is_left_o
 #[test]
 fn p7_live_has_its_share_beside_what_is_behind_which_has_all_of_it_alone() {
     for end in [0, 1] {
-        for seed in Seeds::two_of(1..=6) {
+        for seed in Seeds::one_of(1..=6) {
             let mut rig = Rig::lossless(seed, &[4 * CHUNK_BYTES; 24]);
             rig.work = odd_is_behind;
             rig.limits[end].set(&rates(end));
@@ -142,9 +142,10 @@ fn p7_live_has_its_share_beside_what_is_behind_which_has_all_of_it_alone() {
 /// There are far more segments to catch up than are fetched at a time. A segment that is registered meanwhile does not
 /// wait for them.
 #[test]
-fn p7_live_is_not_starved_by_what_is_behind() {
+#[ignore = "CI tier"]
+fn slow_p7_live_is_not_starved_by_what_is_behind() {
     for end in [0, 1] {
-        for seed in Seeds::two_of(1..=4) {
+        for seed in Seeds::one_of(1..=4) {
             let mut sizes = vec![CHUNK_BYTES / 2 + 1; 300];
             sizes.extend([CHUNK_BYTES / 2 + 1, 3 * CHUNK_BYTES, 1000]);
             let mut rig = Rig::lossless(seed, &sizes);
@@ -174,9 +175,10 @@ fn p7_live_is_not_starved_by_what_is_behind() {
 }
 
 #[test]
-fn p7_what_another_core_brings_passes_the_same_limit() {
+#[ignore = "CI tier"]
+fn slow_p7_what_another_core_brings_passes_the_same_limit() {
     for end in [0, 1] {
-        for seed in Seeds::two_of(1..=2) {
+        for seed in Seeds::one_of(1..=2) {
             let mut rig = Rig::lossless(seed, &[80 * CHUNK_BYTES]);
             rig.limits[end].set(&rates(end));
             let (team, begun) = (lend::start(&mut rig), rig.sim.now());

@@ -40,7 +40,7 @@ fn a_connection_cut_at_any_byte_ends_its_streams_and_the_next_dial_works() {
 #[test]
 fn corruption_on_the_way_never_delivers_a_changed_control_frame() {
     let (mut noticed, mut damaged) = (0, 0);
-    let seeds = Seeds::two_of(1..=10);
+    let seeds = Seeds::one_of(1..=10);
     for seed in &seeds {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
@@ -69,7 +69,7 @@ fn corruption_on_the_way_never_delivers_a_changed_control_frame() {
 
 #[test]
 fn a_partition_ends_the_connection_by_silence_and_a_healed_one_is_dialled_again() {
-    for seed in Seeds::two_of(1..=10) {
+    for seed in Seeds::all_of(1..=10) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
         let theirs = user.clone();

@@ -142,7 +142,7 @@ fn a5_a_version_that_is_not_spoken_is_refused_with_its_code() {
 
 #[test]
 fn a6_a_thousand_that_never_speak_are_dropped_in_time_and_an_honest_peer_works() {
-    for seed in Seeds::two_of(1..=2) {
+    for seed in Seeds::all_of(1..=2) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, server, peer, address) = (pair.user(), pair.server(), pair.peer(), pair.address);
         let stranger = pair.sim.node(3);
@@ -200,7 +200,7 @@ fn connections_of_one_peer_are_bounded_and_free_again() {
 
 #[test]
 fn a10_recorded_bytes_of_a_session_prove_nothing_later() {
-    for seed in Seeds::two_of(1..=10) {
+    for seed in Seeds::all_of(1..=10) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (server, address) = (pair.server(), pair.address);
         // The recording has the exact bytes that the honest side sent.

@@ -128,7 +128,7 @@ fn d10_a_kernel_that_cannot_send_without_copying_is_told_by_each_connection() {
 
 #[test]
 fn a_stream_to_another_core_gets_its_own_connection_there() {
-    for seed in Seeds::two_of(1..=4) {
+    for seed in Seeds::all_of(1..=4) {
         let (sender, mut receiver) = mailbox(8);
         let carry: ringway::transport::Carry = std::rc::Rc::new(move |core, hand_over| {
             assert_eq!(core, 1);

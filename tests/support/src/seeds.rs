@@ -215,7 +215,7 @@ pub fn search<T>(
     let mut seeds = once(recorded).chain(others.clone().filter(|seed| *seed != recorded));
     let found = seeds.find_map(|seed| Some((seed, attempt(seed)?)));
     let (seed, found) = found.unwrap_or_else(|| panic!("no seed in {others:?} finds {target}"));
-    if seed != recorded {
+    if seed != recorded && !cfg!(test) {
         // The harness would hide the output of `eprintln!`, because the test passes.
         let test = test_name();
         let note = format!("{test}: seed {recorded} no longer finds {target}; record seed {seed}\n");
