@@ -73,8 +73,8 @@ fn a_climb_out_of_the_room_is_found() {
 #[test]
 fn what_is_too_long_is_found() {
     let found = |text: &str| sizes(&source("src/wire/a.rs", text)).len();
-    assert_eq!(found(&"//! x\n".repeat(500)), 0);
-    assert_eq!(found(&"//! x\n".repeat(501)), 1);
+    assert_eq!(found(&"//! x\n".repeat(800)), 0);
+    assert_eq!(found(&"//! x\n".repeat(801)), 1);
     assert_eq!(found(&format!("//{}", "é".repeat(118))), 0);
     assert_eq!(found(&format!("//{}", "é".repeat(119))), 1);
     let function =
