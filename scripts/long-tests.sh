@@ -53,7 +53,13 @@ run_part() {
             each install_python duckdb
             each cargo test --test system -- --include-ignored --nocapture parquet::
             # The tests of fjall run the program that the command above has built.
-            each cargo test --package ringway-fjall-example --package ringway-rocksdb-example -- --nocapture
+            if [ -e /usr/include/rocksdb/db.h ]; then
+                # One command builds the library once for both.
+                each cargo test --package ringway-fjall-example --package ringway-rocksdb-example -- --nocapture
+            else
+                echo "skipped: the example with RocksDB, as librocksdb-dev is missing"
+                each cargo test --package ringway-fjall-example
+            fi
             ;;
     esac
 }

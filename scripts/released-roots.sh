@@ -20,4 +20,4 @@ printf '%s\n' '//! Makes the data of a release.' 'mod released { mod archive; mo
 cd "$sources"
 # Without the daemon cargo builds no binary, so that the target folder keeps the binary of this checkout.
 RELEASED_OUT=$out CARGO_TARGET_DIR=$target \
-    cargo test --no-default-features --test make_roots -- --ignored --exact --nocapture released::make::make_all
+    cargo test --package ringway --no-default-features --test make_roots -- --ignored --exact --nocapture released::make::make_all

@@ -38,7 +38,7 @@ install_debian() {
 install_python() {
     local folder
     folder=$(realpath -m "${CARGO_TARGET_DIR:-target}/python")
-    python3 -m pip install -q --disable-pip-version-check --target "$folder" --upgrade "$@"
+    python3 -m pip install -q --disable-pip-version-check --target "$folder" --upgrade "$@" || return
     export PYTHONPATH=$folder${PYTHONPATH:+:$PYTHONPATH} PATH=$folder/bin:$PATH
 }
 

@@ -1,7 +1,7 @@
 //! A small storage engine on three nodes, each a process of its own:
 //!
 //! ```text
-//! cargo run --release --example engine -- 60
+//! cargo run --release -p ringway --example engine -- 60
 //! ```
 //!
 //! Node 1 writes tables and merges them without a pause. Node 3 receives only 2 MiB/s, so merged tables reach it late.

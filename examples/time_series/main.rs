@@ -1,7 +1,7 @@
 //! A small time-series store on three nodes, each a process of its own:
 //!
 //! ```text
-//! cargo run --release --example time_series -- 20
+//! cargo run --release -p ringway --example time_series -- 20
 //! ```
 //!
 //! Nodes 1 and 2 can write, and node 3 reads. Ringway chooses one of the writers as the primary, and the other one

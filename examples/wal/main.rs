@@ -1,7 +1,7 @@
 //! A small key-value engine whose write-ahead log is on three nodes while it grows, each node a process of its own:
 //!
 //! ```text
-//! cargo run --release --example wal -- [KILLS] [FREEZES]
+//! cargo run --release -p ringway --example wal -- [KILLS] [FREEZES]
 //! ```
 //!
 //! The node with the writer lease appends to the log, and waits until a second node has each record. Every node follows

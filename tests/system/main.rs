@@ -4,12 +4,6 @@
 //!
 //! All tests share this process and may run beside each other on a busy machine. So they wait for conditions
 //! (`support::wait`), assert no upper bound on a time, and take their ports from `support::ports`.
-//!
-//! | tier | names | command |
-//! |---|---|---|
-//! | quick | all others | `cargo test --test system` |
-//! | CI | `slow_` | `cargo test --test system -- --ignored ::slow_` |
-//! | long | `long_` | `cargo test --test system -- --ignored ::long_` |
 
 // Small disks, clusters in this process, and clusters of processes.
 mod disk;

@@ -230,7 +230,7 @@ fn with_a_damaged_chunk(seed: u64, chunk: u64) -> Rc<TransferStats> {
 /// The first piece that a helper gets is the end of the segment, and chunk 75 lies there.
 #[test]
 fn p6_a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
-    for seed in Seeds::one_of([1, 3]) {
+    for seed in Seeds::recorded([1, 3]) {
         let stats = with_a_damaged_chunk(seed, 75);
         assert_eq!((stats.chunks_refetched.get(), stats.failed.get(), stats.landed.get()), (1, 0, 1));
     }

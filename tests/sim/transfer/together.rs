@@ -28,6 +28,7 @@ fn small_segments_are_digested_together_and_a_damaged_one_among_them_is_fetched_
         let again = target.stats.bytes_fetched.get() - target.stats.bytes_refetched.get();
         assert_eq!(again, rig.total(), "what came right is not fetched again");
     }
+    assert!(together > 0, "no segments were digested together");
     if seeds.is_complete() {
         assert!(refetched > 0, "the network did damage chunks");
         assert!(together > 20 * 60 / 2, "{together} of {} together", 20 * 60);

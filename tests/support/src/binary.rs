@@ -10,11 +10,19 @@ use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Output, Stdio};
 
 /// Returns the path of a file that cargo has built with the profile of this test, such as `examples/wal`.
+///
+/// Cargo builds no examples for `--test NAME` or a filter, so a file that is older than its sources is refused.
 #[track_caller]
 pub fn built(name: &str) -> PathBuf {
     let test = std::env::current_exe().expect("this test");
     let path = test.ancestors().nth(2).expect("the folder of the profile").join(name);
-    assert!(path.exists(), "{} is missing: run `cargo test --no-run` or `cargo build`", path.display());
+    let modified = |path: &Path| fs::metadata(path).and_then(|facts| facts.modified()).ok();
+    // The rule for make(1) that cargo writes beside the file: `FILE: SOURCE SOURCE`.
+    let rule = fs::read_to_string(path.with_extension("d")).unwrap_or_default().replace("\\ ", "\0");
+    let mut sources = rule.split_whitespace().skip(1).map(|source| source.replace('\0', " "));
+    let built = modified(&path);
+    let is_current = built.is_some() && sources.all(|source| modified(Path::new(&source)) <= built);
+    assert!(is_current, "{} is missing or out of date: run `cargo test --no-run`", path.display());
     path
 }
 

@@ -124,7 +124,11 @@ impl Seeds {
                 let (first, last) = (number("FIRST_SEED")?, number("SEEDS")?);
                 if first.is_some() || last.is_some() {
                     let last = last.or(self.all.iter().copied().max()).unwrap_or(0);
-                    return Ok(self.in_part(first.unwrap_or(1)..=last));
+                    let first = first.unwrap_or(1);
+                    if first > last {
+                        return Err(format!("no seed from {first} to {last}: SEEDS names the last seed"));
+                    }
+                    return Ok(self.in_part(first..=last));
                 }
             }
             Extent::Count(name) => {

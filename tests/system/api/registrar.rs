@@ -252,7 +252,7 @@ fn slow_m5_a_drain_ends_in_time_and_keeps_the_rest_and_so_does_a_stop() {
 #[test]
 fn m5_a_stop_registers_what_is_queued_while_somebody_leads() {
     // A stop has `limits::REGISTRAR_STOP_TIMEOUT`, which a busy disk may use up.
-    until("a stop leaves an empty queue", || depth_after_a_stop() == 0);
+    assert!((0..3).any(|_| depth_after_a_stop() == 0), "three stops left changes in the queue");
 }
 
 fn depth_after_a_stop() -> u64 {

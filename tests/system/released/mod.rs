@@ -5,7 +5,7 @@
 //! 1. Add the new formats to `make.rs`. Then `scripts/released-roots.sh COMMIT LEVEL` writes `released/roots/LEVEL`.
 //! 2. `RELEASED_NAMES=$PWD/tests/system/released/reference/LEVEL.txt` names the file that
 //!    `cargo test --test system -- --ignored write_names` writes.
-//! 3. `cargo test --test tidy -- --ignored write_listing` lists the public API; its diff shows what vanished.
+//! 3. `scripts/public-api.sh --write` lists the public API; its diff shows what vanished.
 
 mod archive;
 mod levels;
