@@ -36,6 +36,7 @@ mod losses;
 mod moving;
 mod parted;
 mod placed;
+mod prompt;
 mod readers;
 mod recovered;
 mod registrar;
