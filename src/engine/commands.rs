@@ -78,6 +78,17 @@ pub fn serve_secured(
     tell: &(dyn Fn(DigestProgress) + Sync),
     ready: impl FnOnce(SocketAddr) + 'static,
 ) -> Result<(), ServeError> {
+    serve_boxed(options, access, stop, tell, Box::new(ready))
+}
+
+/// Serves without a generic parameter, which would make each caller's crate compile the whole server again.
+fn serve_boxed(
+    options: &ServeOptions,
+    access: Access,
+    stop: &AtomicBool,
+    tell: &(dyn Fn(DigestProgress) + Sync),
+    ready: Box<dyn FnOnce(SocketAddr)>,
+) -> Result<(), ServeError> {
     let secrets = access.secrets_without_numbers();
     // The ring is made first, so that an error does not come only after an hour of digesting.
     let core = core().map_err(|error| ServeError::Ring { why: error.to_string() })?;
@@ -134,7 +145,16 @@ pub fn pull_secured(
     stop: &AtomicBool,
     tell: impl Fn(PullProgress) + 'static,
 ) -> Result<PullOutcome, PullError> {
-    let mut request = request;
+    pull_boxed(request, access, stop, Rc::new(tell))
+}
+
+/// Pulls without a generic parameter, for the same reason as `serve_boxed`.
+fn pull_boxed(
+    mut request: PullRequest,
+    access: Access,
+    stop: &AtomicBool,
+    tell: Rc<dyn Fn(PullProgress)>,
+) -> Result<PullOutcome, PullError> {
     let secrets = access.secrets_without_numbers();
     let options = &mut request.options;
     if !request.dry_run || options.dest.exists() {
@@ -147,7 +167,7 @@ pub fn pull_secured(
     let core = core().map_err(|error| PullError::Ring { why: error.to_string() })?;
     capabilities::tell(&core.probe(), 0, Some(endpoint::CONGESTION));
     let others = Rc::new(PullCores::new(cores, secrets.clone()));
-    let pulling = run(request, secrets, (boot_id(), Rc::clone(&others)), Rc::new(tell));
+    let pulling = run(request, secrets, (boot_id(), Rc::clone(&others)), tell);
     let done = until_done(&core, pulling, stop);
     // No core may write any more when the store lets another pull in.
     others.end();
