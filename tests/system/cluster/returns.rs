@@ -87,7 +87,8 @@ fn comes_back(disk: Disk) {
         Disk::Rotten => rot(&fleet.segments(3).join(name(50))),
         Disk::Lost | Disk::Older => {
             let config = fs::read(home.join("node.toml")).expect("there");
-            fs::remove_dir_all(&home).expect("removed");
+            // A node knows a copy by an inode number, which the copy could inherit from a removed root.
+            fs::rename(&home, place.root.join("lost")).expect("renamed");
             if disk == Disk::Older {
                 copy_tree(&place.root.join("older"), &home);
             }
