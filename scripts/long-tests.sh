@@ -55,10 +55,10 @@ run_part() {
             # The tests of fjall run the program that the command above has built.
             if [ -e /usr/include/rocksdb/db.h ]; then
                 # One command builds the library once for both.
-                each cargo test --package ringway-fjall-example --package ringway-rocksdb-example -- --nocapture
+                each cargo test --profile dev --package ringway-fjall-example --package ringway-rocksdb-example
             else
                 echo "skipped: the example with RocksDB, as librocksdb-dev is missing"
-                each cargo test --package ringway-fjall-example
+                each cargo test --profile dev --package ringway-fjall-example
             fi
             ;;
     esac
