@@ -7,8 +7,8 @@ set -euo pipefail
 seeds=1000 first=1 tests=(nodes::campaign::clusters)
 while [ $# -gt 0 ]; do
     case $1 in
-        --seeds) seeds=$2; shift ;;
-        --first) first=$2; shift ;;
+        --seeds) seeds=${2:?--seeds needs a number}; shift ;;
+        --first) first=${2:?--first needs a number}; shift ;;
         --churn) tests=(nodes::churn::r2 r2_members_come_and_go) ;;
         --histories) tests=(nodes::history::r1) ;;
         *) echo "usage: $0 --seeds N [--first N] [--churn|--histories]" >&2; exit 2 ;;
@@ -23,5 +23,5 @@ status=0
 FIRST_SEED=$first SEEDS=$((first + seeds - 1)) RUST_BACKTRACE=0 \
     cargo test --quiet --test sim -- "${tests[@]}" --include-ignored --nocapture >"$out" 2>&1 || status=$?
 grep -aoE '(seed [0-9]+ fails|replay): .*' "$out" || true
-{ grep -aoE '^([0-9]+ seeds|of these: .*)$' "$out" || tail -20 "$out"; }
+{ grep -aoE '([0-9]+ seeds|of these: .*)$' "$out" || tail -20 "$out"; }
 exit $status
