@@ -4,13 +4,15 @@ use std::collections::BTreeSet;
 
 use serde_json::Value;
 
-const PAGE: &str = include_str!("../../../docs/reference.md");
+/// Path of the page. `cargo package` builds this package without the page, so the tests read it when they run.
+const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md");
 
 /// Returns the rows of the table under a heading, without its title row and without backticks. A first cell that lists
 /// several names gives one row for each.
 #[track_caller]
 pub fn table(heading: &str) -> Vec<Vec<String>> {
-    let lines = PAGE.lines().skip_while(|line| line.trim_start_matches('#').trim() != heading).skip(1);
+    let page = std::fs::read_to_string(PAGE).expect("the page is there");
+    let lines = page.lines().skip_while(|line| line.trim_start_matches('#').trim() != heading).skip(1);
     let lines = lines.take_while(|line| !line.starts_with('#')).filter(|line| line.starts_with('|')).skip(2);
     let mut rows = Vec::new();
     for line in lines {
