@@ -109,6 +109,7 @@ pub mod ids;
 // Public in the first release, and not meant to be: programs that use them keep compiling.
 #[doc(hidden)]
 pub mod limits;
+mod problems;
 #[doc(hidden)]
 pub mod stats;
 

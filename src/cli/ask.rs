@@ -22,7 +22,7 @@ use super::members::write_level;
 use super::output::{bytes, count, print};
 use super::secret;
 use crate::daemon::{
-    ChangeBody, ChangeReport, Loaded, Problem, SegmentRow, SegmentRows, StatusReport, TransferBody,
+    ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport, TransferBody,
 };
 
 /// Time to wait for an answer. For a change, the change's own timeout is added, because the node reads the files first.
@@ -143,7 +143,7 @@ impl Endpoint {
         if status == 200 {
             return body.read_json().map_err(unreachable);
         }
-        let problem: Problem = body.read_json().map_err(unreachable)?;
+        let problem: ErrorBody = body.read_json().map_err(unreachable)?;
         Err(Trouble { status: Some(status), message: problem.error })
     }
 
@@ -270,7 +270,7 @@ pub(crate) fn status(asked: &args::Status, output: Output, all: bool) -> Result<
 }
 
 fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Result<()> {
-    let StatusReport { status, level, heard, health, warnings, access, .. } = report;
+    let StatusReport { status, level, heard, health, warnings, problems, access, .. } = report;
     writeln!(out, "node {} at {} of cluster {}", status.node, status.address, status.cluster)?;
     if all {
         level.as_ref().map_or(Ok(()), |level| write_level(out, level))?;
@@ -278,6 +278,7 @@ fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Re
     writeln!(out, "{}", if status.ready { "ready" } else { "not ready" })?;
     status.not_ready.iter().try_for_each(|line| writeln!(out, "  {line}"))?;
     warnings.iter().try_for_each(|line| writeln!(out, "warning: {line}"))?;
+    problems.iter().try_for_each(|problem| writeln!(out, "problem: {problem}"))?;
     for plain in &access.plain {
         let (way, node) = (if plain.dialled { "to" } else { "from" }, plain.node.unwrap_or_default());
         writeln!(out, "connection without TLS: {way} node {node}, {}", plain.address)?;

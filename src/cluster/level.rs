@@ -34,7 +34,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(8);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(8);
+    pub const READ: Self = Self(9);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.

@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
     self, AccessStatus, ClusterLevel, Engine, HeardStatus, LevelError, MemberError, MemberStatus, NodeStatus,
-    ShardHealth, ShardTails, SyncError, Synced, block_on,
+    Problem, ShardHealth, ShardTails, SyncError, Synced, block_on,
 };
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -52,6 +52,9 @@ pub(crate) struct StatusReport {
     /// Warnings for the operator. A node with warnings can still be ready. Empty if an older node answers.
     #[serde(default)]
     pub(crate) warnings: Vec<String>,
+    /// Problems of the node. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) problems: Vec<Problem>,
     /// Encryption of the connections. Empty if an older node answers.
     #[serde(default)]
     pub(crate) access: AccessStatus,
@@ -160,7 +163,7 @@ pub(crate) struct TransferBody {
 
 /// Answer to a failed request.
 #[derive(Serialize, Deserialize, Debug)]
-pub(crate) struct Problem {
+pub(crate) struct ErrorBody {
     pub(crate) error: String,
 }
 
@@ -205,15 +208,15 @@ fn answer(
 ) -> Answer {
     let request = match request {
         Ok(request) => request,
-        Err((code, error)) => return Answer::json(code, json(Problem { error })),
+        Err((code, error)) => return Answer::json(code, json(ErrorBody { error })),
     };
     let allow = methods(request.target().split('?').next().unwrap_or_default());
     if allow.is_some_and(|allow| !allow.split(", ").any(|method| method == request.method())) {
         let error = format!("this path has {}", allow.unwrap_or_default());
-        return Answer { allow, ..Answer::json(405, json(Problem { error })) };
+        return Answer { allow, ..Answer::json(405, json(ErrorBody { error })) };
     }
     route(engine, access, views, request)
-        .unwrap_or_else(|(code, error)| Answer::json(code, json(Problem { error })))
+        .unwrap_or_else(|(code, error)| Answer::json(code, json(ErrorBody { error })))
 }
 
 /// Returns the methods of a path, or `None` if the path does not exist.
@@ -269,7 +272,19 @@ fn route(
             let (health, level) = (health::all(engine)?, Some(level));
             let access = block_on(engine.access_status()).map_err(stopped)?;
             let growing = tails::all(engine)?;
-            Ok(json(StatusReport { status, level, heard, health, warnings, access, growing, build, disk }))
+            let problems = engine.problems();
+            Ok(json(StatusReport {
+                status,
+                level,
+                heard,
+                health,
+                warnings,
+                problems,
+                access,
+                growing,
+                build,
+                disk,
+            }))
         }
         ("GET", "/v1/members") => members(engine),
         ("GET", "/v1/placement") => placement::show(engine).map(json),

@@ -12,7 +12,7 @@ use ringway::engine::{Engine, EngineRequest, NoAnswer};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::admin::{Problem, json, parse, unescape};
+use super::admin::{ErrorBody, json, parse, unescape};
 use super::content;
 use super::health;
 use super::http::{Answer, Refusal};
@@ -133,7 +133,7 @@ fn segments(engine: &Engine, query: &str) -> Result<String, Refusal> {
 
 /// Returns the bytes of an answer for another node: the status, and the content.
 fn encoded(answer: Result<Answer, Refusal>) -> Vec<u8> {
-    let answer = answer.unwrap_or_else(|(code, error)| Answer::json(code, json(Problem { error })));
+    let answer = answer.unwrap_or_else(|(code, error)| Answer::json(code, json(ErrorBody { error })));
     [&answer.code.to_be_bytes()[..], answer.text.as_bytes(), &answer.bytes].concat()
 }
 
@@ -145,7 +145,7 @@ fn answer_of(target: &str, mut bytes: Vec<u8>) -> Result<Answer, Refusal> {
     };
     bytes.drain(..2);
     if code != 200 {
-        let problem: Result<Problem, _> = serde_json::from_slice(&bytes);
+        let problem: Result<ErrorBody, _> = serde_json::from_slice(&bytes);
         return Err((code, problem.map_or_else(|error| error.to_string(), |problem| problem.error)));
     }
     let is_content = matches!(target, "/v1/content" | "/v1/tail");

@@ -45,7 +45,7 @@ pub(crate) mod watch;
 
 pub(crate) use address::{Address, AddressError};
 pub(crate) use admin::{
-    Admin, LevelBody, LevelReport, MemberBody, MemberRole, MembersReport, Problem, StatusReport, SyncBody,
+    Admin, ErrorBody, LevelBody, LevelReport, MemberBody, MemberRole, MembersReport, StatusReport, SyncBody,
     SyncReport, TransferBody,
 };
 pub(crate) use admin_access::{AdminAccess, AdminRules, ReloadReport};

@@ -4,14 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 
 use ringway::engine::{
-    AccessStatus, ClusterLevel, ClusterReport, HeardStatus, NodeStatus, PlacementReport, ScrubReport,
-    SegmentPage, ShardHealth, ShardTails,
+    AccessStatus, ClusterLevel, ClusterReport, HeardStatus, NodeStatus, PlacementReport, Problem,
+    ScrubReport, SegmentPage, ShardHealth, ShardTails,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
 use super::admin::{
-    Disk, LevelBody, LevelReport, MemberBody, MemberRole, Problem, SyncBody, SyncReport, TransferBody,
+    Disk, ErrorBody, LevelBody, LevelReport, MemberBody, MemberRole, SyncBody, SyncReport, TransferBody,
 };
 use super::admin_access::ReloadReport;
 use super::change::{ChangeBody, ChangeReport};
@@ -190,7 +190,7 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/sync", fields_of::<SyncReport>()))
         .chain(under("POST /v1/view", fields_of::<ViewPage>()))
         .chain(under("POST /v1/tail", fields_of::<TailHead>()))
-        .chain(under("every failure", fields_of::<Problem>()))
+        .chain(under("every failure", fields_of::<ErrorBody>()))
         .chain(under("GET /v1/log", fields_of::<LogReport>()))
         .chain(under("GET /v1/segments", fields_of::<SegmentPage>()))
         .chain(["GET /v1/segments | segments[].verified | number or null".to_owned()]);
@@ -203,6 +203,7 @@ fn the_page_has_every_field_of_a_status() {
     let health = fields_of::<ShardHealth>().into_iter().map(|line| format!("health[].{line}"));
     let access = fields_of::<AccessStatus>().into_iter().map(|line| format!("access.{line}"));
     let growing = fields_of::<ShardTails>().into_iter().map(|line| format!("growing.{line}"));
+    let problems = fields_of::<Problem>().into_iter().map(|line| format!("problems[].{line}"));
     let warnings = ["warnings[] | string", "build | string", "disk.free | number", "disk.total | number"];
     let level = fields_of::<ClusterLevel>().into_iter().map(|line| format!("level.{line}"));
     same(
@@ -215,6 +216,7 @@ fn the_page_has_every_field_of_a_status() {
             .chain(health)
             .chain(access)
             .chain(growing)
+            .chain(problems)
             .chain(warnings.map(str::to_owned))
             .collect(),
     );

@@ -15,6 +15,7 @@ use crate::cluster::HealthRules;
 use crate::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TlsMode, TransferConfig};
 use crate::ids::{ClusterId, Nanos, NodeId, ShardId};
 use crate::limits::{CHUNK_BYTES, MAILBOX_MESSAGES_MAX, RING_ENTRIES, SCRUB_PERIOD, SLEEP_AFTER};
+use crate::problems::Problems;
 use crate::raft::NodeSigns;
 use crate::shard::{OwnData, OwnDataHook};
 use crate::transfer::{Limits, Resolver};
@@ -270,7 +271,7 @@ impl Builder {
     /// # Errors
     /// The first problem that was found. Nothing runs in that case.
     pub fn open(self) -> Result<Engine, OpenError> {
-        let Prepared { config, senders, duties, cores } = self.prepare()?;
+        let Prepared { config, senders, duties, problems, cores } = self.prepare()?;
         let (mut threads, mut first) = (Vec::new(), None);
         for (parts, mail) in cores {
             // The cores start one after the other: the first one creates the root's identity, and the others read it.
@@ -280,7 +281,7 @@ impl Builder {
         }
         let Opened { identity, address } = first.expect("a node has at least one core");
         let address = address.unwrap_or(config.listen);
-        Ok(Engine::new(config, identity, address, (senders, duties), Hosts::Pinned(threads)))
+        Ok(Engine::new(config, identity, address, (senders, duties, problems), Hosts::Pinned(threads)))
     }
 
     /// Checks the configuration and the secret, creates the directories, and returns the arguments of each core.
@@ -309,6 +310,7 @@ impl Builder {
         let gate = WriteScheduler::new();
         let limits = Limits::new(&config.transfer.rates, config.shards);
         let signs = Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER));
+        let problems = Problems::default();
         let parts = |index: usize| CoreParts {
             config: Arc::clone(&config),
             index: u16::try_from(index).expect("bounded by the configuration"),
@@ -324,11 +326,12 @@ impl Builder {
             may_have_engine: self.may_have_engine,
             duties: Arc::clone(&duties),
             signs: Arc::clone(&signs),
+            problems: problems.clone(),
             cores: senders.clone(),
             host: HOST_PINNED,
         };
         let cores = receivers.into_iter().enumerate().map(|(index, mail)| (parts(index), mail)).collect();
-        Ok(Prepared { config: Arc::clone(&config), senders: senders.clone(), duties, cores })
+        Ok(Prepared { config: Arc::clone(&config), senders: senders.clone(), duties, problems, cores })
     }
 }
 
@@ -336,6 +339,7 @@ impl Builder {
 pub(super) struct Prepared {
     pub(super) config: Arc<NodeConfig>,
     pub(super) senders: Vec<MailSender<Request>>,
+    pub(super) problems: Problems,
     pub(super) duties: Arc<DutyBoard>,
     /// Arguments and mailbox of each core, in the order of the cores.
     pub(super) cores: Vec<(CoreParts, MailReceiver<Request>)>,

@@ -10,6 +10,7 @@ use std::time::Duration;
 use crate::config::NodeConfig;
 use crate::ids::Nanos;
 use crate::limits::GUEST_SLICE_DEFAULT;
+use crate::problems::Problems;
 use crate::uring::{Guest, Hosting, MailReceiver, MailSender, Priority};
 
 use super::builder::{Builder, Prepared, core_of};
@@ -101,6 +102,7 @@ struct StartOrder {
     config: Arc<NodeConfig>,
     senders: Vec<MailSender<Request>>,
     duties: Arc<DutyBoard>,
+    problems: Problems,
     leave: StopOnDrop,
     first: Option<Opened>,
     engine: Replier<Result<Engine, OpenError>>,
@@ -120,7 +122,7 @@ impl Builder {
 
 /// Gives each core its arguments, and passes the baton to the first one.
 fn guests(prepared: Prepared) -> GuestNode {
-    let Prepared { config, senders, duties, cores } = prepared;
+    let Prepared { config, senders, duties, problems, cores } = prepared;
     let sign = StopSignal::default();
     let (engine, waiting) = reply();
     let (first, mut turn) = reply();
@@ -128,6 +130,7 @@ fn guests(prepared: Prepared) -> GuestNode {
         config,
         senders,
         duties,
+        problems,
         leave: StopOnDrop(sign.clone()),
         first: None,
         engine,
@@ -242,10 +245,16 @@ impl StartOrder {
     }
 
     fn finish(self) {
-        let Self { config, senders, duties, leave, first, engine } = self;
+        let Self { config, senders, duties, problems, leave, first, engine } = self;
         let Opened { identity, address } = first.expect("a core has just been opened");
         let address = address.unwrap_or(config.listen);
-        engine.answer(Ok(Engine::new(config, identity, address, (senders, duties), Hosts::Guests(leave))));
+        engine.answer(Ok(Engine::new(
+            config,
+            identity,
+            address,
+            (senders, duties, problems),
+            Hosts::Guests(leave),
+        )));
     }
 }
 

@@ -9,6 +9,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use crate::config::{NodeConfig, Rates};
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::limits::{BOOTSTRAP_TIMEOUT, OPEN_ATTEMPTS_MAX};
+use crate::problems::{Problem, ProblemReporter, Problems};
 use crate::shard::Pin;
 use crate::uring::{MailSender, Pinned, SendError, block_on};
 
@@ -41,6 +42,7 @@ struct Shared {
     address: std::net::SocketAddr,
     cores: Vec<MailSender<Request>>,
     duties: Arc<DutyBoard>,
+    problems: Problems,
     hosts: Mutex<Option<Hosts>>,
 }
 
@@ -106,10 +108,18 @@ impl Engine {
         config: Arc<NodeConfig>,
         identity: identity::Identity,
         address: std::net::SocketAddr,
-        (cores, duties): (Vec<MailSender<Request>>, Arc<DutyBoard>),
+        (cores, duties, problems): (Vec<MailSender<Request>>, Arc<DutyBoard>, Problems),
         hosts: Hosts,
     ) -> Self {
-        Self(Arc::new(Shared { config, identity, address, cores, duties, hosts: Mutex::new(Some(hosts)) }))
+        Self(Arc::new(Shared {
+            config,
+            identity,
+            address,
+            cores,
+            duties,
+            problems,
+            hosts: Mutex::new(Some(hosts)),
+        }))
     }
 
     /// Returns the node's configuration.
@@ -217,6 +227,18 @@ impl Engine {
             warnings.extend(reply.await?);
         }
         Ok(warnings)
+    }
+
+    /// Returns everything that waits, is skipped or was given up on this node. The node may be ready all the same.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        self.0.problems.list()
+    }
+
+    /// Returns a handle by which the embedding program adds problems of its own to the node's list.
+    #[must_use]
+    pub fn problem_reporter(&self) -> ProblemReporter {
+        self.0.problems.reporter()
     }
 
     /// Suggests another address of a member, such as one that its host name has now. The node tries it if the member

@@ -8,6 +8,7 @@ use std::sync::{Arc, Weak};
 
 use crate::ids::{Incarnation, LogIndex, NodeId, SegmentId, ShardId};
 use crate::manifest::{Entry, State};
+use crate::problems::Problems;
 use crate::raft::Group;
 use crate::segment::{RelativePath, Store, Want};
 use crate::stats::CheckpointStats;
@@ -42,6 +43,7 @@ pub(super) struct Inner {
     pub(super) group: OnceCell<Group<State>>,
     pub(super) journal: Dir,
     pub(super) gate: WriteScheduler,
+    pub(super) problems: Problems,
     pub(super) proposals: Proposals,
     pub(super) replication: Replication,
     pub(super) queue: ChangeQueue,
@@ -91,6 +93,12 @@ impl Shard {
     #[must_use]
     pub fn store(&self) -> &Rc<Store> {
         &self.0.store
+    }
+
+    /// Returns the problems of the node.
+    #[must_use]
+    pub fn problems(&self) -> &Problems {
+        &self.0.problems
     }
 
     /// Waits for the next change of watermarks, announcements, roles or events.

@@ -43,7 +43,7 @@ impl Shard {
     /// The event files cannot be read or written, or the pins cannot be listed.
     pub async fn open(parts: ShardParts) -> Result<Self, StartError> {
         let ShardParts { id, node, incarnation, store, transport, addresses, desk, .. } = parts;
-        let ShardParts { journal, gate, derive_page, health, .. } = parts;
+        let ShardParts { journal, gate, derive_page, health, problems, .. } = parts;
         let ShardParts { delete_grace, spread, helpers, neighbours, resolver, pacer, serving, .. } = parts;
         let neighbours = Cell::new(neighbours);
         let options =
@@ -68,6 +68,7 @@ impl Shard {
             group: OnceCell::new(),
             journal,
             gate,
+            problems,
             proposals: Proposals::new(),
             replication: Replication::new(derive_page, options),
             queue: ChangeQueue::default(),

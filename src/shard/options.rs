@@ -9,6 +9,7 @@ use std::rc::Rc;
 use crate::config::Spread;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, ShardId};
 use crate::journal::{QueueFileError, SessionFileError};
+use crate::problems::Problems;
 use crate::segment::{DiskError, Store};
 use crate::transfer::{Helpers, LocalShards, Pacer, Resolver, ServeLimiter, Unavailable};
 use crate::transport::Transport;
@@ -57,6 +58,8 @@ pub struct ShardParts {
     pub health: HealthOptions,
     /// Number of manifest entries that one turn compares with the inventory.
     pub derive_page: usize,
+    /// Problems of the node.
+    pub problems: Problems,
 }
 
 /// Reason why a shard could not begin to work.

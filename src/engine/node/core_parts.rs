@@ -8,6 +8,7 @@ use crate::config::{CONGESTION_AUTO, NodeConfig, RaftConfig};
 use crate::digest::Kernel;
 use crate::ids::Nanos;
 use crate::limits::{CORE_GROUPS_UNSTRETCHED, CORE_HEARTBEAT_GAP, LOG_ENTRIES_KEPT};
+use crate::problems::Problems;
 use crate::raft::{GroupConfig, NodeSigns, Resolve};
 use crate::shard::{Addresses, OwnDataHook};
 use crate::transfer::{Limits, Resolver};
@@ -44,6 +45,8 @@ pub(crate) struct CoreParts {
     pub(crate) duties: Arc<DutyBoard>,
     /// Signs of life that stand for the heartbeats of sleeping groups, shared by all cores.
     pub(crate) signs: Arc<NodeSigns>,
+    /// Problems of the node, shared by all cores.
+    pub(crate) problems: Problems,
     pub(crate) cores: Vec<MailSender<Request>>,
     /// Name in `status` of the host that runs the core.
     pub(crate) host: &'static str,

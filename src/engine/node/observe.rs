@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::ids::{GroupId, Incarnation, Nanos, NodeId, ShardId};
+use crate::problems::ProblemChange;
 use crate::raft::{Group, GroupRole, Machine, MemberState};
 use crate::shard::Shard;
 use crate::uring::{Core, sleep};
@@ -55,10 +56,22 @@ pub(in crate::engine) async fn observe(node: Rc<CoreNode>) {
             observer.look_at_group(&node, seat.group(), now);
             look_at_members(&node, now);
             look_at_access(&node, &mut observer.access, now).await;
+            node.parts.problems.observe(now).iter().for_each(log);
         }
         for shard in node.shards.values() {
             observer.look_at_group(&node, shard.group(), now);
             observer.look_at_shard(&shard, now);
+        }
+    }
+}
+
+fn log(change: &ProblemChange) {
+    match change {
+        ProblemChange::Began(problem) => tracing::warn!(kind = %problem.kind, "problem: {problem}"),
+        ProblemChange::Ended(problem) => {
+            let mut ended = problem.clone();
+            ended.remedy.clear();
+            tracing::warn!(kind = %problem.kind, seconds = problem.seconds, "problem ended: {ended}");
         }
     }
 }

@@ -284,6 +284,7 @@ async fn open_shard(
             own_data: parts.own_data.clone(),
         },
         derive_page: hooks.derive_page(),
+        problems: parts.problems.clone(),
     });
     let shard = opened.await.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
     let options = GroupOptions {

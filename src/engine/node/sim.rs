@@ -10,6 +10,7 @@ use crate::config::NodeConfig;
 use crate::digest::Kernel;
 use crate::ids::{GroupId, Incarnation, Nanos};
 use crate::limits::{MAILBOX_MESSAGES_MAX, SCRUB_PERIOD};
+use crate::problems::Problems;
 use crate::raft::{Group, NodeSigns};
 use crate::shard::Shard;
 use crate::transfer::Limits;
@@ -46,6 +47,7 @@ pub struct Opening {
     hooks: Hooks,
     duties: Arc<DutyBoard>,
     signs: Arc<NodeSigns>,
+    problems: Problems,
     next: u16,
 }
 
@@ -78,6 +80,7 @@ impl Opening {
             hooks: Hooks { watch: Some(watch) },
             duties: Arc::new(DutyBoard::simulated()),
             signs: Arc::new(signs),
+            problems: Problems::default(),
             next: 0,
         })
     }
@@ -100,6 +103,7 @@ impl Opening {
             may_have_engine: true,
             duties: Arc::clone(&self.duties),
             signs: Arc::clone(&self.signs),
+            problems: self.problems.clone(),
             kernel: self.kernel,
             cores: self.senders.clone(),
             host: "simulator",
@@ -122,7 +126,13 @@ impl Opening {
     pub fn engine(self, first: Opened) -> Engine {
         let Opened { identity, address } = first;
         let address = address.unwrap_or(self.config.listen);
-        Engine::new(self.config, identity, address, (self.senders, self.duties), Hosts::Pinned(Vec::new()))
+        Engine::new(
+            self.config,
+            identity,
+            address,
+            (self.senders, self.duties, self.problems),
+            Hosts::Pinned(Vec::new()),
+        )
     }
 }
 

@@ -1,0 +1,96 @@
+//! Kinds of problems, with their names in JSON and metrics.
+
+use std::fmt;
+
+use crate::ids::Nanos;
+
+/// Declares each kind with its name, and the seconds for which a problem of that kind lasts before it is shown.
+macro_rules! kinds {
+    ($($(#[$doc:meta])* $variant:ident = $name:literal after $seconds:literal,)*) => {
+        /// Kind of a [`Problem`](super::Problem). Later versions add kinds.
+        #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
+        #[non_exhaustive]
+        pub enum ProblemKind {
+            $($(#[$doc])* $variant,)*
+        }
+
+        impl ProblemKind {
+            /// Every kind that this version knows.
+            pub const ALL: &[Self] = &[$(Self::$variant,)*];
+
+            /// Returns the name in JSON, metrics and the log, such as `file_lost`.
+            #[must_use]
+            pub fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => $name,)*
+                }
+            }
+
+            /// Returns the time for which a problem of this kind lasts before it is shown.
+            pub(crate) fn patience(self) -> Nanos {
+                Nanos::from_secs(match self {
+                    $(Self::$variant => $seconds,)*
+                })
+            }
+        }
+    };
+}
+
+kinds! {
+    /// A group has no leader.
+    NoLeader = "no_leader" after 0,
+    /// A member does not answer.
+    MemberLost = "member_lost" after 0,
+    /// No node that answers has the content of a file.
+    FileLost = "file_lost" after 0,
+    /// No node has served a file yet, although one may have it.
+    FileUnavailable = "file_unavailable" after 10,
+    /// A file cannot be written under its path on this node.
+    FileBlocked = "file_blocked" after 3,
+    /// A file on this node is damaged, and not repaired yet.
+    FileDamaged = "file_damaged" after 3,
+    /// This node keeps a copy that it should give up, because the other nodes lack some of its files.
+    CopyKept = "copy_kept" after 5,
+    /// A change of voters waits for a growing file.
+    GrowingFileBehind = "growing_file_behind" after 5,
+    /// A large part of a watched directory has vanished, and the deletions wait for a confirmation.
+    DeletionsHeld = "deletions_held" after 0,
+    /// Files of a watched directory are not registered.
+    NotRegistered = "not_registered" after 5,
+    /// The trash cannot keep what the node deletes.
+    TrashFailing = "trash_failing" after 0,
+    /// Traffic is plain although certificates are configured.
+    TlsUnused = "tls_unused" after 0,
+    /// Lines of the log are dropped, because its reader does not take them.
+    LogStalled = "log_stalled" after 0,
+    /// A problem of the embedding program, or one of a kind that only a later version knows.
+    Other = "other" after 0,
+}
+
+impl ProblemKind {
+    /// Returns the kind with this name. An unknown name gives [`Other`](Self::Other).
+    #[must_use]
+    pub fn named(name: &str) -> Self {
+        Self::ALL.iter().copied().find(|kind| kind.name() == name).unwrap_or(Self::Other)
+    }
+}
+
+impl fmt::Display for ProblemKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.name())
+    }
+}
+
+#[cfg(feature = "serde")]
+impl serde::Serialize for ProblemKind {
+    fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
+        serializer.serialize_str(self.name())
+    }
+}
+
+#[cfg(feature = "serde")]
+impl<'de> serde::Deserialize<'de> for ProblemKind {
+    fn deserialize<D: serde::Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
+        String::deserialize(deserializer).map(|name| Self::named(&name))
+    }
+}

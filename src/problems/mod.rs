@@ -1,0 +1,14 @@
+//! Problems of a node: everything that waits, is skipped or was given up, with what helps (decision D31).
+//!
+//! A node has one list, [`Problems`]. Each part that can get stuck holds a [`ProblemReporter`], and sets its present
+//! problems there. The list dates them, logs their beginning and their end, and hides those that pass soon.
+
+mod kind;
+mod list;
+mod problem;
+#[cfg(test)]
+mod tests;
+
+pub use kind::ProblemKind;
+pub use list::{ProblemChange, ProblemReporter, Problems};
+pub use problem::Problem;

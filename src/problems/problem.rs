@@ -1,0 +1,76 @@
+//! One problem, as a plain value.
+
+use std::fmt::{self, Write};
+
+use crate::ids::{NodeId, ShardId};
+
+use super::kind::ProblemKind;
+
+/// Something that waits, is skipped or was given up on a node. Kind, shard, node and path identify the problem.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct Problem {
+    /// Kind of the problem.
+    pub kind: ProblemKind,
+    /// Shard that has the problem, if only one has it.
+    pub shard: Option<u32>,
+    /// Other node that the problem is about.
+    pub node: Option<u64>,
+    /// File that the problem is about. The path of a segment is relative to its shard's directory.
+    pub path: Option<String>,
+    /// Description of what is wrong.
+    pub message: String,
+    /// Advice on what helps.
+    pub remedy: String,
+    /// Time for which the node has seen the problem, in seconds.
+    pub seconds: u64,
+    /// Number of problems that this one stands for. It is above 1 for the rest of a long list.
+    pub count: u64,
+}
+
+impl Problem {
+    /// Returns a problem of the whole node. The texts need not repeat the shard, node or path.
+    #[must_use]
+    pub fn new(kind: ProblemKind, message: impl Into<String>, remedy: impl Into<String>) -> Self {
+        let (message, remedy) = (message.into(), remedy.into());
+        Self { kind, shard: None, node: None, path: None, message, remedy, seconds: 0, count: 1 }
+    }
+
+    /// Names the shard that has the problem.
+    #[must_use]
+    pub fn in_shard(self, shard: ShardId) -> Self {
+        Self { shard: Some(shard.0), ..self }
+    }
+
+    /// Names the other node that the problem is about.
+    #[must_use]
+    pub fn of_node(self, node: NodeId) -> Self {
+        Self { node: Some(node.0), ..self }
+    }
+
+    /// Names the file that the problem is about.
+    #[must_use]
+    pub fn at_path(self, path: impl Into<String>) -> Self {
+        Self { path: Some(path.into()), ..self }
+    }
+}
+
+/// Shows the problem on one line. Control characters are escaped, as the texts may come from a file's name or a peer.
+impl fmt::Display for Problem {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let shard = self.shard.map(|shard| format!("shard {shard}"));
+        let node = self.node.map(|node| format!("node {node}"));
+        let path = self.path.as_ref().map(|path| format!("{path:?}"));
+        let place = [shard, node, path].into_iter().flatten().collect::<Vec<_>>().join(", ");
+        let after_place = if place.is_empty() { "" } else { ": " };
+        let before_remedy = if self.remedy.is_empty() { "" } else { "; " };
+        for letter in format!("{place}{after_place}{}{before_remedy}{}", self.message, self.remedy).chars() {
+            match letter.is_control() {
+                true => write!(f, "{}", letter.escape_default())?,
+                false => f.write_char(letter)?,
+            }
+        }
+        Ok(())
+    }
+}
