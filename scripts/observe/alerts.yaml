@@ -17,6 +17,20 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} is not ready"
           description: "`ringway status` tells why. Catching up after a start may take as long as its data takes."
+      - alert: RingwayProblem
+        expr: ringway_problems > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has {{ $value }} problems of the kind {{ $labels.kind }}"
+          description: "`ringway status` names them, and says what helps."
+      - alert: RingwayFileLost
+        expr: ringway_problems{kind="file_lost"} > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} finds {{ $value }} files on no node"
+          description: "`ringway status` names them. Start the node that had them, or restore them from a backup."
       - alert: RingwayNoLeader
         expr: ringway_group_leader_known == 0
         for: 1m

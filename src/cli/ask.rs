@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
-    ConnectionStatus, CountStatus, MemberStatus, NodeStatus, Sent, ShardHealth, ShardStatus,
+    ConnectionStatus, CountStatus, MemberStatus, NodeStatus, Problem, Sent, ShardHealth, ShardStatus,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -277,8 +277,9 @@ fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Re
     }
     writeln!(out, "{}", if status.ready { "ready" } else { "not ready" })?;
     status.not_ready.iter().try_for_each(|line| writeln!(out, "  {line}"))?;
-    warnings.iter().try_for_each(|line| writeln!(out, "warning: {line}"))?;
-    problems.iter().try_for_each(|problem| writeln!(out, "problem: {problem}"))?;
+    let is_problem = |line: &&String| problems.iter().any(|problem| line.contains(&problem.message));
+    warnings.iter().filter(|line| !is_problem(line)).try_for_each(|line| writeln!(out, "warning: {line}"))?;
+    Problem::lines(problems).iter().try_for_each(|line| writeln!(out, "problem: {line}"))?;
     for plain in &access.plain {
         let (way, node) = (if plain.dialled { "to" } else { "from" }, plain.node.unwrap_or_default());
         writeln!(out, "connection without TLS: {way} node {node}, {}", plain.address)?;

@@ -15,6 +15,7 @@ use super::confirm::confirm;
 use super::exit::{Exit, Failure};
 use super::members::remove_member;
 use super::output::{bytes, count, print};
+use super::problems::write_problems;
 use super::{placement, secret};
 use crate::daemon::{ChangeReport, CompactBody, DutyBody};
 
@@ -101,7 +102,8 @@ fn write_report(out: &mut dyn Write, report: &ClusterReport) -> io::Result<()> {
         writeln!(out, "{}", line.trim_end())?;
     }
     report.leases.iter().filter(|lease| lease.mode != "off").try_for_each(|lease| write_lease(out, lease))?;
-    report.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))
+    report.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
+    write_problems(out, report)
 }
 
 fn row(member: &ClusterMember) -> [String; 9] {

@@ -48,6 +48,7 @@ mod members;
 mod node;
 mod output;
 mod placement;
+mod problems;
 mod progress_bar;
 mod recover;
 #[cfg(test)]

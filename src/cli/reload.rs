@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, block_on};
+use ringway::engine::{Engine, Problem, ProblemKind, ProblemReporter, block_on};
 
 use super::access::{self, ReadAccess};
 use super::args::Output;
@@ -28,6 +28,10 @@ pub(super) struct Running {
     /// Configuration with which the node was opened.
     opened: Values,
     state: Mutex<State>,
+    /// Reporter of a configuration that could not be taken up.
+    refused: ProblemReporter,
+    /// Reporter of a renewed certificate that could not be taken up.
+    refused_certificate: ProblemReporter,
 }
 
 struct State {
@@ -61,7 +65,8 @@ impl Running {
     ) -> Self {
         let (stamp, looked) = (stamp(files.as_ref()), Instant::now());
         let state = Mutex::new(State { values: values.clone(), read, files, stamp, looked });
-        Self { config: config.to_owned(), engine, admin, opened: values, state }
+        let (refused, refused_certificate) = (engine.problem_reporter(), engine.problem_reporter());
+        Self { config: config.to_owned(), engine, admin, opened: values, state, refused, refused_certificate }
     }
 
     pub(super) fn engine(&self) -> &Engine {
@@ -70,6 +75,29 @@ impl Running {
 
     /// Reads the configuration and all files that it names again. Nothing changes if one of them cannot be used.
     pub(super) fn reload(&self) -> Result<ReloadReport, String> {
+        let reloaded = self.read_again();
+        let problem = |what, remedy| {
+            Problem::new(ProblemKind::ConfigNotInForce, what, remedy)
+                .at_path(self.config.display().to_string())
+        };
+        if reloaded.is_ok() {
+            self.refused_certificate.clear();
+        }
+        self.refused.set(match &reloaded {
+            Ok(report) if report.needs_restart.is_empty() => None,
+            Ok(report) => Some(problem(
+                format!("these keys have changed: {}", report.needs_restart.join(", ")),
+                "restart the node",
+            )),
+            Err(why) => Some(problem(
+                format!("the configuration was not read again, and nothing was changed: {why}"),
+                "correct it, and run `ringway reload`",
+            )),
+        });
+        reloaded
+    }
+
+    fn read_again(&self) -> Result<ReloadReport, String> {
         let loaded = daemon::load(&self.config).map_err(|error| error.to_string())?;
         let read = access::read(&loaded).map_err(|failure| failure.message)?;
         let access = read.access().map_err(|failure| failure.message)?;
@@ -122,10 +150,12 @@ impl Running {
         }
         state.stamp = now;
         drop(state);
-        match self.reload_certificates() {
-            Ok(()) => tracing::info!("the node uses its new certificate"),
-            Err(why) => tracing::warn!("the new certificate cannot be used, and the old one stays: {why}"),
-        }
+        let renewed =
+            self.reload_certificates().inspect(|()| tracing::info!("the node uses its new certificate"));
+        self.refused_certificate.set(renewed.err().map(|why| {
+            let what = format!("the new certificate cannot be used, and the old one stays: {why}");
+            Problem::new(ProblemKind::ConfigNotInForce, what, "replace its files")
+        }));
     }
 
     /// Reads only the certificates again. Other changes of the configuration wait for a reload.

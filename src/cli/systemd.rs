@@ -4,7 +4,7 @@
 use std::io;
 use std::thread;
 
-use ringway::engine::Engine;
+use ringway::engine::{Engine, NoAnswer};
 use sd_notify::NotifyState;
 
 fn tell(state: NotifyState<'_>) {
@@ -20,8 +20,12 @@ pub(crate) fn started(engine: &Engine) -> io::Result<()> {
     let Some(limit) = sd_notify::watchdog_enabled() else { return Ok(()) };
     let engine = engine.clone();
     let watch = move || {
-        while engine.status().wait().is_ok() {
-            tell(NotifyState::Watchdog);
+        loop {
+            match engine.status().wait() {
+                Ok(_) => tell(NotifyState::Watchdog),
+                Err(NoAnswer::Busy) => {}
+                Err(NoAnswer::Stopped) => return,
+            }
             thread::sleep(limit / 3);
         }
     };

@@ -333,6 +333,7 @@ fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
         health: &health,
         access: &told,
         host: &host,
+        problems: &engine.problems(),
         tails: &tails::all(engine)?,
     }))
 }

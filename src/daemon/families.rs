@@ -4,6 +4,7 @@
 mod access;
 mod host;
 mod node;
+mod problems;
 mod shards;
 mod tails;
 
@@ -11,6 +12,6 @@ use super::metrics::Family;
 
 /// Returns all metrics, in the order of the output.
 pub(super) fn all() -> impl Iterator<Item = &'static Family> {
-    let first = node::FAMILIES.iter().chain(access::FAMILIES).chain(host::FAMILIES);
+    let first = node::FAMILIES.iter().chain(problems::FAMILIES).chain(access::FAMILIES).chain(host::FAMILIES);
     first.chain(shards::FAMILIES).chain(tails::FAMILIES)
 }

@@ -7,7 +7,7 @@ use std::fmt::{self, Display, Write};
 
 use ringway::engine::{
     AccessStatus, ClusterLevel, CoreStatus, CountStatus, GroupStatus, HeardStatus, HistogramStatus,
-    NodeStatus, PeerStatus, ShardHealth, ShardStatus, ShardTails,
+    NodeStatus, PeerStatus, Problem, ShardHealth, ShardStatus, ShardTails,
 };
 
 use super::admin::Disk;
@@ -25,6 +25,7 @@ pub(super) struct Sources<'a> {
     pub(super) access: &'a AccessStatus,
     pub(super) host: &'a HostFacts,
     pub(super) tails: &'a ShardTails,
+    pub(super) problems: &'a [Problem],
 }
 
 /// Facts about the node's host, and about the members that it hears.
@@ -74,6 +75,8 @@ pub(super) enum Read {
     Health(fn(&ShardHealth) -> Option<u64>),
     /// Samples about the level of the cluster.
     Level(fn(&ClusterLevel, &mut Samples<'_>)),
+    /// Samples about the node's problems.
+    Problems(fn(&[Problem], &mut Samples<'_>)),
     /// Samples about the host.
     Host(fn(&HostFacts, &mut Samples<'_>)),
     /// Samples about the encryption of connections.
@@ -114,7 +117,7 @@ impl Family {
     }
 
     fn write(&self, sources: &Sources<'_>, text: &mut String) {
-        let Sources { status, level, health, access, host, tails } = *sources;
+        let Sources { status, level, health, access, host, tails, problems } = *sources;
         let kind = match self.kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
@@ -163,6 +166,7 @@ impl Family {
             }
             Read::Level(write) => write(level, &mut out),
             Read::Access(write) => write(access, &mut out),
+            Read::Problems(write) => write(problems, &mut out),
             Read::Host(write) => write(host, &mut out),
             Read::Tails(write) => write(tails, &mut out),
         }

@@ -6,7 +6,7 @@ use std::io;
 use std::thread;
 use std::time::Duration;
 
-use ringway::engine::{Engine, NodeStatus};
+use ringway::engine::{Engine, NoAnswer, NodeStatus};
 use ringway::ids::NodeId;
 
 use super::address::Address;
@@ -21,8 +21,12 @@ pub(crate) fn follow(engine: Engine, names: BTreeMap<NodeId, Address>) -> io::Re
         return Ok(());
     }
     let look = move || {
-        while let Ok(status) = engine.status().wait() {
-            look_up(&engine, &status, &names);
+        loop {
+            match engine.status().wait() {
+                Ok(status) => look_up(&engine, &status, &names),
+                Err(NoAnswer::Busy) => {}
+                Err(NoAnswer::Stopped) => return,
+            }
             thread::sleep(LOOK_INTERVAL);
         }
     };

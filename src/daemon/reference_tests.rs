@@ -244,6 +244,7 @@ fn the_page_has_every_metric_with_its_labels() {
         health: &health,
         access: &access,
         host: &host,
+        problems: &[],
         tails: &sample::<ShardTails>(true),
     });
     let mut found = BTreeSet::new();

@@ -41,6 +41,36 @@ kinds! {
     NoLeader = "no_leader" after 0,
     /// A member does not answer.
     MemberLost = "member_lost" after 0,
+    /// The node is in no cluster yet.
+    NotFounded = "not_founded" after 30,
+    /// The cluster has removed the node, or has not added it.
+    NotAMember = "not_a_member" after 0,
+    /// The node is to vote, and does not yet.
+    NotVoting = "not_voting" after 60,
+    /// Members have another secret.
+    SecretsDiffer = "secrets_differ" after 0,
+    /// A member runs as before a recovery of the cluster, or goes on from another one.
+    OtherGeneration = "other_generation" after 0,
+    /// The node's certificate ends soon, or has ended.
+    CertificateEnds = "certificate_ends" after 0,
+    /// The node cannot use its configuration or a renewed certificate.
+    ConfigNotInForce = "config_not_in_force" after 0,
+    /// A lease is on, and no node holds it.
+    LeaseVacant = "lease_vacant" after 10,
+    /// The copies of a shard are not where the rules of placement want them.
+    PlacementWaits = "placement_waits" after 60,
+    /// The node lacks files that were committed a while ago.
+    ShardBehind = "shard_behind" after 60,
+    /// The manifest of another node differs from this node's.
+    ManifestDiffers = "manifest_differs" after 0,
+    /// A record that the node keeps for itself cannot be written.
+    RecordUnwritable = "record_unwritable" after 0,
+    /// The file system takes no more files of a shard.
+    TooManyFiles = "too_many_files" after 0,
+    /// A registered file has other content than was registered.
+    FileChanged = "file_changed" after 0,
+    /// The node cannot check a file, or the files of a shard.
+    FileUnchecked = "file_unchecked" after 0,
     /// No node that answers has the content of a file.
     FileLost = "file_lost" after 0,
     /// No node has served a file yet, although one may have it.

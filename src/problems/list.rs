@@ -131,7 +131,7 @@ impl ProblemReporter {
         }
         for mut rest in kinds.into_values().filter_map(|(_, rest)| rest) {
             rest.count += named.get(&key(&rest)).map_or(0, |alike: &Problem| alike.count);
-            rest.message = format!("{} more of this kind", rest.count);
+            rest.message = format!("{} more of the kind {}", rest.count, rest.kind);
             named.insert(key(&rest), rest);
         }
         match named.is_empty() {

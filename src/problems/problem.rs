@@ -1,5 +1,6 @@
 //! One problem, as a plain value.
 
+use std::collections::BTreeMap;
 use std::fmt::{self, Write};
 
 use crate::ids::{NodeId, ShardId};
@@ -37,6 +38,12 @@ impl Problem {
         Self { kind, shard: None, node: None, path: None, message, remedy, seconds: 0, count: 1 }
     }
 
+    /// Returns the problem that a record of the node cannot be written.
+    pub(crate) fn unwritable(record: &str, error: &dyn fmt::Display) -> Self {
+        let remedy = "check the disk of the data root and its free space";
+        Self::new(ProblemKind::RecordUnwritable, format!("{record} cannot be written: {error}"), remedy)
+    }
+
     /// Names the shard that has the problem.
     #[must_use]
     pub fn in_shard(self, shard: ShardId) -> Self {
@@ -53,6 +60,31 @@ impl Problem {
     #[must_use]
     pub fn at_path(self, path: impl Into<String>) -> Self {
         Self { path: Some(path.into()), ..self }
+    }
+
+    /// Returns lines for people. Problems that differ only in their shard share a line.
+    #[must_use]
+    pub fn lines(problems: &[Self]) -> Vec<String> {
+        let mut lines: Vec<(String, Vec<u32>, &Self)> = Vec::new();
+        let mut places = BTreeMap::new();
+        for problem in problems {
+            let text = Self { shard: None, ..problem.clone() }.to_string();
+            let key = (text.clone(), problem.shard.is_some());
+            let place = *places.entry(key).or_insert(lines.len());
+            if place == lines.len() {
+                lines.push((text, Vec::new(), problem));
+            }
+            lines[place].1.extend(problem.shard);
+        }
+        let line = |(text, shards, first): (String, Vec<u32>, &Self)| match shards.len() {
+            0 | 1 => first.to_string(),
+            _ => {
+                let shards: Vec<String> = shards.iter().map(ToString::to_string).collect();
+                let between = if first.node.is_some() || first.path.is_some() { "," } else { ":" };
+                format!("shards {}{between} {text}", shards.join(", "))
+            }
+        };
+        lines.into_iter().map(line).collect()
     }
 }
 

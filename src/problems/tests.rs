@@ -48,7 +48,7 @@ fn a_long_list_names_the_first_problems_and_counts_the_rest() {
     reporter.set((0..1000).map(|number| lost(&number.to_string())));
     let list = problems.list();
     assert_eq!((list.len(), list.iter().map(|problem| problem.count).sum::<u64>()), (NAMED_MAX + 1, 1000));
-    assert_eq!(list[0].to_string(), "shard 2: 900 more of this kind; restore it");
+    assert_eq!(list[0].to_string(), "shard 2: 900 more of the kind file_lost; restore it");
 }
 
 #[test]
@@ -56,6 +56,14 @@ fn a_problem_is_one_line_whatever_its_texts_are() {
     let problem =
         Problem::new(ProblemKind::Other, "a\nb\u{1b}[2J", "").of_node(NodeId(3)).at_path("x\n\u{202e}");
     assert_eq!(problem.to_string(), r#"node 3, "x\n\u{202e}": a\nb\u{1b}[2J"#);
+}
+
+#[test]
+fn problems_that_differ_only_in_their_shard_share_a_line() {
+    let leaderless =
+        |shard| Problem::new(ProblemKind::NoLeader, "no leader", "wait").in_shard(ShardId(shard));
+    let lines = Problem::lines(&[leaderless(0), lost("a"), leaderless(4)]);
+    assert_eq!(lines, ["shards 0, 4: no leader; wait", "shard 2, \"a\": no node has it; restore it"]);
 }
 
 #[test]

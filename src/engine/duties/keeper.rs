@@ -15,6 +15,7 @@ use std::sync::Arc;
 use crate::cluster::{ClusterState, CommandV5, LeaseKind, Level, ReplicaState};
 use crate::ids::{Incarnation, Nanos, NodeId, ShardId, UnixNanos};
 use crate::manifest::Right;
+use crate::problems::Problems;
 use crate::raft::{Group, GroupRole};
 use crate::uring::{Core, Dir, MailSender, Notify, Priority, boot_time, deadline, sleep};
 
@@ -48,6 +49,7 @@ pub(in crate::engine) struct DutyKeeper {
     pub(super) incarnation: Incarnation,
     pub(super) board: Arc<DutyBoard>,
     pub(super) cores: Vec<MailSender<Request>>,
+    pub(super) problems: Problems,
     pub(super) started: UnixNanos,
     /// Judgement of the members, if this node leads.
     pub(super) verdicts: RefCell<Vec<Verdict>>,
@@ -75,18 +77,20 @@ pub(in crate::engine) struct KeeperParts {
     pub(in crate::engine) board: Arc<DutyBoard>,
     pub(in crate::engine) cores: Vec<MailSender<Request>>,
     pub(in crate::engine) shards: u32,
+    pub(in crate::engine) problems: Problems,
 }
 
 impl DutyKeeper {
     /// Begins to keep the leases, until the group stops.
     pub(in crate::engine) fn begin(parts: KeeperParts) -> Rc<Self> {
-        let KeeperParts { group, root, incarnation, board, cores, shards } = parts;
+        let KeeperParts { group, root, incarnation, board, cores, shards, problems } = parts;
         let keeper = Rc::new(Self {
             group,
             root,
             incarnation,
             board,
             cores,
+            problems,
             started: Core::current().wall(),
             verdicts: RefCell::default(),
             requests: RequestQueue::default(),

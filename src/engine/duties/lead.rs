@@ -77,7 +77,7 @@ impl DutyKeeper {
                     }
                 }
                 (before, _) => {
-                    tracing::warn!(%member, %health, "a member does not answer the leader");
+                    tracing::info!(%member, %health, "a member does not answer the leader");
                     leading.silent_since.entry(member).or_insert(now);
                     if before != Health::Unhealthy {
                         self.tell(ClusterEvent::Unhealthy(member));

@@ -17,6 +17,7 @@ mod change;
 mod keeper;
 mod lead;
 mod placed;
+mod problems;
 mod question;
 mod report;
 mod router;

@@ -39,6 +39,8 @@ pub(crate) enum Question {
     ProposeV6(Vec<u8>),
     /// Request to the program that runs the member, which only reads. Exists from level 6 on.
     Read(Vec<u8>),
+    /// Asks the member for its problems. Exists from level 9 on.
+    Problems,
 }
 
 /// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.

@@ -15,6 +15,7 @@ use crate::engine::types::duties::{ClusterMember, ClusterReport, EngineStats, Le
 pub(in crate::engine) async fn report_cluster(node: &CoreNode) -> ClusterReport {
     let Some(seat) = &node.cluster else { return ClusterReport::default() };
     let reports = seat.duties().reports(|_| true).await;
+    let mut problems = seat.duties().problems_of(reports.keys().copied()).await;
     let leader = seat.group().live_leader();
     let heard = node.heard.borrow().clone();
     let machine = seat.group().machine();
@@ -31,7 +32,7 @@ pub(in crate::engine) async fn report_cluster(node: &CoreNode) -> ClusterReport 
             presence: heard.get(&id),
             is_leader: leader == Some(id),
         };
-        member_of(&state, member, &known, &committed)
+        ClusterMember { problems: problems.remove(&id), ..member_of(&state, member, &known, &committed) }
     });
     let members: Vec<ClusterMember> = members.collect();
     let warnings = warnings(&state, &members);
@@ -113,6 +114,7 @@ fn member_of(
         disk_total: report.map(|report| report.disk_total),
         started_at: report.map(|report| report.started_at),
         joined_at: member.joined.0,
+        problems: None,
         engine: report.map(|report| EngineStats::from_array(report.stats)).unwrap_or_default(),
     }
 }

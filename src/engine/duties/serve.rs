@@ -9,6 +9,7 @@ use crate::raft::CommandFormat;
 use crate::uring::timeout;
 
 use super::keeper::DutyKeeper;
+use super::problems;
 use super::question::{MemberReport, Question, commit, commit_as};
 use crate::engine::types::duties::{EngineRequest, GroupReport};
 use crate::engine::types::reply::{NoAnswer, Replier, reply};
@@ -89,6 +90,7 @@ impl DutyKeeper {
                 Ok([&[status], &bytes[..]].concat())
             }
             Question::Report => Ok(self.report().await.encode()),
+            Question::Problems => Ok(problems::encode(self.problems.list())),
             Question::Request { work, bytes } => {
                 let work = CAPABILITIES.get(usize::from(work)).ok_or("this build does not know the work")?;
                 let duty = self.board.duty();

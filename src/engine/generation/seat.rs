@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 
 use crate::cluster::Lineage;
 use crate::ids::NodeId;
+use crate::problems::{Problem, ProblemKind};
 use crate::uring::Dir;
 
 use crate::engine::types::reply::{NoAnswer, Replier};
@@ -58,7 +59,10 @@ impl GenerationSeat {
     }
 
     /// Returns what an operator has to know about members of other generations.
-    pub(in crate::engine) fn warnings(&self) -> Vec<String> {
-        self.others.borrow().values().cloned().collect()
+    pub(in crate::engine) fn problems(&self) -> Vec<Problem> {
+        let problem = |(member, told): (&NodeId, &String)| {
+            Problem::new(ProblemKind::OtherGeneration, told, "").of_node(*member)
+        };
+        self.others.borrow().iter().map(problem).collect()
     }
 }

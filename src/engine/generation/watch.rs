@@ -63,7 +63,7 @@ async fn judge(node: &Rc<CoreNode>, member: NodeId, standing: Standing) {
     let told = match seat.lineage.compare(&standing.lineage, cluster) {
         // Without a majority nobody can admit a node that has lost its disk, and its own files know no voters.
         Relation::Same if has_log(&standing) && is_outside(node) => format!(
-            "node {member} has data of the cluster, and this node has none. If the others do not admit this node, a \
+            "that node has data of the cluster, and this node has none. If the others do not admit this node, a \
              majority of the voters may have lost its data: then stop every node, and run `ringway recover --config \
              FILE` on node {member}"
         ),
@@ -71,17 +71,17 @@ async fn judge(node: &Rc<CoreNode>, member: NodeId, standing: Standing) {
             seat.others.borrow_mut().remove(&member);
             return;
         }
-        Relation::Later(next) => return leave(node, &next, standing.lineage).await,
-        Relation::Earlier => format!(
-            "node {member} still runs as before the cluster was recovered; it stops when it hears of the recovery"
-        ),
-        Relation::Parted => format!(
-            "node {member} goes on from another recovery of the cluster; stop it, and start it with an empty root"
-        ),
+        Relation::Later(next) => return leave(node, member, &next, standing.lineage).await,
+        Relation::Earlier => {
+            "that node still runs as before the cluster was recovered; it stops when it hears of the recovery"
+                .to_owned()
+        }
+        Relation::Parted => {
+            "that node goes on from another recovery of the cluster; stop it, and start it with an empty root"
+                .to_owned()
+        }
     };
-    if seat.others.borrow_mut().insert(member, told.clone()).as_ref() != Some(&told) {
-        tracing::warn!(%member, "{told}");
-    }
+    seat.others.borrow_mut().insert(member, told);
 }
 
 /// Whether a node has entries of the cluster group.
@@ -95,7 +95,7 @@ fn is_outside(node: &CoreNode) -> bool {
 }
 
 /// Stops serving, and has the next start join the later generation.
-async fn leave(node: &Rc<CoreNode>, next: &Generation, lineage: Lineage) {
+async fn leave(node: &Rc<CoreNode>, member: NodeId, next: &Generation, lineage: Lineage) {
     let seat = &node.generation;
     let told = LeftBehind { generation: lineage.number(), node: next.node };
     let stored = RootGeneration {
@@ -105,7 +105,9 @@ async fn leave(node: &Rc<CoreNode>, next: &Generation, lineage: Lineage) {
         lineage,
     };
     if let Err(errno) = stored.store(&seat.root).await {
-        tracing::error!(%errno, "the cluster's generation cannot be stored; it is tried again");
+        let told =
+            format!("that node knows of a recovery, which this node cannot store in its root: {errno}");
+        seat.others.borrow_mut().insert(member, told);
         return;
     }
     tracing::error!(

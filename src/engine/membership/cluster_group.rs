@@ -97,7 +97,7 @@ impl ClusterSeat {
         drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Arc::clone(&own_core.duties))));
         let levels =
             LevelKeeper::new(root.clone(), identity, (parts.supported_level, parts.raises_new_level));
-        levels.begin(&group, admission);
+        levels.begin(&group, admission, own_core.problems.reporter());
         let facts = FactsHeard::begin(&group, root.clone());
         let duties = DutyKeeper::begin(KeeperParts {
             group: group.clone(),
@@ -106,6 +106,7 @@ impl ClusterSeat {
             board: Arc::clone(&own_core.duties),
             cores: own_core.cores.clone(),
             shards: config.shards,
+            problems: own_core.problems.clone(),
         });
         Ok(Self { group, refusal, heard, changed, levels, facts, duties })
     }

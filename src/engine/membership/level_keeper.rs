@@ -9,6 +9,7 @@ use crate::broken::{self, Broken};
 use crate::cluster::{ClusterState, CommandV2, Level};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
+use crate::problems::{Problem, ProblemReporter};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole, Member, MemberLevel};
 use crate::shard::Attempt;
 use crate::uring::{Core, Dir, Priority, Semaphore, sleep};
@@ -48,7 +49,12 @@ impl LevelKeeper {
     }
 
     /// Serves the other members' questions, and raises the level once every member has run a newer build for a day.
-    pub(super) fn begin(self: &Rc<Self>, group: &Group<ClusterState>, admission: &Rc<PeerAdmission>) {
+    pub(super) fn begin(
+        self: &Rc<Self>,
+        group: &Group<ClusterState>,
+        admission: &Rc<PeerAdmission>,
+        reporter: ProblemReporter,
+    ) {
         if self.supported > Level::FIRST {
             let keeper = Rc::clone(self);
             group.serve_level(Rc::new(move |level| {
@@ -56,7 +62,7 @@ impl LevelKeeper {
                 Box::pin(async move { keeper.promise(level).await })
             }));
         }
-        let watch = Rc::clone(self).watch(group.clone(), Rc::clone(admission));
+        let watch = Rc::clone(self).watch(group.clone(), Rc::clone(admission), reporter);
         drop(Core::current().spawn(Priority::Urgent, watch));
     }
 
@@ -89,7 +95,12 @@ impl LevelKeeper {
         }
     }
 
-    async fn watch(self: Rc<Self>, group: Group<ClusterState>, admission: Rc<PeerAdmission>) {
+    async fn watch(
+        self: Rc<Self>,
+        group: Group<ClusterState>,
+        admission: Rc<PeerAdmission>,
+        reporter: ProblemReporter,
+    ) {
         let mut ready_since = None;
         loop {
             sleep(ASK_INTERVAL).await;
@@ -99,9 +110,8 @@ impl LevelKeeper {
             let agreed = group.machine().borrow().level();
             if agreed > self.identity.get().level && agreed <= self.supported {
                 // This node joined after the promises, or its root is new.
-                if let Err(why) = self.promise(agreed).await {
-                    tracing::warn!(%why, "the cluster's level cannot be noted in the root");
-                }
+                let failed = self.promise(agreed).await.err();
+                reporter.set(failed.map(|why| Problem::unwritable("the cluster's level", &why)));
             }
             let Some(due) = Survey::of(&group, &admission).filter(|_| agreed < self.supported) else {
                 ready_since = None;

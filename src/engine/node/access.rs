@@ -5,24 +5,13 @@ use std::collections::BTreeSet;
 use crate::config::TlsMode;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::CERTIFICATE_WARNING;
+use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::transport::Transport;
 use crate::uring::{Core, Dir, Priority};
 
 use crate::engine::access::{AccessRequest, AccessStatus, PlainConnection};
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::root::tls_peers;
-
-/// Interval between two log messages about a certificate that ends soon.
-const TELL_AFTER: Nanos = Nanos::from_secs(24 * 3600);
-
-/// State of the observation of a node's access.
-#[derive(Default)]
-pub(super) struct AccessSeen {
-    /// Time of the last log message about the certificate.
-    told: Option<Nanos>,
-    /// Peers with TLS that are in the data root.
-    stored: BTreeSet<NodeId>,
-}
 
 /// Handles a request about the access to the core.
 pub(super) fn answer_access(node: &CoreNode, request: AccessRequest) {
@@ -70,21 +59,20 @@ fn status(node: &CoreNode) -> AccessStatus {
     }
 }
 
-/// Returns a warning if the node's certificate ends soon.
-pub(super) fn certificate_warning(node: &CoreNode) -> Option<String> {
+/// Returns a problem if the node's certificate ends soon.
+pub(super) fn certificate_problem(node: &CoreNode) -> Option<Problem> {
     let ends_at = node.transport.tls()?.certificates.own().ends_at;
     let now = Core::current().wall().0 / Nanos::SECOND.0;
     let left = ends_at.saturating_sub(now);
     let days = left / (24 * 3600);
-    match left {
-        0 => Some(
-            "the certificate of this node has ended, and peers refuse it: run `ringway certs`".to_owned(),
-        ),
+    let what = match left {
+        0 => "the certificate of this node has ended, and peers refuse it".to_owned(),
         _ if left < CERTIFICATE_WARNING.0 / Nanos::SECOND.0 => {
-            Some(format!("the certificate of this node ends in {days} days: run `ringway certs`"))
+            format!("the certificate of this node ends in {days} days")
         }
-        _ => None,
-    }
+        _ => return None,
+    };
+    Some(Problem::new(ProblemKind::CertificateEnds, what, "run `ringway certs`"))
 }
 
 /// Remembers the peers that had used TLS before this start, so that the node never dials them without it.
@@ -96,20 +84,17 @@ pub(super) async fn remember_tls_peers(root: &Dir, transport: &Transport) {
     }
 }
 
-/// Logs a warning once a day if the node's certificate ends soon, and stores which peers use TLS.
-pub(super) async fn look_at_access(node: &CoreNode, seen: &mut AccessSeen, now: Nanos) {
-    let Some(tls) = node.transport.tls() else { return };
-    if seen.told.is_none_or(|told| now.since(told) >= TELL_AFTER)
-        && let Some(warning) = certificate_warning(node)
-    {
-        seen.told = Some(now);
-        tracing::warn!("{warning}");
-    }
-    let nodes = tls.seen_nodes();
-    if nodes != seen.stored {
-        if let Err(error) = tls_peers::store(&node.generation.root, &nodes).await {
-            tracing::warn!(%error, "the list of peers that use TLS cannot be stored");
-        }
-        seen.stored = nodes;
+/// Stores which peers use TLS, if these are others than the `stored` ones.
+pub(super) async fn store_tls_peers(
+    node: &CoreNode,
+    stored: &mut BTreeSet<NodeId>,
+    reporter: &ProblemReporter,
+) {
+    let Some(nodes) = node.transport.tls().map(|tls| tls.seen_nodes()).filter(|nodes| nodes != stored) else {
+        return reporter.clear();
+    };
+    match tls_peers::store(&node.generation.root, &nodes).await {
+        Ok(()) => *stored = nodes,
+        Err(error) => reporter.set([Problem::unwritable("the list of peers that use TLS", &error)]),
     }
 }

@@ -10,6 +10,7 @@ use std::rc::Rc;
 
 use crate::ids::{GroupId, Nanos, NodeId};
 use crate::limits::REGISTRAR_STOP_TIMEOUT;
+use crate::problems::ProblemReporter;
 use crate::shard::Addresses;
 use crate::transfer::{ContentLookup, HelpRequest, Helper, ServeLimiter};
 use crate::transport::Transport;
@@ -30,8 +31,6 @@ pub(in crate::engine) type Heard = BTreeMap<NodeId, Presence>;
 pub(in crate::engine) struct Presence {
     pub(in crate::engine) is_heard: bool,
     pub(in crate::engine) since: Nanos,
-    /// Whether the change was logged.
-    pub(super) is_told: bool,
 }
 
 /// Running core of a node.
@@ -50,6 +49,8 @@ pub(crate) struct CoreNode {
     pub(in crate::engine) heard: RefCell<Heard>,
     /// Groups without a leader, with the time at which each lost it.
     pub(in crate::engine) leaderless: RefCell<BTreeMap<GroupId, Nanos>>,
+    /// Reporter of the problems that follow from the state of this core.
+    pub(super) reporter: ProblemReporter,
     /// The root was created by this process.
     pub(in crate::engine) is_root_new: Cell<bool>,
     /// The cluster knew the node with another root before.

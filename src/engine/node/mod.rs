@@ -13,6 +13,7 @@ pub(super) mod links;
 pub(super) mod observe;
 pub(super) mod open;
 pub(super) mod open_shards;
+mod own_problems;
 mod place;
 pub(super) mod placement;
 #[cfg(feature = "sim")]

@@ -120,6 +120,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     let (cluster, helper) = (None, Rc::new(Helper::unless(fetches)));
     let own_address = Cell::new(config.members.get(&config.node).copied());
     let mut node = CoreNode {
+        reporter: parts.problems.reporter(),
         parts,
         identity,
         generation: GenerationSeat::new(root.clone(), lineage),

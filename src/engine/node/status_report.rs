@@ -63,7 +63,7 @@ pub(in crate::engine) fn core(node: &CoreNode) -> CoreReport {
         report.groups.push(group(GroupId::CLUSTER, seat.group()));
         report.not_ready.extend(log_not_ready(GroupId::CLUSTER, seat.group()));
         if seat.group().machine().borrow().cluster().is_none() {
-            let why = match node.generation.warnings().is_empty() {
+            let why = match node.generation.problems().is_empty() {
                 true => {
                     "no cluster yet: start one node with --bootstrap, or check that this node reaches the others"
                 }
@@ -179,7 +179,7 @@ fn shard_status(shard: &Shard) -> ShardStatus {
 }
 
 /// Returns a message if the cluster has another number of shards than this node is configured for.
-fn other_shards(node: &CoreNode) -> Option<String> {
+pub(super) fn other_shards(node: &CoreNode) -> Option<String> {
     let (found, configured) = (node.admission.placement()?.shards, node.parts.config.shards);
     (found != configured).then(|| {
         format!("the cluster has {found} shards, this node is configured for {configured}; start it empty")

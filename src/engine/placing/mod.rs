@@ -20,6 +20,7 @@ mod lead;
 mod progress;
 mod report;
 mod vacate;
+mod waits;
 
 pub(super) use away::away;
 pub(super) use change::answer_placement;
@@ -29,3 +30,4 @@ pub use hooks::{HookRunner, HookStats};
 pub(super) use lead::lead_placement;
 pub(super) use progress::ProgressReporter;
 pub(super) use vacate::vacate;
+pub(super) use waits::placement_problems;

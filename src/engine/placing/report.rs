@@ -78,7 +78,7 @@ fn plan(state: &ClusterState, change: Option<PlacementChange>, away: &BTreeSet<N
 }
 
 /// Returns the members that this node has not heard for so many seconds. The leader judges by its own connections.
-fn silent(node: &CoreNode, seconds: u32) -> BTreeSet<NodeId> {
+pub(super) fn silent(node: &CoreNode, seconds: u32) -> BTreeSet<NodeId> {
     let now = Core::current().now();
     let limit = Nanos::from_secs(u64::from(seconds));
     let heard = node.heard.borrow();

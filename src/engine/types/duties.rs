@@ -6,6 +6,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cluster::{Capability, Duty, LeaseKind, LeaseRule, MoveReason, ReplicaState};
 use crate::ids::{NodeId, ShardId};
+use crate::problems::Problem;
 
 use crate::engine::types::error::{OUTCOME_UNKNOWN, no_leader};
 use crate::engine::types::placement::Holders;
@@ -79,6 +80,9 @@ pub struct ClusterMember {
     pub joined_at: u64,
     /// Statistics that the node's engine has told.
     pub engine: EngineStats,
+    /// Problems of the node. `None` if it does not answer, and for other nodes below level 9.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub problems: Option<Vec<Problem>>,
 }
 
 /// Statistics of a storage engine, by its own account. Ringway passes them on.

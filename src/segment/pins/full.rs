@@ -33,8 +33,8 @@ impl Inner {
         let is_full = errno == Errno::NO_SPACE
             && pins.stat().await.is_ok_and(|stat| stat.bytes >= FOLDER_BYTES_MIN)
             && pins.space().await.is_ok_and(|space| space.available >= SPACE_BYTES_MIN);
-        if is_full && self.pins_full_at.replace(Some(self.inventory.table().len())).is_none() {
-            tracing::error!("{}", DigestError::PinsFull);
+        if is_full {
+            self.pins_full_at.set(Some(self.inventory.table().len()));
         }
         is_full
     }

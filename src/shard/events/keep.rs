@@ -7,6 +7,7 @@ use crate::ids::{Nanos, SegmentId};
 use crate::journal::EventBatch;
 use crate::limits::{EVENTS_MAX, EVENTS_SYNC_INTERVAL};
 use crate::manifest::State;
+use crate::problems::{Problem, ProblemReporter};
 use crate::shard::context::{Inner, Shard};
 use crate::uring::{Core, Errno, Priority, sleep, timeout};
 
@@ -119,7 +120,7 @@ impl Inner {
     async fn write_events_forever(self: Rc<Self>) {
         // The installed watermark is known once the missing segments are derived.
         self.changed.until(|| (!self.replication.deriving.is_due() || self.is_last()).then_some(())).await;
-        let mut is_first = true;
+        let (mut is_first, reporter) = (true, self.problems.reporter());
         while !self.is_last() {
             let is_due =
                 || (is_first || self.events.log.borrow().is_unwritten() || self.is_last()).then_some(());
@@ -128,7 +129,7 @@ impl Inner {
                 Err(_) => self.write_progress().await,
             };
             is_first = false;
-            self.handle_write_error(done).await;
+            self.handle_write_error(done, &reporter).await;
             sleep(GATHER).await;
         }
         let closed = match self.write_events(true).await {
@@ -170,14 +171,12 @@ impl Inner {
         self.events.files.sync().await
     }
 
-    /// Handles an error of a write: logs it now and then, and pauses before the next attempt.
-    async fn handle_write_error(&self, done: Result<(), Errno>) {
-        let Err(errno) = done else { return };
+    /// Handles an error of a write: tells it as a problem, and pauses before the next attempt.
+    async fn handle_write_error(&self, done: Result<(), Errno>, reporter: &ProblemReporter) {
+        let Err(errno) = done else { return reporter.clear() };
         self.events.log.borrow_mut().refused();
         self.changed.notify();
-        if self.events.told.is_due(Core::current().now()) {
-            tracing::warn!(%errno, shard = %self.id, "events cannot be written; a restart is a gap for consumers");
-        }
+        reporter.set([Problem::unwritable("the log of events", &errno).in_shard(self.id)]);
         let is_over = self.changed.until(|| self.is_last().then_some(()));
         let _either = timeout(EVENTS_SYNC_INTERVAL, is_over).await;
     }

@@ -4,7 +4,6 @@ use std::cell::{Cell, RefCell};
 
 use crate::ids::{LogIndex, Nanos};
 use crate::journal::EventFiles;
-use crate::stats::LogThrottle;
 use crate::uring::{Core, Dir, Errno};
 
 use super::codec::decode_event;
@@ -34,7 +33,6 @@ pub(in crate::shard) struct ShardEvents {
     pub(super) progress: Cell<LogIndex>,
     /// Time at which the event files were last made durable.
     pub(super) synced: Cell<Nanos>,
-    pub(super) told: LogThrottle,
 }
 
 impl ShardEvents {
@@ -62,7 +60,6 @@ impl ShardEvents {
             writer: Cell::default(),
             progress: Cell::default(),
             synced: Cell::default(),
-            told: LogThrottle::default(),
         })
     }
 }

@@ -87,12 +87,7 @@ impl Inner {
         let mut comparisons = self.health.comparisons.borrow_mut();
         comparisons.keep(|node| members.contains(&node));
         for parted in comparisons.compare(|index| state.digest_at(index)) {
-            tracing::error!(
-                shard = %self.id,
-                node = %parted.node,
-                index = %parted.index,
-                "the manifest of another node differs from this node's; let the one that differs from all others rejoin"
-            );
+            tracing::debug!(shard = %self.id, node = %parted.node, index = %parted.index, "the manifests differ");
         }
     }
 

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::ids::{Nanos, SegmentId};
+use crate::problems::{Problem, ProblemKind};
 use crate::segment::Identity;
 use crate::uring::{Core, sleep, yield_now};
 
@@ -20,15 +21,17 @@ const CHANGED_AGE: u64 = 300;
 
 impl Inner {
     pub(in crate::shard) async fn look_forever(self: Rc<Self>) {
+        let reporter = self.problems.reporter();
         while !self.stopped.get() {
             let began = Core::current().now();
-            self.look_at_files().await;
+            reporter.set(self.look_at_files().await);
             let took = Core::current().now().since(began);
             sleep(Nanos(PAUSE.0.max(took.0.saturating_mul(PAUSE_FACTOR)))).await;
         }
     }
 
-    async fn look_at_files(self: &Rc<Self>) {
+    /// Looks at every file. Returns a problem if that is not possible.
+    async fn look_at_files(self: &Rc<Self>) -> Option<Problem> {
         let (mut after, mut changed, mut oldest) = (None, BTreeMap::new(), None::<u64>);
         loop {
             let page: Vec<SegmentId> = self
@@ -48,8 +51,11 @@ impl Inner {
                     }
                     Ok((None, _)) => break,
                     Err(error) => {
-                        tracing::debug!(%error, shard = %self.id, "the files cannot be looked at");
-                        return;
+                        let what = format!("the node cannot look for removed and changed files: {error}");
+                        let remedy = "check the disk, and the rights of the node's user";
+                        return Some(
+                            Problem::new(ProblemKind::FileUnchecked, what, remedy).in_shard(self.id),
+                        );
                     }
                 }
                 yield_now().await;
@@ -62,12 +68,11 @@ impl Inner {
             let entry = self.group().machine().borrow().entry(&id).cloned();
             let Some(entry) = entry.filter(|_| !is_known) else { continue };
             if self.settle_name(&entry).await {
-                let shard = self.id;
-                tracing::warn!(%shard, path, "a registered file was changed: restore it or register it again");
                 self.health.changed.borrow_mut().insert(id, (found, path));
             }
         }
         self.recheck_unavailable().await;
+        None
     }
 
     /// Returns the path of an engine's file that has other content than was registered for a while.

@@ -155,6 +155,7 @@ impl Inner {
         let began = seconds();
         let found = self.store.scrub(id, pass).await;
         health.figures.borrow_mut().segments += u64::from(found.is_ok());
+        health.unread.borrow_mut().remove(&id);
         match found {
             Ok(Scrubbed::Sound) => {
                 let span = health.schedule.map_or(3600, |schedule| schedule.pause().0 / Nanos::SECOND.0);
@@ -177,7 +178,7 @@ impl Inner {
                 }
             }
             Err(ReadError::Disk(error)) if !error.errno.is_unreadable() => {
-                tracing::warn!(%error, shard = %self.id, segment = %id, "a segment cannot be read now");
+                health.unread.borrow_mut().insert(id, error.to_string());
             }
             Err(error) => {
                 tracing::warn!(%error, shard = %self.id, segment = %id, "a segment cannot be read");

@@ -126,6 +126,8 @@ pub(in crate::shard) struct HealthState {
     pub(in crate::shard) repairing: RefCell<BTreeSet<SegmentId>>,
     /// Engine's files whose names have other content than was registered, with that content's file.
     pub(in crate::shard) changed: RefCell<BTreeMap<SegmentId, (Identity, String)>>,
+    /// Segments that the last scrub could not read although the disk may be sound, with the error.
+    pub(in crate::shard) unread: RefCell<BTreeMap<SegmentId, String>>,
     pub(in crate::shard) comparisons: RefCell<Comparisons>,
     /// Segments that arrived damaged, by the node that is to be told.
     pub(in crate::shard) suspects: RefCell<BTreeMap<NodeId, BTreeSet<SegmentId>>>,
@@ -147,6 +149,7 @@ impl HealthState {
             beginning: Cell::default(),
             repairing: RefCell::default(),
             changed: RefCell::default(),
+            unread: RefCell::default(),
             comparisons: RefCell::default(),
             suspects: RefCell::default(),
         }
@@ -226,6 +229,22 @@ impl Shard {
     #[must_use]
     pub fn changed_files(&self) -> Vec<String> {
         self.0.health.changed.borrow().values().map(|(_, path)| path.clone()).collect()
+    }
+
+    /// Returns the paths of the segments that the last scrub could not read, with the errors.
+    #[must_use]
+    pub fn unread_files(&self) -> Vec<(String, String)> {
+        let mut unread = self.0.health.unread.borrow_mut();
+        if unread.is_empty() {
+            return Vec::new();
+        }
+        let machine = self.group().machine();
+        let state = machine.borrow();
+        unread.retain(|id, _| state.entry(id).is_some());
+        let named = |(id, error): (&SegmentId, &String)| {
+            Some((state.entry(id)?.path().as_str().to_owned(), error.clone()))
+        };
+        unread.iter().filter_map(named).collect()
     }
 
     /// Returns the nodes whose manifests differ from this node's.

@@ -27,7 +27,7 @@ struct Answer {
 }
 
 /// Returns the head and the body of the answer for a path.
-fn get(address: &str, path: &str) -> (String, String) {
+pub fn get(address: &str, path: &str) -> (String, String) {
     let mut stream = TcpStream::connect(address).expect("it listens");
     write!(stream, "GET {path} HTTP/1.1\r\nHost: {address}\r\nAccept: text/plain\r\n\r\n")
         .expect("it takes it");

@@ -19,6 +19,7 @@ mod overwritten;
 mod page;
 mod partitions;
 mod placed;
+mod problems;
 mod recoveries;
 mod returns;
 mod seven;

@@ -39,7 +39,8 @@ fn a_node_that_is_killed_is_seen_down_on_the_page_and_up_when_it_is_back() {
 
     until("the page says what to do, and has it among the events", || {
         text_of(&at).is_some_and(|page| {
-            let texts = ["Node 2 has not answered for ", "2 of 3 nodes", "a member does not answer member=2"];
+            let texts =
+                ["node 2: a member does not answer (for ", "2 of 3 nodes", "problem: node 2: a member does"];
             texts.iter().all(|text| page.contains(text))
         })
     });

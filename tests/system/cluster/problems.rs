@@ -1,0 +1,87 @@
+//! Tests that a node's problems are the same in its status, in the cluster's table, in the metrics and in the log.
+
+use std::fs;
+
+use crate::cluster::asked::Asked;
+use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::metrics::get;
+use crate::processes::{Place, admin, config};
+use support::binary::json;
+
+/// Returns the kind and the node of each problem in a list.
+fn kinds(problems: &serde_json::Value) -> Vec<String> {
+    let one =
+        |problem: &serde_json::Value| format!("{} {}", problem["kind"], problem["node"]).replace('"', "");
+    problems.as_array().into_iter().flatten().map(one).collect()
+}
+
+fn own_kinds(fleet: &Asked, number: u64) -> Vec<String> {
+    fleet.status(number).map_or_else(|| vec!["no answer".to_owned()], |status| kinds(&status["problems"]))
+}
+
+fn text(fleet: &Fleet, args: &[&str]) -> String {
+    String::from_utf8(fleet.run(1, args).stdout).expect("text")
+}
+
+#[test]
+fn a_lost_member_is_one_problem_in_every_place_until_it_returns() {
+    let place = Place::new();
+    let mut fleet = Fleet::new(&place.root, &loopback(3));
+    fleet.found();
+    let lost = ["member_lost 3"];
+    let sample = |count: u32| format!("ringway_problems{{kind=\"member_lost\"}} {count}\n");
+    let metrics = || get(&admin(&place.root, 1), "/metrics").1;
+    let is_on = |fleet: &Asked, number: usize, expected: &[&str]| {
+        let report = json(&fleet.run(1, &["cluster", "-o", "json"]));
+        let problems = &report["members"][number - 1]["problems"];
+        problems.is_array() && kinds(problems) == expected
+    };
+    fleet.wait("every member tells that it has no problem", |fleet| {
+        (1..=3).all(|number| is_on(fleet, number, &[]))
+    });
+    let told = |fleet: &Asked, words: &str| {
+        fleet.log(1).lines().filter(|line| line.contains("WARN") && line.contains(words)).count()
+    };
+    let (began, ended) = ("problem: node 3: a member does not answer", "problem ended: node 3: a member");
+    let before = told(&fleet, began);
+
+    fleet.kill(3);
+    fleet.wait("both others name it", |fleet| own_kinds(fleet, 1) == lost && is_on(fleet, 2, &lost));
+    assert!(text(&fleet, &["status"]).contains(&format!("\n{began}; start it")));
+    assert!(text(&fleet, &["cluster"]).contains("\nproblem on nodes 1, 2: node 3: a member does not answer"));
+    assert!(metrics().contains(&sample(1)));
+    fleet.wait("the problem has an age", |fleet| {
+        fleet.status(1).is_some_and(|status| status["problems"][0]["seconds"].as_u64() >= Some(2))
+    });
+    assert_eq!(told(&fleet, began), before + 1, "{}", fleet.log(1));
+
+    fleet.kill(2);
+    fleet.wait("a second failure adds its problems", |fleet| {
+        own_kinds(fleet, 1).iter().filter(|kind| *kind == "no_leader null").count() >= 2
+            && own_kinds(fleet, 1).contains(&"member_lost 2".to_owned())
+    });
+    fleet.start(2);
+    fleet.start(3);
+    fleet.wait("all problems have ended", |fleet| {
+        own_kinds(fleet, 1).is_empty() && told(fleet, ended) > before
+    });
+    assert!(metrics().contains(&sample(0)));
+}
+
+#[test]
+fn a_configuration_that_is_not_in_force_is_a_problem_until_it_is() {
+    let place = Place::new();
+    let mut fleet = Fleet::new(&place.root, &loopback(1));
+    fleet.found();
+    let file = config(&place.root, 1);
+    let sound = fs::read_to_string(&file).expect("there");
+    fs::write(&file, format!("no such line\n{sound}")).expect("written");
+    fleet.signal(1, libc::SIGHUP);
+    fleet.wait("the node names the file", |fleet| own_kinds(fleet, 1) == ["config_not_in_force null"]);
+    let status = text(&fleet, &["status"]);
+    let lines: Vec<_> = status.lines().filter(|line| line.contains("node.toml")).collect();
+    assert!(lines.len() == 1 && lines[0].ends_with("run `ringway reload`"), "{status}");
+    fs::write(&file, sound).expect("written");
+    assert!(fleet.run(1, &["reload"]).status.success());
+    assert_eq!(own_kinds(&fleet, 1), [""; 0]);
+}
