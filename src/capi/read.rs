@@ -41,7 +41,7 @@ impl From<ViewError> for Fault {
     fn from(error: ViewError) -> Self {
         let result = match &error {
             ViewError::Stopped => RingwayResult::Stopped,
-            ViewError::NotReadable { .. } | ViewError::Busy => RingwayResult::Retry,
+            ViewError::NotReadable { .. } | ViewError::NoLeader | ViewError::Busy => RingwayResult::Retry,
             ViewError::Ended => RingwayResult::Failed,
             ViewError::Elsewhere(_) => RingwayResult::Elsewhere,
         };
@@ -109,7 +109,7 @@ pub unsafe extern "C" fn ringway_view_open(
             let result = match &error {
                 LocateError::NotFound => RingwayResult::NotFound,
                 LocateError::Stopped => RingwayResult::Stopped,
-                LocateError::File { .. } => RingwayResult::Failed,
+                LocateError::File { .. } | LocateError::Absent { .. } => RingwayResult::Failed,
                 LocateError::Elsewhere(_) => RingwayResult::Elsewhere,
                 LocateError::NotHere { .. } | LocateError::Behind { .. } | LocateError::Busy => {
                     RingwayResult::Retry

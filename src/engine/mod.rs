@@ -71,6 +71,7 @@ pub use crate::cluster::{
 pub use crate::problems::{Problem, ProblemKind, ProblemReporter};
 pub use crate::raft::GroupRole;
 pub use crate::repair::{ParseVersionError, VersionOrder, VersionVector};
+pub use crate::shard::{Absence, AbsentFile};
 pub use crate::shard::{Event, EventCursor, EventKind, EventSegment, OwnData, ParseCursorError};
 pub use crate::shard::{
     FollowError, ShardTails, TailBytes, TailError, TailOptions, TailReader, TailReplica, TailStatus,

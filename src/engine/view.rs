@@ -1,17 +1,18 @@
-//! Views: complete versions of a shard's manifest, whose files are all on this node.
+//! Views: complete versions of a shard's manifest, whose files are all on this node. A partial view may lack files
+//! that are lost or blocked, and names them.
 
 use std::sync::Arc;
 
 use futures_util::stream::{self, Stream};
 
 use crate::ids::{LogIndex, Nanos};
-use crate::shard::HeldVersion;
+use crate::shard::{AbsentFile, HeldVersion};
 
 use super::handle::{Segment, Shard};
 use super::types::error::LocateError;
 use super::types::lookup::{FindCursor, FoundSegments, SegmentFilter};
 use super::types::reply::{NoAnswer, Reply};
-use super::types::request::{SegmentRef, ShardRequest, ViewRequest};
+use super::types::request::{SegmentRef, ShardRequest, ViewRequest, Wanted};
 use super::types::view_error::ViewError;
 
 /// Time-out of `Shard::view`, which waits only on a node that has just started.
@@ -20,7 +21,8 @@ const VIEW_TIMEOUT: Nanos = Nanos::from_secs(5);
 const NEXT_TIMEOUT: Nanos = Nanos::from_secs(60);
 
 /// Version of a shard's manifest of which this node has every file. The files stay for as long as the view exists, and
-/// later changes do not appear in it.
+/// later changes do not appear in it. Only a view from [`Shard::partial_view_from`] or [`Shard::current_partial_view`]
+/// may lack files.
 ///
 /// Open the files through the view. Under the same names, the shard's directory may have newer files, and more of them.
 #[derive(Clone, Debug)]
@@ -52,12 +54,31 @@ impl Shard {
     /// Returns a view whose log index is at least `index`, such as that of a change that the reader has to see. Waits
     /// until this node has the files.
     pub fn view_from(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
-        let (shard, timeout) = (self.clone(), timeout.into());
+        self.hold(Wanted::Complete(index), timeout.into())
+    }
+
+    /// Returns a view whose log index is at least `index`, and that may lack files. The call waits for the files that
+    /// are on their way, but not for those that are lost, blocked or unavailable. [`View::absent`] names these.
+    ///
+    /// Use it for a reader that can do without single files and says so, such as a backup. A query over the other files
+    /// may give a wrong result: an absent file may have had the latest value of a key, or its deletion.
+    pub fn partial_view_from(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
+        self.hold(Wanted::Partial(index), timeout.into())
+    }
+
+    /// Returns a view like [`partial_view_from`](Self::partial_view_from), with every change that any node has
+    /// acknowledged before the call. The shard needs a leader.
+    pub fn current_partial_view(&self, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
+        self.hold(Wanted::CurrentPartial, timeout.into())
+    }
+
+    fn hold(&self, wanted: Wanted, timeout: Nanos) -> Reply<View, ViewError> {
+        let shard = self.clone();
         self.view_ask(|replier| {
             let on_held = move |held: Result<_, ViewError>| {
                 replier.answer(held.map(|version| View { shard, version }));
             };
-            ViewRequest::Hold(index, timeout, Box::new(on_held))
+            ViewRequest::Hold(wanted, timeout, Box::new(on_held))
         })
     }
 
@@ -99,6 +120,13 @@ impl View {
         self.version.index()
     }
 
+    /// Returns the files of the version that were not on this node when the view was made, in the order of their paths.
+    /// Only a partial view has any. [`find`](Self::find) lists them too.
+    #[must_use]
+    pub fn absent(&self) -> &[AbsentFile] {
+        self.version.absent()
+    }
+
     /// Returns a page of the segments that a filter selects. Pass the cursor of a page to get the next one. All pages
     /// belong to this version.
     pub fn find(&self, filter: SegmentFilter, after: Option<FindCursor>) -> Reply<FoundSegments, ViewError> {
@@ -109,7 +137,7 @@ impl View {
     /// Opens the file of a segment in this version, by its path or its id.
     ///
     /// # Errors
-    /// The version does not have the segment, the view has ended, or the file cannot be opened.
+    /// The version does not have the segment, the view has ended, or the file is absent or cannot be opened.
     pub fn open(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
         let (shard, version, which) = (self.shard.clone(), Arc::clone(&self.version), which.into());
         self.shard.open_located(move || {

@@ -79,6 +79,8 @@ kinds! {
     FileBlocked = "file_blocked" after 3,
     /// A file on this node is damaged, and not repaired yet.
     FileDamaged = "file_damaged" after 3,
+    /// Fetching pauses, because the disk is full.
+    DiskFull = "disk_full" after 0,
     /// This node keeps a copy that it should give up, because the other nodes lack some of its files.
     CopyKept = "copy_kept" after 5,
     /// A change of voters waits for a growing file.

@@ -57,6 +57,7 @@ impl Shard {
             store.list_pins().await.map_err(StartError::Segments)?;
         }
         let readers = readable.map(|readable| record::restore(readable, &store)).unwrap_or_default();
+        let replication = Replication::new(derive_page, options, problems.reporter());
         Ok(Self(Rc::new(Inner {
             id,
             node,
@@ -70,7 +71,7 @@ impl Shard {
             gate,
             problems,
             proposals: Proposals::new(),
-            replication: Replication::new(derive_page, options),
+            replication,
             queue: ChangeQueue::default(),
             events,
             fencing: Fencing::default(),
@@ -202,6 +203,7 @@ impl Shard {
         }
         self.0.changed.notify();
         self.0.replication.inline_due.notify();
+        self.0.replication.problems.clear();
         self.0.health.wake.notify();
         self.0.health.times_changed.notify();
         self.0.store.end_repairs();

@@ -47,6 +47,7 @@ pub use readers::record::{decode_readable, encode_readable};
 pub use readers::versions::HeldVersion;
 pub use readers::view::VersionPage;
 pub use registrar::status::{EnqueueError, RegistrarStatus};
+pub use replication::absence::{Absence, AbsentFile};
 pub use replication::delete_files::Pin;
 pub use replication::sync::{Behind, SyncError, Synced};
 pub use replication::watermark::{Installed, MissingSegment, ReplicationLag, Watermarks};

@@ -185,6 +185,17 @@ impl Fetcher {
         }
     }
 
+    /// Returns the error with which the disk has last refused the landing of a segment.
+    #[must_use]
+    pub fn refusal(&self, id: SegmentId) -> Option<String> {
+        self.lander.refusals.borrow().get(&id).cloned()
+    }
+
+    /// Forgets the errors of the segments that are not wanted any more.
+    pub fn retain_refusals(&self, is_wanted: &dyn Fn(SegmentId) -> bool) {
+        self.lander.refusals.borrow_mut().retain(|id, _| is_wanted(*id));
+    }
+
     /// Whether a segment is held. A segment that has landed earlier without a record is recorded first.
     pub(super) async fn stands(&self, want: &segment::Want) -> Result<bool, Failure> {
         let is_held = self.store.is_held(want.id, want.root);

@@ -1,6 +1,8 @@
 //! Group commit of landings. All segments that are complete when the last batch has landed form the next batch. So many
 //! small segments share their fsyncs.
 
+use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::ids::SegmentId;
@@ -16,7 +18,11 @@ struct Complete {
 }
 
 /// Queue of complete segments, which land in batches.
-pub struct LandingBatcher(QueueSender<Complete>);
+pub struct LandingBatcher {
+    queue: QueueSender<Complete>,
+    /// Last error of each segment that the disk has refused.
+    pub(super) refusals: RefCell<BTreeMap<SegmentId, String>>,
+}
 
 impl LandingBatcher {
     /// Starts the only task that lands segments into `store`. The task ends when the lander is dropped and its queue is
@@ -25,7 +31,7 @@ impl LandingBatcher {
     pub fn start(store: Rc<Store>) -> Self {
         let (sender, receiver) = queue(LANDING_BATCH_MAX);
         drop(Core::current().spawn(Priority::Bulk, run(store, receiver)));
-        Self(sender)
+        Self { queue: sender, refusals: RefCell::default() }
     }
 
     /// Lands complete segments, together with those of other callers. The results have the order of `landings`. An
@@ -33,16 +39,26 @@ impl LandingBatcher {
     pub async fn land(&self, landings: Vec<Landing>) -> Vec<Result<Fetched, Failure>> {
         let ids: Vec<SegmentId> = landings.iter().map(|landing| landing.want().id).collect();
         let (answer, waiting) = oneshot();
-        if self.0.send(Complete { landings, answer }).await.is_err() {
+        if self.queue.send(Complete { landings, answer }).await.is_err() {
             return vec![Err(Failure::Disk); ids.len()];
         }
         let Some(landed) = waiting.await else { return vec![Err(Failure::Disk); ids.len()] };
         let outcome = |(id, landed)| match landed {
             Ok(_) => Ok(Fetched::Landed),
             Err(LandError::Held) => Ok(Fetched::Held),
-            Err(error) => Err(failure(id, &error)),
+            Err(error) => Err(self.failure(id, &error)),
         };
         ids.into_iter().zip(landed).map(outcome).collect()
+    }
+
+    fn failure(&self, segment: SegmentId, error: &LandError) -> Failure {
+        if matches!(error, LandError::DiskFull(_)) {
+            return Failure::DiskFull;
+        }
+        if self.refusals.borrow_mut().insert(segment, error.to_string()).is_none() {
+            tracing::warn!(%error, %segment, "a fetched segment could not be installed");
+        }
+        Failure::Disk
     }
 }
 
@@ -60,12 +76,4 @@ async fn run(store: Rc<Store>, mut receiver: QueueReceiver<Complete>) {
             let _given_up = answer.give(outcomes.by_ref().take(count).collect());
         }
     }
-}
-
-fn failure(segment: SegmentId, error: &LandError) -> Failure {
-    if matches!(error, LandError::DiskFull(_)) {
-        return Failure::DiskFull;
-    }
-    tracing::warn!(%error, %segment, "a fetched segment could not be installed");
-    Failure::Disk
 }

@@ -47,7 +47,7 @@ pub use fetch::Fetcher;
 pub use helper::{HelpRequest, Helper};
 pub use helpers::Helpers;
 pub use pace::{LimitFigures, Limits, Pace, Pacer};
-pub use plan::{Plan, Start, Unavailable, Want};
+pub use plan::{Plan, Start, Trouble, Unavailable, Want};
 pub use resolve::Resolver;
 pub use reuse_content::{ContentLookup, LocalShards};
 pub use serve::{Holdings, Page, Pages, ServeLimiter, serve};

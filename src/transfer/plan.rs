@@ -63,6 +63,27 @@ struct Item {
     is_stranded: bool,
     /// Times in a row that the embedder knew no source for the segment.
     unknown: u32,
+    /// Sources that did not have the segment, or had damaged content.
+    denied: Vec<NodeId>,
+    /// Number of the last round in which this disk refused the segment.
+    refused_in: Option<u32>,
+}
+
+/// Planned segment whose fetch has failed, or has no source.
+#[derive(Debug)]
+pub struct Trouble<'a> {
+    /// Segment to fetch.
+    pub want: &'a Want,
+    /// Time of the first failure, or of the planning if there was no attempt.
+    pub since: Nanos,
+    /// Number of attempts at all sources so far.
+    pub attempts: u32,
+    /// Sources that did not have the segment, or had damaged content.
+    pub denied: &'a [NodeId],
+    /// Whether this disk has refused the segment in the current round or the one before.
+    pub is_blocked: bool,
+    /// Whether every source has failed, or cannot be asked for another reason than its load.
+    pub is_unserved: bool,
 }
 
 /// Fetch to begin.
@@ -170,6 +191,8 @@ impl Plan {
             failing_since: None,
             is_stranded: false,
             unknown: 0,
+            denied: Vec::new(),
+            refused_in: None,
         };
         let is_looked_for = self.looks.as_mut().is_some_and(|looks| looks.add(&item.want));
         self.items.insert(due.2, item);
@@ -297,6 +320,13 @@ impl Plan {
         item.may_share &= failure == Failure::NotHere;
         item.failing_since.get_or_insert(now);
         item.met_busy |= failure == Failure::Busy;
+        if matches!(failure, Failure::NotHere | Failure::Corrupt) && !item.denied.contains(&source) {
+            item.denied.retain(|denied| sources.nodes().any(|node| node == *denied));
+            item.denied.push(source);
+        } else if failure == Failure::Disk {
+            item.denied.retain(|denied| *denied != source);
+            item.refused_in = Some(item.attempts);
+        }
         let others = sources.nodes().any(|node| node != source && !item.tried.contains(&node));
         item.tried.push(source);
         let is_early = failure == Failure::NotHere && source == item.want.origin;
@@ -426,6 +456,34 @@ impl Plan {
         })
     }
 
+    /// Returns the segments whose fetch has failed, or has no source.
+    pub fn troubles(&self) -> impl Iterator<Item = Trouble<'_>> {
+        let has_no_source = |item: &Item| item.is_stranded || item.unknown > 0;
+        self.items.values().filter(move |item| item.last.is_some() || has_no_source(item)).map(move |item| {
+            Trouble {
+                want: &item.want,
+                since: item.failing_since.unwrap_or(item.planned_at),
+                attempts: item.attempts,
+                denied: &item.denied,
+                is_blocked: item.is_blocked(),
+                is_unserved: item.is_unavailable()
+                    || (has_no_source(item) && !item.met_busy && item.busy == 0),
+            }
+        })
+    }
+
+    /// Whether this disk has refused a segment in the current round of attempts or the one before.
+    #[must_use]
+    pub fn is_blocked(&self, id: SegmentId) -> bool {
+        self.items.get(&id).is_some_and(Item::is_blocked)
+    }
+
+    /// Returns the failure of the last attempt at a segment.
+    #[must_use]
+    pub fn last_failure(&self, id: SegmentId) -> Option<Failure> {
+        self.items.get(&id)?.last
+    }
+
     fn check(&self) {
         debug_assert!(self.items.len() <= FETCH_QUEUE_MAX, "{} segments planned", self.items.len());
         debug_assert!(self.in_flight.len() <= fetches_max(), "{} fetches", self.in_flight.len());
@@ -457,6 +515,10 @@ impl Item {
         }
         self.attempts = self.attempts.saturating_add(1);
         if self.attempts >= FETCH_ATTEMPTS_MAX { BACKOFF_MAX } else { back_off(self.attempts - 1) }
+    }
+
+    fn is_blocked(&self) -> bool {
+        self.refused_in.is_some_and(|round| self.attempts - round <= 1)
     }
 
     /// Whether all sources were asked without success, or were busy so often that status reports the segment.

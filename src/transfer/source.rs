@@ -89,6 +89,13 @@ impl Sources {
         self.nodes.get(&node)?.announced.as_ref()
     }
 
+    /// Returns whether a node has announced a segment, and has not failed since it last answered.
+    #[must_use]
+    pub fn offers(&self, node: NodeId, id: SegmentId) -> bool {
+        let source = self.nodes.get(&node).filter(|source| source.failures == 0);
+        source.and_then(|source| source.announced.as_ref()).is_some_and(|told| told.holds(id))
+    }
+
     /// Sets the embedder's resolver, which is asked first for the sources of a segment.
     pub fn resolve_by(&mut self, resolver: Resolver) {
         self.resolver = Some(resolver);

@@ -3,16 +3,16 @@
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::ids::{LogIndex, SegmentId};
+use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
-use crate::shard::{HeldVersion, Shard, VersionPage};
+use crate::shard::{HeldVersion, Shard, SyncError, VersionPage};
 use crate::uring::Core;
 
 use crate::engine::segment_chunks::SegmentChunks;
 use crate::engine::types::error::LocateError;
 use crate::engine::types::lookup::{After, FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
-use crate::engine::types::request::{Located, SegmentRef, ViewRequest};
+use crate::engine::types::request::{Located, SegmentRef, ViewRequest, Wanted};
 use crate::engine::types::view_error::ViewError;
 
 /// Time after which a caller should ask again for a segment that is not here yet.
@@ -72,9 +72,8 @@ fn find_in(
 /// Answers a request of a view.
 pub(in crate::engine) async fn answer_view(shard: &Shard, request: ViewRequest) {
     match request {
-        ViewRequest::Hold(index, within, on_held) => {
-            let held = shard.hold_version(index, Core::current().now().plus(within)).await;
-            on_held(held.map_err(|readable| ViewError::NotReadable { readable }));
+        ViewRequest::Hold(wanted, within, on_held) => {
+            on_held(hold(shard, wanted, Core::current().now().plus(within)).await);
         }
         ViewRequest::Find(version, filter, after, replier) => {
             find_replaced(shard).await;
@@ -88,6 +87,19 @@ pub(in crate::engine) async fn answer_view(shard: &Shard, request: ViewRequest) 
             replier.answer(locate_in(shard, &version, &which));
         }
     }
+}
+
+async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<Arc<HeldVersion>, ViewError> {
+    let held = match wanted {
+        Wanted::Complete(index) => shard.hold_version(index, until).await,
+        Wanted::Partial(index) => shard.hold_partial_version(index, until).await,
+        Wanted::CurrentPartial => match shard.due(until).await {
+            Ok(index) => shard.hold_partial_version(index, until).await,
+            Err(SyncError::Stopped) => return Err(ViewError::Stopped),
+            Err(_) => return Err(ViewError::NoLeader),
+        },
+    };
+    held.map_err(|readable| ViewError::NotReadable { readable })
 }
 
 /// Waits for the list of pins if files of a view may have been replaced. Only their pins keep such files.
@@ -108,7 +120,10 @@ fn locate_in(shard: &Shard, version: &Arc<HeldVersion>, which: &SegmentRef) -> R
         SegmentRef::Path(path) => shard.version_path(version.index(), path),
     };
     let entry = entry.ok_or(LocateError::NotFound)?;
-    located(shard, &entry)
+    located(shard, &entry).map_err(|not_here| match version.absent_file(&entry) {
+        Some(file) => LocateError::Absent { path: file.path.clone(), why: file.why },
+        None => not_here,
+    })
 }
 
 /// Returns the location of a segment's file in the present manifest.

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use crate::config::ConfigError;
 use crate::ids::{LogIndex, NodeId, ShardId};
 use crate::raft;
+use crate::shard::Absence;
 use crate::uring::Errno;
 
 use crate::engine::types::placement::Holders;
@@ -280,6 +281,13 @@ pub enum LocateError {
         /// Time after which to retry here, in milliseconds. Another node may have the file already.
         retry_after_millis: u64,
     },
+    /// The file is one of those that a partial view lacks.
+    Absent {
+        /// Path of the file.
+        path: String,
+        /// Reason.
+        why: Absence,
+    },
     /// The manifest does not have the segment, and this node cannot find out in time whether it has the latest one.
     Behind {
         /// Time after which to retry, in milliseconds.
@@ -306,6 +314,7 @@ impl fmt::Display for LocateError {
             Self::NotHere { retry_after_millis } => {
                 write!(f, "the segment is not here yet; retry after {retry_after_millis} ms")
             }
+            Self::Absent { path, why } => write!(f, "{path:?} is absent from the view: {why}"),
             Self::Behind { retry_after_millis } => {
                 write!(
                     f,

@@ -141,10 +141,21 @@ pub(crate) enum HealthRequest {
     Restore(String, Replier<Result<bool, LocateError>>),
 }
 
+/// Version that a new view is to have.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Wanted {
+    /// A complete version from this log index on.
+    Complete(LogIndex),
+    /// A version from this log index on, which may lack stuck files.
+    Partial(LogIndex),
+    /// A version from the leader's commit index on, which may lack stuck files.
+    CurrentPartial,
+}
+
 /// Request of a view to a shard.
 pub(crate) enum ViewRequest {
-    /// Holds the readable version as soon as it has reached a log index. Waits at most for this time.
-    Hold(LogIndex, Nanos, Box<dyn FnOnce(Result<Arc<HeldVersion>, ViewError>) + Send>),
+    /// Holds a version as soon as there is one. Waits at most for this time.
+    Hold(Wanted, Nanos, Box<dyn FnOnce(Result<Arc<HeldVersion>, ViewError>) + Send>),
     /// Returns a page of a version.
     Find(Arc<HeldVersion>, SegmentFilter, Option<FindCursor>, Replier<Result<FoundSegments, ViewError>>),
     /// Returns the location of a segment's file in a version.

@@ -7,6 +7,8 @@ use crate::ids::LogIndex;
 use crate::engine::types::placement::Holders;
 use crate::engine::types::reply::NoAnswer;
 
+const ON_THEIR_WAY: &str = "the missing files are on their way, unless the node's problems name them";
+
 /// Error of a view.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -18,6 +20,8 @@ pub enum ViewError {
     },
     /// Some files of the view had to go: they took too much space, or the view was older than an hour. Take a new view.
     Ended,
+    /// No leader has confirmed in time what is committed.
+    NoLeader,
     /// Other nodes hold the shard.
     Elsewhere(Holders),
     /// The shard or the node has stopped.
@@ -39,11 +43,12 @@ impl fmt::Display for ViewError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NotReadable { readable: Some(index) } => {
-                write!(f, "this node has every file of version {index} only; newer files are on their way")
+                write!(f, "this node has every file of version {index} only; {ON_THEIR_WAY}")
             }
             Self::NotReadable { readable: None } => {
-                f.write_str("no version is complete on this node yet; its files are on their way")
+                write!(f, "no version is complete on this node yet; {ON_THEIR_WAY}")
             }
+            Self::NoLeader => f.write_str("no leader says what is committed; start the nodes that are down"),
             Self::Elsewhere(holders) => holders.fmt(f),
             Self::Ended => f.write_str("files of the view had to go; take a new view"),
             Self::Stopped => NoAnswer::Stopped.fmt(f),

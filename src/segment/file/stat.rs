@@ -12,13 +12,21 @@ use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::identity::Identity;
 use crate::segment::inventory::record::{Ownership, Record};
 use crate::segment::path::RelativePath;
-use crate::segment::store::Inner;
+use crate::segment::store::{Inner, Store};
 
 /// Folder in which a record's file is looked up.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum Place<'a> {
     Pins,
     Folder(&'a str),
+}
+
+impl Store {
+    /// Returns the identity of the regular file at a path, unless Ringway has put it there or cannot look at it.
+    pub async fn unknown_file_at(&self, path: &RelativePath) -> Option<Identity> {
+        let found = self.0.look_at_path(path, &Folders::default()).await.ok()?;
+        found.filter(|found| !self.0.is_known(path, found))
+    }
 }
 
 impl Inner {

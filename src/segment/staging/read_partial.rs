@@ -52,6 +52,12 @@ impl Partial {
         self.count
     }
 
+    /// Returns the number of written chunks; 0 if the segment is no longer being staged.
+    #[must_use]
+    pub fn written_count(&self) -> u32 {
+        self.staging.upgrade().map_or(0, |staging| staging.state.borrow().written.len())
+    }
+
     /// Returns the chunk list; `None` if the segment is no longer being staged.
     #[must_use]
     pub fn chunks(&self) -> Option<VerifiedChunks> {

@@ -136,11 +136,17 @@ impl Inner {
     }
 
     /// Notices dropped views, and limits the bytes and the time for which files are kept. Also removes staged files
-    /// that are of no use any more.
+    /// that are of no use any more, and looks for stuck segments.
     pub(in crate::shard) async fn watch_readers(self: Rc<Self>) {
         let rest = || if self.readers.borrow().count() == 0 { LOOK_IDLE } else { LOOK };
         while timeout(rest(), self.changed.until(|| self.stopped.get().then_some(()))).await.is_err() {
+            self.look_at_stuck();
             self.advance_readable();
+            let first = self.replication.installed.borrow().missing().next();
+            if first.is_some_and(|(id, _)| self.absence(id).is_some()) {
+                let free = self.readers.borrow_mut().release_unread();
+                self.remove_free(free);
+            }
             let (bytes, oldest) = {
                 let readers = self.readers.borrow();
                 (readers.bytes(), readers.oldest())

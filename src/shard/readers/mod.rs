@@ -5,9 +5,11 @@
 //!   is pure.
 //! - `kept_files` keeps the files of these segments, and gives them up when they are needed no longer.
 //! - `view` answers look-ups in one version.
+//! - `partial` holds versions that pass the files which are stuck.
 //! - `record` stores the readable version, so that it survives a restart while this node is behind.
 
 pub(super) mod kept_files;
+pub(super) mod partial;
 pub(super) mod record;
 pub(super) mod versions;
 pub(super) mod view;

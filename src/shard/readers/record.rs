@@ -111,7 +111,8 @@ impl Inner {
             let readers = self.readers.borrow();
             let Some(index) = readers.index() else { return };
             let applied = self.group().machine().borrow().applied();
-            let retired: Vec<_> = readers.retired().map(|one| (Rc::clone(&one.entry), one.until)).collect();
+            let retired = readers.retired().filter(|one| !one.is_absent);
+            let retired: Vec<_> = retired.map(|one| (Rc::clone(&one.entry), one.until)).collect();
             let ids: Vec<SegmentId> = retired.iter().map(|(entry, _)| entry.id).collect();
             // A version without retired segments is found again by any start.
             let mark = if retired.is_empty() { None } else { Some((index, ids)) };

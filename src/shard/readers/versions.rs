@@ -5,15 +5,19 @@
 //!
 //! A removed segment is retired: its file stays until the readable index has reached the removal, and no view holds a
 //! version with the segment.
+//!
+//! A partial version is held at any index, and names the files that it lacks. It does not end when these are removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound::{Excluded, Unbounded};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Weak};
+use std::sync::{Arc, OnceLock, Weak};
 
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::manifest::Entry;
+
+use crate::shard::replication::absence::AbsentFile;
 
 /// Version of the manifest that a reader holds. Its files stay for as long as the value exists, unless the version has
 /// ended: then some of its files had to go.
@@ -21,6 +25,8 @@ use crate::manifest::Entry;
 pub struct HeldVersion {
     index: LogIndex,
     has_ended: AtomicBool,
+    /// Files that a partial version lacks, by path, once they are known. `None` for a complete version.
+    absent: Option<OnceLock<Vec<AbsentFile>>>,
 }
 
 impl HeldVersion {
@@ -35,6 +41,28 @@ impl HeldVersion {
     pub fn has_ended(&self) -> bool {
         self.has_ended.load(Ordering::Relaxed)
     }
+
+    /// Returns the files that the version lacks, in the order of their paths.
+    #[must_use]
+    pub fn absent(&self) -> &[AbsentFile] {
+        self.absent.as_ref().and_then(OnceLock::get).map_or(&[], Vec::as_slice)
+    }
+
+    /// Returns the record of a segment that the version lacks.
+    #[must_use]
+    pub fn absent_file(&self, entry: &Entry) -> Option<&AbsentFile> {
+        let absent = self.absent();
+        let at = absent.binary_search_by(|file| file.path.as_str().cmp(entry.path().as_str())).ok()?;
+        Some(&absent[at]).filter(|file| file.id == entry.id)
+    }
+
+    /// Names the files that a partial version lacks. Only the first call counts.
+    pub(super) fn lack(&self, mut files: Vec<AbsentFile>) {
+        files.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+        if let Some(absent) = &self.absent {
+            absent.get_or_init(|| files);
+        }
+    }
 }
 
 /// Segment that the manifest no longer lists, and whose file is kept.
@@ -46,6 +74,8 @@ pub(in crate::shard) struct Retired {
     since: Nanos,
     /// Whether the file is to be removed as soon as no reader needs it.
     is_leaving: bool,
+    /// Whether there is no file, and only partial versions list the segment.
+    pub(super) is_absent: bool,
 }
 
 impl Retired {
@@ -93,7 +123,7 @@ impl ReadableVersions {
         // Removed segments that only later versions had may be gone.
         self.add_gap(LogIndex(index.0 + 1), known_to);
         for (entry, until) in retired {
-            self.retire(&entry, until, now);
+            self.retire(&entry, until, false, now);
             self.leaves(entry.id);
         }
     }
@@ -142,11 +172,13 @@ impl ReadableVersions {
             let is_held =
                 |(at, view): &(LogIndex, Weak<HeldVersion>)| listed.contains(at) && view.strong_count() > 0;
             if self.index.is_some() || self.views.iter().any(is_held) {
-                return self.retire(entry, until, now);
+                return self.retire(entry, until, false, now);
             }
         } else {
             // The file never came, or was lost since. No version with the segment is complete any more.
-            self.end_views(|at| listed.contains(&at));
+            if self.end_views_that_need(entry, until) {
+                self.retire(entry, until, true, now);
+            }
             if self.index.is_some_and(|index| listed.contains(&index)) {
                 self.skip_to(until);
             }
@@ -157,10 +189,23 @@ impl ReadableVersions {
     /// Notes that the file of a removed segment is lost. No version with the segment is complete any more.
     pub(super) fn lose(&mut self, id: SegmentId) {
         let Some(retired) = self.retired.get(&id).cloned() else { return };
-        self.end_views(|at| retired.was_listed_at(at));
+        self.end_views_that_need(&retired.entry, retired.until);
         if self.index.is_some_and(|index| retired.was_listed_at(index)) {
             self.skip_to(retired.until);
         }
+    }
+
+    /// Ends the views that need the file of a removed segment. Returns whether another view lists it as absent.
+    fn end_views_that_need(&self, entry: &Entry, until: LogIndex) -> bool {
+        let views = self.views.iter().filter(|(at, _)| (entry.id.index..until).contains(at));
+        let mut is_listed = false;
+        for view in views.filter_map(|(_, view)| view.upgrade()) {
+            match view.absent_file(entry) {
+                Some(_) => is_listed = true,
+                None => view.has_ended.store(true, Ordering::Relaxed),
+            }
+        }
+        is_listed
     }
 
     fn end_views(&self, is_incomplete: impl Fn(LogIndex) -> bool) {
@@ -201,30 +246,31 @@ impl ReadableVersions {
         self.known_to = self.known_to.max(Some(to));
     }
 
-    fn retire(&mut self, entry: &Rc<Entry>, until: LogIndex, now: Nanos) {
+    fn retire(&mut self, entry: &Rc<Entry>, until: LogIndex, is_absent: bool, now: Nanos) {
         // After a start, the log removes a segment again that a record has as removed. A snapshot may have told a later
         // removal.
         let known = self.forget(entry.id);
         let until = known.as_ref().map_or(until, |known| known.until.min(until));
         let (since, is_leaving) = known.map_or((now, false), |known| (known.since, known.is_leaving));
-        self.retired.insert(entry.id, Retired { entry: Rc::clone(entry), until, since, is_leaving });
+        self.retired
+            .insert(entry.id, Retired { entry: Rc::clone(entry), until, since, is_leaving, is_absent });
         self.by_end.insert((until, entry.id));
         self.by_path.insert((entry.path().as_str().into(), entry.id));
-        self.bytes += entry.bytes;
+        self.bytes += if is_absent { 0 } else { entry.bytes };
     }
 
     fn forget(&mut self, id: SegmentId) -> Option<Retired> {
         let retired = self.retired.remove(&id)?;
         self.by_end.remove(&(retired.until, id));
         self.by_path.remove(&(retired.entry.path().as_str().into(), id));
-        self.bytes -= retired.entry.bytes;
+        self.bytes -= if retired.is_absent { 0 } else { retired.entry.bytes };
         Some(retired)
     }
 
     /// Asks for the removal of a segment's file. Returns false if readers need the file. `release` returns the segment
     /// later.
     pub(in crate::shard) fn leaves(&mut self, id: SegmentId) -> bool {
-        match self.retired.get_mut(&id) {
+        match self.retired.get_mut(&id).filter(|retired| !retired.is_absent) {
             Some(retired) => {
                 retired.is_leaving = true;
                 false
@@ -256,7 +302,7 @@ impl ReadableVersions {
 
     /// Returns whether a segment is kept for readers.
     pub(super) fn keeps(&self, id: SegmentId) -> bool {
-        self.retired.contains_key(&id)
+        self.retired.get(&id).is_some_and(|retired| !retired.is_absent)
     }
 
     /// Returns whether there is no version that anybody can read.
@@ -278,6 +324,22 @@ impl ReadableVersions {
         free.into_iter().filter(|id| self.forget(*id).is_some_and(|retired| retired.is_leaving)).collect()
     }
 
+    /// Releases the segments that neither the readable version nor a view has. While a stuck segment stops the readable
+    /// index, these would wait for versions that nobody gets. Returns the segments whose files are to be removed.
+    pub(in crate::shard) fn release_unread(&mut self) -> Vec<SegmentId> {
+        self.views.retain(|(_, view)| view.strong_count() > 0);
+        let read: Vec<LogIndex> = self.views.iter().map(|(at, _)| *at).chain(self.index).collect();
+        let unread =
+            self.retired.values().filter(|retired| !read.iter().any(|at| retired.was_listed_at(*at)));
+        let mut unread: Vec<SegmentId> = unread.map(|retired| retired.entry.id).collect();
+        unread.retain(|id| {
+            let retired = self.forget(*id).expect("it was just found");
+            self.add_gap(id.index, retired.until);
+            retired.is_leaving
+        });
+        unread
+    }
+
     /// Gives up all files that are kept for readers. The readable version and the views that need any of them end.
     /// Versions below `next` are not complete any more. Returns the segments whose files are to be removed.
     pub(super) fn give_up(&mut self, next: LogIndex) -> Vec<SegmentId> {
@@ -295,14 +357,23 @@ impl ReadableVersions {
     /// Returns the readable version, and holds it.
     pub(in crate::shard) fn hold(&mut self) -> Option<Arc<HeldVersion>> {
         let index = self.index?;
-        let known = self.views.iter().rev().find(|(at, _)| *at == index);
-        if let Some(view) = known.and_then(|(_, view)| view.upgrade()).filter(|view| !view.has_ended()) {
-            return Some(view);
-        }
-        let view = Arc::new(HeldVersion { index, has_ended: AtomicBool::new(false) });
+        let views = self.views.iter().rev().filter(|(at, _)| *at == index);
+        let known = views
+            .filter_map(|(_, view)| view.upgrade())
+            .find(|view| view.absent.is_none() && !view.has_ended());
+        Some(known.unwrap_or_else(|| self.add_view(index, None)))
+    }
+
+    /// Holds the version of the present manifest, which is at `applied`, whether its files are here or not.
+    pub(super) fn hold_partial(&mut self, applied: LogIndex) -> Arc<HeldVersion> {
+        self.add_view(applied, Some(OnceLock::new()))
+    }
+
+    fn add_view(&mut self, index: LogIndex, absent: Option<OnceLock<Vec<AbsentFile>>>) -> Arc<HeldVersion> {
+        let view = Arc::new(HeldVersion { index, has_ended: AtomicBool::new(false), absent });
         self.views.retain(|(_, view)| view.strong_count() > 0);
         self.views.push((index, Arc::downgrade(&view)));
-        Some(view)
+        view
     }
 
     /// Returns the retired segments after a path that belong to a version, in the order of their paths.
@@ -338,6 +409,7 @@ impl ReadableVersions {
             let above = self.by_path.range(first..).take_while(|(of, _)| **of == path[..end]);
             found.extend(above.map(|(_, id)| *id));
         }
+        found.retain(|id| self.keeps(*id));
         found
     }
 

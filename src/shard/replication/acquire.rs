@@ -26,7 +26,7 @@ impl Inner {
     }
 
     /// Returns the kind of work of a fetch for an entry that is applied just now. The fetch is live if this node lacks
-    /// no segment that readiness requires. All other fetches are catch-up:
+    /// no segment that readiness requires, except for stuck ones. All other fetches are catch-up:
     /// - an entry that is applied while an older segment is missing
     /// - a segment that a walk through the manifest has found missing
     /// - a segment that did not fit the fetch plan
@@ -34,6 +34,8 @@ impl Inner {
     pub(in crate::shard) fn work_of_applied(&self) -> Work {
         let due = self.replication.due.get().filter(|_| !self.replication.deriving.is_due());
         let is_in_step = due.is_some_and(|due| !self.replication.installed.borrow().lacks_to(due));
+        let is_in_step =
+            is_in_step || (due.is_some() && self.replication.stuck.borrow().is_all_that_is_overdue);
         if is_in_step { Work::Live } else { Work::CatchUp }
     }
 
@@ -105,8 +107,11 @@ impl Inner {
                     break false;
                 }
                 Err(error) => {
-                    let shard = self.id;
-                    tracing::warn!(%error, %shard, segment = %id, "a registered file was changed or cannot be read");
+                    tracing::debug!(%error, shard = %self.id, segment = %id, "a registered file is not pinned yet");
+                    let mut stuck = self.replication.stuck.borrow_mut();
+                    let since = stuck.pin_errors.get(&id).map_or(Core::current().now(), |(since, _)| *since);
+                    let error = format!("the registered file was changed or cannot be read: {error}");
+                    stuck.pin_errors.insert(id, (since, error));
                 }
             }
             let gone = self.changed.until(|| (!is_listed() || self.stopped.get()).then_some(()));

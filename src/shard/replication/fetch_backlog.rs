@@ -1,5 +1,4 @@
-//! Refills the fetch plan: segments that did not fit are added when it has space. Also logs once when the disk is full,
-//! and once when it has space again.
+//! Refills the fetch plan: segments that did not fit are added when it has space. Also notes whether the disk is full.
 
 use std::rc::Rc;
 
@@ -67,7 +66,7 @@ impl Inner {
             .is_some_and(|driver| driver.with_plan(|plan| plan.paused_until().is_some()))
     }
 
-    /// Logs once that the disk is full, and once that it has space again.
+    /// Notes that the disk is full, or that it has space again.
     pub(in crate::shard) fn note_disk_space(self: &Rc<Self>, done: Result<(), Failure>) {
         let shard = self.id;
         match done {

@@ -1,4 +1,5 @@
-//! Lands small files whose content is in this node's own log. No other node is asked for them.
+//! Lands small files whose content is in this node's own log. Other nodes are asked only for a file that the
+//! disk has refused several times. If they serve it, the log does not keep its entry any longer.
 
 use std::rc::Rc;
 
@@ -10,7 +11,7 @@ use crate::manifest::{CommandV7, Entry, InlineFile};
 use crate::raft::CommandBytes;
 use crate::segment::Want;
 use crate::transfer::{Failure, Fetched};
-use crate::uring::sleep;
+use crate::uring::{Core, deadline, sleep};
 
 use crate::shard::context::{Inner, segment_want};
 
@@ -42,7 +43,7 @@ impl Inner {
     pub(in crate::shard) fn land_from_log(&self, entry: &Entry) -> bool {
         let is_inline = self.is_inline(entry);
         if is_inline {
-            self.replication.inline.borrow_mut().insert(entry.id);
+            self.replication.inline.borrow_mut().add(entry.id);
             self.replication.inline_due.notify();
         }
         is_inline
@@ -51,12 +52,15 @@ impl Inner {
     pub(in crate::shard) async fn land_from_log_forever(self: Rc<Self>) {
         let mut rest = BACKOFF_FIRST;
         while !self.stopped.get() {
-            let next = || {
-                let waiting = self.replication.inline.borrow();
-                let ids: Vec<SegmentId> = waiting.iter().take(INLINE_CHANGES_MAX).copied().collect();
+            let due = self.replication.inline_due.until(|| {
+                let ids = self.replication.inline.borrow().due(Core::current().now(), INLINE_CHANGES_MAX);
                 (!ids.is_empty() || self.stopped.get()).then_some(ids)
+            });
+            let next_attempt = self.replication.inline.borrow().next_attempt();
+            let ids = match next_attempt {
+                Some(at) => deadline(at, due).await.unwrap_or_default(),
+                None => due.await,
             };
-            let ids = self.replication.inline_due.until(next).await;
             let found = self.read_from_log(&ids).await;
             if self.land_found(found).await {
                 rest = BACKOFF_FIRST;
@@ -65,7 +69,7 @@ impl Inner {
                 }
                 continue;
             }
-            // The disk is full, or refuses.
+            // The disk is full, which holds for all files.
             sleep(rest).await;
             rest = Nanos(rest.0.saturating_mul(2)).min(BACKOFF_MAX);
         }
@@ -80,9 +84,13 @@ impl Inner {
             let entry = entry.filter(|entry| !self.store.is_held(entry.id, entry.root));
             let want = entry.as_deref().and_then(segment_want);
             let (Some(entry), Some(want)) = (entry, want) else {
-                self.replication.inline.borrow_mut().remove(id);
+                self.replication.inline.borrow_mut().remove(*id);
                 continue;
             };
+            if self.is_left_to_fetch(*id) {
+                self.replication.inline.borrow_mut().fail(*id, Core::current().now());
+                continue;
+            }
             if last.as_ref().is_none_or(|(index, _)| *index != id.index) {
                 last = self.group().command_with_files(id.index).await.map(|command| (id.index, command));
             }
@@ -90,7 +98,7 @@ impl Inner {
             match file {
                 Some(file) => found.push((entry, want, file.content)),
                 None => {
-                    self.replication.inline.borrow_mut().remove(id);
+                    self.replication.inline.borrow_mut().remove(*id);
                     self.fetch_from_others(&entry, Work::CatchUp);
                 }
             }
@@ -98,7 +106,23 @@ impl Inner {
         found
     }
 
-    /// Returns false if the disk has refused a segment, which then waits for another attempt.
+    /// Returns whether the fetch of a refused segment is in progress, or is served and refused like the log's content.
+    fn is_left_to_fetch(&self, id: SegmentId) -> bool {
+        let driver =
+            self.replication.driver.get().filter(|_| self.replication.inline.borrow().is_refused(id));
+        driver.is_some_and(|driver| driver.with_plan(|plan| plan.source_of(id).is_some()))
+            || self.is_served_by_others(id)
+    }
+
+    /// Returns whether another node holds a refused segment, and only this disk has made the latest fetch fail.
+    fn is_served_by_others(&self, id: SegmentId) -> bool {
+        self.replication.driver.get().is_some_and(|driver| {
+            driver.with_plan(|plan| plan.is_blocked(id))
+                && driver.with_sources(|sources| sources.nodes().any(|node| sources.offers(node, id)))
+        })
+    }
+
+    /// Returns false if the disk is full. A segment that the disk refuses waits for another attempt.
     async fn land_found(self: &Rc<Self>, found: Vec<Found>) -> bool {
         let Some(driver) = self.replication.driver.get().filter(|_| !found.is_empty()) else { return true };
         let mut entries = Vec::with_capacity(found.len());
@@ -116,11 +140,21 @@ impl Inner {
             let Some(entry) = entry else { continue };
             self.note_disk_space(done.map(drop));
             match done {
-                Err(Failure::DiskFull | Failure::Disk) => {
+                Err(Failure::DiskFull) => {
                     is_written = false;
                     continue;
                 }
+                Err(Failure::Disk) => {
+                    self.replication.inline.borrow_mut().fail(id, Core::current().now());
+                    if self.replication.inline.borrow().is_refused(id) && self.lacks(id) {
+                        self.fetch_from_others(entry, Work::CatchUp);
+                    }
+                    continue;
+                }
                 Ok(fetched) => {
+                    if driver.with_plan(|plan| plan.contains(id)) {
+                        driver.forget(id);
+                    }
                     if fetched == Fetched::Landed {
                         self.replication.stats.landed.count();
                         // These bytes were received in the log.
@@ -132,7 +166,7 @@ impl Inner {
                 }
                 Err(_) => self.fetch_from_others(entry, Work::CatchUp),
             }
-            self.replication.inline.borrow_mut().remove(&id);
+            self.replication.inline.borrow_mut().remove(id);
         }
         is_written
     }
@@ -143,7 +177,12 @@ impl Inner {
             return Some(LogIndex(0)); // the missing segments are not known yet
         }
         let has_files = |index| self.group.get().is_some_and(|group| group.has_files(index));
-        let missing = self.replication.installed.borrow().first_missing(has_files);
+        let is_kept = |(id, bytes): &(SegmentId, u64)| {
+            (1..=INLINE_FILE_BYTES_MAX).contains(bytes)
+                && has_files(id.index)
+                && !self.is_served_by_others(*id)
+        };
+        let missing = self.replication.installed.borrow().missing().find(is_kept).map(|(id, _)| id.index);
         let unsynced = self.store.first_unsynced().map(|id| id.index);
         missing.into_iter().chain(unsynced).min()
     }

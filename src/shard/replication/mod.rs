@@ -1,14 +1,19 @@
 //! Segments on this disk, compared with the manifest. `reconcile` finds what is missing, `acquire` pins or fetches it,
 //! `fetch_backlog` refills the fetch plan, `inline` lands files from the log, and `delete_files` removes surplus files.
-//! `watermark`, `readiness`, `sync` and `announce` track how far this node and the others are.
+//! `watermark`, `readiness`, `sync` and `announce` track how far this node and the others are. `stuck` finds
+//! and reports the segments that do not come, and `returned` takes their files when somebody puts them back.
 
+pub(super) mod absence;
 pub(super) mod acquire;
 pub(super) mod announce;
 pub(super) mod delete_files;
 pub(super) mod fetch_backlog;
 pub(super) mod inline;
+pub(super) mod inline_queue;
 pub(super) mod readiness;
 pub(super) mod reconcile;
+pub(super) mod returned;
 pub(super) mod state;
+pub(super) mod stuck;
 pub(super) mod sync;
 pub(super) mod watermark;

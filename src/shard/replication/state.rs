@@ -7,10 +7,14 @@ use std::sync::Weak;
 
 use crate::config::Spread;
 use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::problems::ProblemReporter;
+use crate::segment::Identity;
 use crate::stats::TransferStats;
 use crate::transfer::{Driver, Helpers, LocalShards, Pacer, Resolver};
 use crate::uring::Notify;
 
+use crate::shard::replication::absence::Absence;
+use crate::shard::replication::inline_queue::InlineQueue;
 use crate::shard::replication::watermark::Installed;
 
 /// Owner of the driver of fetches, and of the difference between manifest and files.
@@ -28,7 +32,7 @@ pub(in crate::shard) struct Replication {
     /// Segments of this origin whose file is being pinned.
     pub(in crate::shard) pinning: RefCell<BTreeSet<SegmentId>>,
     /// Segments whose content is in the log, and that have not landed yet.
-    pub(in crate::shard) inline: RefCell<BTreeSet<SegmentId>>,
+    pub(in crate::shard) inline: RefCell<InlineQueue>,
     pub(in crate::shard) inline_due: Notify,
     /// Segments that are being removed.
     pub(in crate::shard) removing: RefCell<BTreeSet<SegmentId>>,
@@ -40,7 +44,29 @@ pub(in crate::shard) struct Replication {
     pub(in crate::shard) is_full: Cell<bool>,
     /// First entry that did not fit the fetch plan.
     pub(in crate::shard) left_out: Cell<Option<SegmentId>>,
+    pub(in crate::shard) stuck: RefCell<Stuck>,
+    pub(in crate::shard) problems: ProblemReporter,
     pub(in crate::shard) options: ReplicationOptions,
+}
+
+/// Segments that are missing or damaged, and not on their way.
+#[derive(Debug, Default)]
+pub(in crate::shard) struct Stuck {
+    pub(super) reasons: BTreeMap<SegmentId, Absence>,
+    /// Files of this origin that cannot be pinned, with the time of the first error and the text of the last one.
+    pub(super) pin_errors: BTreeMap<SegmentId, (Nanos, String)>,
+    /// Number of chunks that each repeated fetch in progress had at the first look. More chunks are progress.
+    pub(super) written: BTreeMap<SegmentId, u32>,
+    /// Whether segments are stuck, and readiness lacks no other segment.
+    pub(super) is_all_that_is_overdue: bool,
+    /// Time at which the segments that have left a full fetch plan are planned again.
+    pub(super) plan_again: Option<Nanos>,
+    pub(super) next_look: Nanos,
+    /// Files under the paths of stuck segments that were hashed already.
+    pub(super) hashed: BTreeMap<SegmentId, Identity>,
+    /// Whether a task looks at such paths, and the segment at which the next one begins.
+    pub(super) is_looking: bool,
+    pub(super) look_from: Option<SegmentId>,
 }
 
 /// Settings of the fetches, from the shard's parts.
@@ -58,7 +84,11 @@ pub(in crate::shard) struct ReplicationOptions {
 
 impl Replication {
     /// Creates the state before the manifest was compared with the files, `derive_page` entries at a time.
-    pub(in crate::shard) fn new(derive_page: usize, options: ReplicationOptions) -> Self {
+    pub(in crate::shard) fn new(
+        derive_page: usize,
+        options: ReplicationOptions,
+        problems: ProblemReporter,
+    ) -> Self {
         Self {
             driver: OnceCell::new(),
             stats: Rc::default(),
@@ -74,6 +104,8 @@ impl Replication {
             installed_snapshot: Cell::default(),
             is_full: Cell::default(),
             left_out: Cell::default(),
+            stuck: RefCell::default(),
+            problems,
             options,
         }
     }

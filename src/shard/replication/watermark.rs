@@ -188,10 +188,9 @@ impl Installed {
         self.reached
     }
 
-    /// Returns the index of the first missing segment for which `is_kept` returns true.
-    #[must_use]
-    pub fn first_missing(&self, is_kept: impl Fn(LogIndex) -> bool) -> Option<LogIndex> {
-        self.missing.keys().map(|id| id.index).find(|index| is_kept(*index))
+    /// Returns the ids and sizes of the missing segments, in the order of the ids.
+    pub fn missing(&self) -> impl Iterator<Item = (SegmentId, u64)> {
+        self.missing.iter().map(|(id, lack)| (*id, lack.bytes))
     }
 
     /// Returns the totals of the missing segments.

@@ -50,6 +50,7 @@ mod seeds;
 mod settle;
 mod shares;
 mod spread;
+mod stuck;
 mod synced;
 mod tails;
 mod updates;

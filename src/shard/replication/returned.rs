@@ -1,0 +1,62 @@
+//! Takes a file that somebody has put under the path of a segment that no node serves, if it has the right content.
+
+use std::rc::Rc;
+
+use crate::ids::SegmentId;
+use crate::uring::{Core, Priority};
+
+use super::absence::Absence;
+use crate::shard::context::{Inner, segment_want};
+
+/// Number of paths that one look checks. The next look continues after them.
+const PATHS_MAX: usize = 64;
+
+impl Inner {
+    /// Starts a look at the next paths of stuck segments, unless one is in progress.
+    pub(super) fn look_for_returned(self: &Rc<Self>) {
+        let mut stuck = self.replication.stuck.borrow_mut();
+        if stuck.is_looking {
+            return;
+        }
+        let from = stuck.look_from.take().unwrap_or_default();
+        let is_unserved =
+            |why: &Absence| matches!(why, Absence::Lost | Absence::Unavailable | Absence::Damaged);
+        let unserved = stuck.reasons.range(from..).filter(|(_, why)| is_unserved(why));
+        let mut ids: Vec<SegmentId> = unserved.map(|(id, _)| *id).take(PATHS_MAX + 1).collect();
+        if ids.is_empty() {
+            return;
+        }
+        stuck.look_from = ids.get(PATHS_MAX).copied();
+        ids.truncate(PATHS_MAX);
+        stuck.is_looking = true;
+        let shard = Rc::clone(self);
+        drop(Core::current().spawn(Priority::Bulk, async move {
+            for id in ids {
+                Box::pin(shard.take_returned(id)).await;
+            }
+            shard.replication.stuck.borrow_mut().is_looking = false;
+        }));
+    }
+
+    async fn take_returned(self: &Rc<Self>, id: SegmentId) {
+        let listed = || self.group().machine().borrow().entry(&id).and_then(|entry| segment_want(entry));
+        let Some(want) = listed().filter(|_| !self.stopped.get()) else { return };
+        let found = self.store.unknown_file_at(&want.path).await.filter(|found| found.bytes == want.len);
+        let Some(found) = found.filter(|_| self.lacks(id)) else { return };
+        if self.replication.stuck.borrow_mut().hashed.insert(id, found) == Some(found) {
+            return;
+        }
+        let is_taken = match self.store.is_suspect(id) {
+            true => self.store.recognise_suspect(id).await.unwrap_or(false),
+            false => self.store.pin(&want).await.is_ok(),
+        };
+        if !is_taken {
+            return;
+        }
+        tracing::info!(shard = %self.id, path = want.path.as_str(), "a file that no node served is back");
+        if let Some(driver) = self.replication.driver.get() {
+            driver.forget(id);
+        }
+        if listed().is_some() { self.landed(id) } else { self.remove(id) }
+    }
+}

@@ -1,0 +1,202 @@
+//! Finds the segments that are stuck: they are missing or damaged here, and are not on their way. Each is a problem
+//! with its path. Partial views pass them, and they give their places in the fetch plan to other segments.
+
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::config::Work;
+use crate::ids::{Nanos, NodeId, SegmentId};
+use crate::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
+use crate::problems::{Problem, ProblemKind};
+use crate::transfer::{Driver, Sources, Trouble};
+use crate::uring::Core;
+
+use super::absence::Absence;
+use crate::shard::context::{Inner, Shard};
+
+/// Time for which attempts have to fail before a segment is stuck. An origin may be about to pin its file.
+const STUCK_AFTER: Nanos = Nanos::from_secs(2);
+/// Pause between two looks for each stuck segment, so that very many of them take a small share of the core.
+const PAUSE_EACH: Nanos = Nanos(50_000);
+/// Number of stuck segments from which on they leave a full fetch plan.
+const PLANNED_MAX: usize = FETCH_QUEUE_MAX / 4;
+/// Number of files of one kind whose problems are built. One more problem counts the rest.
+const NAMED_MAX: usize = 100;
+
+impl Shard {
+    /// Returns why a segment of the manifest is not here. `None` if it is here, or on its way.
+    #[must_use]
+    pub fn absence(&self, id: SegmentId) -> Option<Absence> {
+        self.0.absence(id)
+    }
+}
+
+impl Inner {
+    pub(in crate::shard) fn absence(&self, id: SegmentId) -> Option<Absence> {
+        let why = self.replication.stuck.borrow().reasons.get(&id).copied();
+        let why = why.or(self.replication.is_full.get().then_some(Absence::DiskFull));
+        why.filter(|_| self.lacks(id))
+    }
+
+    /// Returns whether a segment of the manifest is missing or damaged here.
+    pub(super) fn lacks(&self, id: SegmentId) -> bool {
+        let installed = self.replication.installed.borrow();
+        installed.lacks_now(id) || installed.damaged().contains(&id)
+    }
+
+    /// Judges the segments that this node lacks, and reports them. A task calls this about once a second.
+    pub(in crate::shard) fn look_at_stuck(self: &Rc<Self>) {
+        let now = Core::current().now();
+        let Some(driver) = self.replication.driver.get() else { return };
+        if now < self.replication.stuck.borrow().next_look {
+            return;
+        }
+        self.replication.inline.borrow_mut().retain(|id| self.lacks(id));
+        driver.fetcher().retain_refusals(&|id| self.lacks(id));
+        self.judge(driver, now);
+        self.make_space(driver, now);
+        self.look_for_returned();
+        let (count, overdue) = {
+            let (installed, stuck) = (self.replication.installed.borrow(), self.replication.stuck.borrow());
+            let due = self.replication.due.get().filter(|_| !stuck.reasons.is_empty());
+            let is_late = |id: &SegmentId| !stuck.reasons.contains_key(id);
+            let first = due.and_then(|_| installed.missing().map(|(id, _)| id).find(is_late));
+            (stuck.reasons.len() as u64, due.map(|due| first.is_some_and(|first| first.index <= due)))
+        };
+        let mut stuck = self.replication.stuck.borrow_mut();
+        stuck.is_all_that_is_overdue = overdue == Some(false);
+        stuck.next_look = now.plus(Nanos(PAUSE_EACH.0.saturating_mul(count)));
+        drop(stuck);
+        self.replication.problems.set(self.file_problems(driver));
+    }
+
+    fn judge(&self, driver: &Driver, now: Nanos) {
+        let mut stuck = self.replication.stuck.borrow_mut();
+        let stuck = &mut *stuck;
+        stuck.reasons.retain(|id, _| self.lacks(*id));
+        stuck.hashed.retain(|id, _| self.lacks(*id));
+        stuck.pin_errors.retain(|id, _| self.replication.pinning.borrow().contains(id));
+        let is_lasting = |since: Nanos| now.since(since) >= STUCK_AFTER;
+        let unpinned = stuck.pin_errors.iter().filter(|(_, (since, _))| is_lasting(*since));
+        stuck.reasons.extend(unpinned.map(|(id, _)| (*id, Absence::Blocked)));
+        let mut written = BTreeMap::new();
+        driver.with_plan(|plan| {
+            for trouble in plan.troubles().filter(|trouble| is_lasting(trouble.since)) {
+                let (id, before) = (trouble.want.id, stuck.reasons.get(&trouble.want.id).copied());
+                let chunks = self.store.partial(id, trouble.want.root).map(|partial| partial.written_count());
+                let first = stuck.written.get(&id).copied().or(chunks);
+                written.extend(chunks.and(first).map(|first| (id, first)));
+                let why = driver.with_sources(|sources| self.reason(&trouble, sources, before));
+                match why.filter(|_| chunks <= first) {
+                    Some(why) => stuck.reasons.insert(id, why),
+                    None => stuck.reasons.remove(&id),
+                };
+            }
+        });
+        stuck.written = written;
+        for id in self.replication.inline.borrow().refused() {
+            stuck.reasons.insert(id, Absence::Blocked);
+        }
+    }
+
+    /// Returns why a planned segment does not come. `before` is the result of the last look.
+    fn reason(&self, trouble: &Trouble<'_>, sources: &Sources, before: Option<Absence>) -> Option<Absence> {
+        let id = trouble.want.id;
+        if trouble.is_blocked {
+            return Some(Absence::Blocked);
+        }
+        if sources.nodes().any(|node| !trouble.denied.contains(&node) && sources.offers(node, id)) {
+            return None;
+        }
+        let denies = |node: NodeId| {
+            trouble.denied.contains(&node) && sources.announced(node).is_none_or(|told| !told.holds(id))
+        };
+        // A node that is behind may ask for a deleted segment, and may not know all members.
+        let is_asked = self.replication.due.get().is_some()
+            && (trouble.attempts >= FETCH_ATTEMPTS_MAX || sources.count() == 0);
+        if before == Some(Absence::Lost) || (is_asked && sources.nodes().all(denies)) {
+            return Some(Absence::Lost);
+        }
+        let why = if self.health.is_repairing(id) { Absence::Damaged } else { Absence::Unavailable };
+        (trouble.is_unserved || before.is_some()).then_some(why)
+    }
+
+    /// Takes stuck segments out of a full plan, and plans them again when the other segments have had their turn.
+    fn make_space(&self, driver: &Driver, now: Nanos) {
+        let reasons = || self.replication.stuck.borrow();
+        if self.replication.left_out.get().is_some() {
+            let mut planned: Vec<SegmentId> = driver.with_plan(|plan| plan.ids().collect());
+            planned.retain(|id| reasons().reasons.contains_key(id));
+            if planned.len() >= PLANNED_MAX {
+                planned.into_iter().for_each(|id| driver.forget(id));
+                self.replication.stuck.borrow_mut().plan_again = Some(now.plus(BACKOFF_MAX));
+                self.refill();
+            }
+        } else if self.replication.stuck.borrow_mut().plan_again.take_if(|at| *at <= now).is_some() {
+            let machine = self.group().machine();
+            let state = machine.borrow();
+            for entry in reasons().reasons.keys().filter_map(|id| state.entry(id)) {
+                self.fetch(entry, Work::CatchUp);
+            }
+        }
+    }
+
+    fn file_problems(&self, driver: &Driver) -> Vec<Problem> {
+        let (machine, stuck) = (self.group().machine(), self.replication.stuck.borrow());
+        let (state, installed) = (machine.borrow(), self.replication.installed.borrow());
+        let repairing = installed.damaged().iter().filter(|id| !stuck.reasons.contains_key(id));
+        let full = installed.missing().next().filter(|_| self.replication.is_full.get());
+        let files = (stuck.reasons.iter().map(|(id, why)| (*id, *why)))
+            .chain(repairing.map(|id| (*id, Absence::Damaged)))
+            .chain(full.map(|(id, _)| (id, Absence::DiskFull)));
+        let mut kinds: BTreeMap<Absence, Vec<Problem>> = BTreeMap::new();
+        for (id, why) in files {
+            let named = kinds.entry(why).or_default();
+            if let Some(rest) = named.get_mut(NAMED_MAX) {
+                rest.count += 1;
+            } else if let Some(entry) = state.entry(&id) {
+                let detail = match why {
+                    Absence::Blocked => (stuck.pin_errors.get(&id).map(|(_, error)| error.clone()))
+                        .or_else(|| driver.fetcher().refusal(id)),
+                    Absence::Unavailable => {
+                        driver.with_plan(|plan| plan.last_failure(id)).map(|last| last.word().to_owned())
+                    }
+                    Absence::DiskFull => Some(format!("files that wait: {}", installed.lag().segments)),
+                    Absence::Lost | Absence::Damaged => None,
+                };
+                named.push(problem(why, detail).at_path(entry.path().as_str()));
+            }
+        }
+        let changed = self.health.changed.borrow();
+        let changed = changed.values().map(|(_, path)| {
+            let remedy = "register the file again, or get the registered content back with `ringway repair`";
+            Problem::new(ProblemKind::FileDamaged, "the file was changed after its registration", remedy)
+                .at_path(path)
+        });
+        kinds.into_values().flatten().chain(changed).map(|problem| problem.in_shard(self.id)).collect()
+    }
+}
+
+fn problem(why: Absence, detail: Option<String>) -> Problem {
+    let (kind, remedy) = match why {
+        Absence::Lost => (
+            ProblemKind::FileLost,
+            "put the file under its path on one node, from a backup or a removed node, or give it up with \
+             `ringway delete`",
+        ),
+        Absence::Unavailable => (
+            ProblemKind::FileUnavailable,
+            "start the nodes that are down, and check the network; `ringway cluster` shows them",
+        ),
+        Absence::Blocked => (
+            ProblemKind::FileBlocked,
+            "move away what is in the way of the path, or repair the disk or its permissions; the node tries again",
+        ),
+        Absence::Damaged => {
+            (ProblemKind::FileDamaged, "the node repairs the file as soon as another node serves it")
+        }
+        Absence::DiskFull => (ProblemKind::DiskFull, "free some space; fetching resumes by itself"),
+    };
+    let message = detail.map_or_else(|| why.to_string(), |detail| format!("{why} ({detail})"));
+    Problem::new(kind, message, remedy)
+}

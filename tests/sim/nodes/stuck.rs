@@ -1,0 +1,228 @@
+//! Files that are lost or blocked. Each is a problem with its path, and delays no vote, view or other file.
+
+use ringway::engine::{
+    Absence, Change, ChangeOptions, Committed, Durability, LocateError, ProblemKind, SegmentFilter, Shard,
+    ViewError,
+};
+use ringway::ids::{NodeId, ShardId};
+use ringway::limits::{FETCH_QUEUE_MAX, INLINE_CHANGES_MAX};
+use ringway::uring::Errno;
+use support::seeds::Seeds;
+
+use crate::simulator::{Fault, OpKind, Rule, SimOptions};
+
+use super::campaign::three;
+use super::checks::Found;
+use super::cluster::Cluster;
+use super::host::Shape;
+use super::ledger::file;
+use super::returning::empty;
+use super::workload::content;
+use super::{millis, secs, seeds};
+
+const SHARD: ShardId = ShardId(0);
+/// Size of a file that does not travel in the log.
+const LARGE: usize = 17_000;
+const ORIGIN: NodeId = NodeId(1);
+const OTHER: NodeId = NodeId(2);
+const THIRD: NodeId = NodeId(3);
+
+/// Founds a cluster at the newest level.
+fn found(seed: u64) -> Result<Cluster, Found> {
+    let shape = Shape { shards: 1, snapshot_entries: 16, ..three() };
+    let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
+    cluster.working = false;
+    assert!(cluster.until(secs(20), |cluster| cluster.is_founded())?);
+    cluster.go_on(secs(2))?;
+    let raised = cluster.host(ORIGIN).engine().expect("it runs").raise_level(secs(20));
+    cluster.answer_of(raised)?.expect("the level rises");
+    cluster.go_on(secs(1))?;
+    Ok(cluster)
+}
+
+fn handle(cluster: &Cluster, node: NodeId) -> Shard {
+    cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists")
+}
+
+fn bytes_of(path: &str, len: usize) -> Vec<u8> {
+    content(path.bytes().fold(0, |sum: u64, byte| sum.wrapping_mul(131).wrapping_add(byte.into())) << 1, len)
+        .to_vec()
+}
+
+fn change(
+    cluster: &mut Cluster,
+    node: NodeId,
+    changes: Vec<Change>,
+    durability: Durability,
+) -> Result<Committed, Found> {
+    let done = handle(cluster, node).batch(changes, ChangeOptions { durability, timeout: secs(10) });
+    Ok(cluster.answer_of(done)?.expect("it is committed"))
+}
+
+fn seal(cluster: &mut Cluster, node: NodeId, path: &str, len: usize) -> Change {
+    cluster.seal_bytes(node, SHARD, path.to_owned(), &bytes_of(path, len), false);
+    Change::register(path)
+}
+
+fn put(cluster: &mut Cluster, node: NodeId, path: &str, len: usize) -> Result<Committed, Found> {
+    let sealed = seal(cluster, node, path, len);
+    change(cluster, node, vec![sealed], Durability::Committed)
+}
+
+fn has(cluster: &Cluster, node: NodeId, path: &str) -> bool {
+    cluster.sim.host(node).disk.file(&file(SHARD, path)).is_some()
+}
+
+/// Returns the paths of a node's problems of one kind, and the number of files that they stand for.
+fn problems(cluster: &Cluster, node: NodeId, kind: ProblemKind) -> (Vec<String>, u64) {
+    let mut all = cluster.host(node).engine().map(|engine| engine.problems()).unwrap_or_default();
+    all.retain(|problem| problem.kind == kind);
+    (all.iter().filter_map(|problem| problem.path.clone()).collect(), all.iter().map(|one| one.count).sum())
+}
+
+/// Registers batches of files on the origin, which loses its disk before another node has stored any of them.
+fn lose(cluster: &mut Cluster, batches: &[Vec<String>]) -> Result<(), Found> {
+    strand(cluster, batches, |cluster| empty(cluster, ORIGIN))
+}
+
+/// Registers batches of files on the origin, which fails before another node has stored any of them.
+fn strand(cluster: &mut Cluster, batches: &[Vec<String>], fail: fn(&mut Cluster)) -> Result<(), Found> {
+    for node in [OTHER, THIRD] {
+        cluster
+            .sim
+            .fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Write).path("staging").times(u64::MAX));
+    }
+    for paths in batches {
+        let changes = paths.iter().map(|path| seal(cluster, ORIGIN, path, LARGE)).collect();
+        change(cluster, ORIGIN, changes, Durability::Committed)?;
+    }
+    fail(cluster);
+    cluster.go_on(millis(200))?;
+    [OTHER, THIRD].into_iter().for_each(|node| cluster.sim.clear_faults(node));
+    Ok(())
+}
+
+fn is_named_everywhere(cluster: &Cluster, path: &str) -> bool {
+    cluster.nodes().into_iter().all(|node| problems(cluster, node, ProblemKind::FileLost).0 == [path])
+}
+
+/// One lost file stopped every view before it, also that of a backup, and `status` named it by its id only.
+#[test]
+fn a_partial_view_passes_a_lost_file_and_names_it_and_a_complete_view_stays_complete() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let cluster = &mut found(seed)?;
+        lose(cluster, &[vec!["lost".to_owned()]])?;
+        assert!(cluster.until(secs(90), |cluster| is_named_everywhere(cluster, "lost"))?);
+        let later = put(cluster, THIRD, "later", LARGE)?.index;
+        let shard = handle(cluster, OTHER);
+        let view = cluster.answer_of(shard.current_partial_view(secs(5)))?.expect("a view");
+        let absent: Vec<_> = view.absent().iter().map(|file| (file.path.as_str(), file.why)).collect();
+        assert_eq!(absent, [("lost", Absence::Lost)]);
+        let strict = cluster.answer_of(shard.view_from(later, secs(1)))?;
+        assert!(matches!(strict, Err(ViewError::NotReadable { .. })), "{strict:?}");
+        // A file that no reader can get does not stay on the disk because of the lost one.
+        put(cluster, THIRD, "brief", LARGE)?;
+        assert!(cluster.until(secs(5), |cluster| has(cluster, OTHER, "brief"))?);
+        change(cluster, THIRD, vec![Change::delete("brief", "")], Durability::Committed)?;
+        assert!(cluster.until(secs(10), |cluster| !has(cluster, OTHER, "brief"))?);
+        let both = vec![Change::delete("lost", ""), Change::delete("later", "")];
+        let deleted = change(cluster, THIRD, both, Durability::Committed)?.index;
+        assert!(cluster.answer_of(shard.view_from(deleted, secs(5)))?.expect("a view").absent().is_empty());
+        cluster.go_on(secs(3))?;
+        let listed =
+            cluster.answer_of(view.find(SegmentFilter::All, None))?.expect("it has not ended").segments;
+        let listed: Vec<_> = listed.iter().map(|one| (one.path.as_str(), one.here)).collect();
+        assert_eq!(listed, [("later", true), ("lost", false)]);
+        let opened = cluster.answer_of(view.open("lost"))?.map(drop);
+        assert_eq!(opened, Err(LocateError::Absent { path: "lost".to_owned(), why: Absence::Lost }));
+        assert_eq!(problems(cluster, OTHER, ProblemKind::FileLost).1, 0);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_lost_file_that_is_put_back_on_one_node_returns_to_all_and_other_content_does_not() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let cluster = &mut found(seed)?;
+        lose(cluster, &[vec!["lost".to_owned()]])?;
+        assert!(cluster.until(secs(90), |cluster| is_named_everywhere(cluster, "lost"))?);
+        cluster.seal_bytes(OTHER, SHARD, "lost".to_owned(), &bytes_of("other", LARGE), false);
+        cluster.go_on(secs(5))?;
+        assert!(is_named_everywhere(cluster, "lost"));
+        seal(cluster, OTHER, "lost", LARGE);
+        let is_back = |cluster: &mut Cluster| {
+            let is_back =
+                |node| has(cluster, node, "lost") && problems(cluster, node, ProblemKind::FileLost).1 == 0;
+            cluster.nodes().into_iter().all(is_back)
+        };
+        assert!(cluster.until(secs(10), is_back)?);
+        Ok(())
+    });
+}
+
+#[test]
+fn a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let cluster = &mut found(seed)?;
+        strand(cluster, &[vec!["away".to_owned()]], |cluster| cluster.kill(ORIGIN, secs(45)))?;
+        let named =
+            |cluster: &mut Cluster| problems(cluster, OTHER, ProblemKind::FileUnavailable).0 == ["away"];
+        assert!(cluster.until(secs(40), named)?);
+        assert_eq!(problems(cluster, OTHER, ProblemKind::FileLost).1, 0);
+        assert!(cluster.until(secs(60), |cluster| has(cluster, OTHER, "away") && !named(cluster))?);
+        Ok(())
+    });
+}
+
+/// Lost files kept their places in the fetch plan, so that a full plan took no other file.
+#[test]
+#[ignore = "CI tier"]
+fn slow_more_lost_files_than_the_fetch_plan_takes_delay_no_other_file() {
+    seeds::campaign(Seeds::one_of(1..=1), |seed| {
+        let (cluster, count) = (&mut found(seed)?, FETCH_QUEUE_MAX + 50);
+        lose(cluster, &[(0..count).map(|number| format!("lost-{number}")).collect()])?;
+        put(cluster, THIRD, "later", LARGE)?;
+        assert!(cluster.until(secs(25), |cluster| has(cluster, OTHER, "later"))?);
+        Ok(())
+    });
+}
+
+/// One loop landed all small files and slept after each failure, and a file that could not land kept the whole log.
+#[test]
+fn blocked_small_files_are_named_and_delay_neither_other_files_nor_the_cut_of_the_log() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let cluster = &mut found(seed)?;
+        let blocked: Vec<String> =
+            (0..=INLINE_CHANGES_MAX).map(|number| format!("blocked-{number:02}")).collect();
+        for path in &blocked {
+            cluster.sim.host(THIRD).disk.plant_dir(&file(SHARD, path));
+            seal(cluster, THIRD, &format!("{path}/stray"), 10);
+        }
+        for paths in blocked.chunks(INLINE_CHANGES_MAX) {
+            let changes = paths.iter().map(|path| seal(cluster, ORIGIN, path, 100)).collect();
+            change(cluster, ORIGIN, changes, Durability::Committed)?;
+        }
+        let figures = |cluster: &Cluster| cluster.shard(THIRD, SHARD).expect("it runs").group().figures();
+        cluster.go_on(secs(1))?;
+        let last = figures(cluster).last;
+        for number in 0..60 {
+            let path = format!("small-{number}");
+            put(cluster, ORIGIN, &path, 101)?;
+            assert!(cluster.until(secs(1), |cluster| has(cluster, THIRD, &path))?, "{path}");
+            cluster.go_on(millis(150))?;
+        }
+        assert_eq!(problems(cluster, THIRD, ProblemKind::FileBlocked).0, blocked);
+        assert!(figures(cluster).purged >= last, "the log is cut");
+        let view = cluster.answer_of(handle(cluster, THIRD).current_partial_view(secs(5)))?.expect("a view");
+        assert!(view.absent().iter().map(|file| &file.path).eq(&blocked));
+        for path in &blocked {
+            cluster.sim.host(THIRD).disk.remove(&file(SHARD, &format!("{path}/stray")));
+        }
+        let have_landed = |cluster: &mut Cluster| {
+            let shard = cluster.shard(THIRD, SHARD).expect("it runs");
+            shard.transfers(0).missing == 0 && problems(cluster, THIRD, ProblemKind::FileBlocked).1 == 0
+        };
+        assert!(cluster.until(secs(40), have_landed)?);
+        Ok(())
+    });
+}
