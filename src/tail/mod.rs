@@ -8,6 +8,7 @@
 //! - [`Copy`] is one replica. It refuses a writer once it has promised a later epoch.
 //! - [`Election`] finds the bytes that a new writer has to begin with.
 //! - [`Progress`] is the writer's view of its replicas. It tells what is durable, and on how many.
+//! - [`Spread`] tells whether the copies are safe after a change of the voters.
 //! - [`TailRecord`] is what a replica stores beside its copy. It may include the [`Unflushed`] bytes.
 //!
 //! The rules are those of Raft's log, with bytes for entries: an append that a quorum has made durable is in the tail
@@ -18,6 +19,7 @@ mod election;
 mod history;
 mod progress;
 mod record;
+mod spread;
 #[cfg(test)]
 mod tests;
 mod unflushed;
@@ -27,4 +29,5 @@ pub use election::{Election, quorum};
 pub use history::{History, HistoryError, ParsePlaceError, Resumed, TailPlace, Term};
 pub use progress::Progress;
 pub use record::TailRecord;
+pub use spread::{Reach, Spread};
 pub use unflushed::Unflushed;

@@ -115,6 +115,8 @@ words! {
         Read = 4, "read";
         /// Asks for the replica's growing files whose paths follow the given one.
         List = 5, "list";
+        /// Tells that an operator accepts the loss of a growing file.
+        AcceptLoss = 6, "accept_loss";
     }
 }
 

@@ -29,6 +29,8 @@ pub(crate) enum TailRequest {
     PrepareSeal(WriterId, Replier<Result<(u64, String), TailError>>),
     /// Ends the writer.
     Close(WriterId),
+    /// Accepts that changes of the voters lose the file.
+    AcceptLoss(String, Replier<Result<bool, NoAnswer>>),
     /// Returns the next bytes for a reader.
     Follow(FollowRequest, Replier<Result<TailBytes, FollowError>>),
     /// Returns the shard's growing files and their readers.
@@ -53,6 +55,9 @@ pub(in crate::engine) async fn answer_tail(shard: Shard, duties: Arc<DutyBoard>,
             replier.answer(Box::pin(shard.prepare_seal(&path, epoch)).await);
         }
         TailRequest::Close((path, epoch)) => shard.close_tail(&path, epoch),
+        TailRequest::AcceptLoss(path, replier) => {
+            replier.answer(Ok(!Box::pin(shard.accept_tail_loss(&[path])).await.is_empty()));
+        }
         TailRequest::Follow(request, replier) => {
             replier.answer(Box::pin(shard.follow_tail(request)).await);
         }

@@ -55,6 +55,16 @@ impl Shard {
         })
     }
 
+    /// Lets the shard's voters change although the new ones lack a growing file that has no writer. Its acknowledged
+    /// appends may then be lost. This ends the problem `growing_file_behind`; call it on the node that reports it.
+    /// Opening the file ends the problem too, and loses nothing.
+    ///
+    /// The acceptance counts for ten minutes, or until the file is opened again. It removes no copy. Returns false if
+    /// no member that answers has such a file.
+    pub fn accept_tail_loss(&self, path: impl Into<String>) -> Reply<bool> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::AcceptLoss(path.into(), replier)))
+    }
+
     /// Returns the shard's growing files on this node, and their readers.
     pub fn tails(&self) -> Reply<ShardTails> {
         self.ask(|replier| ShardRequest::Tail(TailRequest::Status(replier)))

@@ -5,6 +5,7 @@
 //! - `write` sends the writer's bytes to each replica over a stream of its own. Its backlog is the file itself.
 //! - `receive` is the replica's side of these streams.
 //! - `follow` reads tails, and the segments that they have become.
+//! - `survey` asks the members for their copies.
 //! - `voters` keeps acknowledged bytes while the voters of the shard's group change.
 //! - `land` turns a copy into a segment when the file is registered, without moving bytes.
 
@@ -14,6 +15,7 @@ mod open;
 mod receive;
 mod requests;
 mod state;
+mod survey;
 mod types;
 mod voters;
 mod write;

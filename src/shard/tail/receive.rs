@@ -165,6 +165,12 @@ impl Inner {
                 Some(following) => following.read(step.at).await,
                 None => Answer::refused(),
             },
+            TailStep::AcceptLoss => match std::str::from_utf8(step.bytes) {
+                Ok(path) if self.note_accepted_loss(path, step.epoch) => {
+                    Answer { answer: TailAnswer::Done, ..Answer::refused() }
+                }
+                Ok(_) | Err(_) => Answer::refused(),
+            },
             TailStep::List => match self.encode_tails(step.bytes).await {
                 Some(bytes) => Answer { answer: TailAnswer::Done, bytes, ..Answer::refused() },
                 None => Answer::refused(),

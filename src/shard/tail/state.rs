@@ -14,7 +14,7 @@ use crate::uring::{Buffer, Core, Dir, Errno, File, Notify, OpenOptions, Permit, 
 
 use crate::shard::context::Inner;
 use crate::shard::tail::types::{TailError, TailReader};
-use crate::shard::tail::voters::Due;
+use crate::shard::tail::voters::Changes;
 use crate::shard::tail::write::Writing;
 
 /// Owner of the shard's tails.
@@ -24,8 +24,7 @@ pub(in crate::shard) struct Tails {
     folder: RefCell<Option<Dir>>,
     /// Readers by their names, with the time of their last request.
     pub(super) readers: RefCell<BTreeMap<String, (TailReader, Nanos)>>,
-    /// Bytes that the next change of the voters waits for.
-    pub(super) due: RefCell<Due>,
+    pub(super) changes: RefCell<Changes>,
 }
 
 /// One growing file on this node.

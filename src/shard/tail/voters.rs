@@ -1,8 +1,8 @@
 //! Keeps the bytes of growing files while the voters of the shard's group change.
 //!
 //! An append counts as durable once some of the voters have it. If these left one after the other, a later writer could
-//! ask only voters that lack it. So the group's leader changes the voters only if a majority of the future ones has
-//! each growing file as far as any present voter had it.
+//! ask only voters that lack it. So the group's leader changes the voters only if the future ones have enough copies of
+//! each growing file. Only a writer makes copies. Without one, the change waits until an operator accepts the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -11,41 +11,104 @@ use futures_util::future::join_all;
 
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
-use crate::ids::{Incarnation, Nanos, NodeId};
-use crate::limits::{PATH_BYTES_MAX, TAIL_SILENCE, TAILS_LISTED_MAX};
+use crate::ids::{Nanos, NodeId};
+use crate::limits::{PATH_BYTES_MAX, TAILS_MAX};
+use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::raft::VotersGuard;
-use crate::tail::Term;
-use crate::transport::{Peer, Stream};
-use crate::uring::{Core, timeout};
-use crate::wire::{Body, Class, Purpose, Reader, Tail as Step, TailAnswer, TailStep, Writer};
+use crate::tail::{Reach, Spread};
+use crate::uring::{Core, Priority, sleep, timeout};
+use crate::wire::TailStep;
 
-use crate::shard::context::Inner;
-use crate::shard::tail::state::Tail;
+use crate::shard::context::{Inner, Shard};
+use crate::shard::tail::survey::{ANSWER, Copies, Survey, ask};
 
-/// Longest time for the lists of one member.
-const ANSWER: Nanos = Nanos::from_millis(500);
-/// Time after which the voters change although a file has no writer that could complete its copies.
-const PATIENCE: Nanos = Nanos::from_secs(30);
-/// Time after which an interrupted change begins anew.
+/// Time after which a change that the leader no longer asks for is forgotten.
 const FORGOTTEN: Nanos = Nanos::from_secs(5);
+/// Time for which an accepted loss counts. A later change of the voters needs the operator's word again.
+const ACCEPTED_FOR: Nanos = Nanos::from_secs(600);
 
-/// Copy of a growing file, as a member lists it.
-#[derive(Clone, Debug)]
-struct Listed {
-    path: String,
-    /// Term of its writer, and the number of its durable bytes.
-    reach: (Term, u64),
-    /// Whether the member is the writer or has heard from it lately.
-    is_written: bool,
+/// Changes of the voters that wait, and the losses that an operator has accepted.
+#[derive(Default)]
+pub(super) struct Changes {
+    /// Changes by their future voters.
+    waiting: BTreeMap<BTreeSet<NodeId>, Waiting>,
+    /// Latest epoch whose bytes may be lost and the time of the acceptance, by path.
+    accepted: BTreeMap<String, (u64, Nanos)>,
 }
 
-/// Bytes that a change of the voters waits for.
-#[derive(Default)]
-pub(super) struct Due {
-    /// Greatest reach among the copies, by path, when the change began.
-    files: BTreeMap<String, (Term, u64)>,
-    begun: Nanos,
+/// Change of the voters that waits for growing files.
+struct Waiting {
+    /// Reach of each file when the change began. A busy writer is always ahead of its replicas.
+    targets: BTreeMap<String, Reach>,
     looked: Nanos,
+    problems: ProblemReporter,
+}
+
+/// Answers of the present and the future voters.
+struct Asked<'a> {
+    survey: Survey,
+    present: BTreeSet<NodeId>,
+    unknown: BTreeSet<NodeId>,
+    future: &'a BTreeSet<NodeId>,
+}
+
+impl Shard {
+    /// Accepts that changes of the voters lose the bytes of these growing files, for ten minutes or until a file is
+    /// opened again. From level 9 on, the other members are told too. Returns the paths that some member has.
+    pub async fn accept_tail_loss(&self, paths: &[String]) -> Vec<String> {
+        let inner = &self.0;
+        if paths.is_empty() {
+            return Vec::new();
+        }
+        let members: BTreeSet<NodeId> = inner.members().into_iter().chain([inner.node]).collect();
+        let survey = inner.survey_tails(&members).await;
+        let known = paths.iter().filter_map(|path| Some((path, survey.files.get(path)?.epoch())));
+        let accepted: Vec<_> = known.filter(|(path, epoch)| inner.note_accepted_loss(path, *epoch)).collect();
+        let tell = async |node: NodeId| {
+            let mut stream = inner.tail_stream(node).await?;
+            for (path, epoch) in &accepted {
+                timeout(ANSWER, ask(&mut stream, TailStep::AcceptLoss, *epoch, path)).await.ok()??;
+            }
+            Some(())
+        };
+        if inner.proposals.level.get() >= Level::TAIL_LOSS {
+            let others = members.iter().filter(|node| **node != inner.node);
+            join_all(others.map(|node| timeout(FORGOTTEN, tell(*node)))).await;
+        }
+        accepted.iter().map(|(path, _)| (*path).clone()).collect()
+    }
+
+    /// Returns the growing files without a writer that a change of the voters to `future` would put at risk, except
+    /// those whose loss is accepted. Returns `None` if no majority of the present voters answers.
+    pub async fn tails_at_risk(&self, future: &BTreeSet<NodeId>) -> Option<Vec<String>> {
+        if self.0.proposals.level.get() < Level::TAIL {
+            return Some(Vec::new());
+        }
+        let asked = self.0.ask_voters(future).await?;
+        let at_risk = asked.survey.files.iter().filter(|(path, copies)| {
+            !copies.is_written && !asked.spread(copies).is_safe() && !self.0.is_accepted(path, copies)
+        });
+        Some(at_risk.map(|(path, _)| path.clone()).collect())
+    }
+
+    /// Returns the growing files of which this node has durable bytes that none of the remaining nodes has, except
+    /// those whose loss is accepted. A node that does not answer has nothing.
+    pub async fn tails_only_here(&self, remaining: &BTreeSet<NodeId>) -> Vec<String> {
+        let inner = &self.0;
+        if inner.tails.is_empty() {
+            return Vec::new();
+        }
+        // This node is asked first, so that the others are not behind merely because a writer goes on.
+        let here = inner.survey_tails(&BTreeSet::from([inner.node])).await;
+        let others = remaining.iter().copied().filter(|node| *node != inner.node).collect();
+        let there = inner.survey_tails(&others).await;
+        let only_here = here.files.iter().filter(|(path, copies)| {
+            let own = copies.reach[&inner.node];
+            let furthest = there.files.get(*path).and_then(|copies| copies.reach.values().max());
+            own.1 > 0 && furthest.is_none_or(|reach| *reach < own) && !inner.is_accepted(path, copies)
+        });
+        only_here.map(|(path, _)| path.clone()).collect()
+    }
 }
 
 impl Inner {
@@ -63,149 +126,104 @@ impl Inner {
         })
     }
 
-    /// Returns whether a majority of the future voters has all growing files.
-    async fn has_tails_on(&self, future: &BTreeSet<NodeId>) -> bool {
+    /// Notes that the bytes of a file may be lost, up to those of this epoch. Returns false if there is no room.
+    pub(super) fn note_accepted_loss(&self, path: &str, epoch: u64) -> bool {
+        let (accepted, now) = (&mut self.tails.changes.borrow_mut().accepted, Core::current().now());
+        if accepted.len() >= TAILS_MAX {
+            accepted.retain(|known, (_, at)| known != path && now.since(*at) < ACCEPTED_FOR);
+        }
+        let has_room = accepted.len() < TAILS_MAX && path.len() <= PATH_BYTES_MAX;
+        if has_room {
+            accepted.insert(path.to_owned(), (epoch, now));
+        }
+        has_room
+    }
+
+    /// Returns whether the future voters have enough copies of all growing files. The other files are problems.
+    async fn has_tails_on(self: &Rc<Self>, future: &BTreeSet<NodeId>) -> bool {
         if self.proposals.level.get() < Level::TAIL || broken::is(Broken::TailVotersUnasked) {
             return true;
         }
+        let Some(asked) = self.ask_voters(future).await else { return false };
+        let before = self.tails.changes.borrow_mut().waiting.remove(future);
+        let (mut targets, mut problems, mut lost) = (BTreeMap::new(), Vec::new(), Vec::new());
+        for (path, copies) in &asked.survey.files {
+            let spread = asked.spread(copies);
+            let first = before.as_ref().and_then(|before| before.targets.get(path));
+            let target = first.map_or(spread.furthest(), |first| spread.furthest().min(*first));
+            targets.insert(path.clone(), target);
+            match copies.is_written {
+                true if spread.has_majority(target) => {}
+                false if spread.is_safe() => {}
+                false if self.is_accepted(path, copies) => lost.push(path),
+                true | false => problems.push(self.behind(path, copies.is_written)),
+            }
+        }
+        if problems.is_empty() {
+            for path in lost {
+                tracing::warn!(shard = %self.id, path, "the voters change with the accepted loss of a growing file");
+            }
+            return true;
+        }
+        if before.is_none() {
+            drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).forget_change(future.clone())));
+        }
+        let reporter = before.map_or_else(|| self.problems.reporter(), |before| before.problems);
+        reporter.set(problems);
+        let waiting = Waiting { targets, looked: Core::current().now(), problems: reporter };
+        self.tails.changes.borrow_mut().waiting.insert(future.clone(), waiting);
+        false
+    }
+
+    /// Ends the problems of a change once this node no longer asks for it.
+    async fn forget_change(self: Rc<Self>, future: BTreeSet<NodeId>) {
+        loop {
+            sleep(ANSWER).await;
+            let waiting = &mut self.tails.changes.borrow_mut().waiting;
+            let is_asked = |change: &Waiting| Core::current().now().since(change.looked) <= FORGOTTEN;
+            if self.stopped.get() || !waiting.get(&future).is_some_and(is_asked) {
+                waiting.remove(&future);
+                return;
+            }
+        }
+    }
+
+    /// Asks the present and the future voters. Returns `None` if no majority of the present ones can tell what it has.
+    async fn ask_voters<'a>(&self, future: &'a BTreeSet<NodeId>) -> Option<Asked<'a>> {
         let voters = self.group().voters();
         let present: BTreeSet<NodeId> = voters.keys().copied().collect();
-        let asked = present.union(future).map(|node| async { Some((*node, self.tails_of(*node).await?)) });
-        let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
-        // A voter that has lost its disk cannot tell what it had.
-        let knowing = answers.iter().filter(|(node, (incarnation, _))| voters.get(node) == Some(incarnation));
-        if knowing.count() * 2 <= present.len() {
-            return false;
-        }
-        let lists: BTreeMap<NodeId, Vec<Listed>> =
-            answers.into_iter().map(|(node, (_, list))| (node, list)).collect();
-        let now = Core::current().now();
-        let mut due = self.tails.due.borrow_mut();
-        if now.since(due.looked) > FORGOTTEN {
-            *due = Due { begun: now, ..Due::default() };
-        }
-        due.looked = now;
-        due.note(lists.iter().filter(|(node, _)| present.contains(node)).flat_map(|(_, list)| list));
-        let machine = self.group().machine();
-        let has = |node: &NodeId, path: &str, reach: (Term, u64)| {
-            let list = lists.get(node).into_iter().flatten();
-            list.into_iter().any(|copy| copy.path == path && copy.reach >= reach)
+        let survey = self.survey_tails(&(&present | future)).await;
+        let unknown = survey.unknown(&voters);
+        (unknown.len() * 2 < present.len()).then_some(Asked { survey, present, unknown, future })
+    }
+
+    fn is_accepted(&self, path: &str, copies: &Copies) -> bool {
+        self.tails.changes.borrow().accepted.get(path).is_some_and(|(epoch, at)| {
+            copies.epoch() <= *epoch && Core::current().now().since(*at) < ACCEPTED_FOR
+        })
+    }
+
+    fn behind(&self, path: &str, is_written: bool) -> Problem {
+        let (message, remedy) = match is_written {
+            true => (
+                "a change of the voters waits until the writer has copied this growing file to them",
+                "check the connections, disks and rate limits of the writer and the new voters".to_owned(),
+            ),
+            false => (
+                "a change of the voters waits, because this growing file has no writer that copies it to them",
+                format!(
+                    "let an engine open the file, or give its bytes up on this node: `ringway cluster \
+                     accept-loss --shard {} PATH`, or `Shard::accept_tail_loss`",
+                    self.id.0
+                ),
+            ),
         };
-        let lacking = due.files.iter().find(|(path, reach)| {
-            let holders = future.iter().filter(|node| has(node, path, **reach)).count();
-            // A registered file is a segment, and these have rules of their own.
-            holders * 2 <= future.len() && machine.borrow().by_path(path).is_none()
-        });
-        let Some((path, _)) = lacking else {
-            *due = Due::default();
-            return true;
-        };
-        let is_written = lists.values().flatten().any(|copy| copy.path == *path && copy.is_written);
-        if is_written || now.since(due.begun) < PATIENCE {
-            tracing::debug!(shard = %self.id, path, "the voters stay until the next ones have a growing file");
-            return false;
-        }
-        tracing::warn!(shard = %self.id, path, "the voters change although few of the next ones have this file");
-        *due = Due::default();
-        true
-    }
-
-    /// Returns a member's incarnation and growing files, or `None` if it does not answer.
-    async fn tails_of(&self, node: NodeId) -> Option<(Incarnation, Vec<Listed>)> {
-        if node == self.node {
-            return Some((self.incarnation, self.list_tails("", usize::MAX).await));
-        }
-        let address = self.addresses.borrow().get(&node).copied()?;
-        let peer = Peer { node: Some(node), address };
-        let ask = async {
-            let opened = self.transport.open_stream(peer, self.id.group(), Class::Tail, Purpose::Tail).await;
-            let (mut stream, mut list) = (opened.ok()?, Vec::<Listed>::new());
-            loop {
-                let after = list.last().map(|copy| copy.path.clone()).unwrap_or_default();
-                let page = ask_page(&mut stream, &after).await?;
-                if page.is_empty() {
-                    return Some((stream.peer().incarnation, list));
-                }
-                list.extend(page);
-            }
-        };
-        timeout(ANSWER, ask).await.ok().flatten()
-    }
-
-    /// Returns the growing files of this node whose paths follow `after`, as far as they are durable.
-    async fn list_tails(&self, after: &str, count: usize) -> Vec<Listed> {
-        let mut list = Vec::new();
-        let tails = self.tails.all().into_iter().filter(|tail| tail.path.as_str() > after);
-        for tail in tails.take(count) {
-            let _turn = tail.turn().await;
-            let is_behind = {
-                let state = tail.state.borrow();
-                state.durable < state.copy.history.len() && !state.has_failed
-            };
-            if is_behind && !tail.is_gone.get() {
-                let _logged = tail.flush().await;
-            }
-            list.push(listed(&tail));
-        }
-        list
-    }
-
-    /// Returns the bytes of the answer to `TailStep::List`.
-    pub(super) async fn encode_tails(&self, after: &[u8]) -> Option<Vec<u8>> {
-        let mut out = Vec::new();
-        let mut writer = Writer::new(&mut out);
-        for copy in self.list_tails(std::str::from_utf8(after).ok()?, TAILS_LISTED_MAX).await {
-            writer.bytes(copy.path.as_bytes(), PATH_BYTES_MAX).ok()?;
-            let (Term { epoch, generation }, len) = copy.reach;
-            [epoch, generation, len].into_iter().for_each(|value| writer.u64(value));
-            writer.u8(u8::from(copy.is_written));
-        }
-        Some(out)
+        Problem::new(ProblemKind::GrowingFileBehind, message, remedy).in_shard(self.id).at_path(path)
     }
 }
 
-impl Due {
-    /// Notes files that are new, and forgets those that nobody has any more.
-    fn note<'a>(&mut self, copies: impl Iterator<Item = &'a Listed>) {
-        let mut found = BTreeMap::<&str, (Term, u64)>::new();
-        for copy in copies {
-            let reach = found.entry(&copy.path).or_default();
-            *reach = copy.reach.max(*reach);
-        }
-        self.files.retain(|path, _| found.contains_key(path.as_str()));
-        for (path, reach) in found {
-            self.files.entry(path.to_owned()).or_insert(reach);
-        }
+impl Asked<'_> {
+    fn spread<'a>(&'a self, copies: &'a Copies) -> Spread<'a> {
+        Spread { copies: &copies.reach, present: &self.present, unknown: &self.unknown, future: self.future }
     }
-}
-
-fn listed(tail: &Tail) -> Listed {
-    let state = tail.state.borrow();
-    let writes = tail.writing.borrow().as_ref().is_some_and(|writing| !writing.is_over());
-    let is_heard = state.heard.is_some_and(|at| Core::current().now().since(at) < TAIL_SILENCE);
-    let path = tail.path.as_str().to_owned();
-    Listed { path, reach: (state.copy.history.last().0, state.durable), is_written: writes || is_heard }
-}
-
-async fn ask_page(stream: &mut Stream, after: &str) -> Option<Vec<Listed>> {
-    let list = TailStep::List;
-    let bytes = after.as_bytes();
-    stream
-        .send(Step { step: list, sync: false, epoch: 0, at: 0, mark: 0, end: 0, age: 0, bytes })
-        .await
-        .ok()?;
-    let message = stream.receive().await.ok()?;
-    let Body::TailReply(reply) = message.decode().ok()? else { return None };
-    (reply.answer == TailAnswer::Done).then(|| decode_page(reply.bytes))?
-}
-
-fn decode_page(bytes: &[u8]) -> Option<Vec<Listed>> {
-    let (mut reader, mut page) = (Reader::new(bytes), Vec::new());
-    while reader.left() > 0 {
-        let path = std::str::from_utf8(reader.bytes(PATH_BYTES_MAX).ok()?).ok()?.to_owned();
-        let term = Term { epoch: reader.u64().ok()?, generation: reader.u64().ok()? };
-        let (len, is_written) = (reader.u64().ok()?, reader.u8().ok()? != 0);
-        page.push(Listed { path, reach: (term, len), is_written });
-    }
-    Some(page)
 }
