@@ -2,7 +2,10 @@
  *
  * Every function may be called from any thread. Callbacks run on the thread of the call that gets them. Texts are UTF-8
  * and end with a zero byte. Free every handle with its own function. After a failure, ringway_last_error() has the
- * reason. */
+ * reason.
+ *
+ * A description, a batch or a view is for one thread at a time. A null callback, and a null place for a handle, a text
+ * or a descriptor, give RINGWAY_RESULT_INVALID. Later versions add results: take an unknown one for a failure. */
 
 #ifndef RINGWAY_H
 #define RINGWAY_H
@@ -34,6 +37,8 @@ typedef enum RingwayResult {
   RINGWAY_RESULT_PANICKED,
   // Other nodes hold the shard. The reason names them.
   RINGWAY_RESULT_ELSEWHERE,
+  // The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
+  RINGWAY_RESULT_NOT_REACHED,
 } RingwayResult;
 
 // Copies of a file's content that a registration waits for.
@@ -134,7 +139,8 @@ enum RingwayResult ringway_status(const struct RingwayEngine *engine, char **sta
 // Frees a text.
 void ringway_text_free(char *text);
 
-// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first.
+// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first. No
+// other thread may be in a call with this node.
 void ringway_shut_down(struct RingwayEngine *engine);
 
 // Stores a new batch without changes in `*batch`.
@@ -155,8 +161,12 @@ enum RingwayResult ringway_batch_delete(struct RingwayBatch *batch,
 void ringway_batch_free(struct RingwayBatch *batch);
 
 // Commits a batch. `durability` is a `RingwayDurability`. `*index` gets the log index of the change, for
-// `ringway_view`; null if it is not needed. After
-// `RINGWAY_RESULT_RETRY`, the same batch can be applied again. The batch is not freed.
+// `ringway_view`; null if it is not needed. After `RINGWAY_RESULT_RETRY`, the same batch can be applied again. The
+// batch is not freed.
+//
+// If the time ends after the commit and before the durability is reached, the call sets `*index` and returns
+// `RINGWAY_RESULT_NOT_REACHED`. The content may then be on this node only. Do not apply the batch again. To wait
+// once more for a file, call `ringway_register` with its path.
 enum RingwayResult ringway_apply(const struct RingwayEngine *engine,
                                  uint32_t shard,
                                  const struct RingwayBatch *batch,
@@ -189,7 +199,8 @@ enum RingwayResult ringway_view(const struct RingwayEngine *engine,
                                 struct RingwayView **view);
 
 // Stores the next segment of a view in `*segment`, in the order of paths. Returns `RINGWAY_RESULT_END` after the last
-// one, and then begins anew.
+// one, and then begins anew. Only that result ends a listing. After a failure, the next call continues at the same
+// segment.
 enum RingwayResult ringway_view_next(struct RingwayView *view,
                                      struct RingwaySegment *segment);
 
@@ -208,8 +219,8 @@ enum RingwayResult ringway_events_now(const struct RingwayEngine *engine,
                                       char **cursor);
 
 // Calls `function` for each event after `cursor`, in order, on the calling thread. Waits up to `timeout_millis` for
-// the first one, and returns `RINGWAY_RESULT_END` if there is none. A reader that is too far behind gets
-// `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
+// the first one, and returns `RINGWAY_RESULT_END` if there is none. With 0, the call delivers the events that exist
+// already. A reader that is too far behind gets `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
 enum RingwayResult ringway_events(const struct RingwayEngine *engine,
                                   uint32_t shard,
                                   const char *cursor,

@@ -45,14 +45,17 @@ int main(int count, char **arguments) {
     FILE *file = fopen(path, "w");
     if (!file || fputs("content of the segment", file) < 0 || fclose(file)) return 1;
     uint64_t index = 0;
-    if (ringway_register(engine, 0, "000017.seg", RINGWAY_DURABILITY_QUORUM, 10000, &index) != RINGWAY_RESULT_OK) {
-        return failed("register");
-    }
+    RingwayResult result = ringway_register(engine, 0, "000017.seg", RINGWAY_DURABILITY_QUORUM, 10000, &index);
+    /* The file is registered, but it may be on this node only: the engine has to keep its own log of this data. */
+    if (result == RINGWAY_RESULT_NOT_REACHED) return failed("wait for the copies");
+    if (result != RINGWAY_RESULT_OK) return failed("register");
 
     RingwayView *view = NULL;
     if (ringway_view(engine, 0, index, 10000, &view) != RINGWAY_RESULT_OK) return failed("view");
     RingwaySegment segment;
-    while (ringway_view_next(view, &segment) == RINGWAY_RESULT_OK) {
+    while ((result = ringway_view_next(view, &segment)) != RINGWAY_RESULT_END) {
+        if (result == RINGWAY_RESULT_RETRY) continue;
+        if (result != RINGWAY_RESULT_OK) return failed("list");
         printf("segment: %s, %" PRIu64 " bytes\n", segment.path, segment.bytes);
     }
     int descriptor = -1;

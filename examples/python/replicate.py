@@ -10,7 +10,7 @@ import os
 import sys
 from ctypes import POINTER, byref, c_char_p, c_int, c_uint32, c_uint64, c_void_p
 
-OK, END = 0, 1
+OK, END, RETRY, NOT_REACHED = 0, 1, 4, 10
 QUORUM = 1
 
 
@@ -60,11 +60,18 @@ def main(library_path, directory):
     with open(os.path.join(directory, "shard-0000/segments/points"), "w") as file:
         file.write("1 2 3")
     index = c_uint64()
-    check(ringway.ringway_register(engine, 0, b"points", QUORUM, 10_000, byref(index)))
+    result = ringway.ringway_register(engine, 0, b"points", QUORUM, 10_000, byref(index))
+    if result == NOT_REACHED:
+        # The file is registered, but it may be on this node only: the engine has to keep its own log of this data.
+        raise TimeoutError(ringway.ringway_last_error().decode())
+    check(result)
 
     check(ringway.ringway_view(engine, 0, index, 10_000, byref(view)))
     segment = Segment()
-    while ringway.ringway_view_next(view, byref(segment)) == OK:
+    while (result := ringway.ringway_view_next(view, byref(segment))) != END:
+        if result == RETRY:
+            continue
+        check(result)
         print(f"segment: {segment.path.decode()}, {segment.bytes} bytes")
     ringway.ringway_view_free(view)
 

@@ -2,7 +2,7 @@
 
 use std::ffi::c_char;
 
-use super::pointers::{borrowed, changed, freed, handle, store, text};
+use super::pointers::{borrowed, changed, freed, handle, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, call};
 use crate::engine::{Change, ChangeError, ChangeOptions, Durability};
 use crate::ids::Nanos;
@@ -26,6 +26,7 @@ pub struct RingwayBatch(Vec<Change>);
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_batch_new(batch: *mut *mut RingwayBatch) -> RingwayResult {
     call(|| {
+        required("batch", batch)?;
         store(batch, handle(RingwayBatch(Vec::new())));
         Ok(())
     })
@@ -76,8 +77,12 @@ pub unsafe extern "C" fn ringway_batch_free(batch: *mut RingwayBatch) {
 }
 
 /// Commits a batch. `durability` is a `RingwayDurability`. `*index` gets the log index of the change, for
-/// `ringway_view`; null if it is not needed. After
-/// `RINGWAY_RESULT_RETRY`, the same batch can be applied again. The batch is not freed.
+/// `ringway_view`; null if it is not needed. After `RINGWAY_RESULT_RETRY`, the same batch can be applied again. The
+/// batch is not freed.
+///
+/// If the time ends after the commit and before the durability is reached, the call sets `*index` and returns
+/// `RINGWAY_RESULT_NOT_REACHED`. The content may then be on this node only. Do not apply the batch again. To wait
+/// once more for a file, call `ringway_register` with its path.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_apply(
     engine: *const RingwayEngine,
@@ -154,5 +159,10 @@ fn commit(
         Fault::new(result, error)
     })?;
     store(index, done.index.0);
-    Ok(())
+    if done.reached {
+        return Ok(());
+    }
+    let (landed, replicas) = (done.landed, done.replicas);
+    let why = format!("the change is committed, but only {landed} of {replicas} nodes store its content yet");
+    Err(Fault::new(RingwayResult::NotReached, why))
 }

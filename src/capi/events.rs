@@ -1,17 +1,12 @@
 //! Events of a shard, in their order.
 
 use std::ffi::{c_char, c_void};
-use std::future::Future;
-use std::pin::pin;
 use std::ptr;
-use std::sync::Arc;
-use std::task::{Context, Poll, Wake, Waker};
-use std::thread::{self, Thread};
-use std::time::{Duration, Instant};
 
-use super::pointers::{borrowed, store, text};
+use super::pointers::{borrowed, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
 use crate::engine::{EventCursor, EventKind, EventsError};
+use crate::ids::Nanos;
 
 /// Event of a shard. Its texts are valid until the callback returns.
 #[repr(C)]
@@ -29,32 +24,8 @@ pub struct RingwayEvent {
 }
 
 /// Function that gets events, with the pointer that was passed to `ringway_events`.
-pub type RingwayEventFunction = unsafe extern "C" fn(event: *const RingwayEvent, context: *mut c_void);
-
-/// Wakes a thread.
-struct Unpark(Thread);
-
-impl Wake for Unpark {
-    fn wake(self: Arc<Self>) {
-        self.0.unpark();
-    }
-}
-
-/// Waits for a future up to a limit.
-fn within<T>(future: impl Future<Output = T>, limit: Duration) -> Option<T> {
-    let (mut future, end) = (pin!(future), Instant::now() + limit);
-    let waker = Waker::from(Arc::new(Unpark(thread::current())));
-    loop {
-        if let Poll::Ready(value) = future.as_mut().poll(&mut Context::from_waker(&waker)) {
-            return Some(value);
-        }
-        let left = end.saturating_duration_since(Instant::now());
-        if left.is_zero() {
-            return None;
-        }
-        thread::park_timeout(left);
-    }
-}
+pub type RingwayEventFunction =
+    Option<unsafe extern "C" fn(event: *const RingwayEvent, context: *mut c_void)>;
 
 fn name(kind: &EventKind) -> &'static str {
     match kind {
@@ -79,6 +50,7 @@ pub unsafe extern "C" fn ringway_events_now(
     cursor: *mut *mut c_char,
 ) -> RingwayResult {
     call(|| {
+        required("cursor", cursor)?;
         let now = borrowed("engine", engine)?.shard(shard)?.events_now().wait()?;
         store(cursor, c_text(&now.to_string()).into_raw());
         Ok(())
@@ -86,8 +58,8 @@ pub unsafe extern "C" fn ringway_events_now(
 }
 
 /// Calls `function` for each event after `cursor`, in order, on the calling thread. Waits up to `timeout_millis` for
-/// the first one, and returns `RINGWAY_RESULT_END` if there is none. A reader that is too far behind gets
-/// `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
+/// the first one, and returns `RINGWAY_RESULT_END` if there is none. With 0, the call delivers the events that exist
+/// already. A reader that is too far behind gets `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_events(
     engine: *const RingwayEngine,
@@ -100,8 +72,8 @@ pub unsafe extern "C" fn ringway_events(
     call(|| {
         let shard = borrowed("engine", engine)?.shard(shard)?;
         let after: EventCursor = text("cursor", cursor)?.parse().map_err(Fault::invalid)?;
-        let events = within(shard.events(after), Duration::from_millis(timeout_millis));
-        let events = events.ok_or_else(|| Fault::new(RingwayResult::End, "there was no event"))?;
+        let function = function.ok_or_else(|| Fault::invalid("function is null"))?;
+        let events = shard.events_within(after, Nanos::from_millis(timeout_millis)).wait();
         let events = events.map_err(|error| {
             let result = match &error {
                 EventsError::Stopped => RingwayResult::Stopped,
@@ -111,6 +83,9 @@ pub unsafe extern "C" fn ringway_events(
             };
             Fault::new(result, error)
         })?;
+        if events.is_empty() {
+            return Err(Fault::new(RingwayResult::End, "there was no event"));
+        }
         for event in events {
             let (cursor, kind) = (c_text(&event.cursor.to_string()), c_text(name(&event.what)));
             let path = event.segment.map(|segment| c_text(&segment.path));

@@ -1,8 +1,9 @@
 //! C interface of the engine. `include/ringway.h` is made from this module, and its comments are the manual of the
 //! functions.
 //!
-//! Every function may be called from any thread. Callbacks run on the thread of the call that gets them, before it
-//! returns. A panic never leaves this module: the call returns `RINGWAY_RESULT_PANICKED`.
+//! Every function may be called from any thread. A description, a batch or a view is for one thread at a time.
+//! Callbacks run on the thread of the call that gets them, before it returns. A panic never leaves this module: the
+//! call returns `RINGWAY_RESULT_PANICKED`.
 //!
 //! # Safety
 //! A pointer that a caller passes is null, or points to a value that the comment of the function allows. A text ends
@@ -52,6 +53,8 @@ pub enum RingwayResult {
     Panicked,
     /// Other nodes hold the shard. The reason names them.
     Elsewhere,
+    /// The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
+    NotReached,
 }
 
 /// Reason why a call has failed.

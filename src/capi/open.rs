@@ -3,7 +3,7 @@
 use std::ffi::{CString, c_char};
 use std::net::SocketAddr;
 
-use super::pointers::{borrowed, changed, freed, handle, store, text};
+use super::pointers::{borrowed, changed, freed, handle, required, store, text};
 use super::{Fault, RingwayResult, c_text, call};
 use crate::engine::{BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard};
 use crate::ids::{ClusterId, NodeId, ShardId};
@@ -41,6 +41,7 @@ pub unsafe extern "C" fn ringway_config_new(
     config: *mut *mut RingwayConfig,
 ) -> RingwayResult {
     call(|| {
+        required("config", config)?;
         let cluster = ClusterId::from_hex(text("cluster", cluster)?);
         let cluster = cluster.ok_or_else(|| Fault::invalid("cluster does not have 32 hexadecimal digits"))?;
         let builder = Engine::builder().cluster(cluster).secret(text("secret", secret)?);
@@ -122,6 +123,7 @@ pub unsafe extern "C" fn ringway_open(
     engine: *mut *mut RingwayEngine,
 ) -> RingwayResult {
     call(|| {
+        required("engine", engine)?;
         let builder = changed("config", config)?.0.take();
         let builder = builder.ok_or_else(|| Fault::invalid("the configuration was used before"))?;
         let opened = builder.open().map_err(|error| {
@@ -153,6 +155,7 @@ pub unsafe extern "C" fn ringway_status(
     status: *mut *mut c_char,
 ) -> RingwayResult {
     call(|| {
+        required("status", status)?;
         let now = borrowed("engine", engine)?.0.status().wait()?;
         let json = serde_json::to_string(&now).map_err(|error| Fault::new(RingwayResult::Failed, error))?;
         store(status, c_text(&json).into_raw());
@@ -169,7 +172,8 @@ pub unsafe extern "C" fn ringway_text_free(text: *mut c_char) {
     }
 }
 
-/// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first.
+/// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first. No
+/// other thread may be in a call with this node.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_shut_down(engine: *mut RingwayEngine) {
     call(|| {

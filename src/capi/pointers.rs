@@ -47,3 +47,8 @@ pub(super) fn store<T>(place: *mut T, value: T) {
         unsafe { place.write(value) };
     }
 }
+
+/// Checks the place for a result that the caller has to free or close. Such a result would leak without a place.
+pub(super) fn required<T>(name: &str, place: *mut T) -> Result<(), Fault> {
+    if place.is_null() { Err(Fault::invalid(format!("{name} is null"))) } else { Ok(()) }
+}

@@ -5,7 +5,7 @@ use std::os::fd::IntoRawFd;
 use std::ptr;
 use std::vec;
 
-use super::pointers::{borrowed, changed, freed, handle, store, text};
+use super::pointers::{borrowed, changed, freed, handle, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
 use crate::engine::{FindCursor, LocateError, SegmentFilter, SegmentInfo, View, ViewError};
 use crate::ids::{LogIndex, Nanos};
@@ -60,6 +60,7 @@ pub unsafe extern "C" fn ringway_view(
     view: *mut *mut RingwayView,
 ) -> RingwayResult {
     call(|| {
+        required("view", view)?;
         let shard = borrowed("engine", engine)?.shard(shard)?;
         let found = shard.view_from(LogIndex(index), Nanos::from_millis(timeout_millis)).wait()?;
         let (page, path) = (Vec::new().into_iter(), CString::default());
@@ -69,7 +70,8 @@ pub unsafe extern "C" fn ringway_view(
 }
 
 /// Stores the next segment of a view in `*segment`, in the order of paths. Returns `RINGWAY_RESULT_END` after the last
-/// one, and then begins anew.
+/// one, and then begins anew. Only that result ends a listing. After a failure, the next call continues at the same
+/// segment.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_view_next(
     view: *mut RingwayView,
@@ -90,7 +92,7 @@ pub unsafe extern "C" fn ringway_view_next(
                 view.has_begun = false;
                 return Err(Fault::new(RingwayResult::End, "the view has no more segments"));
             }
-            let found = view.view.find(SegmentFilter::All, view.next.take()).wait()?;
+            let found = view.view.find(SegmentFilter::All, view.next.clone()).wait()?;
             (view.page, view.next, view.has_begun) = (found.segments.into_iter(), found.next, true);
         }
     })
@@ -104,6 +106,7 @@ pub unsafe extern "C" fn ringway_view_open(
     descriptor: *mut c_int,
 ) -> RingwayResult {
     call(|| {
+        required("descriptor", descriptor)?;
         let view = borrowed("view", view)?;
         let segment = view.view.open(text("path", path)?).wait().map_err(|error| {
             let result = match &error {

@@ -473,7 +473,13 @@ impl Shard {
     /// follow the shard, call this again with the cursor of the last event. Cursors stay valid across restarts. The
     /// shard never waits for a consumer: one that is too far behind gets `EventsError::Gap`.
     pub fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
-        self.ask(|replier| ShardRequest::Events(after, replier))
+        self.ask(|replier| ShardRequest::Events(after, None, replier))
+    }
+
+    /// Returns the events after a cursor as [`events`](Self::events) does, but waits at most `within` for the first
+    /// one. The list is empty if none has come. Events that exist already are returned also with a time of zero.
+    pub fn events_within(&self, after: EventCursor, within: Nanos) -> Reply<Vec<Event>, EventsError> {
+        self.ask(|replier| ShardRequest::Events(after, Some(within), replier))
     }
 
     /// Pins a segment, as [`pin_file`](Self::pin_file) does.

@@ -36,7 +36,7 @@ use crate::engine::types::duties::GroupReport;
 use crate::engine::types::error::{EventsError, LocateError, TransferLeaderError, WaitError};
 use crate::engine::types::placement::Holders;
 use crate::engine::types::registrar::EnqueueError;
-use crate::engine::types::reply::NoAnswer;
+use crate::engine::types::reply::{NoAnswer, Replier};
 use crate::engine::types::request::{
     CheckpointRequest, ClusterRequest, DutyRequest, HealthRequest, RegistrarRequest, Request, ShardRequest,
     ViewRequest,
@@ -187,7 +187,7 @@ fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
             replier.answer(Err(LocateError::Elsewhere(holders)));
         }
         ShardRequest::WaitInstalled(_, _, replier) => replier.answer(Err(WaitError::Elsewhere(holders))),
-        ShardRequest::Events(_, replier) => replier.answer(Err(EventsError::Elsewhere(holders))),
+        ShardRequest::Events(_, _, replier) => replier.answer(Err(EventsError::Elsewhere(holders))),
         ShardRequest::Registrar(RegistrarRequest::Enqueue(_, _, replier)) => {
             replier.answer(Err(EnqueueError::Invalid { why: holders.to_string() }));
         }
@@ -316,16 +316,7 @@ async fn answer_shard(shard: Shard, request: ShardRequest) {
         }
         ShardRequest::Locate(which, replier) => replier.answer(locate(&shard, &which)),
         ShardRequest::Chunks(which, replier) => replier.answer(Box::pin(chunks(&shard, &which)).await),
-        ShardRequest::Events(after, replier) => loop {
-            let events = events(&shard, after).await;
-            if !matches!(&events, Ok(none) if none.is_empty()) {
-                return replier.answer(events);
-            }
-            if replier.is_abandoned() {
-                return;
-            }
-            shard.changed().await;
-        },
+        ShardRequest::Events(after, within, replier) => answer_events(&shard, after, within, replier).await,
         ShardRequest::EventsNow(replier) => replier.answer(shard.events_end().await.ok_or(NoAnswer::Stopped)),
         ShardRequest::Health(request) => Box::pin(answer_health(&shard, request)).await,
         ShardRequest::View(request) => Box::pin(answer_view(&shard, request)).await,
@@ -350,6 +341,30 @@ async fn are_registered(shard: &Shard, paths: &[String], within: Nanos) -> Resul
     let machine = shard.group().machine();
     let state = machine.borrow();
     Ok(paths.iter().map(|path| state.by_path(path).is_some()).collect())
+}
+
+/// Answers with the events after a cursor, as soon as there is one or the time has ended.
+async fn answer_events(
+    shard: &Shard,
+    after: EventCursor,
+    within: Option<Nanos>,
+    replier: Replier<Result<Vec<Event>, EventsError>>,
+) {
+    let until = within.map(|within| Core::current().now().plus(within));
+    loop {
+        let events = events(shard, after).await;
+        let is_over = until.is_some_and(|until| Core::current().now() >= until);
+        if is_over || !matches!(&events, Ok(none) if none.is_empty()) {
+            return replier.answer(events);
+        }
+        if replier.is_abandoned() {
+            return;
+        }
+        match until {
+            Some(until) => _ = deadline(until, shard.changed()).await,
+            None => shard.changed().await,
+        }
+    }
 }
 
 async fn events(shard: &Shard, after: EventCursor) -> Result<Vec<Event>, EventsError> {

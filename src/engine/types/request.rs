@@ -109,8 +109,8 @@ pub(crate) enum ShardRequest {
     Locate(SegmentRef, Replier<Result<Located, LocateError>>),
     /// Returns the digests of a segment's chunks.
     Chunks(SegmentRef, Replier<Result<SegmentChunks, LocateError>>),
-    /// Returns the events after this place, as soon as there is at least one.
-    Events(EventCursor, Replier<Result<Vec<Event>, EventsError>>),
+    /// Returns the events after this place, as soon as there is at least one or the time has ended.
+    Events(EventCursor, Option<Nanos>, Replier<Result<Vec<Event>, EventsError>>),
     /// Returns the place after the last event.
     EventsNow(Replier<Result<EventCursor, NoAnswer>>),
     /// Request of a view.

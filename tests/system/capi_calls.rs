@@ -1,0 +1,166 @@
+//! Tests the results of the C interface, by calls from Rust.
+
+#![expect(unsafe_code, reason = "the interface takes pointers")]
+#![expect(
+    clippy::undocumented_unsafe_blocks,
+    reason = "all pointers are null or live, as the interface asks"
+)]
+
+use std::ffi::{CStr, CString, c_char, c_void};
+use std::ptr::{null, null_mut};
+
+use ringway::capi::RingwayResult::{End, Invalid, NotReached, Ok as Done, Stopped};
+use ringway::capi::*;
+use ringway::limits::PAGE_ENTRIES_MAX;
+
+use crate::nodes::{CLUSTER, FETCHED_BYTES, Nodes, SECRET, seal_in};
+use support::wait::{PATIENCE, until};
+
+const MILLIS: u64 = PATIENCE.as_millis() as u64;
+const ALL: i32 = RingwayDurability::All as i32;
+
+fn text(text: impl ToString) -> CString {
+    CString::new(text.to_string()).expect("no zero byte")
+}
+
+/// Describes node 1 of `count` nodes.
+fn described(nodes: &Nodes, count: usize) -> *mut RingwayConfig {
+    let (cluster, secret, root) = (text(CLUSTER), text(SECRET), text(nodes.root(1).display()));
+    let mut config = null_mut();
+    assert_eq!(
+        unsafe { ringway_config_new(cluster.as_ptr(), secret.as_ptr(), root.as_ptr(), &mut config) },
+        Done
+    );
+    for node in 1..=count {
+        assert_eq!(
+            unsafe { ringway_config_member(config, node as u64, text(nodes.address(node)).as_ptr()) },
+            Done
+        );
+    }
+    assert_eq!(unsafe { ringway_config_node(config, 1, text(nodes.address(1)).as_ptr()) }, Done);
+    config
+}
+
+/// Opens a node, frees its description, and founds the cluster.
+fn opened(config: *mut RingwayConfig) -> *mut RingwayEngine {
+    let mut engine = null_mut();
+    assert_eq!(unsafe { ringway_open(config, &mut engine) }, Done);
+    unsafe { ringway_config_free(config) };
+    until("the cluster is founded", || unsafe { ringway_bootstrap(engine) } == Done);
+    engine
+}
+
+fn seal(nodes: &Nodes, path: &str, bytes: usize) -> CString {
+    seal_in(&nodes.root(1).join("shard-0000/segments"), path, &vec![7; bytes]);
+    text(path)
+}
+
+/// Regression test: the call returned OK when its time ended, while one node lacked the content.
+#[test]
+fn a_durability_that_is_not_reached_has_a_result_of_its_own() {
+    let mut nodes = Nodes::unfounded(3, 1);
+    nodes.open(2);
+    nodes.open(3);
+    let engine = opened(described(&nodes, 3));
+    let register = |path: &CStr, millis| {
+        let mut index = 0;
+        (unsafe { ringway_register(engine, 0, path.as_ptr(), ALL, millis, &mut index) }, index)
+    };
+    assert_eq!(register(&seal(&nodes, "first", FETCHED_BYTES), MILLIS).0, Done);
+    nodes.stop(3);
+    let (path, mut last) = (seal(&nodes, "second", FETCHED_BYTES + 1), (Done, 0));
+    until("the change is committed", || {
+        last = register(&path, 500);
+        last.0 != RingwayResult::Retry
+    });
+    assert!(last.0 == NotReached && last.1 > 0, "{last:?}");
+    let why = unsafe { CStr::from_ptr(ringway_last_error()) }.to_string_lossy().into_owned();
+    assert!(why.contains("committed") && why.contains("of 3 nodes"), "{why}");
+    nodes.open(3);
+    assert_eq!(register(&path, MILLIS).0, Done);
+    assert!(nodes.shard(3).directory().join("second").exists());
+    unsafe { ringway_shut_down(engine) };
+}
+
+/// Regression test: a failure between two pages lost the cursor, and the next call said that the listing was complete.
+#[test]
+fn a_listing_that_fails_between_two_pages_does_not_end() {
+    let nodes = Nodes::unfounded(1, 1);
+    let engine = opened(described(&nodes, 1));
+    let (mut batch, mut view, mut index) = (null_mut(), null_mut(), 0);
+    assert_eq!(unsafe { ringway_batch_new(&mut batch) }, Done);
+    for number in 0..=PAGE_ENTRIES_MAX {
+        assert_eq!(
+            unsafe { ringway_batch_register(batch, seal(&nodes, &number.to_string(), 0).as_ptr()) },
+            Done
+        );
+    }
+    assert_eq!(unsafe { ringway_apply(engine, 0, batch, ALL, MILLIS, &mut index) }, Done);
+    unsafe { ringway_batch_free(batch) };
+    assert_eq!(unsafe { ringway_view(engine, 0, index, MILLIS, &mut view) }, Done);
+    let next = || unsafe { ringway_view_next(view, &mut RingwaySegment::default()) };
+    assert!((0..=PAGE_ENTRIES_MAX).all(|_| next() == Done) && next() == End);
+    assert!((0..PAGE_ENTRIES_MAX).all(|_| next() == Done));
+    unsafe { ringway_shut_down(engine) };
+    assert_eq!([next(), next()], [Stopped, Stopped]);
+    unsafe { ringway_view_free(view) };
+}
+
+unsafe extern "C" fn count(_event: *const RingwayEvent, counter: *mut c_void) {
+    unsafe { *counter.cast::<usize>() += 1 };
+}
+
+/// Regression test: a poll gave up before the core could answer, so it missed the events that waited.
+#[test]
+fn a_poll_without_a_time_gets_the_events_that_wait() {
+    let nodes = Nodes::unfounded(1, 1);
+    let engine = opened(described(&nodes, 1));
+    let now = || {
+        let mut cursor = null_mut();
+        assert_eq!(unsafe { ringway_events_now(engine, 0, &mut cursor) }, Done);
+        let copy = unsafe { CStr::from_ptr(cursor) }.to_owned();
+        unsafe { ringway_text_free(cursor) };
+        copy
+    };
+    let poll = |cursor: &CStr, millis| {
+        let mut events = 0_usize;
+        let result = unsafe {
+            ringway_events(engine, 0, cursor.as_ptr(), millis, Some(count), (&raw mut events).cast())
+        };
+        (result, events > 0)
+    };
+    let (before, path) = (now(), seal(&nodes, "file", 10));
+    assert_eq!(unsafe { ringway_register(engine, 0, path.as_ptr(), ALL, MILLIS, null_mut()) }, Done);
+    assert_eq!(poll(&before, u64::MAX), (Done, true));
+    assert!((0..100).all(|_| poll(&before, 0) == (Done, true)));
+    until("no event is left", || [0, 20].map(|millis| poll(&now(), millis)) == [(End, false); 2]);
+    unsafe { ringway_shut_down(engine) };
+}
+
+/// Regression test: a null place gave OK and leaked the result, even a running node. A null function was called.
+#[test]
+fn a_null_function_and_a_null_place_for_a_result_are_refused() {
+    let nodes = Nodes::unfounded(1, 1);
+    let config = described(&nodes, 1);
+    assert_eq!(unsafe { ringway_open(config, null_mut()) }, Invalid);
+    let engine = opened(config);
+    let (mut view, mut cursor, mut index) = (null_mut(), null_mut::<c_char>(), 0);
+    let (path, cluster) = (seal(&nodes, "file", 10), text(CLUSTER));
+    assert_eq!(unsafe { ringway_events_now(engine, 0, &mut cursor) }, Done);
+    assert_eq!(unsafe { ringway_register(engine, 0, path.as_ptr(), ALL, MILLIS, &mut index) }, Done);
+    assert_eq!(unsafe { ringway_view(engine, 0, index, MILLIS, &mut view) }, Done);
+    let results = [
+        unsafe { ringway_config_new(cluster.as_ptr(), text(SECRET).as_ptr(), path.as_ptr(), null_mut()) },
+        unsafe { ringway_batch_new(null_mut()) },
+        unsafe { ringway_status(engine, null_mut()) },
+        unsafe { ringway_events_now(engine, 0, null_mut()) },
+        unsafe { ringway_events(engine, 0, cursor, MILLIS, None, null_mut()) },
+        unsafe { ringway_events(engine, 0, null(), MILLIS, Some(count), null_mut()) },
+        unsafe { ringway_view(engine, 0, index, MILLIS, null_mut()) },
+        unsafe { ringway_view_open(view, path.as_ptr(), null_mut()) },
+    ];
+    assert_eq!(results, [Invalid; 8]);
+    unsafe { ringway_text_free(cursor) };
+    unsafe { ringway_view_free(view) };
+    unsafe { ringway_shut_down(engine) };
+}
