@@ -1,10 +1,14 @@
 //! Opens the verified file of a segment, wherever it is.
 
 use std::fs::{File, Metadata, OpenOptions};
+use std::io;
+use std::os::fd::AsRawFd;
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::Path;
 
 use crate::ids::UnixNanos;
 use crate::segment::Identity;
+use crate::uring::DESCRIPTORS;
 
 use super::types::request::Located;
 
@@ -12,10 +16,7 @@ use super::types::request::Located;
 pub(super) fn open_verified(located: &Located) -> Result<File, String> {
     let mut why = String::new();
     for place in &located.places {
-        // `O_NONBLOCK`: opening a FIFO in the file's place would wait for a writer. It has no effect on a regular file.
-        let flags = libc::O_NOFOLLOW | libc::O_NONBLOCK | libc::O_CLOEXEC;
-        let opened = OpenOptions::new().read(true).custom_flags(flags).open(place);
-        match opened.and_then(|file| Ok((identity_of(&file.metadata()?), file))) {
+        match open(place, located.identity).and_then(|file| Ok((identity_of(&file.metadata()?), file))) {
             Ok((found, file)) => match located.identity.filter(|expected| *expected != found) {
                 None => return Ok(file),
                 Some(expected) => {
@@ -26,6 +27,22 @@ pub(super) fn open_verified(located: &Located) -> Result<File, String> {
         }
     }
     Err(why)
+}
+
+/// Opens a place for reading. A file without a pin may have lost its name, and is then reached by the node's
+/// descriptor.
+fn open(place: &Path, expected: Option<Identity>) -> io::Result<File> {
+    let with = |flags, path: &Path| OpenOptions::new().read(true).custom_flags(flags).open(path);
+    if !place.starts_with(DESCRIPTORS) {
+        // `O_NONBLOCK`: opening a FIFO in the file's place would wait for a writer. It has no effect on a regular file.
+        return with(libc::O_NOFOLLOW | libc::O_NONBLOCK, place);
+    }
+    // The number may belong to another file by now. `O_PATH` has no effect on that file, and none on its locks.
+    let found = with(libc::O_PATH, place)?;
+    if Some(identity_of(&found.metadata()?)) != expected {
+        return Err(io::ErrorKind::NotFound.into());
+    }
+    with(0, &Path::new(DESCRIPTORS).join(found.as_raw_fd().to_string()))
 }
 
 fn identity_of(facts: &Metadata) -> Identity {

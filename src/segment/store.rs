@@ -281,7 +281,10 @@ impl Store {
         let pin =
             || format!("{}/{PRIVATE_FOLDER}/pins/{}", self.0.options.private, SegmentVersion { id, root });
         let places = match record.owner {
-            Ownership::Engine => vec![pin(), named],
+            Ownership::Engine => {
+                let held = self.0.held_open.borrow().get(&id).map(File::descriptor_path);
+                [pin(), named].into_iter().chain(held).collect()
+            }
             // An engine may have put its next file under the name of a deleted segment that is kept for readers.
             Ownership::Ours if self.0.may_be_pinned(&record.stem()) => vec![pin(), named],
             Ownership::Ours => vec![named],

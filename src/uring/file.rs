@@ -16,6 +16,9 @@ use super::map::Mapping;
 use super::op::{FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Space, Stat, Taken};
 use super::operation::Operation;
 
+/// Folder with a link for each open descriptor of this process (proc(5)).
+pub const DESCRIPTORS: &str = "/proc/self/fd/";
+
 /// An open regular file. Clones share the descriptor.
 #[derive(Clone)]
 pub struct File(Rc<Handle>);
@@ -80,6 +83,23 @@ pub struct Extent {
 }
 
 impl File {
+    fn new(handle: Rc<Handle>, direct: bool) -> Self {
+        handle.direct.set(direct);
+        Self(handle)
+    }
+
+    /// Returns whether the file was opened for direct I/O, so that its reads have to be aligned.
+    #[must_use]
+    pub fn is_direct(&self) -> bool {
+        self.0.direct.get()
+    }
+
+    /// Returns a path by which other threads can reach the file while it is open here, also if it has no name.
+    #[must_use]
+    pub fn descriptor_path(&self) -> String {
+        format!("{DESCRIPTORS}{}", self.0.raw())
+    }
+
     /// Returns the range if all of it is in the page cache, so that it can be sent from there.
     pub async fn cached(&self, offset: u64, bytes: usize) -> Option<Extent> {
         let resident = self.resident(offset, bytes as u64).await.ok()?;
@@ -292,7 +312,7 @@ impl Dir {
     /// device or directory. Otherwise the kernel's error.
     pub async fn open(&self, path: &str, options: OpenOptions) -> Result<File, Errno> {
         let op = Op::Open { dir: Rc::clone(&self.0), path: c_string(path)?, options };
-        let file = File(opened(op).await?);
+        let file = File::new(opened(op).await?, options.direct);
         if file.stat().await?.kind != FileKind::Regular {
             return Err(Errno::INVALID);
         }
@@ -307,7 +327,8 @@ impl Dir {
     /// `EXISTS`; `NO_SPACE` if the disk has too few blocks; `INVALID` where direct I/O is refused; or the kernel's
     /// error. After every error but `EXISTS` the name is removed again, unless the disk refuses that too.
     pub async fn create(&self, name: &str, direct: bool, room: u64) -> Result<File, Errno> {
-        opened(Op::Create { dir: Rc::clone(&self.0), name: component(name)?, direct, room }).await.map(File)
+        let op = Op::Create { dir: Rc::clone(&self.0), name: component(name)?, direct, room };
+        Ok(File::new(opened(op).await?, direct))
     }
 
     /// Opens a directory beneath this one by relative path.

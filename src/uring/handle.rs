@@ -12,12 +12,19 @@ pub struct Handle {
     raw: Cell<Option<i32>>,
     /// Whether the close may take long and is left to a kernel thread.
     aside: Cell<bool>,
+    /// Whether the descriptor was opened for direct I/O.
+    pub(super) direct: Cell<bool>,
     core: WeakCore,
 }
 
 impl Handle {
     pub(crate) fn new(core: &Core, raw: i32) -> Self {
-        Self { raw: Cell::new(Some(raw)), aside: Cell::default(), core: core.downgrade() }
+        Self {
+            raw: Cell::new(Some(raw)),
+            aside: Cell::default(),
+            direct: Cell::default(),
+            core: core.downgrade(),
+        }
     }
 
     /// Returns the number of the descriptor.

@@ -109,7 +109,7 @@ impl Inner {
     ) -> Result<Option<(File, bool)>, DiskError> {
         if record.owner == Ownership::Engine {
             if let Some(file) = self.held_open.borrow().get(&record.id) {
-                return Ok(Some((file.clone(), false)));
+                return Ok(Some((file.clone(), file.is_direct())));
             }
             let name = record.stem().to_string();
             let pins = self.folders.pins.clone();

@@ -104,14 +104,26 @@ impl Inner {
         &self,
         record: &Record,
     ) -> Result<Option<(File, bool)>, DiskError> {
-        let opened = match record.owner {
-            Ownership::Engine => open_past_cache(&self.folders.pins, &record.stem().to_string()).await,
-            Ownership::Ours => match self.folder_of(&record.path).await {
-                Ok(folder) => open_past_cache(&folder, record.path.name()).await,
-                Err(Errno::NOT_FOUND) => Ok(None),
-                Err(errno) => Err(errno),
-            },
+        let path = &record.path;
+        if record.owner == Ownership::Engine {
+            let pin = open_past_cache(&self.folders.pins, &record.stem().to_string()).await;
+            let pin = pin.map_err(failed(Doing::Open, path))?;
+            if pin.is_some() || self.inventory.is_pinned(&record.stem()) {
+                return Ok(pin);
+            }
+        }
+        let named = match self.folder_of(path).await {
+            Ok(folder) => open_past_cache(&folder, path.name()).await,
+            Err(Errno::NOT_FOUND) => Ok(None),
+            Err(errno) => Err(errno),
         };
-        opened.map_err(failed(Doing::Open, &record.path))
+        match record.owner {
+            Ownership::Ours => named.map_err(failed(Doing::Open, path)),
+            // The file could not be linked. Its name belongs to the engine, and may have anything else by now.
+            Ownership::Engine => {
+                let Ok(Some(named)) = named else { return Ok(None) };
+                Ok((identity_of(&named.0, path.as_str()).await? == record.identity).then_some(named))
+            }
+        }
     }
 }

@@ -4,8 +4,8 @@
 //! `Store::digest_file` makes a file a draft, and `Store::pin` makes the draft the pin of a segment. The pin keeps a
 //! file that the engine deletes, until the manifest has dropped the segment.
 //!
-//! Some files cannot be linked: they are on another file system, or their file system refuses links. Such a file is
-//! held open instead, until this process ends. `Store::paths` reports this fallback.
+//! Some files cannot be linked: they are on another file system, their file system refuses links, or another user owns
+//! them. Such a file is held open instead, until this process ends. `Store::paths` reports this fallback.
 
 use std::fmt;
 
