@@ -49,7 +49,7 @@ pub use beside::{beside, release_freed_memory};
 pub use buffer::{Buffer, Slab, Span};
 pub use core::{Core, Turn, WeakCore};
 pub use errno::Errno;
-pub use file::{Dir, Extent, File};
+pub use file::{DESCRIPTORS, Dir, Extent, File};
 #[cfg(feature = "glommio")]
 pub use guest::Glommio;
 #[cfg(feature = "tokio-uring")]
@@ -57,8 +57,8 @@ pub use guest::Tokio;
 pub use guest::{Guest, Hosting};
 pub use handle::Handle;
 pub use host::{HostError, Pinned, block_on, pinned, run};
-pub(crate) use kernel::flush_mappings;
 pub use kernel::{KernelOptions, KernelRing, RingError, ThreadRing, boot_time, open_ring};
+pub(crate) use kernel::{flush_mappings, is_on_plain_disk};
 pub use mailbox::{MailReceiver, MailSender, SendError, mailbox};
 pub use map::Mapping;
 pub use op::{

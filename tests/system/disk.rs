@@ -57,6 +57,30 @@ impl Disk {
         Some(Self { at: at.to_owned(), _image: None })
     }
 
+    /// Mounts an overlayfs at `at`, whose layers are below `layers`. Returns `None` as `mount` does.
+    pub fn overlay(at: &Path, layers: &Path, more_options: &str) -> Option<Self> {
+        let [lower, upper, work] = ["lowerdir", "upperdir", "workdir"].map(|name| {
+            fs::create_dir_all(layers.join(name)).expect("made");
+            format!("{name}={}", layers.join(name).display())
+        });
+        let options = format!("{lower},{upper},{work}{more_options}");
+        if !succeeds(Command::new("mount").args(["-t", "overlay", "-o", &options, "overlay"]).arg(at)) {
+            println!("skipped: mount -t overlay");
+            return None;
+        }
+        Some(Self { at: at.to_owned(), _image: None })
+    }
+
+    /// Mounts the directory `from` at `at` through FUSE. Returns `None` as `mount` does.
+    pub fn through_fuse(at: &Path, from: &Path) -> Option<Self> {
+        fs::create_dir_all(from).expect("made");
+        if !succeeds(Command::new("bindfs").args([from, at])) {
+            println!("skipped: bindfs, for a FUSE file system");
+            return None;
+        }
+        Some(Self { at: at.to_owned(), _image: None })
+    }
+
     /// Uses all space except `mib` MiB.
     pub fn fill_but(&self, mib: u64) {
         let free = self.free_mib();

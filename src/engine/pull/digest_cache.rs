@@ -15,11 +15,14 @@ use crate::digest::ChunkList;
 use crate::ids::{Digest, UnixNanos};
 use crate::limits::{PATH_BYTES_MAX, SEGMENT_CHUNKS_MAX};
 use crate::transfer::Stamp;
+use crate::uring::is_on_plain_disk;
 use crate::wire::{CodecError, Reader, Writer};
 
 use crate::engine::digesting::FileDigest;
 
 const MAGIC: &[u8; 8] = b"RWYDGST2";
+/// Magic for a directory on a stacked or unknown file system. Earlier builds kept digests there that may be stale.
+const MAGIC_STACKED: &[u8; 8] = b"RWYDGST3";
 /// Magic of release 0.1.0, whose key lacks the ctime.
 const MAGIC_BEFORE: &[u8; 8] = b"RWYDGST1";
 
@@ -27,15 +30,28 @@ const MAGIC_BEFORE: &[u8; 8] = b"RWYDGST1";
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Cache(BTreeMap<String, FileDigest>);
 
+/// First bytes of a cache file. They depend on the file system of the served directory.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::engine) struct Magic(&'static [u8; 8]);
+
+impl Magic {
+    /// Returns the magic for a served directory.
+    pub(in crate::engine) fn of(root: &Path) -> Self {
+        let is_plain = fs::File::open(root).is_ok_and(|root| is_on_plain_disk(&root));
+        Self(if is_plain { MAGIC } else { MAGIC_STACKED })
+    }
+}
+
 impl Cache {
     /// Reads the cache file. Returns an empty cache if the file is missing or unusable.
-    pub(in crate::engine) fn load(path: &Path) -> Self {
+    pub(in crate::engine) fn load(path: &Path, magic: Magic) -> Self {
+        let others = [MAGIC_BEFORE, MAGIC, MAGIC_STACKED].into_iter().filter(|other| *other != magic.0);
         match fs::read(path) {
-            Ok(bytes) if bytes.starts_with(MAGIC_BEFORE) => {
+            Ok(bytes) if others.clone().any(|other| bytes.starts_with(other)) => {
                 tracing::info!(path = %path.display(), "the digests of an older release are computed again");
                 Self::default()
             }
-            Ok(bytes) => decode(&bytes).unwrap_or_else(|| {
+            Ok(bytes) => decode(&bytes, magic).unwrap_or_else(|| {
                 tracing::warn!(path = %path.display(), "the file of digests is damaged; they are made anew");
                 Self::default()
             }),
@@ -69,19 +85,19 @@ impl Cache {
     }
 
     /// Writes the digests that last to a new file, then renames that over the old one.
-    pub(in crate::engine) fn save(&self, path: &Path) -> io::Result<()> {
+    pub(in crate::engine) fn save(&self, path: &Path, magic: Magic) -> io::Result<()> {
         if let Some(parent) = path.parent() {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
         }
         let new = path.with_extension("new");
         let mut file = fs::File::create(&new)?;
-        file.write_all(&self.encode().map_err(|error| io::Error::other(error.to_string()))?)?;
+        file.write_all(&self.encode(magic).map_err(|error| io::Error::other(error.to_string()))?)?;
         file.sync_all()?;
         fs::rename(&new, path)
     }
 
-    fn encode(&self) -> Result<Vec<u8>, CodecError> {
-        let mut out = MAGIC.to_vec();
+    fn encode(&self, magic: Magic) -> Result<Vec<u8>, CodecError> {
+        let mut out = magic.0.to_vec();
         let mut writer = Writer::new(&mut out);
         for (path, FileDigest { stamp, chunks, .. }) in self.0.iter().filter(|(_, digest)| digest.lasts) {
             writer.bytes(path.as_bytes(), PATH_BYTES_MAX)?;
@@ -102,12 +118,12 @@ impl Cache {
 #[expect(clippy::as_conversions, reason = "a constant that fits")]
 const CHUNKS_MAX: usize = SEGMENT_CHUNKS_MAX as usize;
 
-fn decode(bytes: &[u8]) -> Option<Cache> {
+fn decode(bytes: &[u8], magic: Magic) -> Option<Cache> {
     let (body, checksum) = bytes.split_last_chunk::<4>()?;
     if crc32fast::hash(body) != u32::from_le_bytes(*checksum) {
         return None;
     }
-    let mut reader = Reader::new(body.strip_prefix(MAGIC)?);
+    let mut reader = Reader::new(body.strip_prefix(magic.0)?);
     let mut cache = Cache::default();
     while reader.left() > 0 {
         let path = std::str::from_utf8(reader.bytes(PATH_BYTES_MAX).ok()?).ok()?.to_owned();
@@ -144,13 +160,13 @@ mod tests {
     fn digests_that_last_are_kept_with_their_metadata_and_damage_is_noticed() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("deep/cache");
-        let mut cache = Cache::load(&path);
+        let mut cache = Cache::load(&path, Magic(MAGIC));
         cache.put("a", digest(b"abc", true));
         cache.put("b", digest(b"abc", false));
-        cache.save(&path).expect("written");
+        cache.save(&path, Magic(MAGIC)).expect("written");
         let mut bytes = fs::read(&path).expect("there");
         assert_eq!(hex(&bytes), vector("digests"));
-        let mut again = Cache::load(&path);
+        let mut again = Cache::load(&path, Magic(MAGIC));
         let kept = again.remove("a").expect("kept");
         let expected = digest(b"abc", true);
         assert_eq!((kept.stamp, kept.chunks, kept.lasts), (expected.stamp, expected.chunks, true));
@@ -158,6 +174,6 @@ mod tests {
         let middle = bytes.len() / 2;
         bytes[middle] ^= 1;
         fs::write(&path, bytes).expect("written");
-        assert!(Cache::load(&path).is_empty());
+        assert!(Cache::load(&path, Magic(MAGIC)).is_empty());
     }
 }

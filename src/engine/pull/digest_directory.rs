@@ -12,7 +12,7 @@ use crate::transfer::{Served, ServedFiles};
 
 use crate::engine::digesting::{FileDigest, digest_file};
 use crate::engine::pull::catalog::Catalog;
-use crate::engine::pull::digest_cache::Cache;
+use crate::engine::pull::digest_cache::{Cache, Magic};
 use crate::engine::pull::left_out::{LeftOutReason, Omitted};
 use crate::engine::pull::serve::ServeError;
 use crate::engine::pull::survey::{Rules, Seen, survey};
@@ -38,6 +38,7 @@ pub(in crate::engine) type Tell<'a> = &'a (dyn Fn(DigestProgress) + Sync);
 pub(in crate::engine) struct Scanner {
     root: PathBuf,
     cache_path: Option<PathBuf>,
+    magic: Magic,
     known: Cache,
     left_out: Vec<Omitted>,
 }
@@ -64,8 +65,9 @@ impl Scanner {
     /// Opens a directory. Digests of unchanged files come from the cache file.
     pub(in crate::engine) fn new(root: &Path, cache_path: Option<&Path>) -> Result<Self, ServeError> {
         let root = fs::canonicalize(root).map_err(|why| unreadable(root, &why))?;
-        let known = cache_path.map(Cache::load).unwrap_or_default();
-        Ok(Self { root, cache_path: cache_path.map(Path::to_owned), known, left_out: Vec::new() })
+        let magic = Magic::of(&root);
+        let known = cache_path.map(|path| Cache::load(path, magic)).unwrap_or_default();
+        Ok(Self { root, cache_path: cache_path.map(Path::to_owned), magic, known, left_out: Vec::new() })
     }
 
     /// Returns the absolute path of the directory.
@@ -151,7 +153,7 @@ impl Scanner {
 
     fn save(&self) {
         if let Some(path) = &self.cache_path
-            && let Err(error) = self.known.save(path)
+            && let Err(error) = self.known.save(path, self.magic)
         {
             tracing::warn!(%error, path = %path.display(), "the digests cannot be kept for the next start");
         }

@@ -7,27 +7,62 @@ use std::os::fd::AsRawFd;
 
 use super::sys::check;
 
-/// Magic numbers of file systems that keep their content only in memory. RAMFS_MAGIC of linux/magic.h is not in libc.
-const IN_MEMORY: [u32; 3] = [0x0102_1994, 0x8584_58f6, 0x9584_58f6];
+/// Magic numbers of file systems whose pages belong to the file's own inode, and are protected when they are written:
+/// ext2 to ext4, XFS, btrfs and F2FS (linux/magic.h).
+const ON_DISK: [u32; 4] = [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010];
+const OVERLAY: u32 = 0x794c_7630;
+
+/// FS_IOC_FIEMAP and FIEMAP_FLAG_SYNC of linux/fs.h and linux/fiemap.h, which are not in libc.
+const FIEMAP: u32 = 0xc020_660b;
+const FIEMAP_FLAG_SYNC: u32 = 1;
+
+/// Argument of FS_IOC_FIEMAP, without room for extents.
+#[repr(C)]
+#[derive(Default)]
+struct ExtentMap {
+    start: u64,
+    bytes: u64,
+    flags: u32,
+    mapped_extents: u32,
+    extent_count: u32,
+    reserved: u32,
+}
 
 /// Writes the changed pages of a file to its disk and waits for them. Afterwards the next write through a mapping
-/// changes the file's times. Returns false if the file system has no disk: there, such a write may not change the times
-/// at all.
+/// changes the file's times. Returns false on a file system of which that is not known: there, such a write may not
+/// change the times at all.
 ///
 /// # Errors
 /// The disk's error.
 pub(crate) fn flush_mappings(file: &File) -> io::Result<bool> {
     let raw = file.as_raw_fd();
-    let flags =
-        libc::SYNC_FILE_RANGE_WAIT_BEFORE | libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
-    // SAFETY: the call takes no pointers. A length of 0 means up to the end.
-    check(unsafe { libc::sync_file_range(raw, 0, 0, flags) }).map_err(io::Error::from)?;
-    // SAFETY: a statfs consists of integers, for which zeroes are valid.
-    let mut facts: libc::statfs = unsafe { std::mem::zeroed() };
-    // SAFETY: `facts` is a live statfs.
-    check(unsafe { libc::fstatfs(raw, &raw mut facts) }).map_err(io::Error::from)?;
+    match magic(file)? {
+        OVERLAY => {
+            // Only this call reaches the pages of the inode below on every kind of mount. It fails above a tmpfs.
+            let mut map = ExtentMap { bytes: 1, flags: FIEMAP_FLAG_SYNC, ..ExtentMap::default() };
+            // SAFETY: `map` is a live fiemap. With a count of 0, the kernel writes no extent after it.
+            Ok(unsafe { libc::ioctl(raw, FIEMAP as libc::Ioctl, &raw mut map) } == 0)
+        }
+        magic if ON_DISK.contains(&magic) => {
+            let flags = libc::SYNC_FILE_RANGE_WAIT_BEFORE
+                | libc::SYNC_FILE_RANGE_WRITE
+                | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+            // SAFETY: the call takes no pointers. A length of 0 means up to the end.
+            check(unsafe { libc::sync_file_range(raw, 0, 0, flags) }).map_err(io::Error::from)?;
+            Ok(true)
+        }
+        _ => Ok(false),
+    }
+}
+
+/// Returns whether a file or directory is on a file system whose mappings sync_file_range(2) is known to flush.
+pub(crate) fn is_on_plain_disk(file: &File) -> bool {
+    magic(file).is_ok_and(|magic| ON_DISK.contains(&magic))
+}
+
+fn magic(file: &File) -> io::Result<u32> {
     // The field's type differs from architecture to architecture; the magic numbers have 32 bits.
-    Ok(!IN_MEMORY.contains(&(facts.f_type as u32)))
+    Ok(rustix::fs::fstatfs(file)?.f_type as u32)
 }
 
 #[cfg(test)]
@@ -45,7 +80,7 @@ mod tests {
         std::fs::write(&path, [0; 4096]).expect("written");
         let file = File::options().read(true).write(true).open(&path).expect("it exists");
         if !flush_mappings(&file).expect("flushed") {
-            println!("skipped: the file system has no disk");
+            println!("skipped: a file system whose mappings can be flushed");
             return;
         }
         let changed = || {

@@ -34,7 +34,7 @@ mod wake;
 
 pub(super) use allocator::trim_heaps;
 pub use error::RingError;
-pub(crate) use mapped::flush_mappings;
+pub(crate) use mapped::{flush_mappings, is_on_plain_disk};
 pub use ring::KernelRing;
 pub use setup::KernelOptions;
 pub use sys::boot_time;

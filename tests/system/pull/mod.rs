@@ -6,6 +6,7 @@ mod cores;
 mod documented;
 mod fresh;
 mod kept;
+mod mapped;
 mod ordinary;
 mod plain;
 mod rig;
