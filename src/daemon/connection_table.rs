@@ -5,9 +5,6 @@ use std::collections::BTreeMap;
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 
-/// Maximum number of connections, and so of threads.
-const CONNECTIONS_MAX: usize = 64;
-
 /// Phase of a connection.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Phase {
@@ -33,13 +30,18 @@ struct Places {
 }
 
 /// Table of the open connections.
-#[derive(Default)]
 pub(super) struct Table {
+    seats: usize,
     places: Mutex<Places>,
     freed: Condvar,
 }
 
 impl Table {
+    /// Returns a table for this number of connections.
+    pub(super) fn new(seats: usize) -> Self {
+        Self { seats, places: Mutex::default(), freed: Condvar::new() }
+    }
+
     fn lock(&self) -> MutexGuard<'_, Places> {
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -48,7 +50,7 @@ impl Table {
     /// closed. Returns `None` if all connections are being answered.
     pub(super) fn seat(&self, stream: &Arc<TcpStream>) -> Option<Seat<'_>> {
         let mut places = self.lock();
-        while places.taken.len() >= CONNECTIONS_MAX {
+        while places.taken.len() >= self.seats {
             if places.taken.values().all(|place| place.phase != Phase::Shut) {
                 shut(places.taken.values_mut().find(|place| place.phase == Phase::Reading)?);
             }

@@ -21,6 +21,10 @@ use rustls::ServerConfig;
 use super::connection_table::{Phase, Seat, Table};
 use super::stream::Stream;
 
+/// Maximum number of connections that are served, each by a thread.
+const CONNECTIONS_MAX: usize = 64;
+/// Maximum number of further connections that get a thread only to be refused. With TLS, a refusal needs a handshake.
+const REFUSED_MAX: usize = 8;
 const HEAD_BYTES_MAX: usize = 16 << 10;
 const HEADERS_MAX: usize = 64;
 /// Largest body of a request. A batch of changes is smaller, even if all its paths have the maximum length.
@@ -124,7 +128,7 @@ fn accept_all(
     names: &[String],
     (tls, serve): (&impl Tls, &impl Serve),
 ) {
-    let table = Table::default();
+    let (table, refused) = (Table::new(CONNECTIONS_MAX), Table::new(REFUSED_MAX));
     thread::scope(|scope| {
         while !stopping.load(Ordering::Relaxed) {
             let stream = match listener.accept() {
@@ -136,20 +140,48 @@ fn accept_all(
                 }
             };
             let deadline = Instant::now() + REQUEST_TIME;
-            let Some(seat) = table.seat(&stream) else {
-                turn_away(&stream, serve(Err((503, "too many are being answered".to_owned()))));
-                continue;
+            let busy = || serve(Err((503, "too many are being answered".to_owned())));
+            let thread = Builder::new().name("ringway-asker".to_owned());
+            let started = match (table.seat(&stream), tls()) {
+                (Some(seat), tls) => {
+                    thread.spawn_scoped(scope, move || converse(&seat, tls, (deadline, names), serve))
+                }
+                (None, Some(tls)) => {
+                    let Some(seat) = refused.seat(&stream) else { continue };
+                    thread.spawn_scoped(scope, move || turn_away_with_tls(&seat, tls, deadline, &busy()))
+                }
+                (None, None) => {
+                    turn_away(&stream, busy());
+                    continue;
+                }
             };
-            let body = move || converse(&seat, tls(), (deadline, names), serve);
-            if let Err(error) = Builder::new().name("ringway-asker".to_owned()).spawn_scoped(scope, body) {
+            if let Err(error) = started {
                 tracing::debug!(%error, "a connection gets no thread");
             }
         }
         table.stop();
+        refused.stop();
     });
 }
 
-/// Refuses a connection without a thread. Bytes that the socket does not take at once are dropped.
+/// Refuses a connection after its handshake. The seat stays in its first phase, so a later connection may take it.
+fn turn_away_with_tls(seat: &Seat<'_>, tls: Arc<ServerConfig>, deadline: Instant, answer: &Answer) {
+    let (stream, _plain_clients_are_refused_alike) = Stream::begin(&seat.stream, Some(tls), deadline);
+    match stream.send(&response(answer), deadline).and_then(|()| stream.end(deadline)) {
+        Ok(()) => linger(&stream),
+        Err(error) => tracing::debug!(%error, "an asker is turned away"),
+    }
+}
+
+/// Reads and drops the rest of a refused request.
+fn linger(stream: &Stream<'_>) {
+    let (until, mut sink) = (Instant::now() + LINGER_TIME, Vec::new());
+    while stream.receive(&mut sink, until, "").is_ok_and(|count| count > 0) {
+        sink.clear();
+    }
+}
+
+/// Refuses a plain connection without a thread. Bytes that the socket does not take at once are dropped.
 fn turn_away(mut stream: &TcpStream, answer: Answer) {
     let told = stream.set_nonblocking(true).and_then(|()| stream.write(&response(&answer)).map(drop));
     let done = told.and_then(|()| stream.shutdown(Shutdown::Write));
@@ -178,6 +210,8 @@ fn converse(
             (answer, request.is_whole)
         }
         Ok(None) => return,
+        // An answer would wait for the handshake, in a phase in which no other connection can take the seat.
+        Err(_) if stream.is_handshaking() => return,
         Err(refusal) => (serve(Err(refusal)), false),
     };
     if !seat.enter(Phase::Answering) {
@@ -193,10 +227,7 @@ fn converse(
         return;
     }
     if stream.end(until).is_ok() && !is_whole && seat.enter(Phase::Reading) {
-        let (until, mut sink) = (Instant::now() + LINGER_TIME, Vec::new());
-        while stream.receive(&mut sink, until, "").is_ok_and(|count| count > 0) {
-            sink.clear();
-        }
+        linger(&stream);
     }
 }
 

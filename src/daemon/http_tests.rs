@@ -2,7 +2,11 @@
 
 use std::sync::Mutex;
 
+use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
+use support::wait::until;
+
 use super::*;
+use crate::daemon::https;
 
 const TOKEN: &str = "POST /v1/change HTTP/1.1\r\nHost: 127.0.0.1:80\r\nAuthorization: Bearer x\r\n";
 
@@ -195,4 +199,74 @@ fn where_all_are_being_answered_the_next_is_turned_away_and_stopping_lets_them_e
         assert!(asker.join().expect("it is answered").ends_with("late"));
     }
     stopped.join().expect("it ends");
+}
+
+/// Returns the settings of a server with a certificate for `localhost`, and those of a client that trusts it.
+fn both_ends() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
+    let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("made");
+    let server =
+        https(made.cert.pem().as_bytes(), made.signing_key.serialize_pem().as_bytes()).expect("sound");
+    let mut roots = RootCertStore::empty();
+    roots.add(made.cert.der().clone()).expect("sound");
+    let client = ClientConfig::builder_with_provider(Arc::clone(server.crypto_provider()));
+    let client = client.with_safe_default_protocol_versions().expect("TLS 1.3");
+    (server, Arc::new(client.with_root_certificates(roots).with_no_client_auth()))
+}
+
+fn asked_with_tls(address: SocketAddr, client: &Arc<ClientConfig>) -> String {
+    let connection = ClientConnection::new(Arc::clone(client), "localhost".try_into().expect("a name"));
+    let socket = TcpStream::connect(address).expect("it listens");
+    let (mut stream, mut answer) = (StreamOwned::new(connection.expect("sound"), socket), String::new());
+    stream.write_all(get("Host: localhost\r\n").as_bytes()).expect("it speaks TLS");
+    stream.read_to_string(&mut answer).expect("it answers");
+    answer
+}
+
+/// Regression test: every byte of a handshake renewed the time limit, also that of the refusal. Such clients kept all
+/// seats, and the server could not stop.
+#[test]
+fn clients_that_drag_out_a_handshake_are_ended() {
+    let (tls, client) = both_ends();
+    let server = Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), move || Some(Arc::clone(&tls)), echo);
+    let server = server.expect("a port is free");
+    let one = |number| (number, 0, TcpStream::connect(server.address()).expect("it listens"));
+    let (mut slow, begun): (Vec<_>, _) = ((0..CONNECTIONS_MAX).map(one).collect(), Instant::now());
+    // Each client sends the head of a long record and then its bytes. Half of them begin when their time is over.
+    until("the server has closed all connections", || {
+        slow.retain_mut(|(number, sent, socket)| {
+            if *number % 2 == 0 && begun.elapsed() < REQUEST_TIME + Duration::from_millis(300) {
+                return true;
+            }
+            *sent += 1;
+            socket.write(&[[22, 3, 1, 63].get(*sent - 1).copied().unwrap_or(0)]).is_ok()
+        });
+        slow.is_empty()
+    });
+    assert!(asked_with_tls(server.address(), &client).starts_with("HTTP/1.1 200 "));
+}
+
+/// Regression test: the refusal was plain text, which a client took for a corrupt message.
+#[test]
+fn with_tls_a_client_that_is_turned_away_can_read_why() {
+    let ((tls, client), gate) = (both_ends(), Arc::new((Mutex::new(0), Mutex::new(()))));
+    let theirs = Arc::clone(&gate);
+    let serve = move |request: Result<&mut Request<'_>, Refusal>| {
+        if request.is_ok() {
+            *theirs.0.lock().expect("nobody panics") += 1;
+            drop(theirs.1.lock());
+        }
+        echo(request)
+    };
+    let server = Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), move || Some(Arc::clone(&tls)), serve);
+    let server = server.expect("a port is free");
+    thread::scope(|scope| {
+        let _held = gate.1.lock().expect("nobody panics");
+        for count in 1..=CONNECTIONS_MAX {
+            scope.spawn(|| asked_with_tls(server.address(), &client));
+            until("it is being answered", || *gate.0.lock().expect("nobody panics") == count);
+        }
+        let _silent: Vec<_> = (0..2 * REFUSED_MAX).map(|_| TcpStream::connect(server.address())).collect();
+        let answer = asked_with_tls(server.address(), &client);
+        assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
+    });
 }

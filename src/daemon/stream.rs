@@ -1,7 +1,7 @@
 //! Connection of a client of the admin endpoint, with TLS or without.
 
 use std::cell::RefCell;
-use std::io::{self, ErrorKind, Read, Write};
+use std::io::{self, ErrorKind, IoSlice, Read, Write};
 use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -48,9 +48,8 @@ impl<'a> Stream<'a> {
         let plain = Self { socket, tls: None };
         let Some(config) = tls else { return (plain, Ok(())) };
         let mut first = [0];
-        let ready = left(until).ok_or_else(|| ErrorKind::TimedOut.into());
-        let peeked =
-            ready.and_then(|left| socket.set_read_timeout(Some(left))).and_then(|()| socket.peek(&mut first));
+        let peeked = Timed { socket, until }
+            .call(|socket, left| socket.set_read_timeout(Some(left)).and_then(|()| socket.peek(&mut first)));
         if peeked.is_ok_and(|count| count == 1) && first[0] != TLS_FIRST_BYTE {
             return (plain, Err((400, "this address speaks TLS: use https".to_owned())));
         }
@@ -60,57 +59,44 @@ impl<'a> Stream<'a> {
         }
     }
 
+    /// Returns whether a TLS handshake is not complete. No answer can reach the client before its end.
+    pub(super) fn is_handshaking(&self) -> bool {
+        self.tls.as_ref().is_some_and(|tls| tls.borrow().is_handshaking())
+    }
+
     /// Appends received bytes and returns their number. Returns 0 at the end of the stream.
     pub(super) fn receive(&self, into: &mut Vec<u8>, until: Instant, late: &str) -> Result<usize, Refusal> {
-        let (mut chunk, mut socket) = ([0; 8 << 10], self.socket);
-        loop {
-            let left = left(until).ok_or_else(|| (408, late.to_owned()))?;
-            socket.set_read_timeout(Some(left)).map_err(|error| (400, error.to_string()))?;
-            let read = match &self.tls {
-                None => socket.read(&mut chunk),
-                Some(tls) => rustls::Stream::new(&mut *tls.borrow_mut(), &mut socket).read(&mut chunk),
-            };
-            match read {
-                Ok(count) => {
-                    into.extend_from_slice(&chunk[..count]);
-                    return Ok(count);
-                }
-                // The next round checks the remaining time.
-                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
-                Err(error) => return Err((400, error.to_string())),
+        let (mut chunk, mut socket) = ([0; 8 << 10], Timed { socket: self.socket, until });
+        let read = match &self.tls {
+            None => socket.read(&mut chunk),
+            Some(tls) => rustls::Stream::new(&mut *tls.borrow_mut(), &mut socket).read(&mut chunk),
+        };
+        match read {
+            Ok(count) => {
+                into.extend_from_slice(&chunk[..count]);
+                Ok(count)
             }
+            Err(error) if error.kind() == ErrorKind::TimedOut => Err((408, late.to_owned())),
+            Err(error) => Err((400, error.to_string())),
         }
     }
 
-    /// Sends all bytes.
-    pub(super) fn send(&self, mut bytes: &[u8], until: Instant) -> io::Result<()> {
-        let mut socket = self.socket;
-        while !bytes.is_empty() {
-            socket.set_write_timeout(Some(left(until).ok_or(ErrorKind::TimedOut)?))?;
-            let written = match &self.tls {
-                None => socket.write(bytes),
-                Some(tls) => rustls::Stream::new(&mut *tls.borrow_mut(), &mut socket).write(bytes),
-            };
-            match written {
-                Ok(count) => bytes = &bytes[count..],
-                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
-                Err(error) => return Err(error),
-            }
+    /// Sends all bytes, after the rest of the handshake if there is one.
+    pub(super) fn send(&self, bytes: &[u8], until: Instant) -> io::Result<()> {
+        let mut socket = Timed { socket: self.socket, until };
+        match &self.tls {
+            None => socket.write_all(bytes)?,
+            Some(tls) => rustls::Stream::new(&mut *tls.borrow_mut(), &mut socket).write_all(bytes)?,
         }
         self.flush(until)
     }
 
     /// Sends what TLS has encrypted and not sent yet.
     fn flush(&self, until: Instant) -> io::Result<()> {
-        let (Some(tls), mut socket) = (&self.tls, self.socket) else { return Ok(()) };
+        let Some(tls) = &self.tls else { return Ok(()) };
         let mut tls = tls.borrow_mut();
         while tls.wants_write() {
-            socket.set_write_timeout(Some(left(until).ok_or(ErrorKind::TimedOut)?))?;
-            match tls.write_tls(&mut socket) {
-                Ok(_) => {}
-                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
-                Err(error) => return Err(error),
-            }
+            tls.write_tls(&mut Timed { socket: self.socket, until })?;
         }
         Ok(())
     }
@@ -122,6 +108,47 @@ impl<'a> Stream<'a> {
             self.flush(until)?;
         }
         self.socket.shutdown(Shutdown::Write)
+    }
+}
+
+/// Socket whose calls fail with `TimedOut` from a deadline on. One call of rustls makes any number of calls to the
+/// socket, so a time-out of the socket alone would begin anew with every byte.
+struct Timed<'a> {
+    socket: &'a TcpStream,
+    until: Instant,
+}
+
+impl Timed<'_> {
+    /// Repeats a call with the remaining time, until it succeeds or fails for good.
+    fn call(&self, mut call: impl FnMut(&TcpStream, Duration) -> io::Result<usize>) -> io::Result<usize> {
+        loop {
+            match call(self.socket, left(self.until).ok_or(ErrorKind::TimedOut)?) {
+                Err(error) if matches!(error.kind(), ErrorKind::Interrupted | ErrorKind::WouldBlock) => {}
+                done => return done,
+            }
+        }
+    }
+}
+
+impl Read for Timed<'_> {
+    fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
+        self.call(|mut socket, left| socket.set_read_timeout(Some(left)).and_then(|()| socket.read(into)))
+    }
+}
+
+impl Write for Timed<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.write_vectored(&[IoSlice::new(bytes)])
+    }
+
+    fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
+        self.call(|mut socket, left| {
+            socket.set_write_timeout(Some(left)).and_then(|()| socket.write_vectored(parts))
+        })
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 
