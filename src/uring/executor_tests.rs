@@ -27,6 +27,7 @@ const REGULAR: Stat = Stat {
     inode: 2,
     modified: UnixNanos(0),
     changed: UnixNanos(0),
+    born: None,
     links: 1,
     mode: 0o600,
     owner: 0,

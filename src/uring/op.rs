@@ -234,6 +234,8 @@ pub struct Stat {
     pub modified: UnixNanos,
     /// Time of the last change of the content or the metadata. No call can set it.
     pub changed: UnixNanos,
+    /// Time at which the inode was created, if the file system stores it. Only the stat of an open file asks for it.
+    pub born: Option<UnixNanos>,
     /// Number of hard links.
     pub links: u32,
     /// Permission bits.

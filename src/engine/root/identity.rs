@@ -4,7 +4,8 @@
 //! not start on this root. The layout is the same in every version.
 //!
 //! The file holds its own inode number, which distinguishes the original from a root that was copied file by file. Two
-//! nodes must never share an incarnation. The layout is fixed and little-endian, and ends with a checksum.
+//! nodes must never share an incarnation. A copy can get the same number again, so the file `birth` is asked as well.
+//! The layout is fixed and little-endian, and ends with a checksum.
 
 use std::fmt;
 
@@ -13,6 +14,8 @@ use crate::ids::{ClusterId, Incarnation, NodeId};
 use crate::journal::replace;
 use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions};
 use crate::wire::field_at;
+
+use crate::engine::root::birth;
 
 pub(in crate::engine) const NAME: &str = "identity";
 const MAGIC: [u8; 8] = *b"RWYIDENT";
@@ -27,7 +30,7 @@ const AT_NODE: usize = 32;
 const AT_INCARNATION: usize = 40;
 const AT_INODE: usize = 56;
 const AT_CHECKSUM: usize = 64;
-const BYTES: usize = 68;
+pub(super) const BYTES: usize = 68;
 
 const _: () = assert!(AT_NODE == AT_CLUSTER + ClusterId::BYTES);
 const _: () = assert!(AT_INODE == AT_INCARNATION + Incarnation::BYTES);
@@ -76,7 +79,7 @@ pub enum IdentityError {
         /// Number in the file.
         found: u32,
     },
-    /// The root is a copy: in the original, the file had another inode.
+    /// The root is a copy: in the original, its files had other inodes.
     Copied {
         /// Node that both the original and the copy claim to be.
         node: NodeId,
@@ -109,8 +112,14 @@ impl Identity {
         node: NodeId,
         shards: u32,
     ) -> Result<Self, IdentityError> {
-        match Self::load(root).await? {
-            Some(found) => found.expect(cluster, node, shards),
+        match Found::read(root).await? {
+            Some(found) => {
+                let identity = found.original()?.expect(cluster, node, shards)?;
+                if let Some(bytes) = &found.without_birth {
+                    birth::note(root, bytes).await;
+                }
+                Ok(identity)
+            }
             None => {
                 let new = Self {
                     cluster,
@@ -131,13 +140,7 @@ impl Identity {
     /// # Errors
     /// The identity is damaged, copied, of another version, or cannot be read.
     pub async fn load(root: &Dir) -> Result<Option<Self>, IdentityError> {
-        match Self::found(root).await? {
-            Some((identity, _)) if identity.is_sealed => {
-                Err(IdentityError::UnknownVersion { found: identity.version() })
-            }
-            Some((identity, true)) => Err(IdentityError::Copied { node: identity.node }),
-            found => Ok(found.map(|(identity, _)| identity)),
-        }
+        Found::read(root).await?.map(|found| found.original()).transpose()
     }
 
     /// Reads the root's identity, and whether the root is a copy. Returns `None` if there is none.
@@ -145,17 +148,7 @@ impl Identity {
     /// # Errors
     /// The identity is damaged, of another version, or cannot be read.
     pub async fn found(root: &Dir) -> Result<Option<(Self, bool)>, IdentityError> {
-        let disk = |errno| IdentityError::Disk { errno };
-        let file = match root.open(NAME, OpenOptions::default()).await {
-            Ok(file) => file,
-            Err(Errno::NOT_FOUND) => return Ok(None),
-            Err(errno) => return Err(disk(errno)),
-        };
-        let inode = file.stat().await.map_err(disk)?.inode;
-        let (count, buffer) = file.read_at(Buffer::heap(BYTES + 1), 0..BYTES + 1, 0).await;
-        let bytes = buffer.memory().get(..count.map_err(disk)?).unwrap_or_default();
-        let (identity, own_inode) = decode(bytes)?;
-        Ok(Some((identity, own_inode != inode)))
+        Ok(Found::read(root).await?.map(|found| (found.identity, found.is_copy)))
     }
 
     /// Gives the root a new incarnation, durably. From then on the node is no longer the voter that it was.
@@ -202,8 +195,18 @@ impl Identity {
     }
 
     async fn store(self, root: &Dir) -> Result<Self, IdentityError> {
-        let stored = replace(root, NAME, async |file| Ok(encode(&self, file.stat().await?.inode))).await;
-        stored.map(|()| self).map_err(|errno| IdentityError::Disk { errno })
+        let mut to_note = None;
+        let stored = replace(root, NAME, async |file| {
+            let stat = file.stat().await?;
+            let bytes = encode(&self, stat.inode);
+            to_note = stat.born.map(|_| bytes);
+            Ok(bytes)
+        });
+        stored.await.map_err(|errno| IdentityError::Disk { errno })?;
+        if let Some(bytes) = &to_note {
+            birth::note(root, bytes).await;
+        }
+        Ok(self)
     }
 
     /// Returns the identity if it belongs to this cluster and this node.
@@ -221,6 +224,48 @@ impl Identity {
             return Err(IdentityError::OtherShards { expected: shards, found: self.shards });
         }
         Ok(self)
+    }
+}
+
+/// Identity as it was found in a root.
+struct Found {
+    identity: Identity,
+    is_copy: bool,
+    /// Bytes of the file, if the file system has times of creation and the root has noted none for them.
+    without_birth: Option<[u8; BYTES]>,
+}
+
+impl Found {
+    async fn read(root: &Dir) -> Result<Option<Self>, IdentityError> {
+        let disk = |errno| IdentityError::Disk { errno };
+        let file = match root.open(NAME, OpenOptions::default()).await {
+            Ok(file) => file,
+            Err(Errno::NOT_FOUND) => return Ok(None),
+            Err(errno) => return Err(disk(errno)),
+        };
+        let stat = file.stat().await.map_err(disk)?;
+        let (count, buffer) = file.read_at(Buffer::heap(BYTES + 1), 0..BYTES + 1, 0).await;
+        let (identity, own_inode) = decode(buffer.memory().get(..count.map_err(disk)?).unwrap_or_default())?;
+        let mut found = Self { identity, is_copy: own_inode != stat.inode, without_birth: None };
+        if !found.is_copy && stat.born.is_some() {
+            let bytes = encode(&identity, own_inode);
+            match birth::is_copy(root, &bytes).await.map_err(disk)? {
+                Some(is_copy) => found.is_copy = is_copy,
+                None => found.without_birth = Some(bytes),
+            }
+        }
+        Ok(Some(found))
+    }
+
+    /// Returns the identity of a root that is neither sealed nor a copy.
+    fn original(&self) -> Result<Identity, IdentityError> {
+        if self.identity.is_sealed {
+            return Err(IdentityError::UnknownVersion { found: self.identity.version() });
+        }
+        if self.is_copy {
+            return Err(IdentityError::Copied { node: self.identity.node });
+        }
+        Ok(self.identity)
     }
 }
 

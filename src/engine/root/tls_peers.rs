@@ -8,7 +8,7 @@ use crate::ids::NodeId;
 use crate::journal::replace;
 use crate::uring::{Buffer, Dir, Errno, OpenOptions};
 
-const NAME: &str = "tls-peers";
+pub(in crate::engine) const NAME: &str = "tls-peers";
 /// Largest file that is read: more than the numbers of all members that a cluster can have.
 const BYTES_MAX: usize = 64 * 1024;
 

@@ -125,6 +125,8 @@ pub(super) fn stat(facts: &libc::statx) -> Stat {
         inode: facts.stx_ino,
         modified: unix_nanos(facts.stx_mtime.tv_sec, facts.stx_mtime.tv_nsec),
         changed: unix_nanos(facts.stx_ctime.tv_sec, facts.stx_ctime.tv_nsec),
+        born: (facts.stx_mask & libc::STATX_BTIME != 0 && facts.stx_btime.tv_sec != 0)
+            .then(|| unix_nanos(facts.stx_btime.tv_sec, facts.stx_btime.tv_nsec)),
         links: facts.stx_nlink,
         mode: u32::from(facts.stx_mode) & 0o7777,
         owner: facts.stx_uid,

@@ -339,7 +339,7 @@ pub(super) fn read_directory(raw: i32, out: &mut [u8]) -> Result<usize, Errno> {
 pub(super) fn facts(file: i32) -> Result<libc::statx, Errno> {
     // SAFETY: a statx consists of integers, for which zeroes are valid.
     let mut facts: libc::statx = unsafe { std::mem::zeroed() };
-    let (flags, mask) = (libc::AT_EMPTY_PATH, libc::STATX_BASIC_STATS);
+    let (flags, mask) = (libc::AT_EMPTY_PATH, libc::STATX_BASIC_STATS | libc::STATX_BTIME);
     // SAFETY: the name is a C string and `facts` a live statx.
     check(unsafe { libc::statx(file, c"".as_ptr(), flags, mask, &raw mut facts) })?;
     Ok(facts)

@@ -130,3 +130,40 @@ fn s7_a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_it_
     until("it has everything", || holds(&nodes.shard(4), 20));
     assert_eq!(fetched(&nodes, 4), BYTES as u64, "what had rotted");
 }
+
+/// Replaces the root of node 1 by a copy whose `identity` has the inode number of the original.
+fn restore_with_the_same_inode(nodes: &Nodes) {
+    let (root, original) = (nodes.root(1), nodes.root(1).with_extension("original"));
+    fs::rename(&root, &original).expect("moved");
+    copy_tree(&original, &root);
+    fs::rename(original.join("identity"), root.join("identity")).expect("moved");
+    fs::remove_dir_all(original).expect("removed");
+}
+
+/// Regression test: after `rm -r` and `cp -a`, ext4 gave `identity` its old inode number, and the copy passed for the
+/// original.
+#[test]
+fn a_restored_root_is_a_copy_also_with_the_inode_number_of_the_original() {
+    let mut nodes = Nodes::new(1);
+    nodes.stop(1);
+    if fs::metadata(nodes.root(1)).and_then(|facts| facts.created()).is_err() {
+        return println!("skipped: a file system with times of creation");
+    }
+    // A root of an earlier build has no such file. Damage, or a file for another identity, refuses no root either.
+    let birth = nodes.root(1).join("birth");
+    let sound = fs::read(&birth).expect("a new root has it");
+    let mut other = [&[0; 68], &sound[68..76]].concat();
+    other.extend(crc32fast::hash(&other).to_le_bytes());
+    for bytes in [Some(&sound[..79]), Some(&[&sound[..79], &[!sound[79]]].concat()), Some(&other), None] {
+        fs::remove_file(&birth).expect("each start writes it");
+        bytes.iter().for_each(|bytes| fs::write(&birth, bytes).expect("written"));
+        nodes.open(1);
+        nodes.stop(1);
+    }
+    assert_eq!(adopt(nodes.config(1)), Err(AdoptError::Own { node: NodeId(1) }));
+    restore_with_the_same_inode(&nodes);
+    let refused = nodes.builder(1).open().expect_err("it is a copy").to_string();
+    assert!(refused.contains("is a copy"), "{refused}");
+    adopt(nodes.config(1)).expect("it is a copy");
+    nodes.open(1);
+}

@@ -57,6 +57,7 @@ fn rebind_all(folder: &Path, inodes: &Inodes) {
     for path in entries.map(|entry| entry.expect("readable").path()) {
         match path.file_name().and_then(|name| name.to_str()) {
             Some("identity") => rebind_identity(&path),
+            Some("birth") => fs::remove_file(&path).expect("a node writes it again"),
             Some("inventory") => rebind_inventory(&path, inodes),
             _ if path.is_dir() => rebind_all(&path, inodes),
             _ => (),

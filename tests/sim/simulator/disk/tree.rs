@@ -298,6 +298,7 @@ impl Disk {
             inode,
             modified: meta.modified.0,
             changed: meta.modified.0,
+            born: None,
             links: meta.links,
             mode: meta.mode,
             owner: 0,
