@@ -21,7 +21,7 @@ target/release/ringway completions fish > "$out/completions/ringway.fish"
 cargo deb --no-build --strip --output "$out/"
 if command -v musl-gcc >/dev/null && [ -d "$(rustc --print target-libdir --target "$static")" ]; then
     cargo build --release --target "$static"
-    cp "target/$static/release/ringway" scripts/package/Containerfile "$out/"
+    cp "target/$static/release/ringway" scripts/package/{Containerfile,seccomp.json} "$out/"
     strip "$out/ringway"
 else
     echo "skipped: the static program, as musl-gcc or the Rust target $static is missing"
