@@ -20,7 +20,7 @@ use super::access;
 use super::args::{Output, Pull, Serve};
 use super::cache::digests_of;
 use super::exit::{Exit, Failure};
-use super::output::{bytes, count, print};
+use super::output::{announce, bytes, count, print};
 use super::progress_bar::bar;
 use super::stop::stop_signal;
 use crate::daemon::home;
@@ -67,7 +67,7 @@ pub(crate) fn serve(mut asked: Serve, output: Output, quiet: bool) -> Result<(),
     let ready = move |address: SocketAddr| {
         shown.finish_and_clear();
         let ready = Ready { listening: address.to_string() };
-        let printed = print(output, &ready, |out| writeln!(out, "listening on {address}"));
+        let printed = announce(output, &ready, |out| writeln!(out, "listening on {address}"));
         // If the address cannot be printed, no client can learn it, so the server stops.
         end.fetch_or(printed.is_err(), Ordering::Relaxed);
         *telling.borrow_mut() = Some(printed);

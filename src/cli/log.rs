@@ -1,10 +1,17 @@
 //! Log of the command: events with their time on standard error.
 //!
 //! `RUST_LOG` selects events by module and level, such as `info,ringway::raft=debug`, and overrides the flags.
+//!
+//! A command that serves others logs through a queue, and never waits for the reader. Every other command writes
+//! directly, and loses no line.
 
-use std::io::{self, IsTerminal};
-use std::sync::OnceLock;
+use std::backtrace::{Backtrace, BacktraceStatus};
+use std::io::{self, IsTerminal, Write};
+use std::os::fd::AsFd;
+use std::sync::{Arc, OnceLock};
+use std::{panic, thread};
 
+use ringway::engine::Problem;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::Layer;
@@ -13,12 +20,50 @@ use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use super::log_queue::LogQueue;
 use crate::daemon::recent;
 
 type Setter = Box<dyn Fn(Option<Targets>) + Send + Sync>;
 
 /// Changes the levels of the log. Missing if `RUST_LOG` has set them.
 static SETTER: OnceLock<Setter> = OnceLock::new();
+
+/// Queue before standard error. Missing if the command writes directly.
+static QUEUE: OnceLock<Arc<LogQueue>> = OnceLock::new();
+
+/// Makes the log independent of its reader from now on. Call `finish` before the process ends.
+pub(super) fn detach() -> io::Result<()> {
+    // A descriptor of its own keeps the writer from holding the lock of `io::stderr`.
+    let queue = LogQueue::start(io::stderr().as_fd().try_clone_to_owned()?.into())?;
+    let _only_once = QUEUE.set(queue);
+    // The panic of a core aborts the process, so the hook waits for the lines.
+    panic::set_hook(Box::new(|panic| {
+        let trace = Some(Backtrace::capture()).filter(|trace| trace.status() == BacktraceStatus::Captured);
+        let trace = trace.map(|trace| format!("\n{trace}")).unwrap_or_default();
+        finish(Some(&format!("thread '{}' {panic}{trace}", thread::current().name().unwrap_or("<unnamed>"))));
+    }));
+    Ok(())
+}
+
+/// Writes a last line, and waits until the reader has the whole log or has stalled.
+pub(super) fn finish(last: Option<&str>) {
+    if let Some(last) = last {
+        let _nobody_to_tell = writer().write_all(format!("{last}\n").as_bytes());
+    }
+    QUEUE.get().iter().for_each(|queue| queue.flush());
+}
+
+/// Returns the problem of a log that its reader does not take.
+pub(super) fn problem() -> Option<Problem> {
+    QUEUE.get()?.problem()
+}
+
+fn writer() -> Box<dyn Write> {
+    match QUEUE.get() {
+        Some(queue) => Box::new(&**queue),
+        None => Box::new(io::stderr()),
+    }
+}
 
 /// Sets the levels of the log by the configuration of a node. With `None`, the flags count again.
 ///
@@ -57,7 +102,7 @@ pub(crate) fn start(verbose: u8, quiet: bool) {
     };
     let is_colourful = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let lines =
-        tracing_subscriber::fmt::layer().with_writer(io::stderr).with_ansi(is_colourful).with_target(false);
+        tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(is_colourful).with_target(false);
     let (filter, handle) = reload::Layer::new(targets.clone());
     tracing_subscriber::registry().with(recent::layer()).with(lines.with_filter(filter)).init();
     let is_fixed = std::env::var_os("RUST_LOG").is_some_and(|given| !given.is_empty());
@@ -70,5 +115,37 @@ pub(crate) fn start(verbose: u8, quiet: bool) {
     }
     if let Some((given, error)) = refused {
         tracing::warn!(%error, "RUST_LOG={given:?} is no list of modules and levels, such as info,ringway::raft=debug");
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::io::Read;
+    use std::process::{self, Command, Stdio};
+
+    use super::*;
+
+    const CHILD: &str = "RINGWAY_TEST_ABORTS";
+
+    /// The child logs more than a pipe holds, so lines wait in the queue when it panics.
+    #[test]
+    fn the_last_lines_before_an_abort_come_out() {
+        if std::env::var_os(CHILD).is_some() {
+            detach().expect("a thread");
+            start(0, false);
+            (0..3000).for_each(|number| tracing::warn!("{number:999}."));
+            let _caught = panic::catch_unwind(|| panic!("the reason"));
+            process::abort();
+        }
+        let mut command = Command::new(std::env::current_exe().expect("it runs"));
+        command.arg("the_last_lines_before_an_abort").env(CHILD, "1").env_remove("RUST_LOG");
+        let mut child = command.stdout(Stdio::null()).stderr(Stdio::piped()).spawn().expect("it starts");
+        let (mut pipe, mut log) = (child.stderr.take().expect("piped"), String::new());
+        while pipe.by_ref().take(16 << 10).read_to_string(&mut log).expect("text") > 0 {
+            thread::sleep(std::time::Duration::from_millis(2));
+        }
+        assert_eq!(child.wait().expect("it ends").code(), None);
+        assert_eq!(log.matches(" WARN ").count(), 3000);
+        assert!(log.split_once(" 2999.").is_some_and(|(_, rest)| rest.contains("the reason")));
     }
 }

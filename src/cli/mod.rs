@@ -44,6 +44,7 @@ mod health;
 mod init;
 mod join;
 mod log;
+mod log_queue;
 mod members;
 mod node;
 mod output;

@@ -14,11 +14,11 @@ use super::access::{self, ReadAccess};
 use super::args::{self, Output};
 use super::exit::{Exit, Failure};
 use super::log;
-use super::output::print;
+use super::output::announce;
 use super::reload::Running;
 use super::stop::{reload_signal, stop_signal};
 use super::systemd;
-use crate::daemon::{self, Admin, AdminAccess, Changeable, Executors, Host, Loaded, elsewhere, names, watch};
+use crate::daemon::{self, Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, watch};
 
 /// Interval between two checks of the stop signal.
 const STOP_INTERVAL: Duration = Duration::from_millis(20);
@@ -69,8 +69,7 @@ fn run_once(asked: &args::Node, output: Output, stop: &AtomicBool, is_first: boo
     let timeouts = loaded.changeable.timeouts;
     block_on(engine.set_connection_timeouts(timeouts)).map_err(Failure::failed)?;
     let rules = Arc::new(AdminAccess::new(read.admin.clone()));
-    let Changeable { values, tls, .. } = loaded.changeable;
-    let running = Running::new(&asked.config, engine.clone(), Arc::clone(&rules), values, (tls, read));
+    let running = Running::new(&asked.config, engine.clone(), Arc::clone(&rules), loaded.changeable, read);
     let running = Arc::new(running);
     rules.on_reload({
         let running = Arc::downgrade(&running);
@@ -87,7 +86,7 @@ fn run_once(asked: &args::Node, output: Output, stop: &AtomicBool, is_first: boo
         admin: admin.as_ref().map(|admin| admin.address().to_string()),
     };
     let tell = || {
-        print(output, &ready, |out| {
+        announce(output, &ready, |out| {
             let admin = ready.admin.as_ref().map(|admin| format!(", admin on {admin}")).unwrap_or_default();
             writeln!(out, "node {node} listens on {}{admin}", ready.listening)
         })
@@ -144,6 +143,7 @@ fn work(
     let left = engine.left_behind();
     let wait = thread::Builder::new().name("ringway-left".to_owned()).spawn(move || left.wait().is_ok())?;
     let mut left = Some(wait);
+    let log_problem = engine.problem_reporter();
     let mut founding = bootstrap.then(|| found(engine.clone())).transpose()?;
     while !stop.load(Ordering::Relaxed) && !executors.have_ended() {
         if let Some(done) = founding.take_if(|founding| founding.is_finished()) {
@@ -167,6 +167,7 @@ fn work(
             tracing::error!("the configuration was not read again, and nothing was changed: {why}");
         }
         running.look_at_certificates();
+        log_problem.set(log::problem());
         thread::sleep(STOP_INTERVAL);
     }
     Ok(End::Stopped)

@@ -2,6 +2,9 @@
 
 use std::io::{self, Write};
 use std::path::Path;
+use std::sync::mpsc;
+use std::thread;
+use std::time::Duration;
 
 use serde::Serialize;
 
@@ -11,6 +14,9 @@ use super::exit::Failure;
 /// Version of every JSON document that the commands print. New fields do not change the version. Existing fields are
 /// never removed, and keep their meaning.
 const JSON_VERSION: u32 = 1;
+
+/// Time for which a server waits until standard output takes its first line.
+const ANNOUNCE_TIME: Duration = Duration::from_secs(3);
 
 #[derive(Serialize)]
 struct Document<'a, T> {
@@ -25,12 +31,38 @@ pub(crate) fn print<T: Serialize>(
     body: &T,
     text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> Result<(), Failure> {
-    write(|out| match output {
+    write(|out| render(out, output, body, text))
+}
+
+/// Prints the line with which a server begins. If the reader has stalled, the server goes on, and the line comes later.
+pub(crate) fn announce<T: Serialize>(
+    output: Output,
+    body: &T,
+    text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> Result<(), Failure> {
+    let mut line = Vec::new();
+    render(&mut line, output, body, text)?;
+    let (done, printed) = mpsc::channel();
+    let print = move || drop(done.send(write(|out| out.write_all(&line))));
+    thread::Builder::new().name("ringway-stdout".to_owned()).spawn(print)?;
+    printed.recv_timeout(ANNOUNCE_TIME).unwrap_or_else(|_| {
+        tracing::warn!("standard output is not read; the line with the address waits for its reader");
+        Ok(())
+    })
+}
+
+fn render<T: Serialize>(
+    out: &mut dyn Write,
+    output: Output,
+    body: &T,
+    text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    match output {
         Output::Text => text(out),
         Output::Json => serde_json::to_writer(&mut *out, &Document { version: JSON_VERSION, body })
             .map_err(io::Error::from)
             .and_then(|()| writeln!(out)),
-    })
+    }
 }
 
 /// Writes to standard output. A closed pipe is not a failure, but a full disk is.

@@ -15,7 +15,7 @@ use super::ask::{steered, token};
 use super::exit::Failure;
 use super::log;
 use super::output::print;
-use crate::daemon::{self, AdminAccess, Loaded, ReloadReport, TlsFiles, Values};
+use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, TlsFiles, Values};
 
 /// Interval between two looks at the files of the certificates.
 const LOOK_INTERVAL: Duration = Duration::from_secs(5);
@@ -27,6 +27,8 @@ pub(super) struct Running {
     admin: Arc<AdminAccess>,
     /// Configuration with which the node was opened.
     opened: Values,
+    /// Problems of the configuration that was taken up last.
+    problems: ProblemReporter,
     state: Mutex<State>,
     /// Reporter of a configuration that could not be taken up.
     refused: ProblemReporter,
@@ -60,13 +62,25 @@ impl Running {
         config: &Path,
         engine: Engine,
         admin: Arc<AdminAccess>,
-        values: Values,
-        (files, read): (Option<TlsFiles>, ReadAccess),
+        changeable: Changeable,
+        read: ReadAccess,
     ) -> Self {
+        let Changeable { values, tls: files, tls_unused, .. } = changeable;
+        let problems = engine.problem_reporter();
+        problems.set(tls_unused);
         let (stamp, looked) = (stamp(files.as_ref()), Instant::now());
         let state = Mutex::new(State { values: values.clone(), read, files, stamp, looked });
         let (refused, refused_certificate) = (engine.problem_reporter(), engine.problem_reporter());
-        Self { config: config.to_owned(), engine, admin, opened: values, state, refused, refused_certificate }
+        Self {
+            config: config.to_owned(),
+            engine,
+            admin,
+            opened: values,
+            problems,
+            state,
+            refused,
+            refused_certificate,
+        }
     }
 
     pub(super) fn engine(&self) -> &Engine {
@@ -111,6 +125,7 @@ impl Running {
         block_on(self.engine.set_connection_timeouts(timeouts)).map_err(|error| error.to_string())?;
         block_on(self.engine.set_access(access)).map_err(|error| error.to_string())?;
         self.admin.set(read.admin.clone());
+        self.problems.set(changeable.tls_unused);
         let (stamp, looked) = (stamp(changeable.tls.as_ref()), Instant::now());
         *state = State { values: changeable.values, read, files: changeable.tls, stamp, looked };
         tracing::info!(

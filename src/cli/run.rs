@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
+use ringway::engine::Problem;
 use serde::Serialize;
 
 use super::args::{Cli, Command, ConfigCommand, Output, SecretCommand};
@@ -28,15 +29,22 @@ struct Checked {
     node: u64,
     members: usize,
     shards: u32,
+    problems: Vec<Problem>,
 }
 
 pub(crate) fn main() -> ExitCode {
     let cli = Cli::parse();
+    let serves =
+        matches!(cli.command, Command::Up(_) | Command::Node(_) | Command::Join(_) | Command::Serve(_));
+    let detached = if serves { log::detach() } else { Ok(()) };
     log::start(cli.verbose, cli.quiet);
-    match run(cli) {
-        Ok(()) => ExitCode::SUCCESS,
+    match detached.map_err(Failure::from).and_then(|()| run(cli)) {
+        Ok(()) => {
+            log::finish(None);
+            ExitCode::SUCCESS
+        }
         Err(Failure { exit, message }) => {
-            eprintln!("ringway: {message}");
+            log::finish(Some(&format!("ringway: {message}")));
             exit.into()
         }
     }
@@ -111,9 +119,11 @@ fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
     access::read(&loaded)?;
     let (node, members, shards) = (loaded.node.node.0, loaded.node.members.len(), loaded.node.shards);
-    let checked = Checked { config: config.display().to_string(), node, members, shards };
+    let problems = loaded.changeable.tls_unused.into_iter().collect();
+    let checked = Checked { config: config.display().to_string(), node, members, shards, problems };
     print(output, &checked, |out| {
         let (members, shards) = (count(members as u64, "member"), count(shards, "shard"));
-        writeln!(out, "{}: OK (node {node} of {members}, {shards})", checked.config)
+        writeln!(out, "{}: OK (node {node} of {members}, {shards})", checked.config)?;
+        checked.problems.iter().try_for_each(|problem| writeln!(out, "problem: {problem}"))
     })
 }

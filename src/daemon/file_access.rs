@@ -5,6 +5,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 
 use ringway::config::{ConnectionTimeouts, TlsMode};
+use ringway::engine::{Problem, ProblemKind};
 use ringway::ids::Nanos;
 use serde::{Deserialize, Serialize};
 
@@ -68,6 +69,8 @@ impl fmt::Debug for Values {
 pub(crate) struct Changeable {
     /// Certificates. `None` if all connections are plain.
     pub(crate) tls: Option<TlsFiles>,
+    /// Problem of a file that names certificates and has no `tls` line. Such a node runs, with plain connections.
+    pub(crate) tls_unused: Option<Problem>,
     /// Whether the admin address speaks TLS.
     pub(crate) admin_tls: bool,
     /// Whether the admin endpoint asks for a token also where a request only reads.
@@ -126,6 +129,7 @@ impl Changeable {
         flatten("", &toml::Value::Table(table), &mut values);
         Ok(Self {
             tls,
+            tls_unused: tls_unused(file),
             admin_tls: file.admin_tls,
             admin_read_token: file.admin_read_token,
             timeouts,
@@ -141,6 +145,23 @@ impl Changeable {
         let changed = keys.filter(|key| now.get(*key) != earlier.get(*key)).cloned();
         changed.partition(|key| TAKEN_UP.contains(&key.as_str()))
     }
+}
+
+fn tls_unused(file: &NodeFile) -> Option<Problem> {
+    let keys = [
+        ("`authority_file`", &file.authority_file),
+        ("`certificate_file`", &file.certificate_file),
+        ("`key_file`", &file.key_file),
+    ];
+    let named: Vec<_> = keys.into_iter().filter(|(_, path)| path.is_some()).map(|(key, _)| key).collect();
+    (file.tls.is_none() && !named.is_empty()).then(|| {
+        Problem::new(
+            ProblemKind::TlsUnused,
+            format!("traffic is not encrypted: the configuration has {}, but no `tls`", named.join(" and ")),
+            "set `tls = \"accept\"` on every node and then `\"require\"`, each time with `ringway reload`, or remove \
+             these keys",
+        )
+    })
 }
 
 fn flatten(key: &str, value: &toml::Value, values: &mut BTreeMap<String, String>) {

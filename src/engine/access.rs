@@ -83,6 +83,8 @@ impl Engine {
     /// Replaces the node's secrets and certificates. Connections that rely on a removed secret or authority end, and so
     /// do plain connections if TLS is required from now on. They are dialled again at once.
     ///
+    /// An access without [`Access::with_tls`] switches TLS off. A node that has used TLS reports that as a problem.
+    ///
     /// # Errors
     /// The node has stopped, or is busy. A part of its cores may have the new access then.
     pub async fn set_access(&self, access: Access) -> Result<(), NoAnswer> {

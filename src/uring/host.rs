@@ -149,7 +149,13 @@ pub(super) struct AbortOnPanic(pub(super) usize);
 impl Drop for AbortOnPanic {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            eprintln!("ringway: core {} panicked; the process ends, a restart recovers from disk", self.0);
+            // The process has to end also if nobody reads its standard error, so another thread writes the line.
+            let (core, (done, written)) = (self.0, std::sync::mpsc::channel::<()>());
+            let _ends_all_the_same = Builder::new().spawn(move || {
+                eprintln!("ringway: core {core} panicked; the process ends, a restart recovers from disk");
+                drop(done);
+            });
+            let _written_or_late = written.recv_timeout(std::time::Duration::from_secs(3));
             std::process::abort();
         }
     }

@@ -98,3 +98,25 @@ pub(super) async fn store_tls_peers(
         Err(error) => reporter.set([Problem::unwritable("the list of peers that use TLS", &error)]),
     }
 }
+
+/// Returns the problems of a node that has or had a certificate, and whose traffic is plain all the same. `had_tls`
+/// keeps between the calls whether the node has had one.
+pub(super) async fn plain_traffic(node: &CoreNode, had_tls: &mut bool) -> Vec<Problem> {
+    let problem = |message, remedy| Problem::new(ProblemKind::TlsUnused, message, remedy);
+    let has_tls = node.transport.tls().is_some();
+    *had_tls |= has_tls || node.parts.secrets.tls().is_some();
+    if has_tls {
+        let plain = node.transport.connections().into_iter().filter(|connection| !connection.is_encrypted);
+        let of_peer =
+            problem("traffic with this node is not encrypted", "set `tls` and its certificates there");
+        return plain.filter_map(|connection| Some(of_peer.clone().of_node(connection.peer.node?))).collect();
+    }
+    // The removal of this file is the last step of a deliberate return to plain connections.
+    if !*had_tls || node.generation.root.stat_name(tls_peers::NAME).await.is_err() {
+        return Vec::new();
+    }
+    vec![problem(
+        "traffic is not encrypted any more: the node's new access has no certificate",
+        "set `tls` again (`Access::with_tls` in a program), or remove the file `tls-peers` from the data root",
+    )]
+}

@@ -11,7 +11,7 @@ use crate::shard::Shard;
 use crate::uring::{Core, sleep};
 
 use crate::engine::membership::ClusterSeat;
-use crate::engine::node::access::store_tls_peers;
+use crate::engine::node::access::{plain_traffic, store_tls_peers};
 use crate::engine::node::core_node::{CoreNode, Presence};
 use crate::engine::node::own_problems::{LOST_AFTER, look_for_problems};
 use crate::engine::placing::placement_problems;
@@ -45,6 +45,7 @@ pub(in crate::engine) async fn observe(node: Rc<CoreNode>) {
     let mut observer = Observer::default();
     let (placement, mut placement_due) = (node.parts.problems.reporter(), Nanos(0));
     let records = node.parts.problems.reporter();
+    let (plain, mut had_tls) = (node.parts.problems.reporter(), false);
     loop {
         sleep(LOOK_INTERVAL).await;
         let now = Core::current().now();
@@ -55,6 +56,7 @@ pub(in crate::engine) async fn observe(node: Rc<CoreNode>) {
             observer.look_at_group(&node, seat.group(), now);
             look_at_members(&node, now);
             store_tls_peers(&node, &mut observer.tls_peers, &records).await;
+            plain.set(plain_traffic(&node, &mut had_tls).await);
             if now >= placement_due {
                 placement_due = now.plus(PLACEMENT_INTERVAL);
                 placement.set(placement_problems(&node));

@@ -5,3 +5,4 @@ mod changes;
 mod fleet;
 mod markers;
 mod relay;
+mod unused;
