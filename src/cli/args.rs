@@ -13,7 +13,7 @@ pub(crate) use super::args_care::{Drain, Init, Support};
 pub(crate) use super::args_change::{Delete, Level, Register};
 pub(crate) use super::args_cluster::{Cluster, Compact, Join};
 pub(crate) use super::args_follow::Follow;
-pub(crate) use super::args_health::{Repair, Scrub, Sync};
+pub(crate) use super::args_health::{Deletions, Repair, Scrub, Sync};
 pub(crate) use super::args_pull::Pull;
 pub(crate) use super::args_root::{Adopt, Recover, Rejoin, Seal, Take};
 
@@ -106,6 +106,11 @@ pub(crate) enum Command {
     ///
     /// `ringway status` names such files.
     Repair(Repair),
+    /// Decide about a mass deletion in a watched directory.
+    ///
+    /// If more than half of the bytes of a directory with `[register.N]` vanish, no node deletes them until this command
+    /// confirms it. Ask the node that watches the directory.
+    Deletions(Deletions),
     /// Read every segment of a node again and compare it with its digest.
     ///
     /// The command lists damaged files, exits with 1 if there are any, and changes nothing. To repair them, start the

@@ -1,6 +1,6 @@
 //! Arguments of the commands that bring the files of a running node up to date, or repair them.
 
-use clap::Args;
+use clap::{Args, Subcommand};
 
 use super::args::{OfShard, Steered, Within};
 
@@ -38,6 +38,41 @@ pub(crate) struct Repair {
     pub(crate) update: bool,
     /// Path relative to the shard's directory.
     pub(crate) path: String,
+}
+
+/// `ringway deletions`.
+#[derive(Args, Debug)]
+pub(crate) struct Deletions {
+    #[command(subcommand)]
+    pub(crate) command: DeletionsCommand,
+}
+
+/// Command for the deletions that a watched directory holds back.
+#[derive(Subcommand, Debug)]
+pub(crate) enum DeletionsCommand {
+    /// List the files whose deletion is held back.
+    List(WatchedShard),
+    /// Delete these files on every node.
+    Confirm {
+        #[command(flatten)]
+        of: WatchedShard,
+        /// Do not ask before the files are deleted.
+        #[arg(short, long)]
+        yes: bool,
+    },
+    /// Bring these files back into the directory. No file is replaced.
+    Discard(WatchedShard),
+}
+
+/// Shard whose directory a node watches.
+#[derive(Args, Debug)]
+pub(crate) struct WatchedShard {
+    #[command(flatten)]
+    pub(crate) node: Steered,
+    #[command(flatten)]
+    pub(crate) shard: OfShard,
+    #[command(flatten)]
+    pub(crate) within: Within,
 }
 
 /// `ringway sync`.

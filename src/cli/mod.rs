@@ -33,6 +33,7 @@ mod client;
 mod cluster;
 mod confirm;
 mod copy;
+mod deletions;
 mod digest;
 mod doctor;
 mod drain;

@@ -13,8 +13,9 @@ use super::exit::{Exit, Failure};
 use super::output::{count, print, write};
 use super::stop::end_on_signal;
 use super::{
-    access, adopt, ask, backup, certs, change, cluster, copy, digest, doctor, drain, fetch, follow, health,
-    init, join, log, members, node, recover, rejoin, reload, seal, secret, support, sync, up, verify,
+    access, adopt, ask, backup, certs, change, cluster, copy, deletions, digest, doctor, drain, fetch,
+    follow, health, init, join, log, members, node, recover, rejoin, reload, seal, secret, support, sync, up,
+    verify,
 };
 use crate::daemon;
 
@@ -83,6 +84,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::TransferLeader(asked) => ask::transfer_leader(&asked, output),
         Command::Scrub(asked) => health::scrub(&asked, output, quiet),
         Command::Repair(asked) => health::repair(asked, output),
+        Command::Deletions(asked) => deletions::run(&asked, output),
         Command::Verify { root } => verify::run(&root, output, quiet),
         Command::Drain(asked) => drain::run(&asked, output),
         Command::Support(asked) => support::run(&asked, output),

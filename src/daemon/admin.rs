@@ -27,6 +27,7 @@ use super::placement;
 use super::recent::LogReport;
 use super::tails;
 use super::views::Views;
+use super::watch;
 
 /// Status page for people. The page requests `/v1/status`.
 const PAGE: &str = include_str!("page.html");
@@ -228,6 +229,7 @@ fn methods(path: &str) -> Option<&'static str> {
         "/v1/change"
         | "/v1/chunks"
         | "/v1/compact"
+        | "/v1/deletions"
         | "/v1/duties"
         | "/v1/invite"
         | "/v1/content"
@@ -295,6 +297,7 @@ fn route(
             return elsewhere::read(engine, views, path, body);
         }
         ("POST", "/v1/compact") => duties::compact(engine, parse(&access.permitted(request)?)?).map(json),
+        ("POST", "/v1/deletions") => watch::answer(engine, &parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/duties") => {
             duties::change(engine, parse(&access.permitted(request)?)?).map(|()| json(Empty {}))
         }

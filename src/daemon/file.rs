@@ -108,6 +108,7 @@ pub(crate) struct NodeFile {
 #[serde(deny_unknown_fields)]
 pub(crate) struct Registering {
     pub(crate) quiet_seconds: Option<u64>,
+    pub(crate) hold_deletions: Option<bool>,
     #[serde(default)]
     pub(crate) include: Vec<String>,
     #[serde(default)]
@@ -132,6 +133,7 @@ impl Registering {
             shard: shard.parse().map_err(|_| wrong(shard, "a shard number from 0"))?,
             quiet: Duration::from_secs(self.quiet_seconds.unwrap_or(QUIET_SECONDS)),
             filter: filter.map_err(|error| wrong(&error.pattern, "a pattern such as *.sst"))?,
+            holds_deletions: self.hold_deletions.unwrap_or(true),
         })
     }
 }

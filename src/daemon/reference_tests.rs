@@ -25,6 +25,7 @@ use super::recent::LogReport;
 use super::sample::sample;
 use super::tails::{TailBody, TailHead};
 use super::views::{ViewBody, ViewPage};
+use super::watch::{DeletionsBody, DeletionsReport};
 use support::page::{fields, lines, same, table};
 
 /// Returns each field of a type, with the type of its value in JSON.
@@ -166,6 +167,7 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/chunks", fields_of::<ChunksBody>()))
         .chain(under("POST /v1/content", fields_of::<ContentBody>()))
         .chain(under("POST /v1/compact", fields_of::<CompactBody>()))
+        .chain(under("POST /v1/deletions", fields_of::<DeletionsBody>()))
         .chain(under("POST /v1/duties", duty_fields()))
         .chain(under("POST /v1/invite", fields_of::<InviteBody>()))
         .chain(under("POST /v1/level", fields_of::<LevelBody>()))
@@ -182,6 +184,7 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
     let told = under("POST /v1/change", fields_of::<ChangeReport>())
         .chain(under("POST /v1/chunks", fields_of::<ChunksReport>()))
         .chain(under("POST /v1/compact", fields_of::<ChangeReport>()))
+        .chain(under("POST /v1/deletions", fields_of::<DeletionsReport>()))
         .chain(under("POST /v1/invite", fields_of::<InviteReport>()))
         .chain(under("POST /v1/level", fields_of::<LevelReport>()))
         .chain(under("POST /v1/reload", fields_of::<ReloadReport>()))

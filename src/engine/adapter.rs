@@ -5,12 +5,14 @@
 //! before that. The seal rule leaves out the files to which it will still write. The adapter accepts a cut only if two
 //! successive scans agree.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use crate::ids::Nanos;
 use crate::limits::{BATCH_OPERATIONS_MAX, CUT_SCANS_MAX, PAGE_ENTRIES_MAX};
 
 use super::handle::Shard;
@@ -109,7 +111,8 @@ impl DirectoryAdapter {
     }
 
     /// Takes a cut. Commit its changes as one batch, then call `committed`. The next cut repeats the changes of a cut
-    /// that was not committed.
+    /// that was not committed. Where shards move or disks are replaced, call [`spare_awaited`](Self::spare_awaited)
+    /// before the commit.
     ///
     /// # Errors
     /// The directory cannot be read, changes during every scan, or has more changes than one batch can hold.
@@ -136,6 +139,7 @@ impl DirectoryAdapter {
         ask: ChangeOptions,
     ) -> Result<Option<Committed>, CommitError> {
         let mut cut = self.cut().map_err(CommitError::Cut)?;
+        self.spare_awaited(shard, &mut cut, ask.timeout).await.map_err(CommitError::Change)?;
         if cut.changes.is_empty() {
             self.committed(cut);
             return Ok(None);
@@ -144,6 +148,40 @@ impl DirectoryAdapter {
         let committed = shard.batch(changes, ask).await.map_err(CommitError::Change)?;
         self.committed(cut);
         Ok(Some(committed))
+    }
+
+    /// Takes the deletions out of a cut whose files this node is still fetching. A node removes the files that it had
+    /// fetched when their shard moves away, and fetches them again when the shard returns. `commit` does this itself.
+    ///
+    /// # Errors
+    /// No leader has confirmed the manifest in time, or other nodes hold the shard.
+    pub async fn spare_awaited(
+        &mut self,
+        shard: &Shard,
+        cut: &mut DirectoryDiff,
+        timeout: impl Into<Nanos>,
+    ) -> Result<(), ChangeError> {
+        let deleted = |change: &Change| match change {
+            Change::Delete { path, .. } => Some(path.clone()),
+            Change::Register(_) | Change::Update(_) => None,
+        };
+        let paths: Vec<String> = cut.changes.iter().filter_map(deleted).collect();
+        if paths.is_empty() {
+            return Ok(());
+        }
+        let registered = shard.are_registered(paths.clone(), timeout.into()).await?;
+        let verified = shard.verified_at(paths.clone()).await?;
+        let mut spared = BTreeSet::new();
+        for ((path, is_registered), verified) in paths.into_iter().zip(registered).zip(verified) {
+            // A file may have landed since the cut was taken.
+            let has_come = || fs::symlink_metadata(self.root.join(&path)).is_ok_and(|found| found.is_file());
+            if is_registered && (verified.is_none() || has_come()) {
+                cut.after.extend(self.known.get(&path).map(|known| (path.clone(), *known)));
+                spared.insert(path);
+            }
+        }
+        cut.changes.retain(|change| deleted(change).is_none_or(|path| !spared.contains(&path)));
+        Ok(())
     }
 
     /// Notes that the changes of a cut are in the manifest. The next cut starts from that state.
@@ -251,8 +289,6 @@ impl std::error::Error for CommitError {}
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     /// Describes each change of a cut in a few words.

@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::ids::{Nanos, SegmentId};
+use crate::shard::MissingFiles;
 
 use super::checked_file::CheckedFile;
 use super::handle::{Segment, Shard};
@@ -61,6 +62,20 @@ impl Shard {
     pub fn restore_file(&self, path: impl Into<String>) -> Reply<bool, LocateError> {
         let path = path.into();
         self.ask(|replier| ShardRequest::Health(HealthRequest::Restore(path, replier)))
+    }
+
+    /// Brings back files that somebody has removed from the shard's directory, and that the manifest still has. They
+    /// come from this node's own second names of them, or from other nodes. A file that exists is never replaced.
+    ///
+    /// If the directory itself was removed, the call makes it again. If somebody else has made it again, the node uses
+    /// the new one from this call on, even without any path.
+    pub fn restore_missing_files(
+        &self,
+        paths: Vec<String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<MissingFiles, LocateError> {
+        let timeout = timeout.into();
+        self.ask(|replier| ShardRequest::Health(HealthRequest::RestoreMissing(paths, timeout, replier)))
     }
 
     /// Opens the verified file of a segment, by its path or its id. A segment that is not here yet, or that is damaged,

@@ -71,7 +71,7 @@ pub use crate::cluster::{
 pub use crate::problems::{Problem, ProblemKind, ProblemReporter};
 pub use crate::raft::GroupRole;
 pub use crate::repair::{ParseVersionError, VersionOrder, VersionVector};
-pub use crate::shard::{Absence, AbsentFile};
+pub use crate::shard::{Absence, AbsentFile, MissingFiles};
 pub use crate::shard::{Event, EventCursor, EventKind, EventSegment, OwnData, ParseCursorError};
 pub use crate::shard::{
     FollowError, ShardTails, TailBytes, TailError, TailOptions, TailReader, TailReplica, TailStatus,
@@ -151,7 +151,7 @@ pub use view::View;
 // Public in the first release without being meant for embedders.
 pub use offline::verify::{Damage, Damaged, Verified, is_root, segment_bytes, shards_of, verify_segments};
 #[doc(hidden)]
-pub use walk::{Facts, Found, SkipReason, Skipped, Walk, walk};
+pub use walk::{Facts, Found, SkipReason, Skipped, Walk, walk, walk_readable};
 
 /// Former names of types. Programs that use them keep compiling.
 mod former_names {

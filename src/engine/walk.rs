@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub use crate::journal::Facts;
 
 use super::pull::left_out::{LeftOutReason, Omitted};
-use super::pull::survey::{Rules, Seen, is_swapped, survey};
+use super::pull::survey::{Rules, Seen, Survey, is_swapped, survey};
 
 /// Regular file with a path that a manifest takes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -57,13 +57,23 @@ pub struct Walk {
 /// # Errors
 /// A directory cannot be read.
 pub fn walk(root: &Path) -> io::Result<Walk> {
-    let survey = survey(root, Rules::Manifest)?;
-    if let Some(error) = survey.first_error {
-        return Err(error);
-    }
+    let mut survey = survey(root, Rules::Manifest)?;
+    survey.first_error.take().map_or_else(|| Ok(readable(survey).0), Err)
+}
+
+/// Walks like [`walk`], and goes on past the entries that cannot be read. Also returns their paths.
+///
+/// # Errors
+/// The root cannot be read.
+pub fn walk_readable(root: &Path) -> io::Result<(Walk, Vec<String>)> {
+    survey(root, Rules::Manifest).map(readable)
+}
+
+fn readable(survey: Survey) -> (Walk, Vec<String>) {
     let files = survey.files.into_iter().map(|Seen { path, facts, .. }| Found { path, facts }).collect();
-    let skipped = survey.left_out.iter().map(Skipped::from).collect();
-    Ok(Walk { files, skipped })
+    let is_unreadable = |one: &&Omitted| one.reason == LeftOutReason::Unreadable;
+    let skipped = survey.left_out.iter().filter(|one| !is_unreadable(one)).map(Skipped::from).collect();
+    (Walk { files, skipped }, survey.left_out.iter().filter(is_unreadable).map(Omitted::shown).collect())
 }
 
 impl From<&Omitted> for Skipped {

@@ -49,6 +49,7 @@ pub use file::identity::Identity;
 pub use file::reader::{ReadError, Reader};
 pub use grown::{LandGrownError, copy_start};
 pub use healing::engine_file::EngineName;
+pub use healing::missing_name::Named;
 pub use healing::scrub::Scrubbed;
 #[cfg(feature = "sim")]
 pub use hooks::{Edge, Sabotage, Verdict};

@@ -111,8 +111,7 @@ impl Store {
         let Some(record) = self.source_of(want) else { return Ok(None) };
         let (file, direct) = self.open_checked(&record, false).await?;
         let Record { path, identity, .. } = record.clone();
-        let source =
-            Source { root: self.0.segments.clone(), path, identity, file, direct }.uncached().await?;
+        let source = Source { root: self.0.segments(), path, identity, file, direct }.uncached().await?;
         let chunks = self.0.digested(want, &source).await;
         let is_unreadable = matches!(&chunks, Err(ReadError::Disk(error)) if error.errno.is_unreadable());
         if is_unreadable || matches!(chunks, Err(ReadError::Damaged { .. })) {

@@ -105,7 +105,8 @@ pub struct Store(pub(super) Rc<Inner>);
 /// State that all parts of this module share.
 pub(super) struct Inner {
     pub(super) options: StoreOptions,
-    pub(super) segments: Dir,
+    /// Directory of the segments. It is opened again if somebody has removed it and made another one.
+    pub(super) segments: RefCell<Dir>,
     pub(super) folders: PrivateFolders,
     pub(super) inventory: Inventory,
     pub(super) pin_listing: PinListing,
@@ -348,6 +349,10 @@ impl Store {
 }
 
 impl Inner {
+    pub(super) fn segments(&self) -> Dir {
+        self.segments.borrow().clone()
+    }
+
     /// Returns whether a file of `len` bytes is written and read with direct I/O.
     pub(super) fn goes_direct(&self, len: u64) -> bool {
         self.options.direct && !self.direct_refused.get() && len >= SEGMENT_BYTES_DIRECT_MIN
@@ -391,8 +396,8 @@ impl Inner {
     /// Opens the folder of a path, if it exists.
     pub(super) async fn folder_of(&self, path: &RelativePath) -> Result<Dir, Errno> {
         match path.folder() {
-            "" => Ok(self.segments.clone()),
-            folder => self.segments.open_dir(folder).await,
+            "" => Ok(self.segments()),
+            folder => self.segments().open_dir(folder).await,
         }
     }
 
@@ -402,8 +407,8 @@ impl Inner {
         // The caller has locked its name in the folder, so no removal begins after this one has ended.
         drop(self.folder_removal.lock(()).await);
         let mut at = match folder {
-            "" => return Ok(self.segments.clone()),
-            _ => self.segments.open_dir(folder).await,
+            "" => return Ok(self.segments()),
+            _ => self.segments().open_dir(folder).await,
         };
         if matches!(at, Err(Errno::NOT_FOUND)) {
             // The folder may have been durable, and may have been removed since.
@@ -416,7 +421,7 @@ impl Inner {
     }
 
     async fn make_all(&self, folder: &str) -> Result<Dir, Errno> {
-        let mut at = self.segments.clone();
+        let mut at = self.segments();
         for component in folder.split('/') {
             at = self.make_one(&at, component).await?;
         }
@@ -465,8 +470,8 @@ impl Inner {
 
     async fn sync_one(&self, folder: &str) -> Result<(), DiskError> {
         let dir = match folder {
-            "" => self.segments.clone(),
-            _ => self.segments.open_dir(folder).await.map_err(failed(Doing::Open, folder))?,
+            "" => self.segments(),
+            _ => self.segments().open_dir(folder).await.map_err(failed(Doing::Open, folder))?,
         };
         dir.sync().await.map_err(failed(Doing::SyncFolder, folder))
     }

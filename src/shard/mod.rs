@@ -36,6 +36,7 @@ pub use events::{
     Event, EventCursor, EventKind, EventSegment, EventsGone, ParseCursorError, decode_event, encode_event,
 };
 pub use fencing::OnFence;
+pub use health::missing_files::MissingFiles;
 pub use health::state::{Finding, HealthFigures, HealthOptions, OwnData, OwnDataHook};
 pub use options::{Addresses, ShardBehind, ShardParts, StartError, Transfers};
 pub use proposals::attempt::Attempt;

@@ -186,6 +186,9 @@ fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
         ShardRequest::Health(HealthRequest::Scrub(_, _, replier)) => {
             replier.answer(Err(LocateError::Elsewhere(holders)));
         }
+        ShardRequest::Health(HealthRequest::RestoreMissing(_, _, replier)) => {
+            replier.answer(Err(LocateError::Elsewhere(holders)));
+        }
         ShardRequest::WaitInstalled(_, _, replier) => replier.answer(Err(WaitError::Elsewhere(holders))),
         ShardRequest::Events(_, _, replier) => replier.answer(Err(EventsError::Elsewhere(holders))),
         ShardRequest::Registrar(RegistrarRequest::Enqueue(_, _, replier)) => {

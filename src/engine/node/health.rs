@@ -26,6 +26,10 @@ pub(in crate::engine) async fn answer_health(shard: &Shard, request: HealthReque
             shard.look_again(id).await;
             replier.answer(Ok(()));
         }
+        HealthRequest::RestoreMissing(paths, within, replier) => {
+            let done = Box::pin(shard.restore_missing(paths, Core::current().now().plus(within))).await;
+            replier.answer(done.map_err(|error| LocateError::File { why: error.to_string() }));
+        }
         HealthRequest::Restore(path, replier) => {
             let restored = match locate(shard, &SegmentRef::Path(path)) {
                 Ok(located) => shard.restore_file(located.id).await.map_err(|why| LocateError::File { why }),

@@ -26,7 +26,13 @@ impl PathFilter {
     /// Returns whether the filter chooses a file.
     #[must_use]
     pub fn selects(&self, path: &str) -> bool {
-        self.include.as_ref().is_none_or(|include| include.is_match(path)) && !self.exclude.is_match(path)
+        self.include.as_ref().is_none_or(|include| include.is_match(path)) && !self.excludes(path)
+    }
+
+    /// Returns whether a pattern of `exclude` matches a path. The filter then chooses nothing below the path either.
+    #[must_use]
+    pub fn excludes(&self, path: &str) -> bool {
+        self.exclude.is_match(path)
     }
 }
 

@@ -9,7 +9,7 @@ use crate::cluster::{Capability, LogEnd, ReplicaChange};
 use crate::config::Rates;
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::segment::Identity;
-use crate::shard::{Captured, CheckpointPlace, HeldVersion, Pin};
+use crate::shard::{Captured, CheckpointPlace, HeldVersion, MissingFiles, Pin};
 use crate::transfer::{ContentLookup, HelpRequest};
 use crate::transport::HandOver;
 use crate::uring::{MailSender, SendError as MailError};
@@ -139,6 +139,8 @@ pub(crate) enum HealthRequest {
     LookAgain(SegmentId, Replier<Result<(), LocateError>>),
     /// Gives an engine's file its registered content again.
     Restore(String, Replier<Result<bool, LocateError>>),
+    /// Gives paths the files that were removed from the directory. Waits at most for this time.
+    RestoreMissing(Vec<String>, Nanos, Replier<Result<MissingFiles, LocateError>>),
 }
 
 /// Version that a new view is to have.

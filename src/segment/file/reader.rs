@@ -128,7 +128,7 @@ impl Inner {
         may_be_resident: bool,
     ) -> Result<Option<(File, bool)>, DiskError> {
         if path.as_str().len() < PATH_BYTES_MAX {
-            return self.open_best(&self.segments, path.as_str(), len, may_be_resident).await;
+            return self.open_best(&self.segments(), path.as_str(), len, may_be_resident).await;
         }
         match self.folder_of(path).await {
             Ok(folder) => self.open_best(&folder, path.name(), len, may_be_resident).await,

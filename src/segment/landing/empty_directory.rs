@@ -45,8 +45,8 @@ impl Inner {
         while !folder.is_empty() && !self.is_folder_used(folder) {
             let (above, name) = folder.rsplit_once('/').unwrap_or(("", folder));
             let opened = match above {
-                "" => Ok(self.segments.clone()),
-                above => self.segments.open_dir(above).await,
+                "" => Ok(self.segments()),
+                above => self.segments().open_dir(above).await,
             };
             let Ok(opened) = opened else { return };
             if opened.remove_dir(name).await.is_err() {

@@ -66,7 +66,7 @@ impl Store {
 
     /// Reads and digests a small file. Returns `None` for any other file and any error, which `digest_file` names.
     async fn read_small(&self, path: &RelativePath) -> Option<Read> {
-        let file = self.0.segments.open(path.as_str(), OpenOptions::default()).await.ok()?;
+        let file = self.0.segments().open(path.as_str(), OpenOptions::default()).await.ok()?;
         let identity = Identity::from(file.stat().await.ok()?);
         let len = Some(identity.bytes).filter(|len| (1..=INLINE_FILE_BYTES_MAX).contains(len))?;
         let bytes = usize::try_from(len).expect("the file is small");

@@ -103,7 +103,7 @@ impl LockedStore {
         let has_many_pins = inventory.table().engine_files() > options.looks_first;
         let inner = Inner {
             options,
-            segments,
+            segments: RefCell::new(segments),
             folders,
             inventory,
             pin_listing: PinListing::default(),

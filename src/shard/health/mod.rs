@@ -2,6 +2,7 @@
 
 pub(super) mod compare;
 pub(super) mod look;
+pub(super) mod missing_files;
 pub(super) mod repair;
 pub(super) mod requests;
 pub(super) mod scrub;

@@ -169,3 +169,30 @@ fn a_file_that_changed_after_the_cut_is_refused_and_the_next_cut_has_it() {
     block_on(adapter.commit(&shard, ask)).expect("committed").expect("news");
     assert_eq!(paths(&shard), listed(&[("a", 1)]));
 }
+
+/// A node removes the files that it has fetched when their shard moves away. When the shard was back, an adapter that
+/// had seen these files deleted them on every node, before they had been fetched again.
+#[test]
+fn a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() {
+    let mut nodes = Nodes::new(3);
+    let ask = patient(Durability::Landed(3));
+    let mut first = block_on(DirectoryAdapter::of(&nodes.shard(1), SealRule::All)).expect("it runs");
+    seal(&nodes.shard(1), "a", &[7; 20_000]);
+    block_on(first.commit(&nodes.shard(1), ask)).expect("committed").expect("news");
+    let mut adapter = block_on(DirectoryAdapter::of(&nodes.shard(2), SealRule::All)).expect("it runs");
+    let file = nodes.shard(2).directory().join("a");
+    nodes.stop(2);
+    // A folder under its name keeps the file on its way.
+    fs::remove_file(&file).expect("removed");
+    fs::create_dir(&file).expect("made");
+    std::os::unix::fs::symlink("nowhere", file.join("link")).expect("made");
+    nodes.open(2);
+    let shard = nodes.shard(2);
+    assert!(block_on(adapter.commit(&shard, ask)).expect("no error").is_none());
+    assert_eq!(paths(&shard), listed(&[("a", 1)]));
+    fs::remove_dir_all(&file).expect("removed");
+    shard.sync(PATIENCE).wait().expect("the file comes");
+    fs::remove_file(&file).expect("the engine removes it");
+    block_on(adapter.commit(&shard, ask)).expect("committed").expect("news");
+    assert!(paths(&shard).is_empty());
+}

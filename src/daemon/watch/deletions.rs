@@ -1,0 +1,208 @@
+//! Deletions that a watched directory holds back: their record on the disk, and the route that ends the hold.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ringway::engine::{Engine, MissingFiles, NoAnswer, PathFilter, SegmentStatus, Shard};
+use ringway::ids::ShardId;
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::http::Refusal;
+
+/// Number of segments in one page of a manifest, and of paths in an answer.
+const PAGE: usize = 1000;
+/// Interval at which a request looks whether the watcher has committed the deletions.
+const LOOK: Duration = Duration::from_millis(50);
+/// Time for files that have to be fetched again, unless a request gives one.
+const DISCARD_TIME: Duration = Duration::from_secs(60);
+
+/// Watched directories of this process's node, by shard.
+static DIRECTORIES: Mutex<BTreeMap<u32, Arc<Directory>>> = Mutex::new(BTreeMap::new());
+
+/// Part of a watcher that requests use too.
+pub(super) struct Directory {
+    pub(super) filter: PathFilter,
+    hold: Mutex<Hold>,
+}
+
+/// Deletions that wait for an operator.
+#[derive(Serialize, Deserialize, Clone, PartialEq, Eq, Default)]
+pub(super) struct Hold {
+    /// Time at which the hold began, in nanoseconds since 1970.
+    pub(super) since: i128,
+    /// Size of each file.
+    pub(super) files: BTreeMap<String, u64>,
+    /// Paths whose deletion an operator has confirmed.
+    #[serde(skip)]
+    pub(super) confirmed: BTreeSet<String>,
+}
+
+/// Request about the held deletions of a shard.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct DeletionsBody {
+    pub(crate) shard: u32,
+    pub(crate) action: DeletionsAction,
+    pub(crate) timeout_millis: u64,
+}
+
+/// Action on held deletions.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum DeletionsAction {
+    /// Changes nothing.
+    List,
+    /// Deletes the paths on every node.
+    Confirm,
+    /// Brings the files back.
+    Discard,
+}
+
+/// Files that are held, were deleted, or are back.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct DeletionsReport {
+    pub(crate) files: u64,
+    /// First 1000 paths.
+    pub(crate) paths: Vec<String>,
+}
+
+impl Directory {
+    /// Makes a directory known to requests, with the hold that an earlier start has recorded.
+    pub(super) fn open(shard: u32, filter: PathFilter, record: &Path) -> Arc<Self> {
+        // Without the record, the watcher judges the missing files again.
+        let hold = fs::read(record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let directory = Arc::new(Self { filter, hold: Mutex::new(hold.unwrap_or_default()) });
+        DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).insert(shard, Arc::clone(&directory));
+        directory
+    }
+
+    pub(super) fn hold(&self) -> MutexGuard<'_, Hold> {
+        self.hold.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn of(shard: u32) -> Option<Arc<Self>> {
+        DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).cloned()
+    }
+
+    /// Confirms the deletions that are held now, and waits until they are committed.
+    fn confirm(&self, within: Duration) -> Result<Vec<String>, Refusal> {
+        let (began, paths) = (Instant::now(), self.hold().files.keys().cloned().collect::<Vec<_>>());
+        self.hold().confirmed.extend(paths.iter().cloned());
+        loop {
+            let mut hold = self.hold();
+            let left = paths.iter().filter(|path| hold.files.contains_key(*path)).count();
+            if left == 0 {
+                return Ok(paths);
+            }
+            if began.elapsed() >= within {
+                hold.confirmed.clear();
+                let text = "`ringway status` says why, then confirm them again";
+                return Err((
+                    503,
+                    format!("{left} of {} deletions are not committed yet; {text}", paths.len()),
+                ));
+            }
+            drop(hold);
+            thread::sleep(LOOK);
+        }
+    }
+}
+
+impl Hold {
+    /// Replaces the record of the hold, durably.
+    pub(super) fn store(&self, record: &Path) -> io::Result<()> {
+        if self.files.is_empty() {
+            return fs::remove_file(record)
+                .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) });
+        }
+        let new = record.with_extension("new");
+        let mut file = File::create(&new)?;
+        file.write_all(&serde_json::to_vec(self).expect("plain values serialise"))?;
+        file.sync_all()?;
+        fs::rename(&new, record)?;
+        record.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    }
+}
+
+/// Answers a request about held deletions.
+pub(crate) fn answer(engine: &Engine, asked: &DeletionsBody) -> Result<DeletionsReport, Refusal> {
+    let (shard, within) = (asked.shard, Duration::from_millis(asked.timeout_millis));
+    let directory = Directory::of(shard).ok_or_else(|| {
+        (404, format!("this node has no section [register.{shard}]; ask the node that watches the directory"))
+    })?;
+    let mut paths = match asked.action {
+        DeletionsAction::List => directory.hold().files.keys().cloned().collect(),
+        DeletionsAction::Confirm => directory.confirm(within)?,
+        DeletionsAction::Discard => {
+            let done = discard_within(engine, shard, &|_| true, within)?;
+            if let Some((path, why)) = done.failed.first() {
+                let (back, failed) = (done.restored.len(), done.failed.len());
+                return Err((
+                    409,
+                    format!("{back} files are back and {failed} are not, such as {path:?}: {why}"),
+                ));
+            }
+            done.restored
+        }
+    };
+    let files = paths.len() as u64;
+    paths.truncate(PAGE);
+    Ok(DeletionsReport { files, paths })
+}
+
+/// Brings back the files that have vanished from a watched directory and that the manifest still has, whether their
+/// deletion is held yet or not. Does nothing if this node does not watch the shard.
+#[expect(dead_code, reason = "for the restore from the trash")]
+pub(crate) fn discard(
+    engine: &Engine,
+    shard: u32,
+    selects: &dyn Fn(&str) -> bool,
+) -> Result<MissingFiles, Refusal> {
+    discard_within(engine, shard, selects, DISCARD_TIME)
+}
+
+fn discard_within(
+    engine: &Engine,
+    shard: u32,
+    selects: &dyn Fn(&str) -> bool,
+    within: Duration,
+) -> Result<MissingFiles, Refusal> {
+    let Some(directory) = Directory::of(shard) else { return Ok(MissingFiles::default()) };
+    let shard = engine.shard(ShardId(shard)).map_err(|error| (404, error.to_string()))?;
+    directory.hold().confirmed.retain(|path| !selects(path));
+    let mut paths = Vec::new();
+    let listed = each_segment(&shard, &mut |segment| {
+        let is_meant = directory.filter.selects(&segment.path) && selects(&segment.path);
+        if is_meant && !is_file(&shard, &segment.path) {
+            paths.push(segment.path);
+        }
+    });
+    match listed {
+        // Other nodes hold the shard.
+        Err(NoAnswer::Stopped) => return Ok(MissingFiles::default()),
+        listed => listed.map_err(|error| (503, error.to_string()))?,
+    }
+    shard.restore_missing_files(paths, within).wait().map_err(|error| (503, error.to_string()))
+}
+
+/// Calls `take` with each segment of the manifest.
+pub(super) fn each_segment(shard: &Shard, take: &mut dyn FnMut(SegmentStatus)) -> Result<(), NoAnswer> {
+    let mut after = None;
+    loop {
+        let page = shard.segments(after, PAGE).wait()?;
+        page.segments.into_iter().for_each(&mut *take);
+        after = page.next;
+        if after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+/// Returns whether a path of the shard's directory is a regular file.
+pub(super) fn is_file(shard: &Shard, path: &str) -> bool {
+    fs::symlink_metadata(shard.directory().join(path)).is_ok_and(|found| found.is_file())
+}

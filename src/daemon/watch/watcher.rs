@@ -1,0 +1,514 @@
+//! Compares a watched directory with the manifest, and commits the difference. Whatever it leaves out is a problem.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
+
+use ringway::engine::{
+    Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, PathFilter, Problem,
+    ProblemKind, ProblemReporter, Shard, SkipReason, ViewError, walk_readable,
+};
+use ringway::ids::{LogIndex, Nanos, ShardId};
+
+use super::deletions::{Directory, Hold, each_segment, is_file};
+use super::mass_deletion::{Observed, RecentDeletions, Weight};
+
+/// Interval between two checks of a directory.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Maximum number of changes in a batch. All its files are digested before it is committed.
+const BATCH_MAX: usize = 256;
+/// Time for a leader to commit a batch.
+const COMMIT_TIMEOUT: Nanos = Nanos::from_secs(30);
+/// Time for a leader to confirm that this node's manifest is up to date.
+const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);
+/// Pause before a refused file is tried again, and between two look-ups of the held paths.
+const RETRY: Duration = Duration::from_secs(3);
+/// Longest time for which deletions wait while further files vanish.
+const VANISHING_MAX: Duration = Duration::from_secs(60);
+/// Distance in nanoseconds from which on a file's time counts as lying in the future.
+const FUTURE: i128 = 60 * 1_000_000_000;
+const EXCLUDE: &str = "correct that, or add the path to `exclude` in the section `[register.N]`";
+
+/// A directory to watch.
+#[derive(Debug)]
+pub(crate) struct Watched {
+    pub(crate) shard: u32,
+    /// Time without a write after which a file is sealed.
+    pub(crate) quiet: Duration,
+    pub(crate) filter: PathFilter,
+    /// Whether a mass deletion waits for an operator.
+    pub(crate) holds_deletions: bool,
+}
+
+/// Size, inode and modification time of each file at its last registration.
+type Known = BTreeMap<String, (u64, u64, i128)>;
+
+struct Watcher {
+    shard: Shard,
+    node: u64,
+    quiet: Duration,
+    holds_deletions: bool,
+    directory: Arc<Directory>,
+    /// File that stores `known` across restarts. Without it, the files are digested again.
+    memory: PathBuf,
+    known: Known,
+    /// Whether `known` differs from its file.
+    is_unstored: bool,
+    /// File that stores the held deletions, and its content.
+    record: (PathBuf, Hold),
+    /// Files that other nodes have registered, as of the last look-up. Without this list, every check would read the
+    /// whole manifest.
+    received: Known,
+    /// Registered files that are no longer there and are not held, and when that was first seen.
+    missing: BTreeMap<String, Instant>,
+    /// Files that could not be registered, with the time of the attempt and the reason.
+    refused: BTreeMap<String, (Instant, String)>,
+    recent: RecentDeletions,
+    /// Time at which the manifest was last read.
+    looked_up: Option<Instant>,
+    /// File system on which the registered files were seen.
+    device: Option<u64>,
+    /// Inode of the directory at the last check.
+    inode: Option<u64>,
+    held_problem: ProblemReporter,
+}
+
+/// Files of the directory at one check.
+struct Scan {
+    /// Files that the filter selects.
+    files: BTreeMap<String, Facts>,
+    /// Entries whose content is unknown: links, and entries that cannot be read.
+    opaque: BTreeSet<String>,
+}
+
+/// Segment of the manifest, as this node has it.
+#[derive(Clone, Copy)]
+struct Registered {
+    /// Whether this node registered it.
+    is_own: bool,
+    /// Whether this node has its verified file.
+    is_here: bool,
+    bytes: u64,
+}
+
+type Manifest = BTreeMap<String, Registered>;
+/// Path with the file that it gets, or `None` for a deletion, and the change for that.
+type Planned = (String, Option<Facts>, Change);
+
+/// Watches directories until the node stops, each on a thread of its own.
+pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
+    for Watched { shard: id, quiet, filter, holds_deletions } in watched {
+        let root = &engine.config().root;
+        let memory = root.join(format!("registered-{id:04}.json"));
+        let record = root.join(format!("held-deletions-{id:04}.json"));
+        let known = fs::read(&memory).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let directory = Directory::open(id, filter, &record);
+        let stored = directory.hold().clone();
+        let mut watcher = Watcher {
+            shard: engine.shard(ShardId(id)).map_err(io::Error::other)?,
+            node: engine.config().node.0,
+            quiet,
+            holds_deletions,
+            directory,
+            memory,
+            known: known.unwrap_or_default(),
+            is_unstored: false,
+            record: (record, stored),
+            received: Known::new(),
+            missing: BTreeMap::new(),
+            refused: BTreeMap::new(),
+            recent: RecentDeletions::default(),
+            looked_up: None,
+            device: None,
+            inode: None,
+            held_problem: engine.problem_reporter(),
+        };
+        let (engine, reporter) = (engine.clone(), engine.problem_reporter());
+        let run = move || {
+            // A shard also answers `Stopped` while it moves, so only the node's answer counts.
+            while !matches!(engine.heard().wait(), Err(NoAnswer::Stopped)) {
+                let problems = watcher.look();
+                reporter.set(problems.into_iter().map(|problem| problem.in_shard(ShardId(id))));
+                thread::sleep(LOOK_INTERVAL);
+            }
+        };
+        thread::Builder::new().name("ringway-watch".to_owned()).spawn(run)?;
+    }
+    Ok(())
+}
+
+impl Watcher {
+    /// Registers the changes since the last check. Returns what it has left out.
+    fn look(&mut self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        self.publish_hold();
+        if let Some(scan) = self.scan(&mut problems)
+            && let Err(error) = self.compare(&scan)
+        {
+            problems.push(nothing_registered(&error));
+        }
+        self.publish_hold();
+        self.remember();
+        let refused = self.refused.iter().map(|(path, (_, why))| not_registered(why, EXCLUDE).at_path(path));
+        problems.extend(refused);
+        problems
+    }
+
+    /// Lists the directory. Returns `None` if its files say nothing about the shard now.
+    fn scan(&mut self, problems: &mut Vec<Problem>) -> Option<Scan> {
+        if let Err(ViewError::Elsewhere(holders)) = self.shard.view_from(LogIndex(0), Nanos(0)).wait() {
+            // The node removes the files that it had fetched.
+            self.missing.clear();
+            problems.push(nothing_registered(&ChangeError::Elsewhere(holders)));
+            return None;
+        }
+        let (found, unreadable) = match walk_readable(self.shard.directory()) {
+            Ok(found) => found,
+            Err(error) => {
+                let remedy = "mount its disk, create it, or let the node's user read it";
+                problems.push(not_registered(&format!("the directory cannot be read: {error}"), remedy));
+                (error.kind() == io::ErrorKind::NotFound).then(Default::default)?
+            }
+        };
+        let filter = &self.directory.filter;
+        let skipped = found.skipped.into_iter().filter(|one| match one.why {
+            SkipReason::Special => filter.selects(&one.path),
+            SkipReason::Symlink | SkipReason::Name => !filter.excludes(&one.path),
+        });
+        let skipped = skipped.map(|one| (one.path, format!("it is {}", one.why)));
+        let unreadable = unreadable.into_iter().filter(|path| !filter.excludes(path));
+        let mut opaque = BTreeSet::new();
+        for (path, why) in skipped.chain(unreadable.map(|path| (path, "it cannot be read".to_owned()))) {
+            problems.push(not_registered(&why, EXCLUDE).at_path(&path));
+            opaque.insert(path);
+        }
+        let files = found.files.into_iter().filter(|file| filter.selects(&file.path));
+        let scan = Scan { files: files.map(|file| (file.path, file.facts)).collect(), opaque };
+        if !self.is_mounted(&scan) {
+            let why = "the directory is on another file system than its registered files were";
+            problems.push(not_registered(why, "mount its disk, or restart the node to use this one"));
+            return None;
+        }
+        let soon = wall_clock() + FUTURE;
+        let future =
+            scan.files.iter().filter(|(path, found)| found.modified > soon && self.is_new(path, **found));
+        problems.extend(future.map(|(path, _)| {
+            not_registered(
+                "its time of modification lies in the future",
+                "correct the clock, or touch the file",
+            )
+            .at_path(path)
+        }));
+        Some(scan)
+    }
+
+    /// Returns whether the directory can be the one with the registered files. One on another file system is the mount
+    /// point of a disk that is not mounted. The node opens a directory that was removed and made again.
+    fn is_mounted(&mut self, scan: &Scan) -> bool {
+        let Ok(directory) = fs::metadata(self.shard.directory()) else { return true };
+        let is_registered = |(path, found): (&String, &Facts)| self.known.get(path) == Some(&facts(*found));
+        if self.device.is_none() || self.known.is_empty() || scan.files.iter().any(is_registered) {
+            self.device = Some(directory.dev());
+        }
+        if self.inode != Some(directory.ino())
+            && self.shard.restore_missing_files(Vec::new(), BARRIER_TIMEOUT).wait().is_ok()
+        {
+            self.inode = Some(directory.ino());
+        }
+        self.device == Some(directory.dev())
+    }
+
+    fn is_new(&self, path: &str, found: Facts) -> bool {
+        [&self.known, &self.received].iter().all(|files| files.get(path) != Some(&facts(found)))
+    }
+
+    fn compare(&mut self, scan: &Scan) -> Result<(), ChangeError> {
+        self.received.retain(|path, _| scan.files.contains_key(path));
+        self.refused.retain(|path, _| scan.files.contains_key(path));
+        let quiet_since = wall_clock() - i128::try_from(self.quiet.as_nanos()).unwrap_or(i128::MAX);
+        let is_sealed = |(path, found): &(&String, &Facts)| {
+            let rests = self.refused.get(*path).is_some_and(|(at, _)| at.elapsed() < RETRY);
+            found.modified <= quiet_since && !rests && self.is_new(path, **found)
+        };
+        let sealed: Vec<(&String, &Facts)> = scan.files.iter().filter(is_sealed).collect();
+        self.note_missing(scan);
+        let is_due = self.missing.values().any(|since| since.elapsed() >= self.quiet);
+        let is_hold_due = {
+            let hold = self.directory.hold();
+            let is_old = self.looked_up.is_none_or(|at| at.elapsed() >= RETRY);
+            !hold.confirmed.is_empty() || (!hold.files.is_empty() && is_old)
+        };
+        if sealed.is_empty() && !is_due && !is_hold_due {
+            return Ok(());
+        }
+        let mut manifest = self.manifest()?;
+        let mut gone = if is_due { self.judge(scan, &manifest, !sealed.is_empty()) } else { Vec::new() };
+        self.publish_hold();
+        if self.forget_foreign(&manifest, false) {
+            // After a start, the manifest lacks the paths whose entries are not applied again yet.
+            self.shard.are_registered(Vec::new(), BARRIER_TIMEOUT).wait()?;
+            manifest = self.manifest()?;
+            self.forget_foreign(&manifest, true);
+        }
+        gone.extend(self.directory.hold().confirmed.iter().cloned());
+        // A file may have come since the directory was read.
+        gone.retain(|path| manifest.get(path).is_some_and(|one| one.is_own) && !is_file(&self.shard, path));
+        let mut rest = self.plan(&sealed, gone, &manifest);
+        while !rest.is_empty() {
+            let more = rest.split_off(rest.len().min(BATCH_MAX));
+            self.batch(rest)?;
+            rest = more;
+        }
+        Ok(())
+    }
+
+    /// Notes which registered files are away, and ends the hold of those that are back.
+    fn note_missing(&mut self, scan: &Scan) {
+        let mut hold = self.directory.hold();
+        let Hold { files, confirmed, .. } = &mut *hold;
+        let holds = self.holds_deletions || scan.files.is_empty();
+        files
+            .retain(|path, _| holds && !scan.files.contains_key(path) && self.directory.filter.selects(path));
+        confirmed.retain(|path| files.contains_key(path));
+        let is_missing = |path: &&String| {
+            let is_hidden = || folders(path).chain([path.as_str()]).any(|part| scan.opaque.contains(part));
+            !scan.files.contains_key(*path)
+                && !files.contains_key(*path)
+                && self.directory.filter.selects(path)
+                && !is_hidden()
+        };
+        let now = Instant::now();
+        let since = |path: &String| (path.clone(), self.missing.get(path).copied().unwrap_or(now));
+        self.missing = self.known.keys().filter(is_missing).map(since).collect();
+    }
+
+    /// Returns the paths to delete now, or holds them. A file has to be away for the quiet time. An engine writes a
+    /// merged file before it removes the old ones, so by then the merged file is complete and goes into the same batch.
+    fn judge(&mut self, scan: &Scan, manifest: &Manifest, is_registering: bool) -> Vec<String> {
+        let (now, mut hold) = (wall_clock(), self.directory.hold());
+        let mut gone: BTreeMap<&String, Weight> = BTreeMap::new();
+        for (path, since) in &mut self.missing {
+            let Some(&(bytes, _, modified)) = self.known.get(path) else { continue };
+            if !manifest.get(path).is_some_and(|one| one.is_own && one.is_here) {
+                // A node that has lost its disk fetches its own files again. Nobody has deleted those on their way.
+                *since = Instant::now();
+            } else if !hold.files.is_empty() && modified <= hold.since {
+                hold.files.insert(path.clone(), bytes);
+            } else {
+                gone.insert(path, Weight { bytes, modified });
+            }
+        }
+        let mut observed = Observed { gone: gone.values().copied().collect(), ..Observed::default() };
+        let mut emptied: BTreeSet<&str> =
+            gone.keys().map(|path| folders(path).last().unwrap_or("")).collect();
+        for (path, found) in &scan.files {
+            let weight = Weight { bytes: found.bytes, modified: found.modified };
+            if manifest.contains_key(path) {
+                observed.registered.push(weight);
+                folders(path).chain([""]).for_each(|folder| _ = emptied.remove(folder));
+            } else {
+                observed.new.push(weight);
+            }
+        }
+        observed.has_emptied_folder = !emptied.is_empty();
+        if self.recent.is_mass_deletion(&observed, now) && (self.holds_deletions || scan.files.is_empty()) {
+            hold.since = now;
+            hold.files.extend(gone.into_iter().map(|(path, file)| (path.clone(), file.bytes)));
+            self.recent = RecentDeletions::default();
+            return Vec::new();
+        }
+        let gone: Vec<String> = gone.into_keys().cloned().collect();
+        let away = |path: &String| self.missing[path].elapsed();
+        // A removal that is still going on is judged as a whole.
+        let is_vanishing = gone.iter().any(|path| away(path) < self.quiet)
+            && gone.iter().all(|path| away(path) < self.quiet + VANISHING_MAX);
+        if is_vanishing && !is_registering {
+            return Vec::new();
+        }
+        gone.into_iter().filter(|path| away(path) >= self.quiet).collect()
+    }
+
+    /// Returns whether the manifest lacks a missing or held path, or has it from another node. With `forgets`, the
+    /// watcher forgets these paths.
+    fn forget_foreign(&mut self, manifest: &Manifest, forgets: bool) -> bool {
+        let mut hold = self.directory.hold();
+        let is_foreign = |path: &&String| !manifest.get(*path).is_some_and(|one| one.is_own);
+        let foreign: Vec<String> =
+            self.missing.keys().chain(hold.files.keys()).filter(is_foreign).cloned().collect();
+        for path in foreign.iter().filter(|_| forgets) {
+            self.is_unstored |= self.known.remove(path).is_some();
+            self.missing.remove(path);
+            hold.files.remove(path);
+            hold.confirmed.remove(path);
+        }
+        !foreign.is_empty()
+    }
+
+    /// Returns the segments in the manifest.
+    fn manifest(&mut self) -> Result<Manifest, ChangeError> {
+        tracing::debug!(shard = self.shard.id().0, "reads the manifest");
+        let mut paths = Manifest::new();
+        each_segment(&self.shard, &mut |one| {
+            paths.insert(
+                one.path,
+                Registered { is_own: one.origin == self.node, is_here: one.here, bytes: one.bytes },
+            );
+        })?;
+        self.looked_up = Some(Instant::now());
+        Ok(paths)
+    }
+
+    /// Returns the changes in their order. Deletions come last, unless they are in the way of a new path.
+    fn plan(&mut self, sealed: &[(&String, &Facts)], gone: Vec<String>, manifest: &Manifest) -> Vec<Planned> {
+        let mut puts = Vec::new();
+        for (path, found) in sealed.iter().map(|(path, found)| ((*path).clone(), **found)) {
+            let file = NewSegment { facts: Some(found), ..NewSegment::at(&path) };
+            match manifest.get(&path) {
+                Some(one) if one.is_own => puts.push((path, Some(found), Change::Update(file))),
+                Some(one) if one.is_here && one.bytes != found.bytes => {
+                    let why = "another node has registered other content under the path".to_owned();
+                    self.refused.insert(path, (Instant::now(), why));
+                }
+                Some(_) => {
+                    self.refused.remove(&path);
+                    self.received.insert(path, facts(found));
+                }
+                None => puts.push((path, Some(found), Change::Register(file))),
+            }
+        }
+        let files: BTreeSet<&str> = sealed.iter().map(|(path, _)| path.as_str()).collect();
+        let parents: BTreeSet<&str> = files.iter().flat_map(|path| folders(path)).collect();
+        let is_in_the_way =
+            |path: &String| parents.contains(path.as_str()) || folders(path).any(|at| files.contains(at));
+        let (first, last): (Vec<String>, Vec<String>) = gone.into_iter().partition(is_in_the_way);
+        let delete = |path: String| (path.clone(), None, Change::delete(path, "gone from the directory"));
+        first.into_iter().map(delete).chain(puts).chain(last.into_iter().map(delete)).collect()
+    }
+
+    /// Commits some changes together. A file that cannot be registered now is left for a later check.
+    fn batch(&mut self, mut changes: Vec<Planned>) -> Result<(), ChangeError> {
+        while !changes.is_empty() {
+            let asked = changes.iter().map(|(_, _, change)| change.clone()).collect();
+            let ask = ChangeOptions { durability: Durability::Committed, timeout: COMMIT_TIMEOUT };
+            let Err(error) = self.shard.batch(asked, ask).wait() else {
+                tracing::info!(shard = self.shard.id().0, changes = changes.len(), "files are registered");
+                self.committed(changes);
+                return Ok(());
+            };
+            let at = if let ChangeError::Refused { ordinal: Some(ordinal), .. } = &error {
+                Some(*ordinal as usize)
+                    .filter(|at| changes.get(*at).is_some_and(|(_, file, _)| file.is_some()))
+            } else if let ChangeError::Changed { path }
+            | ChangeError::File { path, .. }
+            | ChangeError::Path { path, .. } = &error
+            {
+                changes.iter().position(|(of, ..)| of == path)
+            } else {
+                None
+            };
+            let Some(at) = at else { return Err(error) };
+            let (path, ..) = changes.remove(at);
+            tracing::debug!(%error, path, "the file is not registered now");
+            if !matches!(error, ChangeError::Changed { .. }) {
+                self.refused.insert(path, (Instant::now(), error.to_string()));
+            }
+        }
+        Ok(())
+    }
+
+    fn committed(&mut self, changes: Vec<Planned>) {
+        let (mut hold, mut grown) = (self.directory.hold(), 0_u64);
+        for (path, found, _) in changes {
+            self.refused.remove(&path);
+            if let Some(found) = found {
+                let before = self.known.insert(path, facts(found)).map_or(0, |(bytes, ..)| bytes);
+                grown = grown.saturating_add(found.bytes.saturating_sub(before));
+                continue;
+            }
+            hold.confirmed.remove(&path);
+            let was_held = hold.files.remove(&path).is_some();
+            if let Some((bytes, _, modified)) = self.known.remove(&path).filter(|_| !was_held) {
+                self.recent.deleted(Weight { bytes, modified }, wall_clock());
+            }
+        }
+        self.recent.grown(grown);
+        self.is_unstored = true;
+    }
+
+    /// Records the held deletions if they have changed, and reports them.
+    fn publish_hold(&mut self) {
+        let hold = self.directory.hold();
+        let (record, stored) = &mut self.record;
+        let mut unrecorded = String::new();
+        if stored.files != hold.files {
+            match hold.store(record) {
+                Ok(()) => *stored = hold.clone(),
+                Err(error) => unrecorded = format!(" (a restart may forget the hold: {error})"),
+            }
+        }
+        let id = self.shard.id();
+        self.held_problem.set(hold.files.keys().next().map(|first| {
+            let (files, bytes) = (hold.files.len(), hold.files.values().map(|bytes| u128::from(*bytes)).sum::<u128>());
+            let message = format!(
+                "files have vanished from the directory, and are not deleted on any node: {files} with {bytes} bytes, \
+                 such as {first:?}{unrecorded}"
+            );
+            let remedy = format!(
+                "mount the disk if it is missing; on this node, `ringway deletions discard --shard {id}` brings the \
+                 files back, and `ringway deletions confirm --shard {id}` deletes them"
+            );
+            Problem::new(ProblemKind::DeletionsHeld, message, remedy).in_shard(id)
+        }));
+    }
+
+    fn remember(&mut self) {
+        if !self.is_unstored {
+            return;
+        }
+        let new = self.memory.with_extension("new");
+        let bytes = serde_json::to_vec(&self.known).expect("plain values serialise");
+        match fs::write(&new, bytes).and_then(|()| fs::rename(&new, &self.memory)) {
+            Ok(()) => self.is_unstored = false,
+            Err(error) => {
+                tracing::debug!(%error, "what is registered is not kept; a restart digests it again")
+            }
+        }
+    }
+}
+
+fn facts(of: Facts) -> (u64, u64, i128) {
+    (of.bytes, of.inode, of.modified)
+}
+
+/// Returns the nanoseconds since 1970.
+fn wall_clock() -> i128 {
+    i128::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos())
+        .unwrap_or_default()
+}
+
+/// Returns the folders above a path, the outermost first.
+fn folders(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(end, _)| &path[..end])
+}
+
+fn not_registered(why: &str, remedy: &str) -> Problem {
+    Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), remedy)
+}
+
+/// Returns the problem for an error that keeps all files from being registered.
+fn nothing_registered(error: &ChangeError) -> Problem {
+    let remedy = if matches!(error, ChangeError::Elsewhere(_)) {
+        "run the engine and `[register.N]` on a node that holds the shard, or raise the number of copies"
+    } else if matches!(error, ChangeError::NotHolder { .. }) {
+        "hand the writer lease over to this node with `ringway cluster hand-over`, or stop its engine"
+    } else {
+        "the node tries again every second; `ringway cluster` shows the members that are down"
+    };
+    let message = format!("no change of the watched directory is registered: {error}");
+    Problem::new(ProblemKind::NotRegistered, message, remedy)
+}

@@ -1,0 +1,75 @@
+//! Brings back the files of the manifest that somebody has removed from this node's directory.
+
+use std::collections::BTreeSet;
+
+use crate::ids::{Nanos, SegmentId};
+use crate::segment::{DiskError, Named};
+use crate::uring::{Core, sleep};
+
+use crate::shard::context::Shard;
+
+/// Interval between two looks at the files that are being fetched.
+const LOOK: Nanos = Nanos::from_millis(100);
+
+/// Result of bringing back files that were removed from a shard's directory.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[non_exhaustive]
+pub struct MissingFiles {
+    /// Paths that have their registered content now.
+    pub restored: Vec<String>,
+    /// Other paths, each with the reason.
+    pub failed: Vec<(String, String)>,
+}
+
+impl Shard {
+    /// Gives paths of the manifest their files again, from the pins or from other nodes. No file is replaced.
+    ///
+    /// # Errors
+    /// The directory cannot be opened or made.
+    pub async fn restore_missing(&self, paths: Vec<String>, until: Nanos) -> Result<MissingFiles, DiskError> {
+        let store = &self.0.store;
+        store.reopen_directory(!paths.is_empty()).await?;
+        let (mut done, mut left, mut fetched) = (MissingFiles::default(), paths, BTreeSet::new());
+        while !left.is_empty() {
+            let is_late = Core::current().now() >= until || self.0.stopped.get();
+            for path in std::mem::take(&mut left) {
+                match self.restore_name(&path, &mut fetched).await {
+                    Ok(true) => done.restored.push(path),
+                    Ok(false) if is_late => {
+                        done.failed.push((path, "the file is still on its way".to_owned()))
+                    }
+                    Ok(false) => left.push(path),
+                    Err(why) => done.failed.push((path, why)),
+                }
+            }
+            if !left.is_empty() {
+                sleep(LOOK).await;
+            }
+        }
+        let folders = done.restored.iter().map(|path| path.rsplit_once('/').map_or("", |(folder, _)| folder));
+        for folder in folders.collect::<BTreeSet<_>>() {
+            store.sync_names(folder).await?;
+        }
+        Ok(done)
+    }
+
+    /// Returns whether a path has its file now. `fetched` has the segments whose fetch the caller has begun.
+    async fn restore_name(&self, path: &str, fetched: &mut BTreeSet<SegmentId>) -> Result<bool, String> {
+        let (inner, store) = (&self.0, &self.0.store);
+        let id = self.group().machine().borrow().by_path(path).map(|entry| entry.id);
+        let id = id.ok_or("the manifest does not have the path")?;
+        if let Some(why) = inner.absence(id) {
+            return Err(why.to_string());
+        }
+        match store.name_again(id).await.map_err(|error| error.to_string())? {
+            Named::Restored | Named::Present => Ok(true),
+            Named::Taken => Err("another file has the path now".to_owned()),
+            Named::NoFile => {
+                if store.record(id).is_some() && fetched.insert(id) {
+                    inner.heal(id, 0).await;
+                }
+                Ok(false)
+            }
+        }
+    }
+}

@@ -1,0 +1,165 @@
+//! Tests that a watched directory holds a mass deletion back, and names everything that it does not register.
+
+use std::fs;
+use std::os::unix::fs::symlink;
+use std::path::{Path, PathBuf};
+
+use serde_json::Value;
+
+use crate::processes::{Place, admin, ask, config, start, up};
+use support::binary::{Running, content, write};
+use support::wait::until;
+
+/// Creates a cluster whose first node watches the directory of its only shard.
+fn watched(root: &Path, nodes: u64, more: &str) -> Vec<Running> {
+    let source = root.with_extension("import");
+    (0..6).for_each(|number| write(&source, &old(number), &content(number, 30_000)));
+    let (count, source) = (nodes.to_string(), source.to_str().expect("utf-8"));
+    assert!(up(root, &["--nodes", &count, "--shards", "1", "--import", source]).status.success());
+    let text = fs::read_to_string(config(root, 1)).expect("there");
+    fs::write(config(root, 1), text + "\n[register.0]\nquiet_seconds = 1\n" + more).expect("written");
+    let running = (1..=nodes).map(|node| start(root, node)).collect();
+    let known = root.join("node-1/registered-0000.json");
+    until("the node knows its files", || fs::read_to_string(&known).is_ok_and(|all| all.contains(&old(5))));
+    running
+}
+
+fn old(number: u64) -> String {
+    format!("level-{}/old-{number}", number % 2)
+}
+
+fn segments(root: &Path, node: u64) -> PathBuf {
+    root.join(format!("node-{node}/shard-0000/segments"))
+}
+
+fn steer(root: &Path, command: &[&str]) -> Value {
+    let secret = root.join("secret");
+    ask(&[command, &["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")]].concat())
+}
+
+fn listed(root: &Path) -> Vec<String> {
+    let page = steer(root, &["segments"]);
+    let paths = page["segments"].as_array().expect("a list").iter().filter_map(|one| one["path"].as_str());
+    paths.map(str::to_owned).collect()
+}
+
+/// Returns the first node's problems of one kind.
+fn problems(root: &Path, kind: &str) -> Vec<Value> {
+    let status = steer(root, &["status"]);
+    status["problems"].as_array().expect("a list").iter().filter(|one| one["kind"] == kind).cloned().collect()
+}
+
+fn held(root: &Path) -> Value {
+    steer(root, &["deletions", "list"])["files"].clone()
+}
+
+fn has_old_files(root: &Path, node: u64) -> bool {
+    let has = |number| fs::read(segments(root, node).join(old(number))).is_ok_and(|all| all == content(number, 30_000));
+    (0..6).all(has)
+}
+
+/// After `rm -r`, one new file made every node delete all files.
+#[test]
+fn a_removed_directory_is_held_through_writes_and_a_restart_and_one_command_brings_it_back() {
+    let Place { root, .. } = &Place::new();
+    let (mut nodes, ours) = (watched(root, 3, ""), segments(root, 1));
+    fs::remove_dir_all(&ours).expect("removed");
+    until("the deletions are held", || held(root) == 6 && problems(root, "deletions_held").len() == 1);
+    write(&ours, "larger-than-all", &content(9, 400_000));
+    until("a new file is replicated", || segments(root, 2).join("larger-than-all").exists());
+    nodes[0].kill();
+    nodes[0] = start(root, 1);
+    write(&ours, "after-the-restart", b"new");
+    until("another one too", || segments(root, 3).join("after-the-restart").exists());
+    assert_eq!((held(root), listed(root).len()), (6.into(), 8));
+    assert_eq!(steer(root, &["deletions", "discard"])["files"], 6);
+    assert!((1..=3).all(|node| has_old_files(root, node)));
+    until("the hold has ended", || problems(root, "deletions_held").is_empty());
+
+    fs::remove_dir_all(&ours).expect("removed");
+    assert_eq!(steer(root, &["deletions", "discard"])["files"], 8, "the directory is made again");
+    assert!(has_old_files(root, 1));
+}
+
+#[test]
+fn a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
+    let Place { root, .. } = &Place::new();
+    let (_nodes, ours) = (watched(root, 1, ""), segments(root, 1));
+    // Neither round takes more than half of what it finds.
+    for number in [5, 4, 3] {
+        fs::remove_file(ours.join(old(number))).expect("removed");
+    }
+    until("half of the files are deleted", || listed(root).len() == 3);
+    fs::rename(ours.join(old(2)), root.join("aside")).expect("moved");
+    until("the next one is held", || held(root) == 1);
+    fs::rename(root.join("aside"), ours.join(old(2))).expect("moved");
+    until("the hold ends by itself", || problems(root, "deletions_held").is_empty() && held(root) == 0);
+    fs::remove_dir_all(ours.join("level-0")).expect("removed");
+    until("a folder is held", || held(root) == 2);
+    assert_eq!(steer(root, &["deletions", "confirm"])["files"], 2);
+    assert_eq!(listed(root), [old(1)]);
+}
+
+#[test]
+fn a_compaction_of_all_files_is_not_held_even_if_its_result_is_registered_first() {
+    let Place { root, .. } = &Place::new();
+    let (_nodes, ours) = (watched(root, 1, ""), segments(root, 1));
+    write(&ours, "merged", &content(7, 120_000));
+    until("the merged file is registered", || listed(root).len() == 7);
+    (0..6).for_each(|number| fs::remove_file(ours.join(old(number))).expect("removed"));
+    until("its sources are deleted", || listed(root) == ["merged"]);
+    write(&ours, "merged-again", &content(8, 70_000));
+    fs::remove_file(ours.join("merged")).expect("removed");
+    until("the next compaction passes too", || listed(root) == ["merged-again"]);
+}
+
+#[test]
+fn without_the_hold_only_an_empty_directory_waits() {
+    let Place { root, .. } = &Place::new();
+    let (_nodes, ours) = (watched(root, 1, "hold_deletions = false\n"), segments(root, 1));
+    ["level-0", "level-1"].iter().for_each(|folder| fs::remove_dir_all(ours.join(folder)).expect("removed"));
+    until("the empty directory waits", || held(root) == 6);
+    write(&ours, "new", b"x");
+    until("a new file ends the wait", || listed(root) == ["new"]);
+}
+
+/// Links and refused names were left out in silence, and a file that became a folder stopped all registrations.
+#[test]
+fn what_is_left_out_is_named_and_delays_no_other_file() {
+    let Place { root, .. } = &Place::new();
+    let (_nodes, ours) = (watched(root, 1, "exclude = [\"known-link\"]\n"), segments(root, 1));
+    ["link", "known-link"].iter().for_each(|name| symlink("level-0", ours.join(name)).expect("made"));
+    write(&ours, "new\nline", b"x");
+    fs::remove_file(ours.join(old(0))).expect("removed");
+    write(&ours, &format!("{}/inner", old(0)), &content(7, 30_000));
+    until("the folder replaces the file", || listed(root).contains(&format!("{}/inner", old(0))));
+    let named = || problems(root, "not_registered").iter().map(|one| one["path"].clone()).collect::<Vec<_>>();
+    until("both are named", || named() == ["link", "new\\nline"]);
+    ["link", "new\nline"].iter().for_each(|name| fs::remove_file(ours.join(name)).expect("removed"));
+    until("the problems end", || named().is_empty());
+}
+
+/// The watcher's thread ended when its shard moved away, and a node without the lease said nothing in its status.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_watcher_without_its_shard_or_the_lease_says_so_and_goes_on_afterwards() {
+    let Place { root, .. } = &Place::new();
+    let (_nodes, ours) = (watched(root, 3, ""), segments(root, 1));
+    let says = |text: &str| problems(root, "not_registered").iter().any(|one| one["remedy"].to_string().contains(text));
+    let is_through = |name: &str| segments(root, 2).join(name).exists() && problems(root, "not_registered").is_empty();
+    steer(root, &["cluster", "lease", "writer", "--mode", "manual"]);
+    steer(root, &["cluster", "hand-over", "writer", "--to", "2"]);
+    write(&ours, "without-lease", b"x");
+    until("the lease is named", || says("writer lease"));
+    steer(root, &["cluster", "lease", "writer", "--mode", "off"]);
+    until("the file is registered", || is_through("without-lease"));
+
+    steer(root, &["cluster", "plan", "--node", "1", "--drained", "true"]);
+    steer(root, &["cluster", "replicas", "2", "--yes"]);
+    until("the shard is named", || says("holds the shard"));
+    write(&ours, "without-shard", b"x");
+    steer(root, &["cluster", "plan", "--node", "1", "--drained", "false"]);
+    steer(root, &["cluster", "replicas", "3"]);
+    until("the file is registered", || is_through("without-shard"));
+    assert!(has_old_files(root, 2));
+}
