@@ -23,7 +23,7 @@ pub(crate) fn run(asked: &Deletions, output: Output) -> Result<(), Failure> {
     let endpoint = steered_within(&of.node, Duration::from_millis(timeout_millis) + ANSWER_TIME)?;
     let token = token(&of.node.secret_file)?;
     let post = |action| -> Result<DeletionsReport, Failure> {
-        endpoint.post("/v1/deletions", &token, &DeletionsBody { shard, action, timeout_millis })
+        Ok(endpoint.post("/v1/deletions", &token, &DeletionsBody { shard, action, timeout_millis })?)
     };
     if let DeletionsCommand::Confirm { yes, .. } = asked.command {
         let held = post(DeletionsAction::List)?.files;

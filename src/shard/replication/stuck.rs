@@ -167,13 +167,7 @@ impl Inner {
                 named.push(problem(why, detail).at_path(entry.path().as_str()));
             }
         }
-        let changed = self.health.changed.borrow();
-        let changed = changed.values().map(|(_, path)| {
-            let remedy = "register the file again, or get the registered content back with `ringway repair`";
-            Problem::new(ProblemKind::FileDamaged, "the file was changed after its registration", remedy)
-                .at_path(path)
-        });
-        kinds.into_values().flatten().chain(changed).map(|problem| problem.in_shard(self.id)).collect()
+        kinds.into_values().flatten().map(|problem| problem.in_shard(self.id)).collect()
     }
 }
 
