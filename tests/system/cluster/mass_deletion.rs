@@ -34,7 +34,8 @@ fn segments(root: &Path, node: u64) -> PathBuf {
 
 fn steer(root: &Path, command: &[&str]) -> Value {
     let secret = root.join("secret");
-    ask(&[command, &["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")]].concat())
+    ask(&[command, &["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")]]
+        .concat())
 }
 
 fn listed(root: &Path) -> Vec<String> {
@@ -45,7 +46,11 @@ fn listed(root: &Path) -> Vec<String> {
 
 /// Returns the first node's problems of one kind.
 fn problems(root: &Path, kind: &str) -> Vec<Value> {
-    let status = steer(root, &["status"]);
+    problems_of(root, 1, kind)
+}
+
+fn problems_of(root: &Path, node: u64, kind: &str) -> Vec<Value> {
+    let status = ask(&["status", "--endpoint", &admin(root, node)]);
     status["problems"].as_array().expect("a list").iter().filter(|one| one["kind"] == kind).cloned().collect()
 }
 
@@ -54,7 +59,9 @@ fn held(root: &Path) -> Value {
 }
 
 fn has_old_files(root: &Path, node: u64) -> bool {
-    let has = |number| fs::read(segments(root, node).join(old(number))).is_ok_and(|all| all == content(number, 30_000));
+    let has = |number| {
+        fs::read(segments(root, node).join(old(number))).is_ok_and(|all| all == content(number, 30_000))
+    };
     (0..6).all(has)
 }
 
@@ -143,23 +150,26 @@ fn what_is_left_out_is_named_and_delays_no_other_file() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_watcher_without_its_shard_or_the_lease_says_so_and_goes_on_afterwards() {
-    let Place { root, .. } = &Place::new();
-    let (_nodes, ours) = (watched(root, 3, ""), segments(root, 1));
-    let says = |text: &str| problems(root, "not_registered").iter().any(|one| one["remedy"].to_string().contains(text));
-    let is_through = |name: &str| segments(root, 2).join(name).exists() && problems(root, "not_registered").is_empty();
+    let Place { root, source, .. } = &Place::new();
+    (0..6).for_each(|number| write(source, &old(number), &content(number, 30_000)));
+    assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
+    // With two copies, the shard is on the first two nodes.
+    let text = fs::read_to_string(config(root, 3)).expect("there");
+    fs::write(config(root, 3), text + "\n[register.0]\nquiet_seconds = 1\n").expect("written");
+    let (_nodes, ours) = ([1, 2, 3].map(|node| start(root, node)), segments(root, 3));
+    let told = || problems_of(root, 3, "not_registered");
+    let says = |text: &str| told().iter().any(|one| one["remedy"].to_string().contains(text));
+    let is_through = |name: &str| segments(root, 2).join(name).exists() && told().is_empty();
+    steer(root, &["cluster", "plan", "--node", "3", "--priority", "0"]);
     steer(root, &["cluster", "lease", "writer", "--mode", "manual"]);
-    steer(root, &["cluster", "hand-over", "writer", "--to", "2"]);
     write(&ours, "without-lease", b"x");
     until("the lease is named", || says("writer lease"));
     steer(root, &["cluster", "lease", "writer", "--mode", "off"]);
     until("the file is registered", || is_through("without-lease"));
 
-    steer(root, &["cluster", "plan", "--node", "1", "--drained", "true"]);
     steer(root, &["cluster", "replicas", "2", "--yes"]);
-    until("the shard is named", || says("holds the shard"));
+    until("the shard is named", || says("holds the shard") && !ours.join(old(0)).exists());
     write(&ours, "without-shard", b"x");
-    steer(root, &["cluster", "plan", "--node", "1", "--drained", "false"]);
     steer(root, &["cluster", "replicas", "3"]);
-    until("the file is registered", || is_through("without-shard"));
-    assert!(has_old_files(root, 2));
+    until("the file is registered", || is_through("without-shard") && has_old_files(root, 3));
 }
