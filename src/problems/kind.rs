@@ -71,6 +71,20 @@ kinds! {
     FileChanged = "file_changed" after 0,
     /// The node cannot check a file, or the files of a shard.
     FileUnchecked = "file_unchecked" after 0,
+    /// A group has stopped on this node after a fault, such as a failed flush of its log.
+    GroupStopped = "group_stopped" after 0,
+    /// The log of a group waits for space on the disk.
+    LogFull = "log_full" after 0,
+    /// The log of a group is lost, or lacks entries that it had acknowledged. This node gives no vote there.
+    LogBehind = "log_behind" after 3,
+    /// The snapshot of a group cannot be written, so its log grows.
+    SnapshotFailing = "snapshot_failing" after 3,
+    /// A member refuses the entries or the snapshot that this leader sends.
+    ReplicationRefused = "replication_refused" after 10,
+    /// The changes in the registrar's queue cannot be proposed.
+    QueueStuck = "queue_stuck" after 5,
+    /// A change has left the registrar's queue without being applied.
+    ChangeDropped = "change_dropped" after 3,
     /// No node that answers has the content of a file.
     FileLost = "file_lost" after 0,
     /// No node has served a file yet, although one may have it.

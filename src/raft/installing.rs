@@ -1,80 +1,78 @@
-//! Tracks snapshots that are being installed, and refuses commits that contradict them.
+//! Tracks the snapshot that is being installed. Meanwhile other snapshots are refused, and so are appends that reach
+//! the snapshot or contradict it.
+//!
+//! openraft queues its commands behind an installation. With entries and a second snapshot in that queue, it would
+//! apply the entries ahead of that snapshot, although it has already forgotten their ids, and panic (D5).
 
-use std::cell::RefCell;
+use std::cell::Cell;
 
+use crate::broken::{self, Broken};
+use crate::ids::LogIndex;
 use crate::wire::CodecError;
 
 use super::plausible::check_history;
+use super::snapshot::SnapshotFault;
 use super::types::LogPosition;
 
-/// Positions of the snapshots that are being installed. There are two if one arrives while another is still being
-/// checked.
+/// Position of the snapshot that is being installed.
 #[derive(Debug, Default)]
-pub(super) struct Installing(RefCell<Vec<LogPosition>>);
+pub(super) struct Installing(Cell<Option<LogPosition>>);
 
-/// Registration of one snapshot that is being installed. It ends when this value is dropped.
+/// Registration of the snapshot that is being installed. It ends when this value is dropped.
 #[derive(Debug)]
-pub(super) struct Install<'a> {
-    all: &'a Installing,
-    point: LogPosition,
-}
+pub(super) struct Install<'a>(&'a Installing);
 
 impl Installing {
-    /// Registers the snapshot at `point`, unless it contradicts another registered snapshot.
-    pub(super) fn begin(&self, point: LogPosition) -> Result<Install<'_>, CodecError> {
-        self.check(point)?;
-        self.0.borrow().iter().try_for_each(|other| check_history(point, *other))?;
-        self.0.borrow_mut().push(point);
-        Ok(Install { all: self, point })
+    /// Registers the snapshot at `point`, unless another one is being installed.
+    pub(super) fn begin(&self, point: LogPosition) -> Result<Install<'_>, SnapshotFault> {
+        self.check_free()?;
+        self.0.set(Some(point));
+        Ok(Install(self))
     }
 
-    /// Checks that committing entries up to `committed` contradicts no registered snapshot.
+    /// Checks that no snapshot is being installed.
+    pub(super) fn check_free(&self) -> Result<(), SnapshotFault> {
+        self.check_before(LogIndex(u64::MAX))
+    }
+
+    /// Checks that an append that ends at `last` stays before the registered snapshot.
+    pub(super) fn check_before(&self, last: LogIndex) -> Result<(), SnapshotFault> {
+        let other = self.0.get().filter(|other| other.index <= last && !broken::is(Broken::SnapshotsQueued));
+        other.map_or(Ok(()), |other| Err(SnapshotFault::Busy { other }))
+    }
+
+    /// Checks that committing entries up to `committed` does not contradict the registered snapshot.
     pub(super) fn check(&self, committed: LogPosition) -> Result<(), CodecError> {
-        self.0.borrow().iter().try_for_each(|snapshot| check_history(*snapshot, committed))
+        self.0.get().map_or(Ok(()), |snapshot| check_history(snapshot, committed))
     }
 }
 
 impl Drop for Install<'_> {
     fn drop(&mut self) {
-        let mut all = self.all.0.borrow_mut();
-        if let Some(place) = all.iter().position(|point| *point == self.point) {
-            all.swap_remove(place);
-        }
+        self.0.0.set(None);
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LogIndex, Term};
+    use crate::ids::Term;
 
     fn point(term: u64, index: u64) -> LogPosition {
         LogPosition { term: Term(term), index: LogIndex(index) }
     }
 
-    /// Regression test: the end of the first snapshot also ended the registration of the second.
     #[test]
-    fn each_of_two_counts_until_it_ends_itself() {
-        let (all, committed) = (Installing::default(), point(1, 9));
-        let first = all.begin(point(2, 4)).expect("the first");
-        let (second, again) = (all.begin(point(2, 5)), all.begin(point(2, 5)));
-        for ends in [Ok(first), second] {
-            assert!(all.check(committed).is_err(), "of another history at entry 5");
-            drop(ends.expect("later"));
-        }
-        assert!(all.check(committed).is_err(), "it is taken in twice");
-        drop(again);
-        assert_eq!(all.check(committed), Ok(()));
-    }
-
-    #[test]
-    fn two_that_contradict_each_other_are_not_taken_in_at_once_whichever_comes_first() {
-        for (first, second) in [(point(1, 9), point(2, 5)), (point(2, 5), point(1, 9))] {
-            let all = Installing::default();
-            let taken = all.begin(first).expect("the first");
-            assert!(all.begin(second).is_err(), "{second} beside {first}");
-            drop(taken);
-            all.begin(second).expect("alone");
-        }
+    fn one_snapshot_is_installed_at_a_time_and_a_refused_one_does_not_end_it() {
+        let (installing, committed) = (Installing::default(), point(1, 9));
+        let first = installing.begin(point(2, 4)).expect("the first");
+        assert_eq!(installing.begin(point(2, 5)).err(), Some(SnapshotFault::Busy { other: point(2, 4) }));
+        assert!(installing.check(committed).is_err(), "of another history at entry 4");
+        assert!(
+            installing.check_before(LogIndex(3)).is_ok() && installing.check_before(LogIndex(4)).is_err()
+        );
+        drop(first);
+        assert_eq!(installing.check(committed), Ok(()));
+        installing.begin(point(2, 5)).expect("alone");
     }
 }

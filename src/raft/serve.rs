@@ -57,7 +57,7 @@ pub(super) struct Inner<M: Machine> {
     foreign_told: LogThrottle,
     /// Time of the latest append from a leader of this node's term or a later one.
     led: Cell<Option<Nanos>>,
-    /// Snapshots that are being installed.
+    /// Snapshot that is being installed.
     installing: Installing,
     /// Answers `Call::Level`, in the cluster group.
     pub(super) promise_level: RefCell<Option<PromiseLevel>>,
@@ -274,6 +274,8 @@ impl<M: Machine> Server<M> {
         // contradicts that snapshot.
         let committed = LogPosition::of(request.leader_commit.as_ref());
         self.0.installing.check(committed).map_err(misread)?;
+        let last = request.entries.last().map(|entry| &entry.log_id).or(request.prev_log_id.as_ref());
+        self.0.installing.check_before(LogPosition::of(last).index).map_err(text)?;
         let reply = self.0.raft.append_entries(request).await;
         reply.map(|reply| rpc::write_append_reply(&reply)).map_err(text)
     }
@@ -296,6 +298,7 @@ impl<M: Machine> Server<M> {
         if known > offer.vote {
             return Ok(OfferReply::HigherVote(known));
         }
+        self.0.installing.check_free()?;
         if let Some(incoming) = &*self.0.incoming.borrow()
             && incoming.is_of(from, offer.head.point, offer.bytes)
         {
@@ -358,7 +361,8 @@ impl<M: Machine> Server<M> {
         let installed = match arrived {
             Ok(file) => self.install(offer, file).await,
             Err(fault) => {
-                tracing::error!(group = self.0.group.0, %fault, "refused a snapshot from the leader");
+                // The leader gets the reason, and reports it as a problem.
+                tracing::debug!(group = self.0.group.0, %fault, "refused a snapshot from the leader");
                 Err(fault.to_string())
             }
         };
@@ -370,7 +374,8 @@ impl<M: Machine> Server<M> {
 
     /// Installs a snapshot that `StateMachineStore::arrive` has checked.
     pub(super) async fn install(&self, offer: SnapshotOffer, file: SnapshotFile) -> Result<Vote, String> {
-        let _one = self.0.installing.begin(offer.head.point).map_err(misread)?;
+        let _one = self.0.installing.begin(offer.head.point).map_err(text)?;
+        self.commit_up_to(&offer).await?;
         // openraft answers in the order of its requests, so this includes what earlier appends commit.
         let committed = self.0.raft.with_raft_state(|state| state.local_committed().cloned()).await;
         let committed = LogPosition::of(committed.map_err(text)?.as_ref()).max(self.0.state_store.applied());
@@ -378,6 +383,19 @@ impl<M: Machine> Server<M> {
         let snapshot = Snapshot { meta: offer.head.meta(), snapshot: file };
         let installed = self.0.raft.install_full_snapshot(offer.vote, snapshot).await;
         installed.map(|reply| reply.vote).map_err(text)
+    }
+
+    /// Commits the leader's entries up to its snapshot, and waits until the log is durable. openraft then has no use for
+    /// a snapshot that ends among those entries. It would acknowledge one before their flush, or set its progress back
+    /// and leave the later entries unapplied (D5).
+    async fn commit_up_to(&self, offer: &SnapshotOffer) -> Result<(), String> {
+        if broken::is(Broken::SnapshotUnprepared) || broken::is(Broken::SnapshotsQueued) {
+            return Ok(());
+        }
+        let (vote, leader_commit) = (offer.vote, offer.head.point.log_id());
+        let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit };
+        // The snapshot of a former leader gets the same refusal afterwards.
+        self.0.raft.append_entries(heartbeat).await.map(drop).map_err(text)
     }
 
     /// Returns the index of the last entry that this node has applied.

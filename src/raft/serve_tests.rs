@@ -396,7 +396,7 @@ fn of_two_snapshots_at_once_that_contradict_each_other_one_is_refused() {
             let (taken, refused) =
                 join(server.install(offer, file), server.install(other_offer, other_file)).await;
             taken.expect("the first");
-            assert!(refused.expect_err("the second").contains("committed here"));
+            assert!(refused.expect_err("the second").contains("still being installed"));
             assert_eq!(group.machine().borrow().applied(), LogIndex(points[0].1));
             group.shut_down().await.expect("closed");
         });

@@ -46,6 +46,7 @@ pub(in crate::engine) async fn observe(node: Rc<CoreNode>) {
     let (placement, mut placement_due) = (node.parts.problems.reporter(), Nanos(0));
     let records = node.parts.problems.reporter();
     let (plain, mut had_tls) = (node.parts.problems.reporter(), false);
+    let groups = node.parts.problems.reporter();
     loop {
         sleep(LOOK_INTERVAL).await;
         let now = Core::current().now();
@@ -66,11 +67,21 @@ pub(in crate::engine) async fn observe(node: Rc<CoreNode>) {
             observer.look_at_group(&node, shard.group(), now);
             observer.look_at_shard(&shard, now);
         }
+        groups.set(group_problems(&node));
         look_for_problems(&node);
         if node.cluster.is_some() {
             node.parts.problems.observe(now).iter().for_each(log);
         }
     }
+}
+
+/// Returns the problems of the logs, snapshots and queues on a core.
+fn group_problems(node: &CoreNode) -> Vec<Problem> {
+    let mut problems = node.cluster.as_ref().map_or_else(Vec::new, |seat| seat.group().problems());
+    for shard in node.shards.values() {
+        problems.extend(shard.group().problems().into_iter().chain(shard.queue_problems()));
+    }
+    problems
 }
 
 fn log(change: &ProblemChange) {

@@ -225,6 +225,7 @@ impl OpenError {
             Self::Log(LogOpenError::Version { .. })
             | Self::Snapshot(
                 SnapshotFault::Replaced
+                | SnapshotFault::Busy { .. }
                 | SnapshotFault::Log(_)
                 | SnapshotFault::TooLarge { .. }
                 | SnapshotFault::NoRoom { .. }

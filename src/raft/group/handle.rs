@@ -26,7 +26,7 @@ use crate::uring::{Core, Notify, Priority, Task};
 
 use super::error::{BootstrapError, OpenError};
 use super::options::{GroupConfig, GroupOptions};
-use super::policy::Policy;
+use super::policy::{Policy, SnapshotFailures};
 use super::sleep::Sleep;
 use super::stored::StoredGroup;
 use super::watch::{GroupFigures, GroupRole, Watermarks, pass_on, watermarks};
@@ -53,7 +53,8 @@ struct Inner<M: Machine> {
     changed: Rc<Notify>,
     ended: Rc<Cell<bool>>,
     in_flight: Rc<Cell<usize>>,
-    snapshots_failed: Rc<Cell<u64>>,
+    snapshots_failed: Rc<SnapshotFailures>,
+    is_shut_down: Cell<bool>,
     tasks: RefCell<Vec<Task<()>>>,
     guard: OnceCell<VotersGuard>,
 }
@@ -118,6 +119,7 @@ impl<M: Machine> Group<M> {
             ended: Rc::default(),
             in_flight: Rc::default(),
             snapshots_failed: Rc::default(),
+            is_shut_down: Cell::new(false),
             tasks: RefCell::default(),
             guard: OnceCell::new(),
         }));
@@ -272,7 +274,7 @@ impl<M: Machine> Group<M> {
             log: inner.log.figures(),
             matched: matched.map(|(node, id)| ((*node).into(), LogPosition::of(id.as_ref()).index)).collect(),
             quorum_answered: self.quorum_answered(),
-            snapshots_failed: inner.snapshots_failed.get(),
+            snapshots_failed: inner.snapshots_failed.count.get(),
             foreign_calls: inner.server.foreign_calls(),
         }
     }
@@ -293,6 +295,7 @@ impl<M: Machine> Group<M> {
     /// # Errors
     /// The fault that stopped the log before.
     pub async fn shut_down(&self) -> Result<(), LogStopped> {
+        self.0.is_shut_down.set(true);
         // openraft has ended whatever this returns.
         let _ended = self.0.raft.shutdown().await;
         self.0.tasks.take().iter().for_each(Task::abort);
@@ -329,6 +332,18 @@ impl<M: Machine> Group<M> {
     #[must_use]
     pub fn node(&self) -> NodeId {
         self.0.replica.node
+    }
+
+    pub(super) fn is_shut_down(&self) -> bool {
+        self.0.is_shut_down.get()
+    }
+
+    pub(super) fn log(&self) -> &Log {
+        &self.0.log
+    }
+
+    pub(super) fn snapshot_failures(&self) -> &SnapshotFailures {
+        &self.0.snapshots_failed
     }
 
     pub(super) fn sleep(&self) -> &Rc<Sleep> {

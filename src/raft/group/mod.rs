@@ -14,6 +14,7 @@ mod inspect;
 mod members;
 mod options;
 mod policy;
+mod problems;
 mod propose;
 mod readmit;
 mod signs;

@@ -1,6 +1,7 @@
 //! Decides when to write a snapshot. openraft hears only of a snapshot that is written. A snapshot that cannot be
-//! written is logged and retried later, and stops nothing.
+//! written is a problem, is retried later, and stops nothing.
 
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
 use openraft::Raft;
@@ -28,7 +29,15 @@ pub(super) struct Policy<M: Machine> {
     pub(super) log: Log,
     pub(super) config: GroupConfig,
     pub(super) changed: Rc<Notify>,
-    pub(super) failed: Rc<std::cell::Cell<u64>>,
+    pub(super) failed: Rc<SnapshotFailures>,
+}
+
+/// Snapshots that could not be written.
+#[derive(Default)]
+pub(super) struct SnapshotFailures {
+    pub(super) count: Cell<u64>,
+    /// Fault of the last attempt, while a snapshot is due.
+    pub(super) last: RefCell<Option<SnapshotFault>>,
 }
 
 impl<M: Machine> Policy<M> {
@@ -39,16 +48,20 @@ impl<M: Machine> Policy<M> {
         let mut back_off = BACKOFF_FIRST;
         loop {
             let base = written;
+            if !self.is_due(base) {
+                self.failed.last.take();
+            }
             self.changed.until(|| self.is_due(base).then_some(())).await;
             let bytes = self.log.figures().bytes;
             match self.snapshot().await {
                 Ok(()) => {
+                    self.failed.last.take();
                     written = bytes;
                     back_off = BACKOFF_FIRST;
                 }
                 Err(fault) => {
-                    self.failed.set(self.failed.get() + 1);
-                    tracing::warn!(%fault, "a snapshot was not written; it is tried again");
+                    self.failed.count.set(self.failed.count.get() + 1);
+                    self.failed.last.replace(Some(fault));
                     sleep(back_off).await;
                     back_off = Nanos(back_off.0.saturating_mul(2)).min(BACKOFF_MAX);
                 }

@@ -24,9 +24,10 @@ use crate::raft::rpc::{
 };
 use crate::raft::runtime::CoreRuntime;
 use crate::raft::snapshot::SnapshotFile;
-use crate::raft::types::{Leader, LogId, Member, RaftId, Types, Vote};
+use crate::raft::types::{Leader, Member, RaftId, Types, Vote};
 use crate::wire::CodecError;
 
+use super::acknowledged::Sent;
 use super::channel::RpcChannel;
 use super::error::CallError;
 use super::pipeline::Pipeline;
@@ -62,10 +63,7 @@ fn soft(option: &RPCOption) -> Nanos {
 }
 
 /// Decodes the answer to an append that was sent with this vote.
-pub(super) fn read_append_answer(
-    answer: &[u8],
-    by: Vote,
-) -> Result<AppendEntriesResponse<Types>, CodecError> {
+fn read_append_answer(answer: &[u8], by: Vote) -> Result<AppendEntriesResponse<Types>, CodecError> {
     let mut reply = read_append_reply(answer)?;
     if let AppendEntriesResponse::HigherVote(vote) = &mut reply {
         *vote = believed(*vote, by);
@@ -100,9 +98,10 @@ impl Client {
     }
 
     /// Fails if openraft found no entries to send because the log no longer has them. openraft would go on asking
-    /// the log; after an error it looks again at what was purged, and sends a snapshot.
+    /// the log; after an error it looks again at what was purged, and sends a snapshot. A heartbeat needs no entries.
     pub(super) fn check_purged(&self, request: &AppendEntriesRequest<Types>) -> Result<(), CallError> {
-        let purged = self.pool.purged_after(request.prev_log_id).filter(|_| request.entries.is_empty());
+        let lacks_entries = request.entries.is_empty() && self.purpose != ChannelUse::Signs;
+        let purged = self.pool.purged_after(request.prev_log_id).filter(|_| lacks_entries);
         match purged.filter(|_| !broken::is(Broken::PurgedAwaited)) {
             Some(up_to) => Err(CallError::Purged { up_to }),
             None => Ok(()),
@@ -115,7 +114,7 @@ impl Client {
 
     /// Converts the error into openraft's, which says whether an immediate retry is worthwhile.
     pub(super) fn failed(&self, error: &CallError, kind: RPCTypes) -> RPCError<Types> {
-        self.pool.failed(self.to, error);
+        self.pool.failed(self.to, self.purpose, error);
         if let CallError::TimedOut { after } = error {
             let timeout = std::time::Duration::from_nanos(after.0);
             let id = RaftId::of(self.pool.replica().node.0);
@@ -128,16 +127,20 @@ impl Client {
         }
     }
 
-    /// Notes the answer to an append. A member that lost what it had acknowledged is told, so that it gives no vote.
-    pub(super) fn note(
+    /// Returns the record of an append that is sent now.
+    pub(super) fn send(&self, request: &AppendEntriesRequest<Types>) -> Sent {
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        self.pool.send(self.to, request.vote, request.prev_log_id, last)
+    }
+
+    /// Decodes and notes the answer to an append.
+    pub(super) fn answered(
         &self,
-        by: Vote,
-        (previous, last): (Option<LogId>, Option<LogId>),
-        reply: &AppendEntriesResponse<Types>,
-    ) {
-        if let Some(lost) = self.pool.acknowledged(self.to, (by, previous, last), reply) {
-            self.pool.tell_reverted((self.to, self.member.clone()), by, lost);
-        }
+        sent: &Sent,
+        answer: &[u8],
+    ) -> Result<AppendEntriesResponse<Types>, CallError> {
+        let reply = read_append_answer(answer, sent.vote).map_err(CallError::Answer)?;
+        self.pool.answered((self.to, &self.member), sent, &reply).map(|()| reply)
     }
 
     /// A log that lacks what it acknowledged cannot lead: this node asks for no vote.
@@ -164,11 +167,9 @@ impl RaftNetworkV2<Types> for Client {
         let kind = RPCTypes::AppendEntries;
         let length = if request.entries.is_empty() { soft(&option) } else { APPEND_TIMEOUT };
         let bytes = write_append(self.pool.replica().group, &request);
+        let sent = self.send(&request);
         let answer = self.call(self.purpose, (Call::Append, bytes), kind, length).await?;
-        let reply = read_append_answer(&answer, request.vote).map_err(|error| self.misread(error, kind))?;
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.note(request.vote, (request.prev_log_id, last), &reply);
-        Ok(reply)
+        self.answered(&sent, &answer).map_err(|error| self.failed(&error, kind))
     }
 
     fn stream_append<'s, S>(

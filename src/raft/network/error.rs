@@ -38,6 +38,8 @@ pub enum CallError {
     },
     /// The member lost its log of the group and waits to be admitted anew.
     LogLost,
+    /// The member answered with a success, and has lost entries since the call was made.
+    Outdated,
     /// The member is the log that this node had before the present one.
     FormerLog,
     /// This node's log lacks entries that it acknowledged: it does not stand for election.
@@ -68,7 +70,11 @@ impl CallError {
             | Self::LogBehind
             | Self::Paused
             | Self::Closed => true,
-            Self::Stream(_) | Self::TimedOut { .. } | Self::Purged { .. } | Self::Answer(_) => false,
+            Self::Stream(_)
+            | Self::TimedOut { .. }
+            | Self::Purged { .. }
+            | Self::Answer(_)
+            | Self::Outdated => false,
         }
     }
 }
@@ -85,6 +91,7 @@ impl fmt::Display for CallError {
             Self::TimedOut { after } => write!(f, "no answer within {} ms", after.0 / 1_000_000),
             Self::Refused { text } => write!(f, "the member refused: {text}"),
             Self::LogLost => f.write_str("the member has lost its log of the group"),
+            Self::Outdated => f.write_str("the member has lost entries since it was called"),
             Self::LogBehind => f.write_str("this node's log lacks entries that it acknowledged"),
             Self::FormerLog => f.write_str("the member is a log that this node has lost"),
             Self::Purged { up_to } => {

@@ -15,11 +15,12 @@ use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendRe
 use crate::limits::{APPEND_TIMEOUT, APPENDS_IN_FLIGHT_MAX};
 use crate::raft::call::Call;
 use crate::raft::rpc::write_append;
-use crate::raft::types::{LogId, Types, Vote};
+use crate::raft::types::Types;
 use crate::uring::{Sleep, sleep};
 
+use super::acknowledged::Sent;
 use super::channel::{Pending, RpcChannel};
-use super::client::{Client, read_append_answer};
+use super::client::Client;
 use super::error::CallError;
 
 /// Stream of the answers to a stream of appends.
@@ -32,9 +33,7 @@ pub(super) struct Pipeline<'a, S> {
 }
 
 struct OnTheWay {
-    by: Vote,
-    prev: Option<LogId>,
-    last: Option<LogId>,
+    sent: Sent,
     answer: Pending,
     patience: Pin<Box<Sleep>>,
 }
@@ -76,11 +75,8 @@ where
         let channel = self.channel.as_ref().map_err(CallError::clone)?;
         self.client.check_purged(request)?;
         let bytes = write_append(self.client.group(), request);
-        let last = request.entries.last().map(|entry| entry.log_id);
         self.waiting.push_back(OnTheWay {
-            by: request.vote,
-            prev: request.prev_log_id,
-            last: last.or(request.prev_log_id),
+            sent: self.client.send(request),
             answer: channel.start(Call::Append, bytes)?,
             patience: Box::pin(sleep(APPEND_TIMEOUT)),
         });
@@ -90,24 +86,22 @@ where
     /// Converts an answer for openraft. After anything but a full success this stream ends, and openraft begins
     /// another.
     fn settle(&mut self, done: &OnTheWay, answer: Result<Vec<u8>, CallError>) -> Item {
-        let reply = answer.and_then(|bytes| read_append_answer(&bytes, done.by).map_err(CallError::Answer));
-        let reply = match reply {
+        let reply = match answer.and_then(|bytes| self.client.answered(&done.sent, &bytes)) {
             Ok(reply) => reply,
             Err(error) => {
                 self.end();
                 return Err(self.client.failed(&error, RPCTypes::AppendEntries));
             }
         };
-        self.client.note(done.by, (done.prev, done.last), &reply);
         let is_whole = match &reply {
             AppendEntriesResponse::Success => true,
-            AppendEntriesResponse::PartialSuccess(last) => *last == done.last,
+            AppendEntriesResponse::PartialSuccess(last) => *last == done.sent.last,
             AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => false,
         };
         if !is_whole {
             self.end();
         }
-        Ok(reply.into_stream_result(done.prev, done.last))
+        Ok(reply.into_stream_result(done.sent.previous, done.sent.last))
     }
 
     fn end(&mut self) {

@@ -20,7 +20,7 @@ use crate::raft::types::{LogId, LogPosition, Member, RaftId, ReplicaId, Types, V
 use crate::transport::{Class, Peer, Purpose, Transport};
 use crate::uring::{Core, Notify, Priority};
 
-use super::acknowledged::Acknowledged;
+use super::acknowledged::{Acknowledged, Noted, Sent};
 use super::channel::RpcChannel;
 use super::error::CallError;
 
@@ -113,18 +113,36 @@ impl RpcPool {
         self.0.lost.borrow_mut().remove(&node);
     }
 
-    /// Notes the answer to an append; see [`Acknowledged::note`].
-    pub(super) fn acknowledged(
+    /// Returns the reason for which a member refuses entries or a snapshot.
+    pub(in crate::raft) fn refusal(&self, node: NodeId) -> Option<String> {
+        self.0.acknowledged.refusal(RaftId::of(node.0))
+    }
+
+    /// Returns the record of an append or a snapshot that is sent now.
+    pub(super) fn send(&self, to: RaftId, vote: Vote, previous: Option<LogId>, last: Option<LogId>) -> Sent {
+        self.0.acknowledged.send(to, vote, previous, last)
+    }
+
+    /// Notes the answer to an append or a snapshot, and fails if openraft must not count it. A member that lost what it
+    /// had acknowledged is told, so that it gives no vote.
+    pub(super) fn answered(
         &self,
-        member: RaftId,
-        append: (Vote, Option<LogId>, Option<LogId>),
+        (to, member): (RaftId, &Member),
+        sent: &Sent,
         reply: &AppendEntriesResponse<Types>,
-    ) -> Option<LogPosition> {
-        self.0.acknowledged.note(member, append, reply).filter(|_| !broken::is(Broken::ReversionIgnored))
+    ) -> Result<(), CallError> {
+        match self.0.acknowledged.note(to, sent, reply) {
+            Noted::Outdated => return Err(CallError::Outdated),
+            Noted::Lost(lost) if !broken::is(Broken::ReversionIgnored) => {
+                self.tell_reverted((to, member.clone()), sent.vote, lost);
+            }
+            Noted::Lost(_) | Noted::Consistent => {}
+        }
+        Ok(())
     }
 
     /// Tells a member that its log lacks the entry `lost`, which it acknowledged to the leader of `vote`.
-    pub(super) fn tell_reverted(&self, (to, member): (RaftId, Member), vote: Vote, lost: LogPosition) {
+    fn tell_reverted(&self, (to, member): (RaftId, Member), vote: Vote, lost: LogPosition) {
         let (group, pool) = (self.0.replica.group, self.clone());
         tracing::error!(%group, node = %to, %lost, "a member has lost entries that it had acknowledged");
         drop(Core::current().spawn(Priority::Urgent, async move {
@@ -137,7 +155,12 @@ impl RpcPool {
     }
 
     /// Notes what a failed call says of the member's log.
-    pub(super) fn failed(&self, to: RaftId, error: &CallError) {
+    pub(super) fn failed(&self, to: RaftId, purpose: ChannelUse, error: &CallError) {
+        if matches!(error, CallError::Refused { .. } | CallError::Answer(_)) && purpose != ChannelUse::Signs {
+            self.0.acknowledged.set_refusal(to, Some(error.to_string()));
+        } else if matches!(error, CallError::Dial(_)) {
+            self.0.acknowledged.set_refusal(to, None);
+        }
         if *error == CallError::LogLost {
             self.0.lost.borrow_mut().insert(to.into());
         }

@@ -34,6 +34,11 @@ pub enum SnapshotFault {
         /// Position of the snapshot.
         found: LogPosition,
     },
+    /// Another snapshot is being installed.
+    Busy {
+        /// Position of that snapshot.
+        other: LogPosition,
+    },
     /// The state was replaced while its snapshot was written.
     Replaced,
     /// The group's log stopped before the snapshot could take its place.
@@ -71,6 +76,7 @@ impl fmt::Display for SnapshotFault {
             Self::OtherPoint { due, found } => {
                 write!(f, "the snapshot is of entry {found}, {due} was announced")
             }
+            Self::Busy { other } => write!(f, "the snapshot of entry {other} is still being installed"),
             Self::Log(stopped) => stopped.fmt(f),
             Self::Replaced => f.write_str("the state was replaced while its snapshot was written"),
             Self::TooLarge { bytes, most } => {

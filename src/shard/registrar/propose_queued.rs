@@ -32,6 +32,7 @@ use crate::shard::proposals::attempt::Encoded;
 use crate::shard::proposals::error::ProposalError;
 use crate::shard::proposals::propose::Answered;
 use crate::shard::proposals::session_numbers::ProposalId;
+use crate::shard::registrar::queue::why;
 use crate::shard::registrar::state::Registrar;
 
 /// Batch of queued changes that are proposed together.
@@ -49,8 +50,8 @@ enum BatchOutcome {
     Applied,
     /// One change is refused, or the batch is too long. The other changes are proposed again.
     Refused,
-    /// The batch was not applied, and is proposed again later.
-    Again,
+    /// The batch was not applied for this reason, and is proposed again later.
+    Again(String),
     /// The shard stops.
     Stopped,
 }
@@ -86,9 +87,13 @@ impl Registrar {
         {
             let mut ready = self.ready.borrow_mut();
             while let Some(item) = ready.pop_front_if(|item| item.number <= last) {
+                if item.operation.is_some() {
+                    self.failures.applied(item.number, &item.path);
+                }
                 drafts.extend(item.drafts);
             }
         }
+        self.failures.set_attempt(None);
         self.queue.settle(last);
         drafts
     }
@@ -117,8 +122,8 @@ impl Inner {
                 // Each refusal costs a commit. Smaller batches limit the bytes that are proposed again where refused
                 // changes are close together.
                 BatchOutcome::Refused => most = (most / 2).max(1),
-                BatchOutcome::Again => {
-                    registrar.count(|figures| figures.errors += 1);
+                BatchOutcome::Again(why) => {
+                    registrar.failed(why);
                     if !self.rest(&mut rest).await {
                         return;
                     }
@@ -161,6 +166,7 @@ impl Inner {
                 }
             }
         }
+        registrar.failures.set_attempt(None);
         self.queue.unsettled.set(false);
         self.changed.notify();
         true
@@ -181,10 +187,7 @@ impl Inner {
                 return BatchOutcome::Refused;
             }
             Err(ProposalError::Stopped) => return BatchOutcome::Stopped,
-            Err(error) => {
-                tracing::debug!(?error, shard = %self.id, "the registrar has no number to propose under");
-                return BatchOutcome::Again;
-            }
+            Err(error) => return BatchOutcome::Again(why(&error)),
         };
         let bytes = batch((session, number, low_water), operations);
         if bytes.len() > ENTRY_BYTES_MAX && count > 1 {
@@ -193,8 +196,7 @@ impl Inner {
         }
         let mut rest = REGISTRAR_BACKOFF_FIRST;
         while let Err(errno) = registrar.queue.send(Sent { last, session, number }).await {
-            registrar.count(|figures| figures.errors += 1);
-            tracing::debug!(%errno, shard = %self.id, "a proposal's number cannot be written yet");
+            registrar.failed(format!("the queue's file cannot be written: {errno}"));
             if !self.rest(&mut rest).await {
                 return BatchOutcome::Stopped;
             }
@@ -221,7 +223,7 @@ impl Inner {
             Outcome::Refused(refusal @ (Refusal::SessionUnknown | Refusal::SessionRetired)) => {
                 tracing::warn!(shard = %self.id, %refusal, "the session is gone; its changes are proposed again");
                 self.forget_session(session);
-                BatchOutcome::Again
+                BatchOutcome::Again(refusal.to_string())
             }
             Outcome::Refused(refusal @ Refusal::Fenced { .. }) => {
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
@@ -230,8 +232,7 @@ impl Inner {
                 BatchOutcome::Refused
             }
             outcome @ (Outcome::Refused(_) | Outcome::SessionOpened | Outcome::SessionRetired) => {
-                tracing::error!(shard = %self.id, %outcome, "a registrar repeats its proposal");
-                BatchOutcome::Again
+                BatchOutcome::Again(format!("the leader answers: {outcome}"))
             }
         }
     }
@@ -258,8 +259,8 @@ impl Inner {
     /// forgotten number for an applied one.
     async fn note_idle(&self, registrar: &Registrar) -> bool {
         let mut rest = REGISTRAR_BACKOFF_FIRST;
-        while registrar.queue.note_idle().await.is_err() {
-            registrar.count(|figures| figures.errors += 1);
+        while let Err(errno) = registrar.queue.note_idle().await {
+            registrar.failed(format!("the queue's file cannot be written: {errno}"));
             if !self.rest(&mut rest).await {
                 return false;
             }
@@ -275,10 +276,7 @@ impl Inner {
             match self.propose_until_answered(Encoded::v1(bytes), until).await {
                 Ok(answered) => return Some(answered),
                 Err(ProposalError::Stopped) => return None,
-                Err(error) => {
-                    registrar.count(|figures| figures.errors += 1);
-                    tracing::debug!(?error, shard = %self.id, "a registrar's proposal has no outcome yet");
-                }
+                Err(error) => registrar.failed(why(&error)),
             }
             rest.0 = rest.0.min(Nanos::from_secs(1).0);
             if !self.rest(&mut rest).await {

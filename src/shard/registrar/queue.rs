@@ -25,6 +25,7 @@ use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::error::ProposalError;
 use crate::shard::proposals::prepare::{Content, check_path};
 use crate::shard::proposals::propose::Preparing;
+use crate::shard::registrar::problems::Failures;
 use crate::shard::registrar::state::{Item, Registrar};
 use crate::shard::registrar::status::{EnqueueError, RegistrarStatus};
 
@@ -45,11 +46,18 @@ impl Registrar {
         self.figures.set(figures);
     }
 
+    /// Notes a failed attempt, which is repeated.
+    pub(super) fn failed(&self, why: String) {
+        self.count(|figures| figures.errors += 1);
+        self.failures.set_attempt(Some(why));
+    }
+
     /// Removes a change from the queue that was not applied.
     pub(in crate::shard) fn refuse(&self, number: u64, path: &str, why: &dyn fmt::Display) {
         let mut why = why.to_string();
         why.truncate(why.floor_char_boundary(REFUSAL_BYTES_MAX));
-        tracing::warn!(number, path, why, "a queued change was refused");
+        tracing::info!(number, path, why, "a queued change was refused");
+        self.failures.dropped(number, path, &why);
         self.count(|figures| figures.refused += 1);
         self.queue.refuse(Refused { number, path: path.to_owned(), why });
     }
@@ -160,6 +168,7 @@ impl Inner {
             queue,
             ready: RefCell::default(),
             figures: Cell::default(),
+            failures: Failures::default(),
             number: Cell::default(),
             line: RefCell::default(),
             callers: Cell::default(),
@@ -218,8 +227,7 @@ impl Inner {
                 registrar.refuse(number, &path, &why(&error));
                 break;
             }
-            registrar.count(|figures| figures.errors += 1);
-            tracing::debug!(number, path, ?error, "a queued change cannot be prepared yet");
+            registrar.failed(format!("{path:?} cannot be read: {}", why(&error)));
             if !self.rest(&mut rest).await {
                 return None;
             }
@@ -251,7 +259,7 @@ fn is_final(error: &ProposalError, attempts: u32) -> bool {
     is_of_the_path.contains(&disk.errno) || disk.errno.is_unreadable() && attempts > FETCH_ATTEMPTS_MAX
 }
 
-fn why(error: &ProposalError) -> String {
+pub(super) fn why(error: &ProposalError) -> String {
     match error {
         ProposalError::Path { why, .. } | ProposalError::Disk { why } => why.clone(),
         ProposalError::Digest { error, .. } => error.to_string(),
@@ -260,12 +268,11 @@ fn why(error: &ProposalError) -> String {
             format!("the file has the SHA-256 {found}, not {expected} as given")
         }
         ProposalError::Refused(refusal) => refusal.to_string(),
-        ProposalError::NoLeader { .. }
-        | ProposalError::OutcomeUnknown
-        | ProposalError::TooMany
-        | ProposalError::NoConditions
-        | ProposalError::Foreign
-        | ProposalError::Stopped => format!("{error:?}"),
+        ProposalError::NoLeader { .. } => "no leader takes the proposal".to_owned(),
+        ProposalError::OutcomeUnknown => "the leader does not answer the proposal".to_owned(),
+        ProposalError::TooMany => "too many other proposals wait for their outcome".to_owned(),
+        ProposalError::Foreign => "the leader takes this node for another one".to_owned(),
+        ProposalError::NoConditions | ProposalError::Stopped => format!("{error:?}"),
     }
 }
 

@@ -9,6 +9,7 @@ use crate::journal::Queue;
 use crate::manifest::Operation;
 use crate::segment::RelativePath;
 
+use crate::shard::registrar::problems::Failures;
 use crate::shard::registrar::status::RegistrarStatus;
 
 /// Owner of a shard's registrar.
@@ -26,6 +27,7 @@ pub(in crate::shard) struct Registrar {
     /// Prepared changes, from the first that is not settled.
     pub(in crate::shard) ready: RefCell<VecDeque<Item>>,
     pub(in crate::shard) figures: Cell<RegistrarStatus>,
+    pub(super) failures: Failures,
     /// Number of the last proposal, while the manifest must keep its outcome.
     pub(in crate::shard) number: Cell<Option<(SessionId, u64)>>,
     /// Callers that wait for space in the queue, in their order.

@@ -9,7 +9,7 @@
 
 mod answers;
 mod asleep;
-mod broken;
+pub mod broken;
 mod campaign;
 mod cases;
 mod checks;

@@ -9,7 +9,7 @@ use ringway::ids::{ClusterId, GroupId, Incarnation, LogIndex, Nanos, NodeId};
 use ringway::raft::{
     Applied, Group, GroupConfig, GroupOptions, GroupRole, Hook, Member, OpenError, ProposeError,
 };
-use ringway::transport::{Transport, TransportOptions};
+use ringway::transport::{Class, Stream, Transport, TransportOptions};
 use ringway::uring::{Core, Dir, Priority, sleep};
 
 use crate::simulator::check::{ManifestAgreement, NoLostCommit, OneLeader};
@@ -47,6 +47,8 @@ pub struct Cluster {
     pub checks: SharedChecks,
     pub running: BTreeMap<NodeId, Running>,
     pub config: GroupConfig,
+    /// Nodes that only snapshots reach, with the streams of control connections that they have not begun to serve.
+    pub held: Rc<RefCell<BTreeMap<NodeId, Vec<Stream>>>>,
     lives: BTreeMap<NodeId, u8>,
 }
 
@@ -66,6 +68,7 @@ impl Cluster {
             checks: SharedChecks::default(),
             running: BTreeMap::new(),
             config: GroupConfig::default(),
+            held: Rc::default(),
             lives: BTreeMap::new(),
         }
     }
@@ -73,15 +76,17 @@ impl Cluster {
     /// Returns a cluster of `count` nodes that is bootstrapped and has a leader.
     pub fn bootstrapped(seed: u64, options: SimOptions, count: u64) -> Self {
         let mut cluster = Self::new(seed, options, count);
-        for id in 1..=count {
-            cluster.start(NodeId(id));
-        }
-        let members = (1..=count).map(|id| (NodeId(id), cluster.member(NodeId(id)))).collect();
-        let group = cluster.group(NodeId(1));
-        let core = cluster.running[&NodeId(1)].core.clone();
-        cluster.sim.block_on(&core, async move { group.bootstrap(members).await }).expect("the first time");
+        cluster.bootstrap(count);
         cluster.leader(secs(10));
         cluster
+    }
+
+    /// Starts the first `count` nodes, and makes them the group's members.
+    pub fn bootstrap(&mut self, count: u64) {
+        (1..=count).for_each(|id| self.start(NodeId(id)));
+        let members = (1..=count).map(|id| (NodeId(id), self.member(NodeId(id)))).collect();
+        let (group, core) = (self.group(NodeId(1)), self.running[&NodeId(1)].core.clone());
+        self.sim.block_on(&core, async move { group.bootstrap(members).await }).expect("the first time");
     }
 
     pub fn member(&self, node: NodeId) -> Member {
@@ -113,7 +118,7 @@ impl Cluster {
         );
         let transport = core.enter(|| Transport::new(options));
         let (listening, address) = (transport.clone(), self.sim.address(node, PORT));
-        let hook = watch(node, &self.checks);
+        let (hook, held) = (watch(node, &self.checks), Rc::clone(&self.held));
         let (config, carrier, clock) = (self.config, transport.clone(), core.clone());
         let opened: Option<Result<_, OpenError>> = self.sim.try_block_on(&core, async move {
             // The port of a killed process may stay in use for a while.
@@ -140,6 +145,12 @@ impl Cluster {
             let serving = clock.clone();
             drop(clock.spawn(Priority::Urgent, async move {
                 while let Some(incoming) = incoming.receive().await {
+                    if let Some(streams) =
+                        held.borrow_mut().get_mut(&node).filter(|_| incoming.class == Class::Control)
+                    {
+                        streams.push(incoming.stream);
+                        continue;
+                    }
                     let group = served.clone();
                     drop(serving.spawn(Priority::Urgent, async move { group.serve(incoming.stream).await }));
                 }
@@ -170,6 +181,14 @@ impl Cluster {
                 sleep(pause).await;
             }
         }));
+    }
+
+    /// Lets a node serve its held streams, and all later ones.
+    pub fn release(&mut self, node: NodeId) {
+        for stream in self.held.borrow_mut().remove(&node).into_iter().flatten() {
+            let group = self.group(node);
+            drop(self.running[&node].core.spawn(Priority::Urgent, async move { group.serve(stream).await }));
+        }
     }
 
     pub fn kill(&mut self, node: NodeId) {

@@ -4,6 +4,8 @@ mod cluster;
 mod crash;
 mod faults;
 mod members;
+mod openraft;
+mod problems;
 mod reopened;
 mod single;
 mod snapshots;

@@ -1,6 +1,7 @@
 //! Tests of snapshots: written while proposals continue, loaded after a restart, and sent to a follower whose next
 //! entries are purged from the log.
 
+use ringway::engine::ProblemKind;
 use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::raft::GroupConfig;
 use ringway::uring::Errno;
@@ -9,6 +10,7 @@ use support::seeds::Seeds;
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::cluster::Cluster;
+use super::problems::kinds;
 use super::secs;
 
 const SMALL: GroupConfig = GroupConfig {
@@ -25,10 +27,7 @@ const SMALL: GroupConfig = GroupConfig {
 fn small(seed: u64, count: u64) -> Cluster {
     let mut cluster = Cluster::new(seed, SimOptions::default(), count);
     cluster.config = SMALL;
-    (1..=count).for_each(|id| cluster.start(NodeId(id)));
-    let members = (1..=count).map(|id| (NodeId(id), cluster.member(NodeId(id)))).collect();
-    let (group, core) = (cluster.group(NodeId(1)), cluster.running[&NodeId(1)].core.clone());
-    cluster.sim.block_on(&core, async move { group.bootstrap(members).await }).expect("the first time");
+    cluster.bootstrap(count);
     cluster
 }
 
@@ -111,7 +110,9 @@ fn of_a_snapshot_that_fails_on_a_full_disk_nothing_stays() {
     let left = cluster.sim.host(one).disk.paths("/data");
     let left: Vec<_> = left.into_iter().filter(|path| path.contains("snapshot")).collect();
     assert_eq!(left, [""; 0]);
+    assert_eq!(kinds(&cluster, one), [ProblemKind::SnapshotFailing]);
     cluster.sim.clear_faults(one);
     cluster.sim.run_until(|| group.figures().snapshot.is_some(), secs(60));
     cluster.converge(secs(5));
+    assert_eq!(kinds(&cluster, one), []);
 }

@@ -1,0 +1,72 @@
+//! Problems of a group that this node can see by itself. A missing leader and lost members are found by the node.
+
+use crate::problems::{Problem, ProblemKind};
+use crate::raft::machine::Machine;
+
+use super::handle::Group;
+use super::watch::GroupRole;
+
+impl<M: Machine> Group<M> {
+    /// Returns the present problems of the group's log, snapshots and replication.
+    #[must_use]
+    pub fn problems(&self) -> Vec<Problem> {
+        let mut problems = match self.watermarks().role {
+            GroupRole::Stopped => self.failure().into_iter().collect(),
+            GroupRole::Leader => [self.storage_problems(), self.refusals()].concat(),
+            GroupRole::Learner | GroupRole::Follower | GroupRole::Candidate => self.storage_problems(),
+        };
+        for problem in &mut problems {
+            match self.id().shard() {
+                Some(shard) => problem.shard = Some(shard.0),
+                None => problem.message.insert_str(0, "cluster group: "),
+            }
+        }
+        problems
+    }
+
+    /// Returns the fault that has stopped the group, unless the group was shut down since.
+    fn failure(&self) -> Option<Problem> {
+        let is_stopped = self.watermarks().role == GroupRole::Stopped || self.log().stopped().is_some();
+        (is_stopped && !self.is_shut_down()).then(|| {
+            let message = format!("the group has stopped on this node: {}", self.why_stopped());
+            Problem::new(ProblemKind::GroupStopped, message, "repair the disk, and restart the node")
+        })
+    }
+
+    fn storage_problems(&self) -> Vec<Problem> {
+        let full = self.log().figures().waits_for_room.then(|| {
+            let remedy = "free space on the disk of the data root; the log then goes on by itself";
+            Problem::new(ProblemKind::LogFull, "the disk is full, and the log takes no entries", remedy)
+        });
+        let snapshot = self.snapshot_failures().last.borrow().as_ref().map(|fault| {
+            let message = format!("the log grows, because no snapshot can be written: {fault}");
+            let remedy = "free space on the disk of the data root, or repair it; the node tries again";
+            Problem::new(ProblemKind::SnapshotFailing, message, remedy)
+        });
+        let behind = match (self.is_log_lost(), self.lacks_entries()) {
+            (true, _) => {
+                Some("this node has lost its log, and takes no part until the leader admits a new one")
+            }
+            (false, true) => {
+                Some("the log lacks entries that it had acknowledged, so this node gives no vote")
+            }
+            (false, false) => None,
+        };
+        let remedy = "keep a majority of the other members running; their leader sends the entries again";
+        let behind = behind.map(|message| Problem::new(ProblemKind::LogBehind, message, remedy));
+        [self.failure(), full, snapshot, behind].into_iter().flatten().collect()
+    }
+
+    /// Returns the members that lag because they refuse what this leader sends.
+    fn refusals(&self) -> Vec<Problem> {
+        let figures = self.figures();
+        let lagging = figures.matched.iter().filter(|(_, matched)| **matched < figures.last.index);
+        let refusing = lagging.filter_map(|(node, _)| {
+            let message = format!("the log cannot be replicated: {}", self.rpc_pool().refusal(*node)?);
+            let remedy =
+                "remove the cause; if the member's log is of another history, run `ringway rejoin` there";
+            Some(Problem::new(ProblemKind::ReplicationRefused, message, remedy).of_node(*node))
+        });
+        refusing.collect()
+    }
+}
