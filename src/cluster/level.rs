@@ -49,6 +49,8 @@ impl Level {
     pub const TAIL_LOSS: Self = Self(9);
     /// Level from which on the members tell each other their problems.
     pub const PROBLEMS: Self = Self(9);
+    /// Level from which on the founding of a cluster has an id.
+    pub const FOUNDING: Self = Self(9);
 }
 
 impl Default for Level {

@@ -53,6 +53,8 @@ pub enum Change {
     Duties,
     /// The rules of placement or a replica changed.
     Placement,
+    /// The founding got its id.
+    Founding,
 }
 
 /// Result of applying one command.

@@ -31,6 +31,8 @@ const SNAPSHOT_VERSION_2: u16 = 2;
 const SNAPSHOT_VERSION_3: u16 = 3;
 /// Format version of a snapshot with rules of placement, which exist from level 6 on.
 const SNAPSHOT_VERSION_4: u16 = 4;
+/// Format version of a snapshot with the id of the founding, which exists from level 9 on.
+const SNAPSHOT_VERSION_5: u16 = 5;
 
 /// Reason why a snapshot is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -89,6 +91,13 @@ pub(super) struct StateRecordV4 {
     placements: PlacementsRecord,
 }
 
+/// State with the id of the founding.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct StateRecordV5 {
+    rest: StateRecordV4,
+    founding: ClusterId,
+}
+
 #[derive(Debug, Archive, Serialize, Deserialize)]
 struct FoundedRecord {
     cluster: ClusterId,
@@ -112,7 +121,12 @@ impl ClusterState {
             limits: self.limits.iter().map(|(limit, value)| (*limit, *value)).collect(),
         };
         let (level, buffer) = (self.level.0, archive_buffer(0));
-        let (version, bytes) = if self.placements != Placements::default() {
+        let (version, bytes) = if let Some(founding) = self.founding {
+            let (duties, placements) = (self.duties.record(), self.placements.record());
+            let record =
+                StateRecordV5 { rest: StateRecordV4 { state: record, level, duties, placements }, founding };
+            (SNAPSHOT_VERSION_5, rkyv::api::high::to_bytes_in::<_, rancor::Error>(&record, buffer))
+        } else if self.placements != Placements::default() {
             let (duties, placements) = (self.duties.record(), self.placements.record());
             let record = StateRecordV4 { state: record, level, duties, placements };
             (SNAPSHOT_VERSION_4, rkyv::api::high::to_bytes_in::<_, rancor::Error>(&record, buffer))
@@ -139,6 +153,7 @@ impl ClusterState {
     pub fn install(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let open = |version| open_archive(bytes, ArchiveKind::Cluster, version, SNAPSHOT_ARCHIVE_BYTES_MAX);
         let opened = match open(SNAPSHOT_VERSION) {
+            Err(ArchiveError::Version { found: SNAPSHOT_VERSION_5, .. }) => open(SNAPSHOT_VERSION_5),
             Err(ArchiveError::Version { found: SNAPSHOT_VERSION_4, .. }) => open(SNAPSHOT_VERSION_4),
             Err(ArchiveError::Version { found: SNAPSHOT_VERSION_3, .. }) => open(SNAPSHOT_VERSION_3),
             Err(ArchiveError::Version { .. }) => open(SNAPSHOT_VERSION_2),
@@ -146,14 +161,15 @@ impl ClusterState {
         };
         let (header, payload) = opened.map_err(SnapshotError::Archive)?;
         let mut scratch = AlignedVec::new();
-        let Parts { state, level, duties, placements } =
+        let Parts { state, level, duties, placements, founding } =
             Parts::read(header.version, aligned(payload, &mut scratch))
                 .map_err(|error| SnapshotError::Payload { why: error.to_string() })?;
         check(header.ordinal == 0 && header.last, "a cluster's snapshot has one part")?;
         let is_first = header.version == SNAPSHOT_VERSION;
         check((level == Level::FIRST.0) == is_first, "the format follows from the level")?;
         check(Level(level) <= Level::READ, "the cluster's level is one that this program knows")?;
-        let state = Self { level: Level(level), ..restore(LogIndex(header.index), state)? };
+        check(founding.is_none() || Level(level) >= Level::FOUNDING, "a founding has an id from level 9 on")?;
+        let state = Self { level: Level(level), founding, ..restore(LogIndex(header.index), state)? };
         let broken = |rule| SnapshotError::Rule { rule };
         let Some(duties) = duties else { return Ok(state) };
         let state = Self { duties: Duties::restore(duties, &state).map_err(broken)?, ..state };
@@ -168,32 +184,45 @@ struct Parts {
     level: u32,
     duties: Option<DutiesRecord>,
     placements: Option<PlacementsRecord>,
+    founding: Option<ClusterId>,
 }
 
 impl Parts {
     fn read(version: u16, payload: &[u8]) -> Result<Self, rancor::Error> {
-        let (duties, placements) = (None, None);
+        let (duties, placements, founding) = (None, None, None);
         Ok(match version {
             SNAPSHOT_VERSION => {
                 let archived = rkyv::access::<ArchivedStateRecord, rancor::Error>(payload)?;
                 let state = rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self { state, level: Level::FIRST.0, duties, placements }
+                Self { state, level: Level::FIRST.0, duties, placements, founding }
+            }
+            SNAPSHOT_VERSION_5 => {
+                let archived = rkyv::access::<ArchivedStateRecordV5, rancor::Error>(payload)?;
+                let StateRecordV5 { rest, founding } = rkyv::deserialize::<_, rancor::Error>(archived)?;
+                let StateRecordV4 { state, level, duties, placements } = rest;
+                Self {
+                    state,
+                    level,
+                    duties: Some(duties),
+                    placements: Some(placements),
+                    founding: Some(founding),
+                }
             }
             SNAPSHOT_VERSION_4 => {
                 let archived = rkyv::access::<ArchivedStateRecordV4, rancor::Error>(payload)?;
                 let StateRecordV4 { state, level, duties, placements } =
                     rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self { state, level, duties: Some(duties), placements: Some(placements) }
+                Self { state, level, duties: Some(duties), placements: Some(placements), founding }
             }
             SNAPSHOT_VERSION_3 => {
                 let archived = rkyv::access::<ArchivedStateRecordV3, rancor::Error>(payload)?;
                 let StateRecordV3 { state, level, duties } = rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self { state, level, duties: Some(duties), placements }
+                Self { state, level, duties: Some(duties), placements, founding }
             }
             _ => {
                 let archived = rkyv::access::<ArchivedStateRecordV2, rancor::Error>(payload)?;
                 let StateRecordV2 { state, level } = rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self { state, level, duties, placements }
+                Self { state, level, duties, placements, founding }
             }
         })
     }

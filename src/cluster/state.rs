@@ -26,6 +26,7 @@ pub struct ClusterState {
     pub(super) level: Level,
     pub(super) duties: Duties,
     pub(super) placements: Placements,
+    pub(super) founding: Option<ClusterId>,
 }
 
 /// Properties that the bootstrap fixed for good.

@@ -362,3 +362,21 @@ fn the_archived_types_keep_their_sizes() {
     ];
     assert_eq!(sizes, [72, 40, 16, 16, 64, 72]);
 }
+
+#[test]
+fn o2_the_first_id_of_the_founding_stays_through_snapshots_members_and_a_recovery() {
+    let next = |state: &ClusterState| LogIndex(state.applied().0 + 1);
+    let name = |state: &mut ClusterState, id: u8| {
+        state.apply_v9(next(state), &CommandV9::SetFounding { id: ClusterId([id; 16]) }.encode()).change
+    };
+    let mut state = ClusterState::new();
+    apply(&mut state, Command::Bootstrap(bootstrap()));
+    assert_eq!((name(&mut state, 5), state.founding()), (None, None), "the level is too low");
+    let raise = CommandV2::RaiseLevel { level: Level::FOUNDING.0, seen: state.nodes_changed() };
+    state.apply_v2(next(&state), &raise.encode());
+    assert_eq!((name(&mut state, 6), name(&mut state, 7)), (Some(Change::Founding), None));
+    apply_remove(&mut state, 2);
+    state.begin_anew(next(&state), NodeId(1), Incarnation([9; 16]));
+    let installed = ClusterState::install(&state.snapshot()).expect("its own snapshot");
+    assert_eq!((installed.founding(), &installed), (Some(ClusterId([6; 16])), &state));
+}

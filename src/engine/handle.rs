@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::config::{NodeConfig, Rates};
-use crate::ids::{GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
+use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::limits::{BOOTSTRAP_TIMEOUT, OPEN_ATTEMPTS_MAX};
 use crate::problems::{Problem, ProblemReporter, Problems};
 use crate::shard::Pin;
@@ -253,6 +253,13 @@ impl Engine {
     /// serving by then. Shut it down and open it again: it joins the cluster with its segments.
     pub fn left_behind(&self) -> Reply<LeftBehind> {
         ask(&self.0.cores[0], |replier| Request::Cluster(ClusterRequest::LeftBehind(replier)))
+    }
+
+    /// Returns the random id of the cluster's founding. It outlasts every change of members and every recovery. A
+    /// cluster that is founded again from the same configuration has another one. Returns `None` below level 9, and
+    /// until this node has learnt the id.
+    pub fn founding(&self) -> Reply<Option<ClusterId>> {
+        ask(&self.0.cores[0], |replier| Request::Cluster(ClusterRequest::Founding(replier)))
     }
 
     /// Returns the level of the cluster, and the members that hold it back.

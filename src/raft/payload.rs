@@ -33,6 +33,8 @@ pub enum CommandFormat {
     V6,
     /// Command with the content of small files, which exists from level 7 of the cluster on.
     V7,
+    /// Command that exists from level 9 of the cluster on.
+    V9,
 }
 
 #[derive(Clone)]

@@ -170,9 +170,12 @@ async fn ask_leader(
     let Some(member) = group.agreed_members().remove(&leader) else { return Attempt::NotTaken(None) };
     let question = match format {
         CommandFormat::V6 => Question::ProposeV6(command.to_vec()),
-        CommandFormat::V1 | CommandFormat::V2 | CommandFormat::V3 | CommandFormat::V5 | CommandFormat::V7 => {
-            Question::Propose(command.to_vec())
-        }
+        CommandFormat::V1
+        | CommandFormat::V2
+        | CommandFormat::V3
+        | CommandFormat::V5
+        | CommandFormat::V7
+        | CommandFormat::V9 => Question::Propose(command.to_vec()),
     };
     let question = question.encode();
     match group.ask((leader, &member), question, ANSWER_TIMEOUT).await {

@@ -95,7 +95,7 @@ pub(super) async fn only_here(
 fn changed_paths(command: &CommandBytes) -> Option<Vec<String>> {
     match command.format() {
         CommandFormat::V1 => Command::changed_paths(command),
-        CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 => None,
+        CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 | CommandFormat::V9 => None,
         CommandFormat::V3 => CommandV3::changed_paths(command),
         CommandFormat::V7 => CommandV7::changed_paths(command),
     }

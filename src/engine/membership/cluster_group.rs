@@ -19,6 +19,7 @@ use crate::uring::{Core, Dir, MailSender, Notify, Priority, SendError, sleep};
 
 use super::admission::PeerAdmission;
 use super::facts::FactsHeard;
+use super::founding::name_founding;
 use super::level_keeper::LevelKeeper;
 use super::reconcile::reconcile_cluster;
 use crate::engine::duties::{DutyKeeper, KeeperParts};
@@ -94,6 +95,7 @@ impl ClusterSeat {
         drop(core.spawn(Priority::Urgent, tell_forever(group.clone(), own, cores, told)));
         drop(core.spawn(Priority::Urgent, reconcile_cluster(group.clone(), Rc::clone(admission))));
         drop(core.spawn(Priority::Urgent, found));
+        drop(core.spawn(Priority::Bulk, name_founding(group.clone())));
         drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Arc::clone(&own_core.duties))));
         let levels =
             LevelKeeper::new(root.clone(), identity, (parts.supported_level, parts.raises_new_level));

@@ -8,6 +8,7 @@
 //! 5. [`level_keeper`] and [`level`] raise the cluster's level once every member's build supports a higher one.
 //! 6. [`moved`] finds members that answer at another address than the agreed one.
 //! 7. [`cluster_rpc`] carries proposals, leadership transfers and the node directory between nodes.
+//! 8. [`founding`] commits the random id of the cluster's founding.
 
 mod admission;
 mod change_members;
@@ -15,6 +16,7 @@ mod cluster_group;
 pub(super) mod cluster_rpc;
 mod facts;
 mod found;
+mod founding;
 mod level;
 mod level_keeper;
 mod moved;

@@ -129,6 +129,12 @@ fn answer_cluster(node: &Rc<CoreNode>, request: ClusterRequest) {
             node.told.borrow_mut().insert(member, address);
         }
         ClusterRequest::LeftBehind(replier) => node.generation.wait(replier),
+        ClusterRequest::Founding(replier) => {
+            replier.answer(Ok(node
+                .cluster
+                .as_ref()
+                .and_then(|seat| seat.group().machine().borrow().founding())));
+        }
         ClusterRequest::Level(replier) => {
             if let Some(seat) = &node.cluster {
                 replier.answer(Ok(seat.levels().report(seat.group())));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::cluster::{Capability, LogEnd, ReplicaChange};
 use crate::config::Rates;
-use crate::ids::{GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
+use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::segment::Identity;
 use crate::shard::{Captured, CheckpointPlace, HeldVersion, MissingFiles, Pin};
 use crate::transfer::{ContentLookup, HelpRequest};
@@ -198,6 +198,8 @@ pub(crate) enum ClusterRequest {
     Suggest(NodeId, SocketAddr),
     /// Answers when the cluster was recovered without this node.
     LeftBehind(Replier<Result<LeftBehind, NoAnswer>>),
+    /// Returns the id of the cluster's founding.
+    Founding(Replier<Result<Option<ClusterId>, NoAnswer>>),
     /// Returns the level of the cluster.
     Level(Replier<Result<ClusterLevel, NoAnswer>>),
     /// Raises the level of the cluster.

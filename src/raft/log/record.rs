@@ -76,10 +76,12 @@ pub(in crate::raft) enum Kind {
     CommandV6,
     /// Entry with a command and small files, which exists from level 7 of the cluster on.
     CommandV7,
+    /// Entry with a command that exists from level 9 of the cluster on.
+    CommandV9,
 }
 
 impl Kind {
-    const ALL: [Self; 17] = [
+    const ALL: [Self; 18] = [
         Self::Head,
         Self::Batch,
         Self::Blank,
@@ -97,6 +99,7 @@ impl Kind {
         Self::CommandV5,
         Self::CommandV6,
         Self::CommandV7,
+        Self::CommandV9,
     ];
 
     fn number(self) -> u8 {
@@ -118,6 +121,7 @@ impl Kind {
             Self::CommandV5 => 15,
             Self::CommandV6 => 16,
             Self::CommandV7 => 17,
+            Self::CommandV9 => 18,
         }
     }
 

@@ -141,6 +141,7 @@ impl Replay {
             | Kind::CommandV5
             | Kind::CommandV6
             | Kind::CommandV7
+            | Kind::CommandV9
             | Kind::Members => self.entry(file, offset, record, point)?,
             Kind::Vote => {
                 let granted = match record.payload {

@@ -35,6 +35,7 @@ impl Shape {
                     CommandFormat::V5 => Kind::CommandV5,
                     CommandFormat::V6 => Kind::CommandV6,
                     CommandFormat::V7 => Kind::CommandV7,
+                    CommandFormat::V9 => Kind::CommandV9,
                 };
                 Self { kind, content: Content::Command(bytes.clone()) }
             }
@@ -71,6 +72,7 @@ pub(in crate::raft) fn entry_of(
         Kind::CommandV5 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V5)),
         Kind::CommandV6 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V6)),
         Kind::CommandV7 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V7)),
+        Kind::CommandV9 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V9)),
         Kind::Members => {
             let members = read_members_payload(record.payload, own, record.index);
             EntryPayload::Membership(members.map_err(|_| Fault::Content)?)

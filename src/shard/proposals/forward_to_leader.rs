@@ -146,9 +146,11 @@ impl Inner {
         let proposer = match command.format() {
             CommandFormat::V3 => CommandV3::proposer(&command, peer),
             CommandFormat::V7 => CommandV7::proposer(&command),
-            CommandFormat::V1 | CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 => {
-                Command::proposer(&command)
-            }
+            CommandFormat::V1
+            | CommandFormat::V2
+            | CommandFormat::V5
+            | CommandFormat::V6
+            | CommandFormat::V9 => Command::proposer(&command),
         };
         if proposer.is_ok_and(|proposer| proposer == Some(peer)) {
             return Attempt::of(self.group().propose(command, PROPOSE_TIMEOUT).await);

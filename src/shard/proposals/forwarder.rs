@@ -60,9 +60,11 @@ impl Forwarder {
         match format {
             CommandFormat::V3 => self.sender.send(ProposeV3 { id, bytes }).await,
             CommandFormat::V7 => self.sender.send(ProposeV7 { id, bytes }).await,
-            CommandFormat::V1 | CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 => {
-                self.sender.send(Propose { id, bytes }).await
-            }
+            CommandFormat::V1
+            | CommandFormat::V2
+            | CommandFormat::V5
+            | CommandFormat::V6
+            | CommandFormat::V9 => self.sender.send(Propose { id, bytes }).await,
         }
     }
 
