@@ -6,7 +6,8 @@ use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
-    ConnectionStatus, CountStatus, MemberStatus, NodeStatus, Problem, Sent, ShardHealth, ShardStatus,
+    ConnectionStatus, CountStatus, MemberStatus, NodeError, NodeStatus, Problem, Sent, ShardHealth,
+    ShardStatus,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -85,6 +86,17 @@ impl From<Trouble> for Failure {
             Some(_) => Exit::Failed,
         };
         Self::new(exit, trouble.message)
+    }
+}
+
+impl From<Trouble> for NodeError {
+    fn from(trouble: Trouble) -> Self {
+        match trouble.status {
+            None => Self::Unreachable(trouble.message),
+            Some(401) => Self::Unauthorized(trouble.message),
+            Some(503) => Self::Unavailable(trouble.message),
+            Some(_) => Self::Refused(trouble.message),
+        }
     }
 }
 

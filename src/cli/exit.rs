@@ -25,6 +25,8 @@ pub(crate) enum Exit {
     Damaged = 7,
     /// `status --check`: the node is not ready.
     NotReady = 8,
+    /// The backup lacks shards or files, which the command names.
+    Incomplete = 9,
     /// Ctrl-C or SIGTERM stopped the command before its work was done.
     Interrupted = 130,
 }
@@ -101,6 +103,7 @@ mod tests {
             (Exit::DiskFull, 5),
             (Exit::Unreachable, 6),
             (Exit::Damaged, 7),
+            (Exit::Incomplete, 9),
             (Exit::Interrupted, 130),
         ];
         for (exit, code) in codes {

@@ -86,8 +86,13 @@ fn damaged(what: &str) -> Failure {
     )
 }
 
-/// Repeats a request that failed for a passing reason.
+/// Repeats a request like `repeated`, and fails the command with its last error.
 pub(super) fn again<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Failure> {
+    repeated(request).map_err(Failure::from)
+}
+
+/// Repeats a request that failed for a passing reason.
+pub(super) fn repeated<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Trouble> {
     let mut done = request();
     for _ in 1..ATTEMPTS {
         if !done.as_ref().is_err_and(Trouble::is_passing) {
@@ -96,5 +101,5 @@ pub(super) fn again<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Fa
         thread::sleep(PAUSE);
         done = request();
     }
-    done.map_err(Failure::from)
+    done
 }

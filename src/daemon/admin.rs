@@ -41,6 +41,9 @@ const VERSION: u32 = 1;
 pub(crate) struct StatusReport {
     #[serde(flatten)]
     pub(crate) status: NodeStatus,
+    /// Id of the cluster's founding. `None` below level 9.
+    #[serde(default)]
+    pub(crate) founding: Option<String>,
     /// Level of the cluster. `None` if an older node answers.
     #[serde(default)]
     pub(crate) level: Option<ClusterLevel>,
@@ -275,8 +278,10 @@ fn route(
             let access = block_on(engine.access_status()).map_err(stopped)?;
             let growing = tails::all(engine)?;
             let problems = engine.problems();
+            let founding = engine.founding().wait().map_err(stopped)?.map(|id| id.to_string());
             Ok(json(StatusReport {
                 status,
+                founding,
                 level,
                 heard,
                 health,

@@ -60,17 +60,20 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
     };
     let request = PassedOn { target: target.to_owned(), body };
     let request = serde_json::to_vec(&request).map_err(|error| (400, error.to_string()))?;
-    let mut last = placement::names(&nodes);
+    // The reason of a node that answers says more than the silence of another one.
+    let (mut refusal, mut silence) = (None, placement::names(&nodes));
     for node in nodes {
         match engine.read_at(NodeId(node), request.clone(), PASS_TIME).wait() {
             Ok(bytes) => match answer_of(target, bytes) {
                 Ok(answer) => return Ok(answer),
-                Err(refused) => last = refused,
+                Err(refused) => refusal = Some(refused),
             },
-            Err(error) => last = (503, format!("node {node} holds the shard and does not answer: {error}")),
+            Err(error) => {
+                silence = (503, format!("node {node} holds the shard and does not answer: {error}"))
+            }
         }
     }
-    Err(last)
+    Err(refusal.unwrap_or(silence))
 }
 
 fn shard_of(target: &str, body: &str) -> Option<ShardId> {

@@ -13,8 +13,6 @@ use super::http::Refusal;
 
 /// Time after which an unused view ends.
 const LIFE: Duration = Duration::from_secs(60);
-/// Time in which the node gets what it lacks before it opens a view.
-const SYNC_TIME: Duration = Duration::from_secs(20);
 /// Largest number of views that clients hold at the same time, in addition to two of each shard. A backup holds one of
 /// each.
 const VIEWS_MAX: usize = 64;
@@ -29,6 +27,9 @@ pub(crate) struct ViewBody {
     /// Path after which the page begins.
     #[serde(default)]
     pub(crate) after: Option<String>,
+    /// Opens the node's newest view, even if that lacks acknowledged changes.
+    #[serde(default)]
+    pub(crate) stale: bool,
 }
 
 /// Page of a view.
@@ -41,6 +42,9 @@ pub(crate) struct ViewPage {
     pub(crate) segments: Vec<ViewRow>,
     /// Path after which the next page begins. `None` at the end.
     pub(crate) next: Option<String>,
+    /// Paths of the shard's growing files, if the request has opened the view. `None` if an older node answers.
+    #[serde(default)]
+    pub(crate) growing: Option<Vec<String>>,
 }
 
 /// Segment of a view.
@@ -54,6 +58,9 @@ pub(crate) struct ViewRow {
     pub(crate) sha256: Option<String>,
     pub(crate) tier: u8,
     pub(crate) labels: Vec<(String, String)>,
+    /// Reason why the node does not have the file, if that is so.
+    #[serde(default)]
+    pub(crate) absent: Option<String>,
 }
 
 struct Held {
@@ -106,16 +113,18 @@ impl Views {
     pub(super) fn page(&self, engine: &Engine, asked: ViewBody) -> Result<ViewPage, Refusal> {
         let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
         let failed = |error: ViewError| (503, error.to_string());
-        let (name, view) = match asked.view {
-            Some(name) => (name.clone(), self.get(&name)?),
+        let (name, view, growing) = match asked.view {
+            Some(name) => (name.clone(), self.get(&name)?, None),
             None => {
-                // Without a leader, the newest version that is complete here has to do.
-                let view = match shard.sync(SYNC_TIME).wait() {
-                    Ok(synced) => shard.view_from(synced.due, SYNC_TIME).wait(),
-                    Err(_) => shard.view().wait(),
-                };
-                let view = view.map_err(failed)?;
-                (self.hold(view.clone(), engine.config().shards)?, view)
+                if is_copying(engine, shard.id()) {
+                    return Err((409, "this node is still getting its copy of the shard".to_owned()));
+                }
+                let (view, growing) = shard.view_for_backup(asked.stale).map_err(|error| {
+                    // The node has waited already, so a client gains nothing by asking again at once.
+                    let has_waited = matches!(error, ViewError::NoLeader | ViewError::NotReadable { .. });
+                    (if has_waited { 409 } else { 503 }, error.to_string())
+                })?;
+                (self.hold(view.clone(), engine.config().shards)?, view, Some(growing))
             }
         };
         let found =
@@ -123,6 +132,7 @@ impl Views {
         let next = found.next.and_then(|_| found.segments.last().map(|last| last.path.clone()));
         let rows = found.segments.into_iter().map(|segment| ViewRow {
             segment: segment.id.to_string(),
+            absent: view.absent_reason(&segment.path),
             path: segment.path,
             bytes: segment.bytes,
             root: segment.root.to_string(),
@@ -130,6 +140,13 @@ impl Views {
             tier: segment.tier,
             labels: segment.labels,
         });
-        Ok(ViewPage { view: name, index: view.index().0, segments: rows.collect(), next })
+        Ok(ViewPage { view: name, index: view.index().0, segments: rows.collect(), next, growing })
     }
+}
+
+/// Returns whether the shard is on its way to this node. The nodes that have it answer instead.
+fn is_copying(engine: &Engine, shard: ShardId) -> bool {
+    let Ok(report) = engine.placement().wait() else { return false };
+    let mut replicas = report.shard(shard).into_iter().flat_map(|placed| &placed.replicas);
+    replicas.any(|replica| replica.node == engine.config().node.0 && replica.state == "copying")
 }

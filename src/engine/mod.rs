@@ -6,6 +6,7 @@
 //! - [`Shard::events`] reports every change of a shard on this node. [`Shard::open_segment`] and [`Shard::pin_segment`]
 //!   read its files.
 //! - [`Shard::checkpoint`] replicates files that the engine still writes to.
+//! - `Backups` makes and restores backups, with the feature `backup`.
 //! - [`DirectoryAdapter`] registers the files of an engine that cannot be changed.
 //!
 //! docs/embedding.md shows the engine's side of each task. The module also has the operations of the command line, such
@@ -23,6 +24,8 @@
 
 mod access;
 mod adapter;
+#[cfg(feature = "backup")]
+mod backup;
 mod builder;
 mod capabilities;
 mod checked_file;
@@ -82,6 +85,12 @@ pub use crate::tail::{ParsePlaceError, TailPlace};
 pub use crate::uring::block_on;
 pub use access::{Access, AccessStatus, PlainConnection};
 pub use adapter::{CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule};
+#[cfg(feature = "backup")]
+pub use backup::{
+    BackupCheck, BackupError, BackupGap, BackupList, BackupNote, BackupOptions, BackupReport, BackupSource,
+    BackupSummary, Backups, GapKind, GrowingFile, HeldShard, NodeError, RestoreOptions, RestoreReport,
+    RestoreTarget, ShardLeft, SourceCluster, SourceFile, SourceVersion,
+};
 pub use builder::Builder;
 pub use checked_file::CheckedFile;
 pub use checkpoint::{

@@ -1,101 +1,199 @@
-//! `ringway backup`: consistent and incremental backups as plain files, and their restoration.
+//! `ringway backup`: the library's backups and restores, for a node in another process.
 
-mod create;
-mod restore;
-mod store;
+mod source;
+mod target;
 
+use std::collections::BTreeMap;
+use std::io::{self, Write};
 use std::path::Path;
 
-use serde::Serialize;
+use ringway::engine::{
+    BackupError, BackupNote, BackupOptions, BackupReport, Backups, GapKind, GrowingFile, NodeError,
+    RestoreOptions, RestoreReport,
+};
+use ringway::ids::ShardId;
 
-use self::store::{Entry, Store};
-use super::args::{Backup, BackupCommand, Output};
+use self::source::Source;
+use self::target::Target;
+use super::args::{Backup, BackupCommand, CreateBackup, Output, RestoreBackup};
 use super::exit::{Exit, Failure};
 use super::output::{bytes, count, print};
-
-#[derive(Serialize)]
-struct Listed {
-    backups: Vec<Summary>,
-}
-
-/// Backup in a listing.
-#[derive(Serialize)]
-struct Summary {
-    name: String,
-    cluster: String,
-    shards: usize,
-    files: usize,
-    bytes: u64,
-}
-
-#[derive(Serialize)]
-struct Checked {
-    files: usize,
-    bytes: u64,
-    /// Names of files whose content differs from their name, or that are missing.
-    damaged: Vec<String>,
-}
+use super::progress_bar::bar;
 
 pub(crate) fn run(asked: Backup, output: Output, quiet: bool) -> Result<(), Failure> {
     match asked.command {
-        BackupCommand::Create(asked) => create::run(&asked, output, quiet),
+        BackupCommand::Create(asked) => create(&asked, output, quiet),
         BackupCommand::List { dir } => list(&dir, output),
         BackupCommand::Check { dir } => check(&dir, output),
-        BackupCommand::Restore(asked) => restore::run(&asked, output),
+        BackupCommand::Restore(asked) => restore(asked, output),
     }
 }
 
-fn summary((name, backup): (String, store::Backup)) -> Summary {
-    let entries = || backup.shards.iter().flat_map(|shard| &shard.segments);
-    Summary {
-        files: entries().count(),
-        bytes: entries().map(|entry| entry.bytes).sum(),
-        shards: backup.shards.len(),
-        cluster: backup.cluster,
-        name,
-    }
+fn create(asked: &CreateBackup, output: Output, quiet: bool) -> Result<(), Failure> {
+    let (source, bar) = (Source::new(&asked.node)?, bar(quiet));
+    let shown = bar.clone();
+    let mut options = BackupOptions::default()
+        .shards(asked.shard.iter().copied().map(ShardId))
+        .allow_stale(asked.allow_stale)
+        .on_progress(move |done, total| {
+            shown.set_length(total);
+            shown.set_position(done);
+        });
+    options = asked.keep.into_iter().fold(options, BackupOptions::keep);
+    options = asked.keep_days.into_iter().fold(options, BackupOptions::keep_days);
+    let done = Backups::create(&asked.dir, &source, &options);
+    bar.finish_and_clear();
+    let report = match &done {
+        Ok(report) => report,
+        Err(BackupError::Incomplete(report)) => report,
+        Err(error @ BackupError::NoShard(_)) if !asked.allow_stale => {
+            let why = format!("{error}; ask another node, or take this node's state with --allow-stale");
+            return Err(Failure::new(Exit::Unreachable, why));
+        }
+        Err(error) => return Err(failure(error)),
+    };
+    print(output, report, |out| write_created(out, report))?;
+    warn_of_left_out(&report.stale, &report.growing);
+    report
+        .unreadable
+        .iter()
+        .for_each(|note| eprintln!("{note}; no backup is removed until it is mended or moved away"));
+    Ok(done.map(drop)?)
+}
+
+fn write_created(out: &mut dyn Write, report: &BackupReport) -> io::Result<()> {
+    let (files, copied) = (count(report.files as u64, "file"), count(report.files_copied as u64, "file"));
+    let (size, copied_size) = (bytes(report.bytes), bytes(report.bytes_copied));
+    writeln!(
+        out,
+        "backup {}: {files} of {size}, of which {copied} of {copied_size} had to be copied",
+        report.backup
+    )?;
+    report.missing.iter().try_for_each(|gap| writeln!(out, "not backed up: {gap}"))?;
+    report.removed.iter().try_for_each(|name| writeln!(out, "removed backup {name}"))?;
+    let mut spared: BTreeMap<&str, Vec<&BackupNote>> = BTreeMap::new();
+    report.spared.iter().for_each(|note| spared.entry(&note.why).or_default().push(note));
+    spared.values().try_for_each(|notes| match notes[..] {
+        [] => Ok(()),
+        [one] => writeln!(out, "kept {one}"),
+        [.., last] => writeln!(out, "kept {last} (and {} older)", notes.len() - 1),
+    })
+}
+
+fn warn_of_left_out(stale: &[u32], growing: &[GrowingFile]) {
+    stale
+        .iter()
+        .for_each(|shard| eprintln!("shard {shard} is stale: the backup may lack acknowledged changes"));
+    growing.iter().for_each(|file| eprintln!("{file} is a growing file, and is not in the backup"));
 }
 
 fn list(dir: &Path, output: Output) -> Result<(), Failure> {
-    let backups = Store::open(dir)?.backups()?.into_iter().map(summary).collect();
-    let listed = Listed { backups };
+    let listed = Backups::open(dir)?.list()?;
+    listed.unreadable.iter().for_each(|note| eprintln!("{note}"));
     print(output, &listed, |out| {
         if listed.backups.is_empty() {
             return writeln!(out, "no backups");
         }
-        writeln!(out, "{:<18} {:>10} {:>12} {:>7}", "name", "files", "size", "shards")?;
+        writeln!(
+            out,
+            "{:<18} {:>10} {:>12} {:>7} {:>7}  founding  state",
+            "name", "files", "size", "shards", "number"
+        )?;
         listed.backups.iter().try_for_each(|one| {
-            writeln!(out, "{:<18} {:>10} {:>12} {:>7}", one.name, one.files, bytes(one.bytes), one.shards)
+            let (name, size) = (one.name.escape_debug().to_string(), bytes(one.bytes));
+            let number = one.number.map_or_else(|| "-".to_owned(), |number| number.to_string());
+            let founding = one.founding.as_deref().unwrap_or("-").escape_debug().to_string();
+            let state = if one.complete { "complete" } else { "incomplete" };
+            writeln!(
+                out,
+                "{name:<18} {:>10} {size:>12} {:>7} {number:>7}  {founding:<8.8}  {state}",
+                one.files, one.shards
+            )
         })
     })
 }
 
-/// Compares every file that some backup needs with its name.
 fn check(dir: &Path, output: Output) -> Result<(), Failure> {
-    let store = Store::open(dir)?;
-    let backups = store.backups()?;
-    let entries = backups.iter().flat_map(|(_, backup)| &backup.shards).flat_map(|shard| &shard.segments);
-    let objects: std::collections::BTreeMap<&str, &Entry> =
-        entries.map(|entry| (entry.sha256.as_str(), entry)).collect();
-    let mut checked = Checked { files: objects.len(), bytes: 0, damaged: Vec::new() };
-    for entry in objects.values() {
-        checked.bytes += entry.bytes;
-        if !store.is_sound(entry) {
-            checked.damaged.push(entry.sha256.clone());
-        }
-    }
-    print(output, &checked, |out| {
-        checked.damaged.iter().try_for_each(|name| writeln!(out, "damaged or missing: {name}"))?;
+    let done = Backups::open(dir)?.check();
+    let checked = match &done {
+        Ok(checked) => checked,
+        Err(BackupError::Damaged(checked)) => checked,
+        Err(error) => return Err(failure(error)),
+    };
+    print(output, checked, |out| {
+        checked
+            .damaged
+            .iter()
+            .try_for_each(|name| writeln!(out, "damaged or missing: {}", name.escape_debug()))?;
+        checked.affected.iter().try_for_each(|gap| writeln!(out, "{gap}"))?;
+        checked.unreadable.iter().try_for_each(|note| writeln!(out, "{note}"))?;
         writeln!(out, "{} of {} read", count(checked.files as u64, "file"), bytes(checked.bytes))
     })?;
-    match checked.damaged.len() {
-        0 => Ok(()),
-        damaged => {
-            let why = format!(
-                "{} damaged; remove them, and the next backup copies them again",
-                count(damaged as u64, "file")
-            );
-            Err(Failure::new(Exit::Failed, why))
-        }
+    Ok(done.map(drop)?)
+}
+
+fn restore(asked: RestoreBackup, output: Output) -> Result<(), Failure> {
+    let backups = Backups::open(&asked.dir)?;
+    let options = RestoreOptions::default().shards(asked.shard.into_iter().map(ShardId)).paths(asked.path);
+    let options = asked.backup.into_iter().fold(options, RestoreOptions::backup);
+    let done = match (&asked.to, &asked.config) {
+        (Some(dir), _) => backups.restore_to(dir, &options),
+        (None, Some(config)) => backups.restore(&Target::new(config)?, &options),
+        (None, None) => unreachable!("one of them is required"),
+    };
+    let report = match &done {
+        Ok(report) => report,
+        Err(BackupError::PartlyRestored(report)) => report,
+        Err(error) => return Err(failure(error)),
+    };
+    print(output, report, |out| {
+        let files = count(report.files as u64, "file");
+        writeln!(
+            out,
+            "restored {files} of {} from backup {}",
+            bytes(report.bytes),
+            report.backup.escape_debug()
+        )?;
+        report.failed.iter().try_for_each(|gap| writeln!(out, "not restored: {gap}"))?;
+        report.missing.iter().try_for_each(|gap| writeln!(out, "not in the backup: {gap}"))?;
+        report.left.iter().try_for_each(|left| writeln!(out, "{left}"))
+    })?;
+    warn_of_left_out(&report.stale, &report.growing);
+    report.others.iter().chain(&report.maybe_newer).for_each(|note| eprintln!("passed over {note}"));
+    Ok(done.map(drop)?)
+}
+
+/// Returns the exit code of a restore that has not brought everything.
+fn exit_of(report: &RestoreReport) -> Exit {
+    let has = |kind: GapKind| report.failed.iter().any(|gap| gap.kind == kind);
+    if has(GapKind::Damaged) || !report.maybe_newer.is_empty() {
+        Exit::Damaged
+    } else if has(GapKind::Unavailable) {
+        Exit::Unreachable
+    } else if report.failed.is_empty() && report.left.is_empty() {
+        Exit::Incomplete
+    } else {
+        Exit::Failed
+    }
+}
+
+fn failure(error: &BackupError) -> Failure {
+    let exit = match error {
+        BackupError::Incomplete(_) => Exit::Incomplete,
+        BackupError::PartlyRestored(report) => exit_of(report),
+        BackupError::NoShard(_)
+        | BackupError::Node(NodeError::Unreachable(_) | NodeError::Unavailable(_)) => Exit::Unreachable,
+        BackupError::Node(NodeError::Unauthorized(_)) => Exit::Auth,
+        BackupError::Request { .. } => Exit::Usage,
+        BackupError::Unusable { .. } => Exit::Config,
+        BackupError::Disk { error, .. } => Failure::from(io::Error::from(error.kind())).exit,
+        BackupError::Node(_) | BackupError::Damaged(_) | BackupError::Busy { .. } | _ => Exit::Failed,
+    };
+    Failure::new(exit, error)
+}
+
+impl From<BackupError> for Failure {
+    fn from(error: BackupError) -> Self {
+        failure(&error)
     }
 }

@@ -3,6 +3,7 @@
 
 mod adapter;
 mod adopt;
+mod backups;
 mod changes;
 mod checkpoint;
 mod conditions;

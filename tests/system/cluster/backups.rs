@@ -3,14 +3,15 @@
 use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
-use std::process::Output;
+use std::process::{Command, Output};
 
 use serde_json::Value;
 
 use crate::cluster::fleet::{Fleet, loopback};
-use crate::processes::Place;
-use support::binary::{content, errors, files, json, run, write};
+use crate::processes::{Place, setting};
+use support::binary::{content, errors, files, json, program, refused, ringway, run, write};
 use support::wait::PATIENCE;
+use support::without::Forbidden;
 
 /// Names that people and engines really use.
 const NAMES: [&str; 5] = ["000001.sst", "db/Ordner mit Umlaut ü/1", "a'b \"c\" $d.log", "empty", "large"];
@@ -125,4 +126,52 @@ fn o2_damage_in_a_backup_is_found_and_never_restored() {
     fs::remove_file(file).expect("removed");
     assert_eq!(create(&fleet, 1, &dir, &[])["files_copied"], 1);
     assert_eq!(on(&dir, "check", &[]).status.code(), Some(0));
+}
+
+/// A restore that was killed left half a file under its name, and the same command then failed for ever.
+#[test]
+fn o2_a_killed_restore_shows_no_half_file_and_holds_no_backup_on_a_share_without_locks() {
+    let place = Place::new();
+    let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
+    fleet.found();
+    for (name, bytes) in [("a", 10), ("b", 300_000)] {
+        write(&fleet.segments(1), name, &content(1, bytes));
+        fleet.register(1, name, PATIENCE).expect("registered");
+    }
+    let (dir, to) = (place.root.join("backups"), place.root.join("plain"));
+    create(&fleet, 1, &dir, &[]);
+    let mut limited = Command::new("sh");
+    limited.args(["-c", "ulimit -c 0; ulimit -f 100; exec \"$@\"", "sh"]).arg(program());
+    limited.args(["backup", "restore"]).arg(&dir).arg("--to").arg(&to);
+    Forbidden::always(libc::SYS_flock, libc::ENOLCK).of(&mut limited);
+    assert!(!limited.output().expect("it runs").status.success());
+    assert_eq!(files(&to.join("shard-0000")).into_keys().collect::<Vec<_>>(), ["a"]);
+    let has_claim = || files(&dir).keys().any(|name| name.starts_with("running-restore-"));
+    assert!(has_claim());
+    assert_eq!(create(&fleet, 1, &dir, &["--keep", "1"])["removed"].as_array().map(Vec::len), Some(1));
+    assert!(!has_claim());
+    let done = on(&dir, "restore", &["--to", to.to_str().expect("utf-8")]);
+    assert!(done.status.success(), "{}", errors(&done));
+    assert_eq!(files(&to).into_keys().collect::<Vec<_>>(), ["SHA256SUMS", "shard-0000/a", "shard-0000/b"]);
+}
+
+/// The message of a full disk had no path.
+#[test]
+fn o2_a_full_disk_is_named_by_its_path_and_costs_no_backup() {
+    let place = Place::new();
+    let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
+    fleet.found();
+    write(&fleet.segments(1), "a", b"a");
+    fleet.register(1, "a", PATIENCE).expect("registered");
+    let dir = place.root.join("backups");
+    let first = create(&fleet, 1, &dir, &[]);
+    let mut command = ringway();
+    command
+        .args(["backup", "create", "--keep", "1", "--endpoint", &setting(&fleet.root, 1, "admin")])
+        .arg(&dir);
+    command.arg("--secret-file").arg(fleet.root.join("secret"));
+    Forbidden::always(libc::SYS_fsync, libc::ENOSPC).of(&mut command);
+    refused(&command.output().expect("it runs"), 5, dir.to_str().expect("utf-8"));
+    let listed = json(&on(&dir, "list", &[]));
+    assert_eq!((&listed["backups"][0]["name"], &listed["backups"][1]), (&first["backup"], &Value::Null));
 }

@@ -306,6 +306,36 @@ fn slow_n2_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_rem
     assert!(!fleet.log(3).contains("ringway recover"), "{}", fleet.log(3));
 }
 
+/// A backup waited without a word for a shard without a majority, and backed up none of the others.
+#[test]
+fn o2_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
+    let place = Place::new();
+    let mut fleet = partial(&place.root, &loopback(3));
+    let placed = found(&mut fleet);
+    fill(&fleet, &placed);
+    let dir = place.root.join("backups");
+    let dir = dir.to_str().expect("utf-8");
+    let create = |fleet: &Fleet, more: &[&str]| {
+        let done = fleet.run(2, &[&["backup", "create", dir, "--keep", "1", "-o", "json"], more].concat());
+        (done.status.code(), json(&done))
+    };
+    let (_, complete) = create(&fleet, &[]);
+    fleet.kill(3);
+    let stuck: Vec<u64> =
+        placed.iter().filter(|(_, nodes)| nodes.contains(&3)).map(|(shard, _)| *shard).collect();
+    let (code, report) = create(&fleet, &[]);
+    let missing =
+        report["missing"].as_array().expect("a list").iter().filter_map(|gap| gap["shard"].as_u64());
+    assert_eq!((code, &missing.collect::<Vec<_>>()), (Some(9), &stuck), "{report}");
+    assert_eq!(report["files"], placed.len() - stuck.len());
+    let to = place.root.join("restored");
+    let restored = run(&["backup", "restore", dir, "--to", to.to_str().expect("utf-8")]);
+    assert_eq!(restored.status.code(), Some(9), "{}", errors(&restored));
+    let (code, report) = create(&fleet, &["--allow-stale"]);
+    assert_eq!((code, &report["stale"], &report["files"]), (Some(0), &stuck.into(), &placed.len().into()));
+    assert_eq!(report["spared"][0]["backup"], complete["backup"]);
+}
+
 /// A backup of one shard with `--keep 1` removed the only backups of all other shards.
 #[test]
 fn o2_a_backup_of_some_shards_replaces_no_backup_of_the_others() {

@@ -1,0 +1,135 @@
+//! Reads a node for a backup through its admin endpoint. The node passes requests on for shards that others hold.
+
+use ringway::engine::{
+    BackupSource, HeldShard, NodeError, PlacementReport, SourceCluster, SourceFile, SourceVersion,
+};
+use ringway::ids::{LogIndex, ShardId};
+
+use crate::cli::args::Steered;
+use crate::cli::ask::{Endpoint, Trouble, steered, token};
+use crate::cli::exit::Failure;
+use crate::cli::fetch::repeated;
+use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, ViewBody, ViewPage, ViewRow};
+
+/// Time in which a node of an older version has to catch up with its leader.
+const SYNC_MILLIS: u64 = 5000;
+
+/// Node to copy from.
+pub(super) struct Source {
+    endpoint: Endpoint,
+    token: String,
+}
+
+/// View that the node holds.
+struct HeldView<'a> {
+    source: &'a Source,
+    shard: u32,
+    view: String,
+    /// Last path of the view. The page after it is empty.
+    last: Option<String>,
+}
+
+impl Source {
+    pub(super) fn new(node: &Steered) -> Result<Self, Failure> {
+        Ok(Self { endpoint: steered(node)?, token: token(&node.secret_file)? })
+    }
+
+    fn page(&self, body: &ViewBody) -> Result<ViewPage, Trouble> {
+        repeated(|| self.endpoint.post("/v1/view", &self.token, body))
+    }
+
+    /// Opens a view, and returns its first page.
+    fn open(&self, shard: u32, stale: bool) -> Result<ViewPage, NodeError> {
+        let body = ViewBody { shard, view: None, after: None, stale };
+        let mut page = self.page(&body)?;
+        if page.growing.is_some() {
+            return Ok(page);
+        }
+        // A node of an older version gives a stale view without a word.
+        if !stale {
+            let sync = SyncBody { shard, to: None, timeout_millis: SYNC_MILLIS };
+            let unconfirmed = |why: &dyn std::fmt::Display| {
+                NodeError::Unavailable(format!(
+                    "a node of an older version does not confirm that it is up to date: {why}"
+                ))
+            };
+            let synced = self.endpoint.post::<SyncReport>("/v1/sync", &self.token, &sync);
+            let due = synced.map_err(|trouble| unconfirmed(&NodeError::from(trouble)))?.due;
+            if page.index < due {
+                page = self.page(&body)?;
+            }
+            if page.index < due {
+                return Err(unconfirmed(&"its view lacks changes"));
+            }
+        }
+        let tails = self.endpoint.get::<StatusReport>("/v1/status")?.growing.tails;
+        page.growing =
+            Some(tails.into_iter().filter(|tail| tail.shard == shard).map(|tail| tail.path).collect());
+        Ok(page)
+    }
+}
+
+impl BackupSource for Source {
+    fn describe(&self) -> Result<SourceCluster, NodeError> {
+        let StatusReport { status, founding, .. } = self.endpoint.get("/v1/status")?;
+        let placed = match self.endpoint.get::<PlacementReport>("/v1/placement") {
+            // A node of an older version holds every shard.
+            Err(trouble) if trouble.is_unknown() => Vec::new(),
+            placed => placed?.shards,
+        };
+        let shards = match placed.is_empty() {
+            true => status.shards.iter().map(|shard| ShardId(shard.shard)).collect(),
+            false => placed.iter().map(|shard| ShardId(shard.shard)).collect(),
+        };
+        Ok(SourceCluster::new(status, founding, shards))
+    }
+
+    fn hold(
+        &self,
+        shard: ShardId,
+        stale: bool,
+    ) -> Result<(SourceVersion, Box<dyn HeldShard + '_>), NodeError> {
+        let ViewPage { view, index, mut segments, mut next, growing } = self.open(shard.0, stale)?;
+        while next.is_some() {
+            let page =
+                self.page(&ViewBody { shard: shard.0, view: Some(view.clone()), after: next, stale })?;
+            segments.extend(page.segments);
+            next = page.next;
+        }
+        let last = segments.last().map(|row| row.path.clone());
+        let mut version = SourceVersion::default();
+        (version.index, version.growing) = (LogIndex(index), growing.unwrap_or_default());
+        version.files = segments.into_iter().map(file_of).collect::<Result<_, _>>()?;
+        Ok((version, Box::new(HeldView { source: self, shard: shard.0, view, last })))
+    }
+}
+
+fn file_of(row: ViewRow) -> Result<SourceFile, NodeError> {
+    let (Ok(id), Ok(root)) = (row.segment.parse(), row.root.parse()) else {
+        return Err(NodeError::Refused(format!(
+            "the node lists {:?} without a valid id and digest",
+            row.path
+        )));
+    };
+    let mut file = SourceFile::new(id, row.path, row.bytes, root);
+    (file.tier, file.labels, file.absent) = (row.tier, row.labels, row.absent);
+    Ok(file)
+}
+
+impl HeldShard for HeldView<'_> {
+    fn chunk(&self, file: &SourceFile, chunk: u32) -> Result<Vec<u8>, NodeError> {
+        let Source { endpoint, token } = self.source;
+        let body = ContentBody {
+            shard: self.shard,
+            segment: file.id.to_string(),
+            chunk,
+            view: Some(self.view.clone()),
+        };
+        Ok(repeated(|| endpoint.post_for_bytes("/v1/content", token, &body))?)
+    }
+
+    fn keep_alive(&self) -> Result<(), NodeError> {
+        let (view, after) = (Some(self.view.clone()), self.last.clone());
+        Ok(self.source.page(&ViewBody { shard: self.shard, view, after, stale: false }).map(drop)?)
+    }
+}

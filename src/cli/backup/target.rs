@@ -1,0 +1,73 @@
+//! Registers restored files at a node on this host, through its admin endpoint.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use ringway::config::NodeConfig;
+use ringway::engine::{NewSegment, NodeError, PlacementReport, RestoreTarget};
+use ringway::ids::ShardId;
+
+use crate::cli::ask::{Endpoint, PAGE};
+use crate::cli::exit::{Exit, Failure};
+use crate::cli::fetch::repeated;
+use crate::cli::secret;
+use crate::daemon::{self, ChangeBody, FileFacts, Loaded};
+
+/// Time limit of one registration. The answer has to come before the client gives the request up.
+const WITHIN_MILLIS: u64 = 15_000;
+
+/// Node to restore.
+pub(super) struct Target {
+    loaded: Loaded,
+    endpoint: Endpoint,
+    token: String,
+}
+
+impl Target {
+    pub(super) fn new(config: &Path) -> Result<Self, Failure> {
+        let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+        let (_, token) = secret::read_with_token(&loaded.secret_file)?;
+        Ok(Self { endpoint: Endpoint::of_node(&loaded)?.with_token(&token), loaded, token })
+    }
+}
+
+impl RestoreTarget for Target {
+    fn node_config(&self) -> &NodeConfig {
+        &self.loaded.node
+    }
+
+    fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
+        Ok(repeated(|| self.endpoint.get("/v1/placement"))?)
+    }
+
+    fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {
+        let (mut all, mut after) = (BTreeMap::new(), None);
+        loop {
+            let page = repeated(|| self.endpoint.segments(shard.0, after.as_deref(), PAGE))?;
+            all.extend(page.segments.into_iter().map(|row| (row.segment.path, row.segment.root)));
+            after = page.next;
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
+        let facts = |file: &NewSegment| FileFacts {
+            sha256: file.flat.map(|digest| digest.to_string()),
+            tier: file.tier,
+            labels: file.labels.clone(),
+        };
+        let body = ChangeBody {
+            shard: shard.0,
+            kind: "register".to_owned(),
+            facts: files.iter().map(facts).collect(),
+            paths: files.into_iter().map(|file| file.path).collect(),
+            reason: String::new(),
+            durability: "committed".to_owned(),
+            timeout_millis: WITHIN_MILLIS,
+            strict: false,
+        };
+        Ok(repeated(|| self.endpoint.change(&self.token, &body)).map(drop)?)
+    }
+}

@@ -1,0 +1,35 @@
+//! Backups as plain files, and their restoration (decision D35). The command line and embedders share this code.
+//!
+//! - [`directory`] reads a directory of backups, and [`document`] is the list of one backup.
+//! - [`create`] holds a version of each shard at a [`source`], and stores the content through a [`writer`].
+//! - [`rules`] decides which backups go, and is pure. [`prune`] removes them.
+//! - [`restore`] fills a plain directory, or the shards of a [`target`].
+//! - [`claims`] replaces file locks where a file system has none.
+//!
+//! All calls block, and use ordinary system calls: a directory of backups is often on a network file system.
+
+mod claims;
+mod create;
+mod directory;
+mod document;
+mod error;
+mod prune;
+mod report;
+mod restore;
+mod rules;
+#[cfg(test)]
+mod rules_tests;
+mod source;
+mod target;
+mod writer;
+
+pub use create::BackupOptions;
+pub use directory::Backups;
+pub use error::{BackupError, NodeError};
+pub use report::{
+    BackupCheck, BackupGap, BackupList, BackupNote, BackupReport, BackupSummary, GapKind, GrowingFile,
+    RestoreReport, ShardLeft,
+};
+pub use restore::RestoreOptions;
+pub use source::{BackupSource, HeldShard, SourceCluster, SourceFile, SourceVersion};
+pub use target::RestoreTarget;

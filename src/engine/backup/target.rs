@@ -1,0 +1,78 @@
+//! Node that a restore fills: an engine in this process, or another process on this host.
+
+use std::collections::BTreeMap;
+
+use crate::config::NodeConfig;
+use crate::engine::handle::Engine;
+use crate::engine::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
+use crate::engine::types::lookup::SegmentFilter;
+use crate::engine::types::placement::PlacementReport;
+use crate::ids::{Nanos, ShardId};
+
+use super::error::NodeError;
+use super::source::{unavailable, unreachable};
+
+/// Time-out of one registration.
+const REGISTER_TIME: Nanos = Nanos::from_secs(60);
+
+/// Running node whose shards' directories this process can write. [`Engine`] is one; the command line has another one
+/// for the admin endpoint.
+pub trait RestoreTarget {
+    /// Returns the configuration of the node.
+    fn node_config(&self) -> &NodeConfig;
+
+    /// Returns the placement of the shards.
+    ///
+    /// # Errors
+    /// The node does not answer.
+    fn placed_shards(&self) -> Result<PlacementReport, NodeError>;
+
+    /// Returns the paths of a shard, each with the root of its digest tree in hexadecimal.
+    ///
+    /// # Errors
+    /// The node cannot read the shard.
+    fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError>;
+
+    /// Registers files of a shard's directory: all of them, or none.
+    ///
+    /// # Errors
+    /// The node refuses the files, or cannot commit them now. A message about one file names that file.
+    fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError>;
+}
+
+impl RestoreTarget for Engine {
+    fn node_config(&self) -> &NodeConfig {
+        self.config()
+    }
+
+    fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
+        self.placement().wait().map_err(unreachable)
+    }
+
+    fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {
+        let shard = self.shard(shard).map_err(unavailable)?;
+        let (mut all, mut after) = (BTreeMap::new(), None);
+        loop {
+            let page = shard.find(SegmentFilter::All, after).wait().map_err(unavailable)?;
+            all.extend(page.segments.into_iter().map(|found| (found.path, found.root.to_string())));
+            after = page.next;
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
+        let shard = self.shard(shard).map_err(unavailable)?;
+        let options = ChangeOptions::default().within(REGISTER_TIME);
+        match shard.apply(files.iter().cloned().map(Change::Register), options).wait() {
+            Ok(_) => Ok(()),
+            Err(ChangeError::Refused { ordinal: Some(at), why }) => {
+                let path = files.get(at as usize).map_or("", |file| &file.path);
+                Err(NodeError::Refused(format!("{path}: {why}")))
+            }
+            Err(error) if error.is_retryable() || error == ChangeError::Stopped => Err(unavailable(error)),
+            Err(error) => Err(NodeError::Refused(error.to_string())),
+        }
+    }
+}
