@@ -351,8 +351,10 @@ fn number_and_name(document: &mut Document, backups: &Backups, catalog: Catalog)
     let numbers = catalog.backups.iter().filter_map(|backup| backup.document.number);
     let number = numbers.fold(backups.mark().last, u64::max).saturating_add(1);
     let time = name_of(UtcDateTime::now());
-    let mut names =
-        std::iter::once(time.clone()).chain((number..=u64::MAX).map(|more| format!("{time}-{more}")));
+    // A name of this second may have been removed already, and must not mean another backup now.
+    let is_second_used = catalog.backups.iter().any(|backup| backup.name.starts_with(&time));
+    let numbered = (number..=u64::MAX).map(|more| format!("{time}-{more}"));
+    let mut names = (!is_second_used).then(|| time.clone()).into_iter().chain(numbered);
     let is_free = |name: &String| backups.document_path(name).symlink_metadata().is_err();
     let name = names.find(is_free).unwrap_or_else(|| format!("{time}-0"));
     let unnumbered = catalog.backups.into_iter().filter(|backup| backup.document.number.is_none());

@@ -5,7 +5,7 @@ use std::process::Output;
 
 use crate::processes::{Place, admin, ask, is_ready, node, segments_of, setting, start, up};
 use support::binary::{content, copy_tree, errors, files, json, run, write};
-use support::wait::until;
+use support::wait::{until, until_some};
 
 fn config(root: &Path, node: u64) -> String {
     root.join(format!("node-{node}/node.toml")).to_str().expect("utf-8").to_owned()
@@ -190,6 +190,8 @@ fn a_cluster_goes_on_from_the_copied_root_of_a_node_without_a_vote() {
     let secret = root.join("secret");
     let steer = ["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")];
     ask(&[&["members", "role", "--node", "3", "--role", "non-voter"], &steer[..]].concat());
+    let founding = || ask(&["status", "--endpoint", &admin(root, 3)])["founding"].as_str().map(str::to_owned);
+    let before = until_some("node 3 knows the founding", founding);
     for node in &mut three {
         node.signal(15);
         node.wait();
@@ -203,4 +205,5 @@ fn a_cluster_goes_on_from_the_copied_root_of_a_node_without_a_vote() {
     until("node 3 is ready", || is_ready(root, 3));
     register(root, 3, "new");
     assert_eq!(manifest(root, 3), ["new", "old"]);
+    assert_eq!(founding(), Some(before), "backups of the recovered cluster replace the earlier ones");
 }

@@ -27,6 +27,7 @@ fn o2_a_stale_version_is_refused_unless_allowed_and_then_replaces_no_backup() {
         .register(NewSegment::at("one"), patient(Durability::Landed(3)))
         .wait()
         .expect("registered");
+    until("node 3 has a version for its next start", || nodes.root(3).join("shard-0000/readable").exists());
     nodes.stop(3);
     register(&nodes.shard(1), "two", b"two");
     let complete =
