@@ -55,17 +55,20 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
         Ok(answer) => return Ok(answer),
         Err(refused) => refused,
     };
-    let Some(nodes) = shard_of(target, &body).and_then(|shard| placement::elsewhere(engine, shard)) else {
-        return Err(refused);
-    };
+    let Some(shard) = shard_of(target, &body) else { return Err(refused) };
+    let Some(mut nodes) = placement::elsewhere(engine, shard) else { return Err(refused) };
     let request = PassedOn { target: target.to_owned(), body };
     let request = serde_json::to_vec(&request).map_err(|error| (400, error.to_string()))?;
     // The reason of a node that answers says more than the silence of another one.
     let (mut refusal, mut silence) = (None, placement::names(&nodes));
+    views.prefer_answering(shard, &mut nodes);
     for node in nodes {
         match engine.read_at(NodeId(node), request.clone(), PASS_TIME).wait() {
             Ok(bytes) => match answer_of(target, bytes) {
-                Ok(answer) => return Ok(answer),
+                Ok(answer) => {
+                    views.note_answer(shard, node);
+                    return Ok(answer);
+                }
                 Err(refused) => refusal = Some(refused),
             },
             Err(error) => {

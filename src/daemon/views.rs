@@ -70,21 +70,36 @@ struct Held {
 
 /// Views that clients hold.
 #[derive(Clone, Default)]
-pub(super) struct Views(Arc<Mutex<BTreeMap<String, Held>>>);
+pub(super) struct Views {
+    held: Arc<Mutex<BTreeMap<String, Held>>>,
+    /// Node that has last answered for each shard that is elsewhere. The client's view is there.
+    answered_by: Arc<Mutex<BTreeMap<ShardId, u64>>>,
+}
 
 impl Views {
     /// Returns a view that a client holds, and prolongs its life.
     pub(super) fn get(&self, name: &str) -> Result<View, Refusal> {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         let held =
             all.get_mut(name).ok_or_else(|| (404, "the view has ended; open another one".to_owned()))?;
         held.until = Instant::now() + LIFE;
         Ok(held.view.clone())
     }
 
+    /// Notes the node that has answered for a shard.
+    pub(super) fn note_answer(&self, shard: ShardId, node: u64) {
+        self.answered_by.lock().unwrap_or_else(PoisonError::into_inner).insert(shard, node);
+    }
+
+    /// Puts the node first that has last answered for a shard. A silent node would delay each request by seconds.
+    pub(super) fn prefer_answering(&self, shard: ShardId, nodes: &mut [u64]) {
+        let last = self.answered_by.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).copied();
+        nodes.sort_by_key(|node| Some(*node) != last);
+    }
+
     fn hold(&self, view: View, shards: u32) -> Result<String, Refusal> {
         let name = new_cluster_id().to_string();
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         let most = VIEWS_MAX + 2 * shards as usize;
         if all.len() >= most {
             return Err((503, format!("clients hold {most} views already")));
@@ -103,7 +118,7 @@ impl Views {
 
     /// Ends the unused views. Returns whether there are others.
     fn end_unused(&self) -> bool {
-        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
         let now = Instant::now();
         all.retain(|_, held| held.until > now);
         !all.is_empty()

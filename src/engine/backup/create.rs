@@ -158,9 +158,11 @@ fn create(
         let gaps = in_parallel(shards.len(), HOLDERS, |_, at| {
             match hold(source, shards[at], options.allows_stale) {
                 Ok(one) => Ok(slots[at].set(one).ok().and(None)),
-                Err(error) => {
-                    Ok(Some(BackupGap::new(shards[at].0, None, GapKind::Unavailable, error.limited()?)))
-                }
+                Err(error @ NodeError::Unauthorized(_)) => Err(error.into()),
+                // Silence may be that of this shard's holders alone.
+                Err(
+                    error @ (NodeError::Unreachable(_) | NodeError::Unavailable(_) | NodeError::Refused(_)),
+                ) => Ok(Some(BackupGap::new(shards[at].0, None, GapKind::Unavailable, error))),
             }
         })?;
         document.missing = gaps.into_iter().flatten().collect();
