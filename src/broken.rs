@@ -79,6 +79,10 @@ pub enum Broken {
     VoterDismissed,
     /// A leader changes the voters although a majority of the future voters does not answer.
     ChangeUnanswered,
+    /// A node is removed, or deletes a shard, without asking what the other holders have.
+    CopiesUnasked,
+    /// A holder claims every file that has ever landed on it, also a damaged one.
+    LandingsCounted,
     /// A leader keeps asking its log for purged entries, and sends the member neither the entries nor a snapshot.
     PurgedAwaited,
     /// The level of the cluster is raised although no member has promised to support it.

@@ -397,6 +397,9 @@ pub(crate) struct MemberChange {
 pub(crate) struct MemberRemoval {
     #[command(flatten)]
     pub(crate) change: MemberChange,
+    /// Do not wait for files that too few other nodes have, and list them.
+    #[arg(long)]
+    pub(crate) accept_loss: bool,
     /// Fail if the node is not a member.
     #[arg(long)]
     pub(crate) strict: bool,

@@ -34,6 +34,9 @@ pub(crate) struct Drain {
     /// Let the node take new work again.
     #[arg(long)]
     pub(crate) undo: bool,
+    /// Do not wait for files that too few other nodes have, and list them.
+    #[arg(long)]
+    pub(crate) accept_loss: bool,
     /// Seconds to wait until the node leads nothing.
     #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=3600))]
     pub(crate) within: u32,

@@ -59,6 +59,9 @@ pub(crate) enum ClusterCommand {
 pub(crate) struct Removal {
     #[command(flatten)]
     pub(crate) asked: Steered,
+    /// Do not wait for files that too few other nodes have, and list them.
+    #[arg(long)]
+    pub(crate) accept_loss: bool,
     /// Do not ask.
     #[arg(short, long)]
     pub(crate) yes: bool,

@@ -71,6 +71,11 @@ impl Trouble {
         self.status == Some(423)
     }
 
+    /// Whether the removal of a dead node waits for a leader or a growing file, and has to be repeated.
+    pub(super) fn is_hindered(&self) -> bool {
+        self.status == Some(424)
+    }
+
     /// Whether a repetition of the request may succeed.
     pub(super) fn is_passing(&self) -> bool {
         matches!(self.status, None | Some(503))

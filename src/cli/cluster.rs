@@ -5,15 +5,15 @@ use std::thread;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use clap::ValueEnum;
-use ringway::engine::{ClusterMember, ClusterReport, JoinToken, LeaseStatus};
+use ringway::engine::{ClusterMember, ClusterReport, CopyReport, JoinToken, LeaseStatus};
 use serde::Serialize;
 
 use super::args::{self, Output, Steered};
 use super::args_cluster::{Cluster, ClusterCommand, Compact, HandOver, Lease, Plan, Removal, Token};
 use super::ask::{Done, reading, steered, steered_within, token};
 use super::confirm::confirm;
+use super::copies::{remove_member, write_losses};
 use super::exit::{Exit, Failure};
-use super::members::remove_member;
 use super::output::{bytes, count, print};
 use super::problems::write_problems;
 use super::{placement, secret};
@@ -42,18 +42,18 @@ pub(crate) fn run(asked: Cluster, output: Output) -> Result<(), Failure> {
         Some(ClusterCommand::Replicas(asked)) => placement::replicas(&asked, output),
         Some(ClusterCommand::Shards(asked)) => placement::shards(&asked, output),
         Some(ClusterCommand::Token(asked)) => new_token(&asked, output),
-        Some(ClusterCommand::Leave(Removal { asked, yes })) => {
+        Some(ClusterCommand::Leave(Removal { asked, accept_loss, yes })) => {
             let own = steered(&asked)?.status()?.node;
             confirm(&format!("Remove node {own} from the cluster?"), yes)?;
-            remove(&asked, &[own], output)
+            remove(&asked, &[own], accept_loss, output)
         }
-        Some(ClusterCommand::RemoveDead(Removal { asked, yes })) => {
+        Some(ClusterCommand::RemoveDead(Removal { asked, accept_loss, yes })) => {
             let report: ClusterReport = steered(&asked)?.get("/v1/cluster")?;
             let dead: Vec<u64> = report.in_state("dead").map(|member| member.node).collect();
             if !dead.is_empty() {
                 confirm(&format!("Remove the dead nodes {dead:?} from the cluster?"), yes)?;
             }
-            remove(&asked, &dead, output)
+            remove(&asked, &dead, accept_loss, output)
         }
     }
 }
@@ -183,18 +183,33 @@ fn hand_over(asked: &HandOver, output: Output) -> Result<(), Failure> {
 #[derive(Serialize)]
 struct Removed {
     removed: Vec<u64>,
+    copies: Vec<CopyReport>,
 }
 
-fn remove(asked: &Steered, nodes: &[u64], output: Output) -> Result<(), Failure> {
-    let within = Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME;
-    let (endpoint, token) = (steered_within(asked, within)?, token(&asked.secret_file)?);
+fn remove(asked: &Steered, nodes: &[u64], accept_loss: bool, output: Output) -> Result<(), Failure> {
+    let (mut done, mut failure) = (Removed { removed: Vec::new(), copies: Vec::new() }, None);
     for node in nodes {
-        remove_member(&endpoint, &token, *node)?;
+        match remove_member(asked, *node, accept_loss) {
+            Ok(report) => {
+                done.removed.push(*node);
+                done.copies.extend(report);
+            }
+            Err(error) if done.removed.is_empty() => return Err(error),
+            // The files that were lost with the nodes before this one are still named.
+            Err(error) => {
+                failure = Some(error);
+                break;
+            }
+        }
     }
-    print(output, &Removed { removed: nodes.to_vec() }, |out| match nodes {
-        [] => writeln!(out, "no member is dead"),
-        nodes => nodes.iter().try_for_each(|node| writeln!(out, "node {node} was removed from the cluster")),
-    })
+    print(output, &done, |out| {
+        if nodes.is_empty() {
+            return writeln!(out, "no member is dead");
+        }
+        done.removed.iter().try_for_each(|node| writeln!(out, "node {node} was removed from the cluster"))?;
+        done.copies.iter().try_for_each(|report| write_losses(out, report))
+    })?;
+    failure.map_or(Ok(()), Err)
 }
 
 #[derive(Serialize)]

@@ -1,13 +1,15 @@
-//! `ringway drain`: prepares a node for maintenance. Other nodes get its leases and the groups that it leads.
+//! `ringway drain`: prepares a node for maintenance. Other nodes get its leases and the groups that it leads, and
+//! each of its files has a good copy elsewhere.
 
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{ClusterReport, NodeStatus};
+use ringway::engine::{ClusterReport, CopyReport, NodeStatus};
 use serde::Serialize;
 
 use super::args::{Drain, Output};
 use super::ask::{Done, Endpoint, Trouble, steered, token};
+use super::copies::{wait_for_copies, write_losses};
 use super::exit::{Exit, Failure};
 use super::output::{count, print};
 use crate::daemon::{DutyBody, TransferBody};
@@ -23,6 +25,7 @@ struct Drained {
     drained: bool,
     /// Groups that other nodes lead now.
     transferred: usize,
+    copies: Vec<CopyReport>,
 }
 
 pub(crate) fn run(asked: &Drain, output: Output) -> Result<(), Failure> {
@@ -30,7 +33,8 @@ pub(crate) fn run(asked: &Drain, output: Output) -> Result<(), Failure> {
     let node = endpoint.status()?.node;
     plan(&endpoint, &token, node, !asked.undo)?;
     let transferred = if asked.undo { 0 } else { hand_over(&endpoint, &token, asked.within)? };
-    let drained = Drained { node, drained: !asked.undo, transferred };
+    let copies = if asked.undo { None } else { wait_for_copies(&asked.node, asked.accept_loss)? };
+    let drained = Drained { node, drained: !asked.undo, transferred, copies: Vec::from_iter(copies) };
     print(output, &drained, |out| match asked.undo {
         true => writeln!(out, "node {node} takes new work again"),
         false => {
@@ -38,7 +42,8 @@ pub(crate) fn run(asked: &Drain, output: Output) -> Result<(), Failure> {
             writeln!(
                 out,
                 "node {node} leads nothing ({groups} handed over) and can be stopped; afterwards, run this with --undo"
-            )
+            )?;
+            drained.copies.iter().try_for_each(|report| write_losses(out, report))
         }
     })
 }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{ClusterLevel, HeardStatus, MemberStatus, NodeStatus, PlacementReport};
+use ringway::engine::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeStatus, PlacementReport};
 use serde::Serialize;
 
 use super::args::{
@@ -12,6 +12,7 @@ use super::args::{
 };
 use super::ask::{Done, Endpoint, reading, steered, token};
 use super::confirm::confirm;
+use super::copies::{remove_member, write_losses};
 use super::exit::{Exit, Failure};
 use super::output::print;
 use crate::daemon::{self, LevelBody, LevelReport, MemberBody, MembersReport};
@@ -73,10 +74,11 @@ fn wished(role: MemberRole) -> Wished {
 #[derive(Serialize)]
 struct Removed {
     removed: bool,
+    copies: Vec<CopyReport>,
 }
 
 fn remove(asked: &MemberRemoval, output: Output) -> Result<(), Failure> {
-    let MemberRemoval { change, strict, yes } = asked;
+    let MemberRemoval { change, accept_loss, strict, yes } = asked;
     let node = change.node;
     confirm(&format!("Remove node {node} from the cluster?"), *yes)?;
     let before: MembersReport = steered(&change.asked)?.get("/v1/members")?;
@@ -85,10 +87,18 @@ fn remove(asked: &MemberRemoval, output: Output) -> Result<(), Failure> {
         return Err(Failure::failed(format!("node {node} is not a member")));
     }
     // The answering node may not know the member yet, so the removal is requested in any case.
-    perform(change, &MemberBody::Remove { node, timeout_millis: COMMIT_MILLIS }, Wished::Gone)?;
-    print(output, &Removed { removed }, |out| match removed {
-        true => told_change(out, change, Wished::Gone),
-        false => writeln!(out, "node {node} was not a member"),
+    let copies = Vec::from_iter(remove_member(&change.asked, node, *accept_loss)?);
+    if let Err(failure) = wait_for_groups(change, Wished::Gone) {
+        copies.iter().try_for_each(|report| write_losses(&mut io::stderr(), report))?;
+        return Err(failure);
+    }
+    let done = Removed { removed, copies };
+    print(output, &done, |out| {
+        match removed {
+            true => told_change(out, change, Wished::Gone)?,
+            false => writeln!(out, "node {node} was not a member")?,
+        }
+        done.copies.iter().try_for_each(|report| write_losses(out, report))
     })
 }
 
@@ -99,17 +109,14 @@ fn perform_and_tell(
     wished: Wished,
     output: Output,
 ) -> Result<(), Failure> {
-    let done = perform(change, body, wished)?;
+    let done: Done = steered(&change.asked)?.post("/v1/members", &token(&change.asked.secret_file)?, body)?;
+    wait_for_groups(change, wished)?;
     print(output, &done, |out| told_change(out, change, wished))
 }
 
-/// Commits a change, and waits until all groups have applied it.
-fn perform(change: &MemberChange, body: &MemberBody, wished: Wished) -> Result<Done, Failure> {
-    let (endpoint, token) = (steered(&change.asked)?, token(&change.asked.secret_file)?);
-    let done: Done = match body {
-        MemberBody::Remove { node, .. } => remove_member(&endpoint, &token, *node)?,
-        MemberBody::Add { .. } | MemberBody::Role { .. } => endpoint.post("/v1/members", &token, body)?,
-    };
+/// Waits until all groups have applied a committed change.
+fn wait_for_groups(change: &MemberChange, wished: Wished) -> Result<(), Failure> {
+    let endpoint = steered(&change.asked)?;
     let until = Instant::now() + Duration::from_secs(change.within);
     while let Some(left) = left_to_do(&endpoint, change.node, wished).filter(|_| change.within > 0) {
         if Instant::now() >= until {
@@ -119,18 +126,7 @@ fn perform(change: &MemberChange, body: &MemberBody, wished: Wished) -> Result<D
         }
         thread::sleep(LOOK);
     }
-    Ok(done)
-}
-
-/// Removes a node. Waits while other nodes fetch the shards that it holds.
-pub(super) fn remove_member(endpoint: &Endpoint, token: &str, node: u64) -> Result<Done, Failure> {
-    let body = MemberBody::Remove { node, timeout_millis: COMMIT_MILLIS };
-    loop {
-        match endpoint.post("/v1/members", token, &body) {
-            Err(trouble) if trouble.is_locked() => eprintln!("{}", Failure::from(trouble).message),
-            done => return Ok(done?),
-        }
-    }
+    Ok(())
 }
 
 fn told_change(out: &mut dyn Write, change: &MemberChange, wished: Wished) -> io::Result<()> {

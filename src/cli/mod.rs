@@ -32,6 +32,7 @@ mod change;
 mod client;
 mod cluster;
 mod confirm;
+mod copies;
 mod copy;
 mod deletions;
 mod digest;

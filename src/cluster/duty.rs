@@ -109,10 +109,27 @@ impl Duty {
 }
 
 impl NodePlan {
-    /// Returns whether the node gives its shards up, because it is to be removed: it is drained, and never takes a
-    /// lease again. A node that is only drained returns soon, and keeps its shards.
+    /// Returns the plan of a node that is about to be removed: it is drained, and may not vote in the cluster group.
+    #[must_use]
+    pub fn departing(self) -> Self {
+        Self { is_drained: true, may_vote: false, ..self }
+    }
+
+    /// Returns the plan with the node drained or not. The end of the drain also cancels a removal.
+    #[must_use]
+    pub fn drained(self, is_drained: bool) -> Self {
+        Self { is_drained, may_vote: !(is_drained && self.is_departing()), ..self }
+    }
+
+    /// Returns whether the node is about to be removed.
+    pub(super) fn is_departing(&self) -> bool {
+        self.is_drained && !self.may_vote
+    }
+
+    /// Returns whether the node gives its shards up, because it is to be removed. Older builds mark that by
+    /// priority 0. A node that is only drained returns soon, and keeps its shards.
     pub(super) fn is_vacated(&self) -> bool {
-        self.is_drained && self.priority == 0
+        self.is_departing() || (self.is_drained && self.priority == 0)
     }
 
     /// Returns the rule that the plan breaks, if any.

@@ -6,7 +6,7 @@
 //! of the shards, `placement` chooses the nodes, and `moves` plans the way there. `duty`, `lease` and `duties` say what
 //! each storage engine does, `health` judges the members, and
 //! `failover` chooses the holders of leases. `generation` describes recoveries after the loss of a majority. `level`
-//! says which formats the members may use.
+//! says which formats the members may use. `last_copy` says which files need a copy that is to go.
 
 mod command;
 mod directory;
@@ -18,6 +18,7 @@ mod failover;
 mod founding;
 mod generation;
 mod health;
+mod last_copy;
 mod lease;
 mod level;
 mod moves;
@@ -40,6 +41,7 @@ pub use failover::{Candidate, LeaseSigns, Step, choose, due};
 pub use founding::CommandV9;
 pub use generation::{Generation, Lineage, LogEnd, Relation, Standing};
 pub use health::{Health, HealthChange, HealthMonitor, HealthRules, MemberHealth};
+pub use last_copy::{Evidence, Fate, Has, Holding, HoldingBuilder, Witness};
 pub use lease::{Holder, Lease, LeaseKind, LeaseMode, LeaseRule};
 pub use level::{CommandV2, Level};
 pub use moves::{MovePlan, Wait};

@@ -147,6 +147,22 @@ impl ClusterState {
         Some(voters).filter(|voters| !voters.is_empty())
     }
 
+    /// Returns the nodes that are about to be removed.
+    pub fn departing(&self) -> impl Iterator<Item = NodeId> {
+        self.nodes().map(|node| node.record.id).filter(|node| self.duties().plan(*node).0.is_departing())
+    }
+
+    /// Returns the number of shards that have to move away from a node before it is removed.
+    #[must_use]
+    pub fn copies_to_move(&self, node: NodeId) -> usize {
+        if self.placements().rules().0.copies == 0 {
+            return 0;
+        }
+        let counts =
+            |replica: &Replica| matches!(replica.state, ReplicaState::Copying | ReplicaState::Present);
+        self.placements().shards().values().filter(|replicas| replicas.get(&node).is_some_and(counts)).count()
+    }
+
     /// Returns the nodes that may vote in a shard's group.
     fn holders(&self) -> impl Iterator<Item = NodeId> {
         self.nodes().filter(|node| node.record.role != Role::NonVoter).map(|node| node.record.id)
@@ -243,7 +259,9 @@ impl fmt::Display for Wait {
             Self::NoNode => f.write_str("there are fewer nodes for copies than the rules demand"),
             Self::Away(node) => write!(f, "node {node} does not answer"),
             Self::Copying(node) => write!(f, "node {node} fetches its copy"),
-            Self::Leaving(node) => write!(f, "node {node} leaves the shard's group"),
+            Self::Leaving(node) => {
+                write!(f, "node {node} leaves the shard's group once the others have its files")
+            }
             Self::Deleting(node) => write!(f, "node {node} has to delete its old copy"),
         }
     }

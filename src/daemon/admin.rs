@@ -10,14 +10,15 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
-    self, AccessStatus, ClusterLevel, Engine, HeardStatus, LevelError, MemberError, MemberStatus, NodeStatus,
-    Problem, ShardHealth, ShardTails, SyncError, Synced, block_on,
+    self, AccessStatus, ClusterLevel, Engine, HeardStatus, LevelError, MemberStatus, NodeStatus, Problem,
+    RemovalOptions, ShardHealth, ShardTails, SyncError, Synced, block_on,
 };
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::admin_access::AdminAccess;
 use super::change;
+use super::copies;
 use super::duties;
 use super::elsewhere;
 use super::health;
@@ -123,7 +124,16 @@ pub(crate) enum MemberBody {
     /// Changes the role of a member.
     Role { node: u64, role: MemberRole, timeout_millis: u64 },
     /// Removes a node.
-    Remove { node: u64, timeout_millis: u64 },
+    Remove {
+        node: u64,
+        timeout_millis: u64,
+        #[serde(default)]
+        accept_loss: bool,
+        #[serde(default)]
+        expect_answer: bool,
+        #[serde(default)]
+        wait_millis: Option<u64>,
+    },
 }
 
 /// Requested role of a member.
@@ -233,6 +243,7 @@ fn methods(path: &str) -> Option<&'static str> {
         | "/v1/chunks"
         | "/v1/compact"
         | "/v1/deletions"
+        | "/v1/copies"
         | "/v1/duties"
         | "/v1/invite"
         | "/v1/content"
@@ -319,6 +330,7 @@ fn route(
         }
         ("POST", "/v1/reload") => access.permitted(request).and_then(|_| access.reload()).map(json),
         ("POST", "/v1/level") => raise_level(engine, &access.permitted(request)?),
+        ("POST", "/v1/copies") => copies::wait(engine, &access.permitted(request)?),
         ("POST", "/v1/members") => change_members(engine, &access.permitted(request)?),
         ("POST", "/v1/placement") => placement::change(engine, &access.permitted(request)?).map(json),
         ("POST", "/v1/transfer-leader") => transfer_leader(engine, &access.permitted(request)?),
@@ -411,20 +423,14 @@ fn change_members(engine: &Engine, body: &str) -> Result<String, Refusal> {
         MemberBody::Role { node, role: asked, timeout_millis } => {
             engine.set_member_role(NodeId(node), role(asked), Nanos::from_millis(timeout_millis))
         }
-        MemberBody::Remove { node, timeout_millis } => {
-            engine.remove_member(NodeId(node), Nanos::from_millis(timeout_millis))
+        MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis } => {
+            let mut options = RemovalOptions::default();
+            (options.accept_loss, options.expect_answer) = (accept_loss, expect_answer);
+            options.wait = wait_millis.map(Nanos::from_millis);
+            return copies::remove(engine, NodeId(node), options, Nanos::from_millis(timeout_millis));
         }
     };
-    done.wait().map(|()| json(Empty {})).map_err(|error| {
-        let code = if matches!(error, MemberError::HoldsShards { .. }) {
-            423
-        } else if error.is_retryable() || error == MemberError::Stopped {
-            503
-        } else {
-            409
-        };
-        (code, error.to_string())
-    })
+    done.wait().map(|()| json(Empty {})).map_err(|error| copies::refusal(&error))
 }
 
 fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal> {

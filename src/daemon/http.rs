@@ -413,6 +413,7 @@ fn response(Answer { code, content_type, text, bytes, allow }: &Answer) -> Vec<u
         411 => "Length Required",
         413 => "Content Too Large",
         423 => "Locked",
+        424 => "Failed Dependency",
         431 => "Request Header Fields Too Large",
         501 => "Not Implemented",
         503 => "Service Unavailable",

@@ -17,6 +17,7 @@ mod admin_access;
 mod change;
 mod connection_table;
 mod content;
+mod copies;
 mod duties;
 pub(crate) mod elsewhere;
 mod families;
@@ -51,6 +52,7 @@ pub(crate) use admin::{
 pub(crate) use admin_access::{AdminAccess, AdminRules, ReloadReport};
 pub(crate) use change::{ChangeBody, ChangeReport, FileFacts};
 pub(crate) use content::{ChunksBody, ChunksReport, ContentBody};
+pub(crate) use copies::{CopiesBody, RemovalReport};
 pub(crate) use duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 pub(crate) use file::{Cores, DigestPart, Loaded, NodeFile, Raft, Transfer, load};
 pub(crate) use file_access::{Changeable, Connections, TlsFiles, Values};

@@ -315,6 +315,10 @@ impl Engine {
     /// Removes a node from the cluster. Nothing happens if the node is not a member. The node first hands over the
     /// leadership of every group that it leads. The call answers when the change is committed; the groups apply it
     /// afterwards. The node's disk is left unchanged, and the node may be added again.
+    ///
+    /// A node that runs stops taking changes, and the call waits until the other holders have its files. If that takes
+    /// longer than the time-out, repeat the call, or cancel the removal with `PlanChange::Drained(false)`.
+    /// [`remove_member_with`](Self::remove_member_with) also names the files that are lost with a dead node.
     pub fn remove_member(&self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<(), MemberError> {
         self.change_members(MemberChange::Remove(node), timeout.into())
     }

@@ -130,6 +130,7 @@ pub use token::{
     TokenError, TokenRight, admin_token, limited_token, new_cluster_id, new_secret, same_token, token_right,
 };
 pub use types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, Durability, NewSegment};
+pub use types::copies::{CopyReport, FileAtRisk, RemovalOptions};
 pub use types::duties::{
     ClusterEvent, ClusterMember, ClusterReport, DutyError, EngineRequest, EngineStats, LeaseStatus,
     NotAllowed, PlanChange,

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use crate::ids::{Nanos, NodeId};
+use crate::uring::timeout;
 
 use super::call::Call;
 use super::group::Group;
@@ -47,6 +48,22 @@ impl<M: Machine> Group<M> {
         within: Nanos,
     ) -> Result<Vec<u8>, CallError> {
         self.ask_over(ChannelUse::Snapshots, to, question, within).await
+    }
+
+    /// Returns whether a member answers in this group, at any level of the cluster.
+    pub async fn answers(&self, to: (NodeId, &Member), within: Nanos) -> bool {
+        self.succeeds(to, Call::LogState, within).await
+    }
+
+    /// Returns whether a member leads the group and a quorum has just confirmed that. The caller need not be a member.
+    pub async fn leads_quorum(&self, to: (NodeId, &Member), within: Nanos) -> bool {
+        self.succeeds(to, Call::Barrier, within).await
+    }
+
+    async fn succeeds(&self, (node, member): (NodeId, &Member), call: Call, within: Nanos) -> bool {
+        let target = (RaftId::of(node.0), member);
+        let calling = self.rpc_pool().call(target, ChannelUse::Signs, (call, Vec::new()), within);
+        matches!(timeout(within, calling).await, Ok(Ok(_)))
     }
 
     async fn ask_over(

@@ -16,6 +16,7 @@ use crate::transfer::ServeLimiter;
 use crate::transport::Transport;
 use crate::uring::{Dir, Notify, WriteScheduler};
 
+use super::copies::state::Copies;
 use super::events::ShardEvents;
 use super::fencing::Fencing;
 use super::health::state::HealthState;
@@ -48,6 +49,7 @@ pub(super) struct Inner {
     pub(super) replication: Replication,
     pub(super) queue: ChangeQueue,
     pub(super) events: ShardEvents,
+    pub(super) copies: Copies,
     pub(super) fencing: Fencing,
     pub(super) health: HealthState,
     pub(super) tails: Tails,

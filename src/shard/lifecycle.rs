@@ -24,6 +24,7 @@ use crate::transport::Peer;
 use crate::uring::{Core, Notify, Priority};
 
 use super::context::{Inner, Shard, segment_want};
+use super::copies::state::Copies;
 use super::events::ShardEvents;
 use super::fencing::Fencing;
 use super::health::scrub::load_times;
@@ -74,6 +75,7 @@ impl Shard {
             replication,
             queue: ChangeQueue::default(),
             events,
+            copies: Copies::default(),
             fencing: Fencing::default(),
             health,
             tails: Tails::default(),

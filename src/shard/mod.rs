@@ -9,6 +9,7 @@
 //! - `registrar` is a durable queue of changes, for engines that cannot wait for a commit.
 //! - `replication` compares the manifest with the files, fetches what is missing, and removes what is deleted.
 //! - `readers` keeps the newest complete version of the manifest readable while later segments are on their way.
+//! - `copies` asks the holders what they have before a node gives its copy up.
 //! - `fencing` refuses the changes of nodes that have lost their lease.
 //! - `tail` replicates files to which an engine still appends.
 //! - `events` records what happened to the segments. `checkpoint` registers a checkpoint of an engine's files.
@@ -17,6 +18,7 @@
 
 mod checkpoint;
 mod context;
+mod copies;
 mod events;
 mod fencing;
 mod health;
@@ -32,6 +34,7 @@ mod tail;
 
 pub use checkpoint::{Captured, CheckpointPlace};
 pub use context::Shard;
+pub(crate) use copies::question::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
 pub use events::{
     Event, EventCursor, EventKind, EventSegment, EventsGone, ParseCursorError, decode_event, encode_event,
 };

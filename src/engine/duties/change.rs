@@ -35,6 +35,13 @@ pub(in crate::engine) async fn change_duties(
             };
             commit(node, planned, until).await
         }
+        DutyChange::Depart(of) => {
+            let planned = || {
+                let (plan, seen) = seat.group().machine().borrow().duties().plan(of);
+                CommandV5::SetPlan { node: of, plan: plan.departing(), seen }
+            };
+            commit(node, planned, until).await
+        }
         DutyChange::Rule(lease, rule) => commit(node, || CommandV5::SetLease { lease, rule }, until).await,
         DutyChange::HandOver(lease, to) => hand_over(node, lease, to, until).await,
     }
@@ -44,7 +51,7 @@ fn with(plan: NodePlan, change: &PlanChange) -> NodePlan {
     match change {
         PlanChange::Duty(duty) => NodePlan { duty: *duty, ..plan },
         PlanChange::Priority(priority) => NodePlan { priority: *priority, ..plan },
-        PlanChange::Drained(is_drained) => NodePlan { is_drained: *is_drained, ..plan },
+        PlanChange::Drained(is_drained) => plan.drained(*is_drained),
         PlanChange::Zone(zone) => NodePlan { zone: zone.clone(), ..plan },
     }
 }

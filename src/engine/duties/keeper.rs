@@ -13,6 +13,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::cluster::{ClusterState, CommandV5, LeaseKind, Level, ReplicaState};
+use crate::config::NodeConfig;
 use crate::ids::{Incarnation, Nanos, NodeId, ShardId, UnixNanos};
 use crate::manifest::Right;
 use crate::problems::Problems;
@@ -56,7 +57,7 @@ pub(in crate::engine) struct DutyKeeper {
     pub(super) requests: RequestQueue,
     /// Requests to read, for the program that runs this node.
     pub(super) reads: RequestQueue,
-    shards: u32,
+    pub(super) config: Arc<NodeConfig>,
     events: RefCell<VecDeque<ClusterEvent>>,
     /// Number of events that are no longer kept.
     events_gone: Cell<u64>,
@@ -76,14 +77,14 @@ pub(in crate::engine) struct KeeperParts {
     pub(in crate::engine) incarnation: Incarnation,
     pub(in crate::engine) board: Arc<DutyBoard>,
     pub(in crate::engine) cores: Vec<MailSender<Request>>,
-    pub(in crate::engine) shards: u32,
+    pub(in crate::engine) config: Arc<NodeConfig>,
     pub(in crate::engine) problems: Problems,
 }
 
 impl DutyKeeper {
     /// Begins to keep the leases, until the group stops.
     pub(in crate::engine) fn begin(parts: KeeperParts) -> Rc<Self> {
-        let KeeperParts { group, root, incarnation, board, cores, shards, problems } = parts;
+        let KeeperParts { group, root, incarnation, board, cores, config, problems } = parts;
         let keeper = Rc::new(Self {
             group,
             root,
@@ -95,7 +96,7 @@ impl DutyKeeper {
             verdicts: RefCell::default(),
             requests: RequestQueue::default(),
             reads: RequestQueue::default(),
-            shards,
+            config,
             events: RefCell::default(),
             events_gone: Cell::default(),
             has_events: Notify::default(),
@@ -187,7 +188,7 @@ impl DutyKeeper {
                     replicas.get(&own).is_some_and(|replica| replica.state == ReplicaState::Present)
                 })
             };
-            self.board.is_fenced(kind, right, (0..self.shards).map(ShardId).filter(is_here))
+            self.board.is_fenced(kind, right, (0..self.config.shards).map(ShardId).filter(is_here))
         };
         if is_ours && !self.renews.replace(true) {
             drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).renew()));

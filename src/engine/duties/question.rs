@@ -41,6 +41,8 @@ pub(crate) enum Question {
     Read(Vec<u8>),
     /// Asks the member for its problems. Exists from level 9 on.
     Problems,
+    /// Asks a holder of a shard whether a node's copy may go. Exists from level 9 on.
+    Copies(Vec<u8>),
 }
 
 /// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.
@@ -99,6 +101,16 @@ pub(super) async fn report_of(
 ) -> Result<MemberReport, String> {
     let answer = group.ask(target, Question::Report.encode(), within).await;
     decode_value(&answer.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+}
+
+/// Lets a holder of a shard ask whether a node's copy may go. Returns the bytes of the verdict.
+pub(in crate::engine) async fn ask_about_copy(
+    group: &Group<ClusterState>,
+    holder: (NodeId, &Member),
+    question: &[u8],
+    within: Nanos,
+) -> Option<Vec<u8>> {
+    group.ask_for_content(holder, Question::Copies(question.to_vec()).encode(), within).await.ok()
 }
 
 /// Commits a command as the leader, and returns the bytes of the answer.

@@ -11,6 +11,7 @@ use crate::uring::timeout;
 use super::keeper::DutyKeeper;
 use super::problems;
 use super::question::{MemberReport, Question, commit, commit_as};
+use crate::engine::placing::answer_about_copy;
 use crate::engine::types::duties::{EngineRequest, GroupReport};
 use crate::engine::types::reply::{NoAnswer, Replier, reply};
 use crate::engine::types::request::{Request, ask};
@@ -89,6 +90,7 @@ impl DutyKeeper {
                 let (status, bytes) = commit_as(&self.group, (CommandFormat::V6, &command)).await.encode();
                 Ok([&[status], &bytes[..]].concat())
             }
+            Question::Copies(bytes) => answer_about_copy(&self.cores, &self.config, &bytes).await,
             Question::Report => Ok(self.report().await.encode()),
             Question::Problems => Ok(problems::encode(self.problems.list())),
             Question::Request { work, bytes } => {

@@ -11,10 +11,18 @@ use crate::uring::{Core, deadline};
 use super::cluster_rpc::{NoOutcome, propose};
 use super::found::life_of;
 use super::level::check_newcomer;
+use crate::engine::duties::change_duties;
 use crate::engine::node::core_node::CoreNode;
-use crate::engine::placing::vacate;
+use crate::engine::placing::{member_error, vacate};
+use crate::engine::types::copies::{CopyReport, RemovalOptions};
+use crate::engine::types::duties::{DutyChange, PlanChange};
 use crate::engine::types::members::{MemberError, MemberRole};
 use crate::engine::types::request::MemberChange;
+
+/// Time for the commit of a removal, if the question about the node's copies has used the time-out up.
+const COMMIT_TIME: Nanos = Nanos::from_secs(2);
+/// Largest number of files that the log names after a removal. The caller gets all of them.
+const LOGGED_MAX: usize = 100;
 
 /// Commits a membership change. Succeeds at once if the membership is already as requested.
 pub(in crate::engine) async fn change_members(
@@ -24,10 +32,45 @@ pub(in crate::engine) async fn change_members(
 ) -> Result<(), MemberError> {
     let until = Core::current().now().plus(within);
     let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
-    wait_for_groups(node, until).await?;
     if let MemberChange::Remove(leaving) = change {
-        Box::pin(vacate(node, leaving, until)).await?;
+        return match Box::pin(remove_member(node, (leaving, RemovalOptions::default()), within)).await {
+            Err(MemberError::CopiesNeeded { report, .. }) if report.moving > 0 => {
+                Err(MemberError::HoldsShards { node: leaving, shards: report.moving as usize })
+            }
+            done => done.map(drop),
+        };
     }
+    wait_for_groups(node, until).await?;
+    commit(node, change, until).await?;
+    // Adding a node cancels a removal that has not been completed.
+    if let MemberChange::Add(added, ..) = change
+        && seat.group().machine().borrow().departing().any(|id| id == added)
+    {
+        let stays = DutyChange::Plan(added, PlanChange::Drained(false));
+        Box::pin(change_duties(node, stays, within)).await.map_err(member_error)?;
+    }
+    Ok(())
+}
+
+/// Removes a node once its copies may go, and returns the report on them.
+pub(in crate::engine) async fn remove_member(
+    node: &CoreNode,
+    (leaving, options): (NodeId, RemovalOptions),
+    within: Nanos,
+) -> Result<CopyReport, MemberError> {
+    let until = Core::current().now().plus(within);
+    wait_for_groups(node, until).await?;
+    let report = Box::pin(vacate(node, (leaving, options), until)).await?;
+    let until = until.max(Core::current().now().plus(within.min(COMMIT_TIME)));
+    commit(node, MemberChange::Remove(leaving), until).await?;
+    for file in report.at_risk.iter().chain(&report.lost).take(LOGGED_MAX) {
+        tracing::warn!(node = %leaving, "a node was removed; {file}");
+    }
+    Ok(report)
+}
+
+async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(), MemberError> {
+    let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
     loop {
         // This node's state may be outdated. The leader then answers `Stale`.
         let (seen, wished) = {

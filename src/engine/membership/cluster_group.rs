@@ -107,7 +107,7 @@ impl ClusterSeat {
             incarnation: own.1,
             board: Arc::clone(&own_core.duties),
             cores: own_core.cores.clone(),
-            shards: config.shards,
+            config: Arc::clone(config),
             problems: own_core.problems.clone(),
         });
         Ok(Self { group, refusal, heard, changed, levels, facts, duties })

@@ -23,7 +23,7 @@ mod moved;
 mod reconcile;
 
 pub(super) use admission::PeerAdmission;
-pub(super) use change_members::change_members;
+pub(super) use change_members::{change_members, remove_member};
 pub(super) use cluster_group::{ClusterSeat, SeatParts};
 pub(super) use found::bootstrap;
 pub(super) use level::raise_level;

@@ -11,7 +11,6 @@ use crate::segment::DigestError;
 use crate::shard::{BatchRequest, Event, EventCursor, EventsGone, ProposalError, Shard};
 use crate::uring::{Core, Priority, deadline};
 
-use crate::cluster::ReplicaState;
 use crate::engine::checkpoint::CheckpointError;
 use crate::engine::duties::{
     ChangeUnderLease, DutyBoard, Tenure, change_duties, check_member, read_at, report_cluster, send,
@@ -57,8 +56,9 @@ pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
                 let duties = Arc::clone(&node.parts.duties);
                 drop(core.spawn(Priority::Urgent, answer_tail(shard, duties, request)));
             } else if let Some((request, under_way)) = admitted(&node.parts.duties, request) {
+                let change = changes(&request).then(|| shard.begin_change());
                 drop(core.spawn(Priority::Urgent, async move {
-                    let _until_answered = under_way;
+                    let _until_answered = (under_way, change);
                     answer_shard(shard, request).await;
                 }));
             }
@@ -151,11 +151,7 @@ fn answer_cluster(node: &Rc<CoreNode>, request: ClusterRequest) {
 
 /// Returns whether this node has to give a shard up, or has one that is placed elsewhere. It still answers reads.
 fn leaves(node: &CoreNode, shard: ShardId) -> bool {
-    let (placement, own) = (node.admission.placement(), node.parts.config.node);
-    placement.is_some_and(|placement| {
-        let replica = placement.replicas.get(&shard).and_then(|replicas| replicas.get(&own));
-        !placement.runs(own, shard) || replica.is_some_and(|replica| replica.state == ReplicaState::Leaving)
-    })
+    node.admission.placement().is_some_and(|now| now.refuses_changes(node.parts.config.node, shard))
 }
 
 /// Returns whether a request begins a change.
@@ -172,11 +168,13 @@ fn changes(request: &ShardRequest) -> bool {
 /// Answers a request to a shard that is not open on this node. Requests whose errors have no words for that are
 /// dropped, which their callers get as `NoAnswer::Stopped`.
 fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
-    let Some(placement) = node.admission.placement().filter(|placement| !placement.replicas.is_empty())
+    let Some(placement) =
+        node.admission.placement().filter(|now| !now.replicas.is_empty() || leaves(node, id))
     else {
         return;
     };
-    let holders = Holders::new(placement.holders(id).into_iter());
+    let is_other = |holder: &NodeId| *holder != node.parts.config.node || !leaves(node, id);
+    let holders = Holders::new(placement.holders(id).into_iter().filter(is_other));
     match request {
         ShardRequest::Change(_, _, _, replier)
         | ShardRequest::Compact(_, _, _, replier)
@@ -208,6 +206,7 @@ fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
             replier.answer(Err(SyncError::NotAMember { node: node.parts.config.node }));
         }
         ShardRequest::Segments(..)
+        | ShardRequest::Copies(..)
         | ShardRequest::Find(..)
         | ShardRequest::EventsNow(_)
         | ShardRequest::View(ViewRequest::Find(..) | ViewRequest::Locate(..))
@@ -315,6 +314,7 @@ async fn answer_shard(shard: Shard, request: ShardRequest) {
         ShardRequest::Segments(after, limit, replier) => {
             replier.answer(Ok(segments(&shard, after.as_deref(), limit)))
         }
+        ShardRequest::Copies(asked, to) => to.answer(Ok(Box::pin(shard.ask_about_copy(&asked)).await)),
         ShardRequest::Find(filter, after, replier) => replier.answer(Ok(find(&shard, &filter, after))),
         ShardRequest::Pin(which, replier) => {
             let found = locate(&shard, &which);

@@ -234,6 +234,8 @@ impl CoreNode {
 fn begin_shard(parts: &CoreParts, admission: &Rc<PeerAdmission>, shard: &Shard) {
     let (id, duties) = (shard.id(), Arc::clone(&parts.duties));
     shard.on_fence(Rc::new(move |fence| duties.applied(id, fence)));
+    let (known, own) = (Rc::clone(admission), parts.config.node);
+    shard.serve_holdings(Box::new(move || known.placement().is_some_and(|now| now.refuses_changes(own, id))));
     let reconciling = reconcile_shard(shard.clone(), Rc::clone(admission), parts.cores[0].clone());
     drop(Core::current().spawn(Priority::Urgent, reconciling));
 }

@@ -56,6 +56,8 @@ pub(crate) struct Placement {
     pub(crate) fence: Fence,
     /// Replicas of each shard. Empty while every node holds every shard.
     pub(crate) replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
+    /// Nodes that are about to be removed, each with whether shards still have to move away from it.
+    pub(crate) departing: BTreeMap<NodeId, bool>,
 }
 
 impl Placement {
@@ -80,7 +82,8 @@ impl Placement {
         let fence =
             Fence { writer: right(state, LeaseKind::Writer), compactor: right(state, LeaseKind::Compactor) };
         let replicas = Arc::clone(state.placements().shards());
-        Some(Self { nodes, leaving, shards, founder, level: state.level(), fence, replicas })
+        let departing = state.departing().map(|node| (node, state.copies_to_move(node) > 0)).collect();
+        Some(Self { nodes, leaving, shards, founder, level: state.level(), fence, replicas, departing })
     }
 
     /// Returns whether a node runs a shard: it has a copy, is fetching one, or has to leave the group. A node that
@@ -89,6 +92,19 @@ impl Placement {
         let Some(replicas) = self.replicas.get(&shard) else { return true };
         let is_learner = self.nodes.get(&node).is_some_and(|placed| placed.role == Role::NonVoter);
         is_learner || replicas.get(&node).is_some_and(|replica| replica.state.is_open())
+    }
+
+    /// Returns the replica of a shard on a node. There is none while every node holds every shard.
+    pub(in crate::engine) fn replica(&self, node: NodeId, shard: ShardId) -> Option<Replica> {
+        self.replicas.get(&shard)?.get(&node).copied()
+    }
+
+    /// Returns whether a node takes no changes of a shard, because it gives its copy up or should have none. It still
+    /// answers reads.
+    pub(in crate::engine) fn refuses_changes(&self, node: NodeId, shard: ShardId) -> bool {
+        let leaves = self.replica(node, shard).is_some_and(|replica| replica.state == ReplicaState::Leaving);
+        let is_removed = self.leaving.contains_key(&node) || self.departing.get(&node) == Some(&false);
+        leaves || is_removed || !self.runs(node, shard)
     }
 
     /// Returns the nodes that have a complete copy of a shard.

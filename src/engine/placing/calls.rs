@@ -1,9 +1,11 @@
 //! Calls of the engine about the placement of the shards.
 
-use crate::ids::Nanos;
+use crate::ids::{Nanos, NodeId};
 
 use crate::engine::handle::Engine;
+use crate::engine::types::copies::{CopyReport, RemovalOptions};
 use crate::engine::types::duties::DutyError;
+use crate::engine::types::members::MemberError;
 use crate::engine::types::placement::{PlacementChange, PlacementReport};
 use crate::engine::types::reply::Reply;
 use crate::engine::types::request::{ClusterRequest, PlacementRequest, Request, ask};
@@ -26,6 +28,32 @@ impl Engine {
         let timeout = timeout.into();
         ask(self.first_core(), |replier| {
             Request::Cluster(ClusterRequest::Placing(PlacementRequest::Change(change, timeout, replier)))
+        })
+    }
+
+    /// Removes a node as [`remove_member`](Self::remove_member) does. The report names the files that no remaining node
+    /// has. With `accept_loss` it also names those that the removal has left with too few good copies.
+    pub fn remove_member_with(
+        &self,
+        node: NodeId,
+        options: RemovalOptions,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<CopyReport, MemberError> {
+        let timeout = timeout.into();
+        ask(self.first_core(), |replier| {
+            Request::Cluster(ClusterRequest::Placing(PlacementRequest::Remove(
+                node, options, timeout, replier,
+            )))
+        })
+    }
+
+    /// Waits until every file of this node has a good copy on another node that is not drained, so that this one can be
+    /// stopped. After the time-out the report is not [safe](CopyReport::is_safe), and names what is missing. A question
+    /// that has begun is completed, so the answer may take some seconds longer.
+    pub fn wait_for_copies(&self, timeout: impl Into<Nanos>) -> Reply<CopyReport, MemberError> {
+        let timeout = timeout.into();
+        ask(self.first_core(), |replier| {
+            Request::Cluster(ClusterRequest::Placing(PlacementRequest::WaitForCopies(timeout, replier)))
         })
     }
 

@@ -9,8 +9,10 @@ use crate::uring::{Core, deadline};
 
 use super::progress::is_due;
 use super::report::report;
+use super::vacate::wait_for_copies;
 use crate::engine::duties::propose_v6;
 use crate::engine::membership::cluster_rpc::NoOutcome;
+use crate::engine::membership::remove_member;
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::types::duties::DutyError;
 use crate::engine::types::placement::PlacementChange;
@@ -28,6 +30,12 @@ pub(in crate::engine) async fn answer_placement(node: Rc<CoreNode>, request: Pla
             replier.answer(Box::pin(set_rules(seat.group(), change, until)).await);
         }
         PlacementRequest::Report(change, replier) => replier.answer(Ok(report(&node, change))),
+        PlacementRequest::WaitForCopies(within, replier) => {
+            replier.answer(Box::pin(wait_for_copies(&node, Core::current().now().plus(within))).await);
+        }
+        PlacementRequest::Remove(leaving, options, within, replier) => {
+            replier.answer(Box::pin(remove_member(&node, (leaving, options), within)).await);
+        }
         PlacementRequest::Progress(changes) => commit_progress(seat.group(), changes).await,
     }
 }

@@ -2,17 +2,23 @@
 //!
 //! The work is level-triggered: the core compares the placement with its open shards again and again. It closes a shard
 //! only after the cluster's leader has confirmed the placement, because a node that starts goes through earlier states.
+//! It deletes a shard only after the holders have said that they have its files (decision D32): the node may have been
+//! away for any time since the shard's leader let the copy go.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::broken::{self, Broken};
 use crate::cluster::{Replica, ReplicaChange, ReplicaState};
-use crate::ids::{LogIndex, Nanos, ShardId};
+use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::problems::{Problem, ProblemKind};
+use crate::raft::Member;
 use crate::shard::Shard;
 use crate::uring::{Core, timeout};
 
 use super::delete::{delete, is_here};
+use super::inquiry::Inquiry;
 use crate::engine::membership::confirmed;
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::node::placement::Placement;
@@ -23,37 +29,54 @@ const LOOK_INTERVAL: Nanos = Nanos::from_secs(5);
 /// Interval while a shard has to be opened, closed or deleted.
 const BUSY_INTERVAL: Nanos = Nanos::from_millis(250);
 
+/// State of a shard that this node should not hold.
+#[derive(Default)]
+struct Leftover {
+    /// Log index at which the deletion was due, once the files are deleted.
+    deleted: Option<LogIndex>,
+    /// Question before the deletion, with the log index at which that became due.
+    inquiry: Option<(LogIndex, Inquiry)>,
+}
+
 /// Follows the placement until the node stops.
 pub(in crate::engine) async fn follow_placement(node: Rc<CoreNode>) {
     let config = &node.parts.config;
     let own: Vec<ShardId> =
         (0..config.shards).map(ShardId).filter(|id| config.core_of(id.group()) == node.parts.index).collect();
-    let mut deleted = BTreeMap::new();
+    let mut leftovers: BTreeMap<ShardId, Leftover> = BTreeMap::new();
+    let problems = node.parts.problems.reporter();
     while !node.is_stopping() {
         let changed = node.placed.notified();
         let mut is_busy = false;
+        let departs = node.admission.placement().is_some_and(|now| now.departing.contains_key(&config.node));
+        problems.set(departs.then(|| {
+            let message = "this node is being removed, and keeps its copies until the others have its files";
+            let remedy = "`ringway cluster leave` shows the files and completes the removal; `ringway drain --undo` \
+                          cancels it, and the node takes changes again";
+            Problem::new(ProblemKind::CopyKept, message, remedy)
+        }));
         for id in &own {
             if let Some(placement) = node.admission.placement()
                 && !node.is_stopping()
             {
-                is_busy |= follow(&node, *id, placement, &mut deleted).await;
+                is_busy |= follow(&node, *id, placement, leftovers.entry(*id).or_default()).await;
             }
         }
         let _either = timeout(if is_busy { BUSY_INTERVAL } else { LOOK_INTERVAL }, changed).await;
     }
 }
 
-/// Takes the next step for one shard. Returns whether another one has to follow soon. `deleted` has the replicas whose
-/// files were deleted, with the log index at which that was due.
+/// Takes the next step for one shard. Returns whether another one has to follow soon.
 async fn follow(
     node: &Rc<CoreNode>,
     id: ShardId,
     placement: Arc<Placement>,
-    deleted: &mut BTreeMap<ShardId, LogIndex>,
+    leftover: &mut Leftover,
 ) -> bool {
     let own = node.parts.config.node;
     let shard = node.shards.get(&id);
     if placement.runs(own, id) {
+        leftover.inquiry = None;
         if shard.is_some() {
             return false;
         }
@@ -68,12 +91,11 @@ async fn follow(
         return node.shards.get(&id).is_none();
     }
     let is_deleting = |placement: &Placement| {
-        let replica = placement.replicas.get(&id).and_then(|replicas| replicas.get(&own).copied());
-        replica.filter(|replica| replica.state == ReplicaState::Deleting)
+        placement.replica(own, id).filter(|replica| replica.state == ReplicaState::Deleting)
     };
     match is_deleting(&placement) {
         None if shard.is_none() => return false,
-        Some(replica) if deleted.get(&id) == Some(&replica.since) => {
+        Some(replica) if leftover.deleted == Some(replica.since) => {
             return report(node, id, Some(replica), None);
         }
         _ => {}
@@ -83,19 +105,26 @@ async fn follow(
     if now.runs(own, id) || now.admits(own, node.identity.incarnation).is_err() {
         return true;
     }
-    let has_segments = |shard: &Shard| shard.store().next_held(None).is_some();
-    if is_deleting(&now).is_none() && shard.as_ref().is_some_and(has_segments) {
-        // The node has joined with segments of its own, which no other node may have.
-        if deleted.insert(id, LogIndex(0)).is_none() {
-            tracing::warn!(shard = %id, "other nodes hold the shard; this node keeps the segments that it came with");
-        }
-        return false;
-    }
     if let Some(shard) = &shard {
+        let replica = is_deleting(&now);
+        let since = replica.map_or(LogIndex(0), |replica| replica.since);
+        leftover.inquiry.take_if(|(begun, _)| *begun != since);
+        let (_, inquiry) =
+            leftover.inquiry.get_or_insert_with(|| (since, Inquiry::new(shard.problems(), id, own)));
+        match replica {
+            Some(replica) if !may_delete(node, shard, (&now, replica), inquiry) => return true,
+            // The node has joined with segments of its own, which no other node may have.
+            None if shard.store().next_held(None).is_some() => {
+                let remedy = "register the files that are still needed on a holder of the shard";
+                inquiry.keeps("other nodes hold the shard, and this node came with files of its own", remedy);
+                return false;
+            }
+            Some(_) | None => {}
+        }
         let left = shard.drain(Core::current().now()).await;
         if left > 0 {
             // Only a member can register them.
-            tracing::warn!(shard = %id, left, "changes that the engine has queued keep the shard on this node");
+            inquiry.keeps(&format!("its engine has queued {left} changes"), "the node registers them first");
             report(node, id, is_deleting(&now), Some(ReplicaState::Copying));
             return true;
         }
@@ -103,12 +132,51 @@ async fn follow(
         shard.stop().await;
     }
     if let Err(why) = delete(node, id, shard.as_ref()).await {
-        tracing::warn!(shard = %id, %why, "the files of a shard that other nodes hold cannot be deleted yet");
+        let new = || (LogIndex(0), Inquiry::new(&node.parts.problems, id, own));
+        let (_, inquiry) = leftover.inquiry.get_or_insert_with(new);
+        inquiry
+            .keeps(&format!("its files cannot be deleted: {why}"), "repair the disk; the node tries again");
         return true;
     }
     tracing::info!(shard = %id, "other nodes hold the shard; its files were deleted here");
-    deleted.extend(is_deleting(&now).map(|replica| (id, replica.since)));
+    *leftover = Leftover { deleted: is_deleting(&now).map(|replica| replica.since), inquiry: None };
     report(node, id, is_deleting(&now), None)
+}
+
+/// Returns whether the holders have just said that they have this node's files. If they need any of them, the node asks
+/// to become a member of the shard's group again, because only members serve files.
+fn may_delete(
+    node: &CoreNode,
+    shard: &Shard,
+    (now, replica): (&Placement, Replica),
+    inquiry: &mut Inquiry,
+) -> bool {
+    if broken::is(Broken::CopiesUnasked) {
+        return true;
+    }
+    let (id, is_exact) = (shard.id(), shard.has_exact_holdings());
+    let member = |holder: NodeId| Some((holder, now.nodes.get(&holder)?.member()));
+    let holders: BTreeMap<NodeId, Member> = now.holders(id).into_iter().filter_map(member).collect();
+    if holders.is_empty() {
+        inquiry.keeps("no other node has a complete copy", "the node becomes a holder again");
+        report(node, id, Some(replica), Some(ReplicaState::Copying));
+        return false;
+    }
+    let mut replicas = now.replicas.get(&id).into_iter().flatten();
+    if !is_exact && replicas.any(|(_, other)| other.state == ReplicaState::Copying) {
+        let remedy = "wait for that copy; from level 9 of the cluster on, the holders are asked file by file";
+        inquiry.keeps("another node is still fetching the shard", remedy);
+        return false;
+    }
+    let shard = shard.clone();
+    let Some(verdict) = inquiry.poll(|| async move { shard.ask_before_deleting(&holders).await }) else {
+        return false;
+    };
+    // As a member the node also learns which growing files were sealed or removed without it.
+    if verdict.short.without_copy > 0 || (is_exact && verdict.growing.count > 0) {
+        report(node, id, Some(replica), Some(ReplicaState::Copying));
+    }
+    verdict.is_clear()
 }
 
 /// Reports the next state of this node's replica. Returns false if there is none.

@@ -7,7 +7,8 @@
 //! 4. [`follow`] runs on every core. It opens the shards that are placed on this node, and closes and deletes the
 //!    others.
 //! 5. [`report`] describes replicas, moves, and the reasons for which shards wait.
-//! 6. [`vacate`](self::vacate()) empties a node before it is removed.
+//! 6. [`vacate`](self::vacate()) empties a node before it is removed. [`survey`] asks every shard whether it can do
+//!    without that node. [`inquiry`] repeats the same question for steps 3 and 4.
 //! 7. [`hooks`] calls functions of the engine for every event of the cluster.
 
 mod away;
@@ -16,9 +17,11 @@ mod change;
 mod delete;
 mod follow;
 mod hooks;
+mod inquiry;
 mod lead;
 mod progress;
 mod report;
+mod survey;
 mod vacate;
 mod waits;
 
@@ -29,5 +32,6 @@ pub(super) use follow::follow_placement;
 pub use hooks::{HookRunner, HookStats};
 pub(super) use lead::lead_placement;
 pub(super) use progress::ProgressReporter;
-pub(super) use vacate::vacate;
+pub(super) use survey::answer_about_copy;
+pub(super) use vacate::{member_error, vacate};
 pub(super) use waits::placement_problems;

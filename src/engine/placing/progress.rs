@@ -1,16 +1,18 @@
 //! Work of the leader of a shard's group for the replicas of its shard.
 //!
 //! - A replica that has installed everything and has its vote is reported as `Present`.
-//! - A node that has to leave first becomes a learner. It may be the only one that has the latest segments, so it stays
-//!   a source until every other copy has them. Then it leaves the group, and is reported as `Deleting`.
+//! - A node that has to leave first becomes a learner. It stays a source until the question about its copy is answered
+//!   (decision D32). Then it leaves the group. The question is asked once more for the changes that came in between,
+//!   and the node is reported as `Deleting`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::cluster::{ClusterState, ReplicaChange, ReplicaState, ShardReplicas};
+use crate::cluster::{ClusterState, ReplicaChange, ReplicaState};
 use crate::ids::{LogIndex, Nanos, NodeId};
-use crate::shard::Shard;
+use crate::shard::{CopyQuestion, Departure, Shard};
 use crate::uring::{Core, MailSender};
 
+use super::inquiry::Inquiry;
 use crate::engine::node::placement::Placement;
 use crate::engine::types::request::{ClusterRequest, PlacementRequest, Request};
 
@@ -18,40 +20,92 @@ use crate::engine::types::request::{ClusterRequest, PlacementRequest, Request};
 const REPEAT_AFTER: Nanos = Nanos::from_secs(1);
 /// Time-out of the proof that this node still leads.
 const CONFIRM_TIMEOUT: Nanos = Nanos::from_secs(2);
-/// Shortest time for which a node stays in the group after it had to leave. It hears of that and takes no new changes.
+/// Time before the first question about a node that has to leave, below level 9. There the node cannot confirm that it
+/// has heard of that and takes no new changes.
 const FAREWELL: Nanos = Nanos::from_secs(1);
-/// Longest time for which the other copies may lack segments of a node that has left. After that it becomes a member
-/// again, because it may be the only source.
-const RETURN_AFTER: Nanos = Nanos::from_secs(10);
 
 /// Observations of one shard's leader.
 #[derive(Default)]
 pub(in crate::engine) struct ProgressReporter {
     told: Vec<ReplicaChange>,
     at: Nanos,
-    /// Entries that the other copies have to install before a node leaves the group, and since when they are known.
-    leaving: BTreeMap<NodeId, (LogIndex, Nanos)>,
-    /// Entries that they have to install before the node may delete its files.
-    left: BTreeMap<NodeId, (LogIndex, Nanos)>,
+    leaving: BTreeMap<NodeId, Leaver>,
+}
+
+/// Node whose replica is `Leaving`.
+struct Leaver {
+    /// Log index of the cluster group at which the replica began to leave.
+    since: LogIndex,
+    /// Time at which this leader first saw that.
+    seen: Nanos,
+    step: Step,
+    inquiry: Inquiry,
+}
+
+/// Step of a leaving node. The index is that of the verdict that let it leave the group.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum Step {
+    /// The node is a learner, and the other holders may need its files.
+    Serves,
+    /// The node is being removed from the group.
+    Departs(LogIndex),
+    /// The node is no member any more, and the files after the index are being judged.
+    Left(LogIndex),
+    /// The node may delete its files.
+    Done,
+}
+
+impl Leaver {
+    /// Takes the next step that the evidence allows.
+    fn advance(&mut self, shard: &Shard, mut question: CopyQuestion) {
+        question.cleared = match self.step {
+            Step::Serves
+                if !shard.has_exact_holdings() && Core::current().now().since(self.seen) < FAREWELL =>
+            {
+                return;
+            }
+            Step::Serves => LogIndex(0),
+            Step::Departs(index) if has_left(shard, question.node) => index,
+            Step::Left(index) => index,
+            Step::Departs(_) | Step::Done => return,
+        };
+        let (shard, cleared) = (shard.clone(), question.cleared);
+        let verdict = self.inquiry.poll(|| async move { shard.ask_about_copy(&question).await });
+        self.step = match (self.step, verdict) {
+            (Step::Serves, Some(verdict)) if verdict.is_clear() => Step::Departs(verdict.index),
+            (Step::Serves, _) => Step::Serves,
+            (_, Some(verdict)) if verdict.is_clear() => Step::Done,
+            // The node may be the only source of these files, so it becomes a learner again.
+            (_, Some(verdict)) if verdict.short.without_copy > 0 => Step::Serves,
+            _ => Step::Left(cleared),
+        };
+    }
 }
 
 impl ProgressReporter {
-    /// Returns the nodes that may leave the shard's group now.
+    /// Returns the nodes that may leave the shard's group now, or have left it.
     pub(in crate::engine) fn departing(&mut self, shard: &Shard, placement: &Placement) -> BTreeSet<NodeId> {
-        let Some(replicas) = placement.replicas.get(&shard.id()) else { return BTreeSet::new() };
-        let is_leaving =
-            |node: &NodeId| replicas.get(node).is_some_and(|replica| replica.state == ReplicaState::Leaving);
-        self.leaving.retain(|node, _| is_leaving(node));
-        self.left.retain(|node, _| is_leaving(node));
-        let (last, now) = (shard.group().figures().last.index, Core::current().now());
-        let nodes: Vec<NodeId> = replicas.keys().copied().filter(is_leaving).collect();
-        let may_go = |node: &NodeId| {
-            let (due, since) = *self.leaving.entry(*node).or_insert((last, now));
-            // The files of a node that was removed from the cluster are out of reach.
-            !placement.nodes.contains_key(node)
-                || (now.since(since) >= FAREWELL && have_installed(shard, placement, replicas, due))
-        };
-        nodes.into_iter().filter(may_go).collect()
+        let replicas = placement.replicas.get(&shard.id()).into_iter().flatten();
+        let leaving = replicas.filter(|(_, replica)| replica.state == ReplicaState::Leaving);
+        let leaving: BTreeMap<NodeId, LogIndex> = leaving.map(|(node, one)| (*node, one.since)).collect();
+        self.leaving.retain(|node, leaver| leaving.get(node) == Some(&leaver.since));
+        for (node, since) in &leaving {
+            let leaver = self.leaving.entry(*node).or_insert_with(|| Leaver {
+                since: *since,
+                seen: Core::current().now(),
+                step: Step::Serves,
+                inquiry: Inquiry::new(shard.problems(), shard.id(), *node),
+            });
+            if placement.nodes.contains_key(node) {
+                let also_going = leaving.keys().copied().collect();
+                leaver
+                    .advance(shard, CopyQuestion { also_going, ..CopyQuestion::new(*node, Departure::Move) });
+            } else {
+                // The question was asked before the node was removed from the cluster. Its files stay on its disk.
+                leaver.step = Step::Done;
+            }
+        }
+        self.leaving.iter().filter(|(_, leaver)| leaver.step != Step::Serves).map(|(node, _)| *node).collect()
     }
 
     /// Reports the replicas that have reached their next state. `cluster` is the mailbox of the cluster group's core.
@@ -77,14 +131,14 @@ impl ProgressReporter {
         }
     }
 
-    fn progress(&mut self, shard: &Shard, placement: &Placement) -> Vec<ReplicaChange> {
+    fn progress(&self, shard: &Shard, placement: &Placement) -> Vec<ReplicaChange> {
         let Some(replicas) = placement.replicas.get(&shard.id()) else { return Vec::new() };
         let group = shard.group();
         if group.is_changing() {
             return Vec::new();
         }
-        let (voters, members, latest) = (group.voters(), group.agreed_members(), group.members());
-        let (last, now) = (group.figures().last.index, Core::current().now());
+        let voters = group.voters();
+        let is_done = |node: &NodeId| self.leaving.get(node).is_some_and(|leaver| leaver.step == Step::Done);
         let mut changes = Vec::new();
         for (node, replica) in replicas {
             let life = placement.nodes.get(node).map(|placed| placed.life);
@@ -92,17 +146,7 @@ impl ProgressReporter {
                 ReplicaState::Copying if life.is_some() && voters.get(node) == life.as_ref() => {
                     ReplicaState::Present
                 }
-                ReplicaState::Leaving
-                    if !members.contains_key(node) && latest.iter().all(|member| member.node != *node) =>
-                {
-                    let (due, since) = *self.left.entry(*node).or_insert((last, now));
-                    match have_installed(shard, placement, replicas, due) {
-                        _ if life.is_none() => ReplicaState::Deleting,
-                        true => ReplicaState::Deleting,
-                        false if now.since(since) >= RETURN_AFTER => ReplicaState::Copying,
-                        false => continue,
-                    }
-                }
+                ReplicaState::Leaving if is_done(node) && has_left(shard, *node) => ReplicaState::Deleting,
                 ReplicaState::Copying
                 | ReplicaState::Present
                 | ReplicaState::Leaving
@@ -115,13 +159,10 @@ impl ProgressReporter {
     }
 }
 
-/// Returns whether every complete copy has all segments up to a log index.
-fn have_installed(shard: &Shard, placement: &Placement, replicas: &ShardReplicas, due: LogIndex) -> bool {
-    let mut present = replicas.iter().filter(|(_, replica)| replica.state == ReplicaState::Present);
-    present.all(|(node, _)| {
-        let life = placement.nodes.get(node).map(|placed| placed.life);
-        life.and_then(|life| shard.installed_by(*node, life)).is_some_and(|at| at >= due)
-    })
+/// Returns whether the removal of a node from the shard's group is committed, and no later entry adds it again.
+fn has_left(shard: &Shard, node: NodeId) -> bool {
+    let group = shard.group();
+    !group.agreed_members().contains_key(&node) && group.members().iter().all(|member| member.node != node)
 }
 
 /// Returns whether the cluster group still waits for a change.

@@ -224,6 +224,8 @@ pub enum PlanChange {
 pub(crate) enum DutyChange {
     /// Changes the plan for a node.
     Plan(NodeId, PlanChange),
+    /// Notes that a node is about to be removed.
+    Depart(NodeId),
     /// Sets the rule of a lease.
     Rule(LeaseKind, LeaseRule),
     /// Hands a lease over, to this node or to the best one.

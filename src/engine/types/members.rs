@@ -4,6 +4,7 @@ use std::fmt;
 
 use crate::ids::NodeId;
 
+use crate::engine::types::copies::CopyReport;
 use crate::engine::types::error::{OUTCOME_UNKNOWN, no_leader};
 use crate::engine::types::reply::NoAnswer;
 
@@ -54,6 +55,15 @@ pub enum MemberError {
         /// Number of shards that it still has.
         shards: usize,
     },
+    /// The node has files that too few other nodes have, and the time to wait for them is over. Repeat the change.
+    CopiesNeeded {
+        /// Files and shards that are waited for.
+        report: Box<CopyReport>,
+        /// Whether the node was taken for running. It then takes no changes until it is removed or no longer drained.
+        answers: bool,
+    },
+    /// The node does not answer, and a shard has no majority without it. The shard works again if the node returns.
+    MajorityNeeded(Box<CopyReport>),
     /// The cluster group refused the change.
     Refused {
         /// Explanation.
@@ -76,7 +86,14 @@ impl MemberError {
     /// Returns whether a retry may succeed without any action by a person.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::HoldsShards { .. } | Self::Busy)
+        matches!(
+            self,
+            Self::NoLeader { .. }
+                | Self::OutcomeUnknown
+                | Self::HoldsShards { .. }
+                | Self::CopiesNeeded { .. }
+                | Self::Busy
+        )
     }
 }
 
@@ -99,6 +116,13 @@ impl fmt::Display for MemberError {
                 "node {node} still has copies of {shards} shards, which other nodes are fetching; it can be removed \
                  when they have them"
             ),
+            Self::CopiesNeeded { report, .. } => report.fmt(f),
+            Self::MajorityNeeded(report) => {
+                write!(
+                    f,
+                    "{report}\nstart the nodes that do not answer, or accept the loss (`--accept-loss`)"
+                )
+            }
             Self::Refused { why } => write!(f, "the cluster group refuses: {why}"),
             Self::NoLeader { last } => no_leader(f, *last),
             Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),

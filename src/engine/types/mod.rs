@@ -1,6 +1,7 @@
 //! Types of the public API, and the requests that carry them from the handles to the cores.
 
 pub(super) mod change;
+pub(super) mod copies;
 pub(super) mod duties;
 pub(super) mod error;
 pub(super) mod health;

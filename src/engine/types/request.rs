@@ -9,7 +9,7 @@ use crate::cluster::{Capability, LogEnd, ReplicaChange};
 use crate::config::Rates;
 use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::segment::Identity;
-use crate::shard::{Captured, CheckpointPlace, HeldVersion, MissingFiles, Pin};
+use crate::shard::{Captured, CheckpointPlace, CopyQuestion, CopyVerdict, HeldVersion, MissingFiles, Pin};
 use crate::transfer::{ContentLookup, HelpRequest};
 use crate::transport::HandOver;
 use crate::uring::{MailSender, SendError as MailError};
@@ -21,6 +21,7 @@ use crate::engine::node::placement::{Moved, Placement};
 use crate::engine::segment_chunks::SegmentChunks;
 use crate::engine::tail::TailRequest;
 use crate::engine::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition};
+use crate::engine::types::copies::{CopyReport, RemovalOptions};
 use crate::engine::types::duties::{
     ClusterEvent, ClusterReport, DutyChange, DutyError, EngineRequest, GroupReport, SendError,
 };
@@ -100,6 +101,8 @@ pub(crate) enum ShardRequest {
     Sync(Nanos, Replier<Result<Synced, SyncError>>),
     /// Waits until another member is up to date.
     SyncMember(NodeId, Nanos, Replier<Result<LogIndex, SyncError>>),
+    /// Asks whether a node's copy may go.
+    Copies(CopyQuestion, Replier<Result<CopyVerdict, NoAnswer>>),
     /// Returns a page of the manifest.
     Segments(Option<String>, usize, Replier<Result<SegmentPage, NoAnswer>>),
     Find(SegmentFilter, Option<FindCursor>, Replier<Result<FoundSegments, NoAnswer>>),
@@ -218,6 +221,10 @@ pub(crate) enum PlacementRequest {
     Change(PlacementChange, Nanos, Replier<Result<(), DutyError>>),
     /// Returns the placement, with the moves that follow from the present rules or from changed ones.
     Report(Option<PlacementChange>, Replier<Result<PlacementReport, NoAnswer>>),
+    /// Waits until this node's files have copies elsewhere, at most for this time.
+    WaitForCopies(Nanos, Replier<Result<CopyReport, MemberError>>),
+    /// Removes a node once its copies may go.
+    Remove(NodeId, RemovalOptions, Nanos, Replier<Result<CopyReport, MemberError>>),
     /// Replicas that have reached their next state.
     Progress(Vec<ReplicaChange>),
 }

@@ -1,0 +1,199 @@
+//! Tells other nodes which files this one has, and gets the same from them.
+//!
+//! From level 9 on a node answers file by file, from its inventory. Below that level its announcement is the evidence.
+//! An announcement names log entries instead of files, and at most `ANNOUNCE_EXCEPTIONS_MAX` of them.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use crate::broken::{self, Broken};
+use crate::cluster::{Has, Holding, HoldingBuilder, Level};
+use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::manifest::Entry;
+use crate::raft::Member;
+use crate::transfer::Announced;
+use crate::uring::{timeout, yield_now};
+use crate::wire::{decode_value, encode_value};
+
+use super::state::ChangeUnderWay;
+use crate::shard::context::{Inner, Shard};
+
+/// Longest time for which an answer waits for files that are on their way. Under load there are always some.
+const ARRIVAL: Nanos = Nanos::from_secs(1);
+/// Time-out of a read barrier, and of a sign of life.
+pub(super) const ROUND_TRIP: Nanos = Nanos::from_secs(2);
+/// Time-out of an answer about an empty shard.
+const ANSWER: Nanos = Nanos::from_secs(4);
+/// Additional time for each file of the manifest.
+const PER_FILE: Nanos = Nanos(20_000);
+/// Additional time for each file if the node looks at the disk. A disk with a cold cache may need a seek.
+const PER_FILE_ON_DISK: Nanos = Nanos(2_000_000);
+
+/// Question to a holder. The archived form never changes.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
+pub(in crate::shard) struct HoldingQuestion {
+    /// Index up to which the files are described. With `None` the holder asks its leader for the commit index.
+    pub(in crate::shard) index: Option<LogIndex>,
+    /// Whether the holder first compares the metadata of its files with their records.
+    pub(in crate::shard) looks: bool,
+    /// Nodes that stay, if the holder is the one that leaves.
+    pub(in crate::shard) remaining: Vec<NodeId>,
+}
+
+/// Answer of a holder. The archived form never changes.
+#[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(in crate::shard) struct HoldingAnswer {
+    pub(in crate::shard) holding: Holding,
+    /// Whether the holder may still commit a change. An announcement does not tell, and gives false.
+    pub(super) may_change: bool,
+    /// Growing files with bytes that none of the remaining nodes has.
+    pub(super) growing: Vec<String>,
+}
+
+impl Shard {
+    /// Answers the questions of other nodes from now on. `refuses_changes` returns whether this node refuses new
+    /// changes of the shard.
+    pub(crate) fn serve_holdings(&self, refuses_changes: Box<dyn Fn() -> bool>) {
+        assert!(self.0.copies.refuses_changes.set(refuses_changes).is_ok(), "a shard is started once");
+        let shard = Rc::downgrade(&self.0);
+        self.group().serve_questions(Rc::new(move |_, bytes| {
+            let shard = shard.upgrade().map(Shard);
+            Box::pin(async move {
+                let question = decode_value(&bytes).map_err(|error| error.to_string())?;
+                let answer = shard.ok_or("the shard has stopped")?.own_holding(&question).await;
+                Ok(encode_value(&answer.ok_or("this node does not know its files yet")?).to_vec())
+            })
+        }));
+    }
+
+    /// Notes that this node has taken a change.
+    pub(crate) fn begin_change(&self) -> ChangeUnderWay {
+        ChangeUnderWay::begin(&self.0.copies)
+    }
+
+    /// Returns the files of a node, this one included, or `None` if it does not answer.
+    pub(in crate::shard) async fn holding_of(
+        &self,
+        (node, member): (NodeId, &Member),
+        question: &HoldingQuestion,
+    ) -> Option<HoldingAnswer> {
+        if (node, member.incarnation) == (self.0.node, self.0.incarnation) {
+            return self.own_holding(question).await;
+        }
+        if !self.has_exact_holdings() {
+            let holding = self.0.announced_holding((node, member), question.index?).await?;
+            return Some(HoldingAnswer { holding, may_change: false, growing: Vec::new() });
+        }
+        let files = self.group().machine().borrow().len() as u64;
+        let per_file = if question.looks { PER_FILE_ON_DISK } else { PER_FILE };
+        let within = ANSWER.plus(Nanos(files.saturating_mul(per_file.0)));
+        let asking = self.group().ask((node, member), encode_value(question).to_vec(), within);
+        decode_value(&timeout(within, asking).await.ok()?.ok()?).ok()
+    }
+
+    /// Returns whether the cluster's level lets the nodes answer file by file.
+    pub(crate) fn has_exact_holdings(&self) -> bool {
+        self.0.proposals.level.get() >= Level::HOLDINGS
+    }
+
+    async fn own_holding(&self, question: &HoldingQuestion) -> Option<HoldingAnswer> {
+        let inner = &self.0;
+        let is_closed = inner.copies.refuses_changes.get().is_some_and(|refuses| refuses());
+        let is_idle = inner.copies.changes.get() == 0 && inner.registrar().queue.figures().changes == 0;
+        let index = match question.index {
+            Some(index) => index,
+            None => self.group().read_barrier(ROUND_TRIP).await.ok()?,
+        };
+        let has_arrived = || (inner.watermarks().installed >= index).then_some(());
+        let _either = timeout(ARRIVAL, inner.changed.until(has_arrived)).await;
+        if question.looks {
+            inner.look_at_all().await?;
+        }
+        if inner.stopped.get() || inner.replication.deriving.is_due() {
+            return None;
+        }
+        let index = index.min(self.group().machine().borrow().applied());
+        let mut builder = HoldingBuilder::default();
+        inner.each_entry(index, &mut |entry| builder.note(entry.id, self.has(entry))).await;
+        let remaining: BTreeSet<NodeId> = question.remaining.iter().copied().collect();
+        let growing = if remaining.is_empty() { Vec::new() } else { self.tails_only_here(&remaining).await };
+        Some(HoldingAnswer { holding: builder.finish(index), may_change: !(is_closed && is_idle), growing })
+    }
+
+    fn has(&self, entry: &Entry) -> Has {
+        let (replication, id) = (&self.0.replication, entry.id);
+        let is_held = self.0.store.is_held(id, entry.root) && !self.is_damaged(id);
+        if is_held || (broken::is(Broken::LandingsCounted) && id.index <= self.watermarks().installed) {
+            return Has::Good;
+        }
+        // The content may be here although the inventory has no record of it yet.
+        let is_near = replication.pinning.borrow().contains(&id) || replication.inline.borrow().contains(&id);
+        if is_near || (self.is_here(entry) && !self.0.health.is_repairing(id)) {
+            Has::Unsure
+        } else {
+            Has::No
+        }
+    }
+}
+
+impl Inner {
+    /// Calls a function for each entry of the manifest up to an index. Other tasks run between two pages.
+    pub(super) async fn each_entry(&self, index: LogIndex, visit: &mut dyn FnMut(&Entry)) {
+        let (machine, mut after) = (self.group().machine(), None);
+        loop {
+            let page: Vec<Rc<Entry>> = {
+                let state = machine.borrow();
+                let due = state.entries(after).take_while(|entry| entry.id.index <= index);
+                due.take(PAGE_ENTRIES_MAX).cloned().collect()
+            };
+            let Some(last) = page.last() else { return };
+            after = Some(last.id);
+            page.iter().for_each(|entry| visit(entry));
+            yield_now().await;
+        }
+    }
+
+    /// Lets the store notice every file that is gone or has changed. Returns `None` if the disk refuses.
+    async fn look_at_all(&self) -> Option<()> {
+        let (mut after, end) = (None, self.store.last_and_count().map(|(last, _)| last));
+        while after < end {
+            let (Some(last), _) = self.store.look_at_files(after).await.ok()? else { break };
+            after = Some(last);
+            yield_now().await;
+        }
+        Some(())
+    }
+
+    /// Returns the files of a node by its latest announcement, if the node gives a sign of life.
+    async fn announced_holding(&self, (node, member): (NodeId, &Member), index: LogIndex) -> Option<Holding> {
+        self.group().answers((node, member), ROUND_TRIP).await.then_some(())?;
+        let latest = || {
+            let told =
+                self.replication.driver.get()?.with_sources(|sources| sources.announced(node).cloned());
+            told.filter(|told| told.incarnation == member.incarnation)
+        };
+        let has_all =
+            |told: &Announced| told.held_to >= index && told.exceptions.iter().all(|at| *at > index.0);
+        let _either = timeout(ARRIVAL, self.changed.until(|| latest().filter(has_all))).await;
+        let told = latest()?;
+        let (index, mut builder) = (index.min(told.held_to), HoldingBuilder::default());
+        let has = |entry: &Entry| match told.holds(entry.id) {
+            true => Has::Good,
+            // The exception may stand for another file of the batch, or for one that its origin is about to pin.
+            false if entry.origin == node || !self.is_alone_in_batch(entry.id) => Has::Unsure,
+            false => Has::No,
+        };
+        self.each_entry(index, &mut |entry| builder.note(entry.id, has(entry))).await;
+        Some(builder.finish(index))
+    }
+
+    fn is_alone_in_batch(&self, id: SegmentId) -> bool {
+        let before = SegmentId { index: LogIndex(id.index.0.saturating_sub(1)), ordinal: u32::MAX };
+        let machine = self.group().machine();
+        let state = machine.borrow();
+        state.entries(Some(before)).nth(1).is_none_or(|second| second.id.index != id.index)
+    }
+}
