@@ -16,6 +16,7 @@ use super::admin::{
 use super::admin_access::ReloadReport;
 use super::change::{ChangeBody, ChangeReport};
 use super::content::{ChunksBody, ChunksReport, ContentBody};
+use super::copies::{CopiesBody, RemovalReport};
 use super::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 use super::file::{NodeFile, load};
 use super::health::{RestoreBody, RestoreReport, ScrubBody};
@@ -158,7 +159,13 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
             timeout_millis: 1,
         },
         MemberBody::Role { node: 1, role: MemberRole::NonVoter, timeout_millis: 1 },
-        MemberBody::Remove { node: 1, timeout_millis: 1 },
+        MemberBody::Remove {
+            node: 1,
+            timeout_millis: 1,
+            accept_loss: true,
+            expect_answer: true,
+            wait_millis: Some(1),
+        },
     ];
     let members = members.iter().flat_map(|body| fields(&serde_json::to_value(body).expect("plain data")));
     let parameters = arms(include_str!("elsewhere.rs"), "fn read(query")
@@ -167,6 +174,7 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/chunks", fields_of::<ChunksBody>()))
         .chain(under("POST /v1/content", fields_of::<ContentBody>()))
         .chain(under("POST /v1/compact", fields_of::<CompactBody>()))
+        .chain(under("POST /v1/copies", fields_of::<CopiesBody>()))
         .chain(under("POST /v1/deletions", fields_of::<DeletionsBody>()))
         .chain(under("POST /v1/duties", duty_fields()))
         .chain(under("POST /v1/invite", fields_of::<InviteBody>()))
@@ -184,6 +192,8 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
     let told = under("POST /v1/change", fields_of::<ChangeReport>())
         .chain(under("POST /v1/chunks", fields_of::<ChunksReport>()))
         .chain(under("POST /v1/compact", fields_of::<ChangeReport>()))
+        .chain(under("POST /v1/copies", fields_of::<RemovalReport>()))
+        .chain(under("POST /v1/members", fields_of::<RemovalReport>()))
         .chain(under("POST /v1/deletions", fields_of::<DeletionsReport>()))
         .chain(under("POST /v1/invite", fields_of::<InviteReport>()))
         .chain(under("POST /v1/level", fields_of::<LevelReport>()))

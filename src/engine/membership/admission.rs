@@ -184,6 +184,7 @@ mod tests {
             level: Level::FIRST,
             fence: Default::default(),
             replicas: Arc::default(),
+            departing: BTreeMap::new(),
         })
     }
 

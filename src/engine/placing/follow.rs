@@ -102,7 +102,11 @@ async fn follow(
     }
     // An earlier state of the cluster may have placed the shard elsewhere.
     let Some(now) = confirmed(&node.parts.cores[0]).await else { return true };
-    if now.runs(own, id) || now.admits(own, node.identity.incarnation).is_err() {
+    if now.runs(own, id)
+        || now.admits(own, node.identity.incarnation).is_err()
+        || !now.nodes.contains_key(&own)
+    {
+        leftover.inquiry = None;
         return true;
     }
     if let Some(shard) = &shard {

@@ -1,7 +1,7 @@
 //! Lets other nodes take the copies of a node that is about to be removed or stopped.
 
 use crate::broken::{self, Broken};
-use crate::cluster::{ClusterState, Command, Level, Outcome, Refusal, Role};
+use crate::cluster::{ClusterState, Command, Level, Node, Outcome, Refusal, Role};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::raft::Group;
 use crate::shard::{CopyQuestion, Departure};
@@ -142,7 +142,9 @@ fn check(state: &ClusterState, leaving: NodeId, moves: bool) -> Result<(), Membe
     let (mut tried, next) = (state.clone(), LogIndex(state.applied().0 + 1));
     let removal = Command::RemoveNode { node: leaving, seen: state.nodes_changed() };
     let is_last = tried.apply(next, &removal.encode()).outcome == Outcome::Refused(Refusal::LastVoter);
-    if is_last && !moves { Err(MemberError::LastVoter) } else { Ok(()) }
+    let departing: Vec<NodeId> = state.departing().chain([leaving]).collect();
+    let stays = |node: &Node| node.record.role != Role::NonVoter && !departing.contains(&node.record.id);
+    if (is_last && !moves) || !state.nodes().any(stays) { Err(MemberError::LastVoter) } else { Ok(()) }
 }
 
 /// Notes in the cluster that the node is about to be removed. It hands its leases and shards over, and then takes no

@@ -53,6 +53,11 @@ impl InlineQueue {
         self.fresh.iter().copied().take(most - rested.len()).chain(rested).collect()
     }
 
+    /// Returns whether a segment waits to land.
+    pub(in crate::shard) fn contains(&self, id: &SegmentId) -> bool {
+        self.fresh.contains(id) || self.failed.contains_key(id)
+    }
+
     /// Returns the time at which the first failed segment is due.
     pub(super) fn next_attempt(&self) -> Option<Nanos> {
         self.by_time.first().map(|(at, _)| *at)

@@ -273,6 +273,8 @@ fn violation(what: String) -> crate::simulator::check::Violation {
 
 /// Returns whether a retry would not help, even if the disk works again.
 fn is_final(error: &ChangeError) -> bool {
+    // A node that is being removed takes changes again once it is added.
     !error.is_retryable()
+        && !matches!(error, ChangeError::Elsewhere(_))
         && !matches!(error, ChangeError::Stopped | ChangeError::File { .. } | ChangeError::Disk { .. })
 }

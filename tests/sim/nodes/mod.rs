@@ -26,6 +26,7 @@ mod history_broken;
 mod host;
 mod impostor;
 mod inline;
+mod last_copy;
 mod leases;
 mod ledger;
 mod lend;

@@ -1,6 +1,7 @@
 //! Removal of members while another member has lost its log.
 
 use ringway::broken::Broken;
+use ringway::engine::RemovalOptions;
 use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
@@ -26,6 +27,13 @@ fn assembled(seed: u64, nodes: u64) -> Result<Cluster, Found> {
     Ok(cluster)
 }
 
+/// Removes a node without waiting for a majority of the other holders, so that the groups' own rules have to protect it.
+fn remove(cluster: &Cluster, asked: NodeId, leaver: NodeId) {
+    let mut options = RemovalOptions::default();
+    options.accept_loss = true;
+    drop(cluster.host(asked).engine().expect("it runs").remove_member_with(leaver, options, secs(5)));
+}
+
 /// Checks that within 20 seconds the shard's group has a leader and has completed the removal of `leaver`.
 fn goes_on(cluster: &mut Cluster, leaver: NodeId) -> Result<(), Found> {
     let has_left = |cluster: &mut Cluster| {
@@ -47,7 +55,7 @@ fn beside_an_emptied_one(seed: u64) -> Result<(), Found> {
     let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|node| *node != leader).collect();
     let (lost, leaver) = (others[0], others[1]);
     cluster.until(secs(5), |cluster| Losses::default().empty(cluster, lost).is_some())?;
-    cluster.remove(leader, leaver);
+    remove(&cluster, leader, leaver);
     goes_on(&mut cluster, leaver)
 }
 
@@ -63,7 +71,7 @@ fn while_the_leader_is_away(seed: u64) -> Result<(), Found> {
     cluster.sim.host(lost).disk.remove("/data/node/shard-0000/raft");
     cluster.checks.borrow_mut().leaders.emptied(lost);
     cluster.until(secs(5), |cluster| cluster.leader_of(ringway::ids::GroupId::CLUSTER).is_some())?;
-    cluster.remove(asked, leaver);
+    remove(&cluster, asked, leaver);
     cluster.go_on(secs(12))?;
     goes_on(&mut cluster, leaver)
 }

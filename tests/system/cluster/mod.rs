@@ -11,6 +11,7 @@ mod failover;
 mod first_cluster;
 mod first_start;
 mod fleet;
+mod last_copy;
 mod mass_deletion;
 mod members;
 mod metrics;

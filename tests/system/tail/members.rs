@@ -71,6 +71,42 @@ fn w1_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
 }
 
 #[test]
+fn w1_a_node_with_the_only_bytes_of_a_growing_file_is_removed_only_if_their_loss_is_accepted() {
+    let mut nodes = Nodes::new(3);
+    until("the founders vote", || voting(&nodes) == [1, 2, 3]);
+    let mut log = Log::open(&nodes.shard(3), 0);
+    log.append(10);
+    log.durable(3);
+    (1..=2).for_each(|node| nodes.stop(node));
+    log.append(10);
+    log.durable(1);
+    drop(log);
+    nodes.stop(3);
+    for node in 1..=3 {
+        nodes.open(node);
+    }
+    let names = |report: &ringway::engine::CopyReport| {
+        report.at_risk.iter().any(|file| file.growing && file.path == PATH && file.good_copies == 0)
+    };
+    let short = std::time::Duration::from_millis(100);
+    until("node 3 cannot be stopped", || {
+        nodes.engine(3).wait_for_copies(short).wait().is_ok_and(|told| names(&told))
+    });
+    let mut options = ringway::engine::RemovalOptions::default();
+    options.wait = Some(short.into());
+    until("the removal names the file", || {
+        match nodes.engine(1).remove_member_with(NodeId(3), options, PATIENCE).wait() {
+            Err(ringway::engine::MemberError::CopiesNeeded { report, .. }) => names(&report),
+            other => panic!("{other:?}"),
+        }
+    });
+    options.accept_loss = true;
+    let report = nodes.engine(1).remove_member_with(NodeId(3), options, PATIENCE).wait().expect("removed");
+    assert!(names(&report), "{report:?}");
+    until("the voters change without the bytes", || voting(&nodes) == [1, 2]);
+}
+
+#[test]
 fn w1_a_growing_file_is_copied_over_tls() {
     let dir = tempfile::tempdir().expect("a directory");
     let folder = dir.path().to_str().expect("utf-8");

@@ -1,0 +1,378 @@
+//! Nodes that give copies up while the other holders lack files. A checker looks at the disks whenever a node closes a
+//! shard or is removed: every acknowledged file has to keep a good copy on a member.
+
+use std::collections::BTreeSet;
+
+use ringway::broken::Broken;
+use ringway::config::Rates;
+use ringway::engine::{
+    ChangeError, ChangeOptions, CopyReport, Durability, Engine, MemberError, NewSegment, PlacementChange,
+    PlanChange, ProblemKind, RemovalOptions,
+};
+use ringway::ids::{Nanos, NodeId, ShardId};
+use support::seeds::Seeds;
+
+use crate::simulator::SimOptions;
+use crate::simulator::disk::Disk;
+
+use super::broken::found_by;
+use super::campaign::three;
+use super::checks::Found;
+use super::cluster::{Cluster, poll_call};
+use super::host::Shape;
+use super::workload::content;
+use super::{millis, secs, seeds};
+
+const SHARD: ShardId = ShardId(0);
+const FOLDER: &str = "/data/node/shard-0000";
+const PATH: &str = "only";
+const BYTES: usize = 12 << 20;
+/// Bytes per second at which the file takes longer than any step of a scene.
+const SLOW: Option<u64> = Some(1 << 20);
+
+struct Scene {
+    cluster: Cluster,
+    /// Content of the file, once it is acknowledged and as long as no fault has taken its last copy.
+    acknowledged: Option<Vec<u8>>,
+    /// Members that had the shard at the last look.
+    keepers: BTreeSet<NodeId>,
+}
+
+impl Scene {
+    /// Founds a cluster, at the highest level or at level 1.
+    fn found(seed: u64, nodes: u64, is_high: bool) -> Result<Self, Found> {
+        let shape = Shape { nodes, has_placement: is_high, cores: 1 + (seed % 2) as u16, ..three() };
+        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
+        cluster.working = false;
+        assert!(cluster.until(secs(20), |cluster| cluster.is_founded() && cluster.is_assembled())?);
+        cluster.go_on(secs(2))?;
+        Ok(Self { cluster, acknowledged: None, keepers: BTreeSet::new() })
+    }
+
+    fn engine(&self, node: NodeId) -> Engine {
+        self.cluster.host(node).engine().expect("it runs").clone()
+    }
+
+    /// Returns the names under which a node's disk has this content. The trash and unfinished files do not count.
+    fn names(&mut self, node: NodeId, bytes: &[u8]) -> Vec<String> {
+        let host = self.cluster.sim.host(node);
+        let is_kept = |path: &String| path.contains("/segments/") || path.contains("/pins/");
+        let paths = host.disk.paths(FOLDER).into_iter().filter(is_kept);
+        paths.filter(|path| host.disk.file(path).as_deref() == Some(bytes)).collect()
+    }
+
+    fn has_file(&mut self, node: NodeId) -> bool {
+        let bytes = self.acknowledged.clone().expect("there is a file");
+        !self.names(node, &bytes).is_empty()
+    }
+
+    /// Removes a node's copy behind its back.
+    fn lose_file(&mut self, node: NodeId) {
+        let bytes = self.acknowledged.clone().expect("there is a file");
+        self.names(node, &bytes).iter().for_each(|name| self.cluster.sim.host(node).disk.remove(name));
+    }
+
+    fn check(&mut self) -> Result<(), Found> {
+        let is_removed = |node: NodeId| {
+            self.cluster.hosts.iter().any(|host| {
+                let group = host.seats.borrow().iter().find_map(|seat| seat.cluster());
+                group.is_some_and(|group| {
+                    let machine = group.machine();
+                    let state = machine.borrow();
+                    state.cluster().is_some() && state.node(node).is_none()
+                })
+            })
+        };
+        let has_closed =
+            |node| self.cluster.host(node).engine().is_some() && self.cluster.shard(node, SHARD).is_none();
+        let nodes = self.cluster.nodes().into_iter();
+        let keepers: BTreeSet<NodeId> =
+            nodes.filter(|node| !is_removed(*node) && !has_closed(*node)).collect();
+        let before = std::mem::replace(&mut self.keepers, keepers.clone());
+        let gone: Vec<&NodeId> = before.difference(&keepers).collect();
+        if gone.is_empty() || self.acknowledged.is_none() || keepers.iter().any(|node| self.has_file(*node)) {
+            return Ok(());
+        }
+        Err(Found {
+            checker: "last_copy",
+            what: format!("{gone:?} gave the shard up; {keepers:?} lack {PATH}"),
+        })
+    }
+
+    fn until(&mut self, limit: Nanos, mut condition: impl FnMut(&mut Self) -> bool) -> Result<bool, Found> {
+        let end = self.cluster.sim.now().plus(limit);
+        loop {
+            self.check()?;
+            let holds = condition(self);
+            if holds || self.cluster.sim.now() >= end {
+                return Ok(holds);
+            }
+            self.cluster.go_on(millis(50))?;
+        }
+    }
+
+    fn answer<F: Future>(&mut self, call: F) -> Result<F::Output, Found> {
+        let (mut call, mut answer) = (std::pin::pin!(call), None);
+        self.until(secs(90), |_| {
+            answer = poll_call(call.as_mut());
+            answer.is_some()
+        })?;
+        Ok(answer.expect("it is answered in time"))
+    }
+
+    fn limit(&mut self, node: NodeId, rates: Rates) -> Result<(), Found> {
+        self.answer(self.engine(node).set_rates(rates)).map(|done| done.expect("valid"))
+    }
+
+    fn register(
+        &mut self,
+        node: NodeId,
+        path: &str,
+        durability: Durability,
+    ) -> Result<Result<(), ChangeError>, Found> {
+        let bytes = content(7, if path == PATH { BYTES } else { 100 });
+        self.cluster.seal_bytes(node, SHARD, path.to_owned(), &bytes, false);
+        let shard = self.engine(node).shard(SHARD).expect("it exists");
+        let done = self
+            .answer(shard.register(NewSegment::at(path), ChangeOptions { durability, timeout: secs(20) }))?;
+        if path == PATH && done.is_ok() {
+            self.acknowledged = Some(bytes.to_vec());
+        }
+        Ok(done.map(|done| assert!(done.reached)))
+    }
+
+    /// Registers the file at a node that serves it too slowly for any other node to have it.
+    fn register_only_at(&mut self, node: NodeId) -> Result<(), Found> {
+        self.limit(node, Rates { serve: SLOW, ..Rates::default() })?;
+        self.register(node, PATH, Durability::Committed).map(|done| done.expect("committed"))
+    }
+
+    fn remove(
+        &mut self,
+        asked: NodeId,
+        node: NodeId,
+        within: Nanos,
+    ) -> Result<Result<CopyReport, MemberError>, Found> {
+        self.answer(self.engine(asked).remove_member_with(node, RemovalOptions::default(), within))
+    }
+
+    /// Returns the nodes that keep the shard with this number of copies.
+    fn targets(&mut self, copies: u32) -> Result<Vec<NodeId>, Found> {
+        let tried = self.answer(self.engine(NodeId(1)).try_placement(rules(copies)))?.expect("it runs");
+        Ok(self.cluster.nodes().into_iter().filter(|node| !tried.plan[0].from.contains(&node.0)).collect())
+    }
+
+    fn place(&mut self, asked: NodeId, change: PlacementChange) -> Result<(), Found> {
+        self.answer(self.engine(asked).set_placement(change, secs(20))).map(|done| done.expect("committed"))
+    }
+
+    /// Waits until the replicas are these, as a node knows them.
+    fn wait_for_replicas(&mut self, asked: NodeId, wanted: &[(NodeId, &str)]) -> Result<(), Found> {
+        let wanted: BTreeSet<_> = wanted.iter().map(|(node, state)| (node.0, (*state).to_owned())).collect();
+        let mut now = BTreeSet::new();
+        for _ in 0..600 {
+            let report = self.answer(self.engine(asked).placement())?.expect("it runs");
+            now = report.shards[0].replicas.iter().map(|one| (one.node, one.state.clone())).collect();
+            if now == wanted {
+                return Ok(());
+            }
+            self.until(millis(50), |_| false)?;
+        }
+        Err(Found { checker: "placement", what: format!("the replicas are {now:?}, not {wanted:?}") })
+    }
+
+    fn reports_kept(&self, node: NodeId, path: Option<&str>) -> bool {
+        let problems = self.cluster.host(node).engine().map(Engine::problems).unwrap_or_default();
+        problems.iter().any(|one| one.kind == ProblemKind::CopyKept && one.path.as_deref() == path)
+    }
+}
+
+fn rules(copies: u32) -> PlacementChange {
+    let mut change = PlacementChange::default();
+    change.copies = Some(copies);
+    change
+}
+
+fn paths(files: &[ringway::engine::FileAtRisk]) -> Vec<&str> {
+    files.iter().map(|file| file.path.as_str()).collect()
+}
+
+/// Node 3 has the only copy and is removed, by itself or by node 1. With an even seed, node 2 fails meanwhile.
+fn leave(seed: u64, is_high: bool) -> Result<(), Found> {
+    let mut scene = Scene::found(seed, 3, is_high)?;
+    let (leaver, asked) = (NodeId(3), NodeId(if seed % 4 < 2 { 3 } else { 1 }));
+    scene.register_only_at(leaver)?;
+    match scene.remove(asked, leaver, secs(2))? {
+        Err(MemberError::CopiesNeeded { report, answers: true }) => {
+            assert_eq!((paths(&report.at_risk), report.exact), (vec![PATH], is_high));
+        }
+        other => panic!("{:?}", scene.until(secs(1), |_| false).map(|_| other)?),
+    }
+    if is_high {
+        let refused = scene.register(leaver, "late", Durability::Committed)?;
+        assert!(matches!(refused, Err(ChangeError::Elsewhere(_))), "{refused:?}");
+        let stays = scene.engine(asked).plan_member(leaver, PlanChange::Drained(false), secs(5));
+        assert_eq!(scene.answer(stays)?, Ok(()));
+        scene.until(millis(500), |_| false)?;
+        assert_eq!(
+            scene.register(leaver, "later", Durability::Committed)?,
+            Ok(()),
+            "the removal is cancelled"
+        );
+    }
+    if seed.is_multiple_of(2) {
+        scene.cluster.power_cut(NodeId(2), secs(12));
+        scene.limit(leaver, Rates::default())?;
+        let waits = scene.remove(asked, leaver, secs(4))?;
+        let is_named =
+            |report: &CopyReport| report.waits.iter().any(|wait| wait.contains("node 2 does not answer"));
+        assert!(
+            matches!(&waits, Err(MemberError::CopiesNeeded { report, .. }) if is_named(report)),
+            "{waits:?}"
+        );
+    }
+    scene.limit(leaver, Rates::default())?;
+    let report = scene.remove(asked, leaver, secs(60))?.expect("it is removed");
+    assert!(report.is_safe() && report.lost.is_empty(), "{report:?}");
+    assert!(scene.has_file(NodeId(1)) && scene.has_file(NodeId(2)));
+    Ok(())
+}
+
+/// `cluster leave` removed the node with the only copy of an acknowledged file, and cut the transfer off.
+#[test]
+fn a_node_with_the_only_copy_leaves_once_the_others_have_it() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| leave(seed, true));
+    found_by("last_copy", Broken::CopiesUnasked, 1, |seed| leave(seed, true));
+}
+
+#[test]
+fn below_level_9_announcements_keep_a_node_with_the_only_copy() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| leave(seed, false));
+}
+
+/// The number of copies falls to one, and the copy that stays is gone without its node knowing. With an even seed that
+/// node also loses its power during the repair.
+fn fewer_copies(seed: u64) -> Result<(), Found> {
+    let mut scene = Scene::found(seed, 2, true)?;
+    let keeper = scene.targets(1)?[0];
+    let other = NodeId(3 - keeper.0);
+    scene.register(other, PATH, Durability::Landed(2))?.expect("registered");
+    scene.cluster.sim.host(other).disk.remove(&format!("{FOLDER}/segments/{PATH}"));
+    scene.limit(other, Rates { serve: SLOW, ..Rates::default() })?;
+    scene.lose_file(keeper);
+    scene.place(keeper, rules(1))?;
+    assert!(scene.until(secs(14), |scene| scene.reports_kept(keeper, Some(PATH)))?, "the file is named");
+    if seed.is_multiple_of(2) {
+        scene.cluster.power_cut(keeper, secs(3));
+        assert!(scene.until(secs(10), |scene| scene.cluster.host(keeper).engine().is_some())?);
+    }
+    scene.limit(other, Rates::default())?;
+    scene.wait_for_replicas(keeper, &[(keeper, "present")])?;
+    assert!(scene.has_file(keeper) && !scene.reports_kept(keeper, Some(PATH)));
+    Ok(())
+}
+
+/// The leader let the good copy go because the other node had once installed the file.
+#[test]
+fn a_move_keeps_the_good_copy_until_the_one_that_stays_is_repaired() {
+    seeds::campaign(Seeds::one_of(1..=4), fewer_copies);
+    found_by("last_copy", Broken::LandingsCounted, 1, fewer_copies);
+}
+
+/// Loss that the only holder has while a node with a copy that was given up is down.
+#[derive(Clone, Copy)]
+enum Meanwhile {
+    LosesFile,
+    Stops,
+    LosesDisk,
+}
+
+/// A node is down while the shard's copies fall to one, and returns after that one has failed. With an even seed it
+/// also loses its power soon after its return.
+fn returns(seed: u64, meanwhile: Meanwhile) -> Result<(), Found> {
+    let mut scene = Scene::found(seed, 3, true)?;
+    let holder = scene.targets(1)?[0];
+    let (away, third) = (NodeId(holder.0 % 3 + 1), NodeId((holder.0 + 1) % 3 + 1));
+    scene.register(holder, PATH, Durability::Landed(3))?.expect("registered");
+    scene.place(holder, rules(3))?;
+    scene.wait_for_replicas(holder, &[holder, away, third].map(|node| (node, "present")))?;
+    scene.cluster.kill(away, secs(3600));
+    scene.place(holder, rules(1))?;
+    scene.wait_for_replicas(holder, &[(holder, "present"), (away, "deleting")])?;
+    match meanwhile {
+        Meanwhile::LosesFile => scene.lose_file(holder),
+        Meanwhile::Stops | Meanwhile::LosesDisk => {
+            let rest = if matches!(meanwhile, Meanwhile::Stops) { secs(3600) } else { millis(50) };
+            scene.cluster.power_cut(holder, rest);
+            scene.cluster.sim.host(holder).disk = Disk::new(&SimOptions::default().disk);
+            scene.cluster.sim.host(holder).disk.plant_dir("/data");
+            scene.cluster.checks.borrow_mut().leaders.emptied(holder);
+        }
+    }
+    scene.cluster.kill(away, millis(50));
+    if seed.is_multiple_of(2) {
+        scene.until(millis(300 + 200 * (seed % 8)), |_| false)?;
+        scene.cluster.power_cut(away, secs(1));
+    }
+    match meanwhile {
+        Meanwhile::LosesFile => {
+            scene.wait_for_replicas(holder, &[(holder, "present")])?;
+            assert!(scene.has_file(holder) && !scene.has_file(away));
+        }
+        Meanwhile::Stops => assert!(scene.until(secs(30), |scene| scene.reports_kept(away, None))?),
+        Meanwhile::LosesDisk => scene.wait_for_replicas(third, &[(holder, "copying"), (away, "copying")])?,
+    }
+    Ok(())
+}
+
+/// A node that returned deleted the last copy of a shard, because the copy had been given up while it was away.
+#[test]
+fn a_node_that_returns_keeps_a_copy_that_has_become_the_last_one() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::Stops));
+    seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesDisk));
+    found_by("last_copy", Broken::CopiesUnasked, 1, |seed| returns(seed, Meanwhile::LosesDisk));
+}
+
+#[test]
+fn a_node_that_returns_serves_the_file_that_the_holder_has_lost_and_then_deletes_its_copy() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesFile));
+}
+
+#[test]
+fn a_file_that_no_node_has_blocks_no_leave_and_no_move() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut scene = Scene::found(seed, 3, true)?;
+        scene.register(NodeId(1), PATH, Durability::Landed(3))?.expect("registered");
+        scene.cluster.nodes().into_iter().for_each(|node| scene.lose_file(node));
+        scene.acknowledged = None;
+        let report = scene.remove(NodeId(1), NodeId(3), secs(20))?.expect("it is removed");
+        assert_eq!(paths(&report.lost), [PATH]);
+        scene.until(secs(3), |_| false)?;
+        let keeper = scene.targets(1)?[0];
+        scene.place(keeper, rules(1))?;
+        scene.wait_for_replicas(keeper, &[(keeper, "present")])
+    });
+}
+
+/// `remove-dead` removed the second of two voters of a shard without a word. The node that is asked has no copy.
+#[test]
+fn a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut scene = Scene::found(seed, 3, true)?;
+        let holders = scene.targets(2)?;
+        let (dead, asked) = (holders[0], NodeId(6 - holders[0].0 - holders[1].0));
+        scene.place(asked, rules(2))?;
+        scene.wait_for_replicas(asked, &[(dead, "present"), (holders[1], "present")])?;
+        scene.register_only_at(dead)?;
+        scene.cluster.kill(dead, secs(3600));
+        let refused = scene.remove(asked, dead, secs(30))?;
+        assert!(matches!(refused, Err(MemberError::MajorityNeeded(_))), "{refused:?}");
+        scene.acknowledged = None;
+        let mut options = RemovalOptions::default();
+        options.accept_loss = true;
+        let report =
+            scene.answer(scene.engine(asked).remove_member_with(dead, options, secs(30)))?.expect("removed");
+        assert_eq!((paths(&report.lost), report.waits.len()), (vec![PATH], 1), "{report:?}");
+        Ok(())
+    });
+}

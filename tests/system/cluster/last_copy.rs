@@ -1,0 +1,127 @@
+//! Commands that remove or drain a node while it has the only copy of a file.
+
+use std::fs;
+use std::process::Output;
+
+use crate::cluster::asked::Asked;
+use crate::cluster::fleet::{Fleet, loopback};
+use crate::processes::{Place, setting};
+use support::binary::{Running, content, errors, json, write};
+use support::wait::PATIENCE;
+
+const PATH: &str = "only";
+/// Size of the file. It is too large to travel in the log.
+const BYTES: usize = 100_000;
+
+/// Returns three nodes, of which only node 3 has an acknowledged file. A folder has its path on the others.
+fn with_only_copy(place: &Place) -> Fleet {
+    let mut fleet = Fleet::new(&place.root, &loopback(3));
+    for node in fleet.numbers() {
+        let config = fleet.root.join(format!("node-{node}/node.toml"));
+        let text = fs::read_to_string(&config).expect("written");
+        fs::write(&config, text + "[health]\nunhealthy_millis = 2000\ndead_millis = 5000\n").expect("ours");
+    }
+    fleet.found();
+    fleet.others(3).for_each(|node| write(&fleet.segments(node), &format!("{PATH}/stray"), b"stray"));
+    write(&fleet.segments(3), PATH, &content(1, BYTES));
+    fleet.register(3, PATH, PATIENCE).expect("committed");
+    fleet
+}
+
+/// Starts a command, and returns it once it has said that it waits for the file.
+#[track_caller]
+fn waiting(fleet: &Fleet, node: u64, args: &[&str]) -> Running {
+    let said = fleet.root.join("said");
+    let mut command = fleet.command(node);
+    command.args(args).args(["--endpoint", &setting(&fleet.root, node, "admin"), "--secret-file"]);
+    command.arg(fleet.root.join("secret")).stderr(fs::File::create(&said).expect("made"));
+    let running = Running::start(command);
+    let names =
+        |_: &_| fs::read_to_string(&said).is_ok_and(|text| text.contains("shard 0, \"only\": no other node"));
+    fleet.wait("the command names the file", names);
+    running
+}
+
+/// Returns whether the latest command that waits has written these words.
+fn has_said(fleet: &Asked, words: &str) -> bool {
+    fs::read_to_string(fleet.root.join("said")).is_ok_and(|text| text.contains(words))
+}
+
+/// Lets the file land on a node.
+fn unblock(fleet: &Fleet, node: u64) {
+    fs::remove_file(fleet.segments(node).join(PATH).join("stray")).expect("ours");
+    succeeded(&fleet.run(node, &["sync"]));
+}
+
+fn has_file(fleet: &Fleet, node: u64) -> bool {
+    fs::read(fleet.segments(node).join(PATH)).is_ok_and(|found| found == content(1, BYTES))
+}
+
+#[track_caller]
+fn succeeded(output: &Output) -> String {
+    assert!(output.status.success(), "{}", errors(output));
+    String::from_utf8_lossy(&output.stdout).into_owned()
+}
+
+/// `drain` said "can be stopped" while the node had the only copy of an acknowledged file.
+#[test]
+fn drain_waits_until_every_file_has_a_copy_elsewhere() {
+    let place = Place::new();
+    let fleet = with_only_copy(&place);
+    let accepted = succeeded(&fleet.run(3, &["drain", "--accept-loss"]));
+    assert!(accepted.contains("accepted: shard 0, \"only\""), "{accepted}");
+    let mut drain = waiting(&fleet, 3, &["drain"]);
+    unblock(&fleet, 2);
+    assert!(drain.wait().success());
+    assert!(has_file(&fleet, 2));
+}
+
+/// `members remove` cut the transfer of the only copy off, and exited with 0.
+#[test]
+fn members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_cancelled() {
+    let place = Place::new();
+    let fleet = with_only_copy(&place);
+    let remove = ["members", "remove", "--node", "3"];
+    waiting(&fleet, 1, &remove).kill();
+    write(&fleet.segments(3), "late", b"late");
+    assert_eq!(fleet.register(3, "late", PATIENCE).map_err(|refused| refused.status), Err(409));
+    fleet.wait("node 3 says that it is being removed", |fleet| {
+        fleet.status(3).is_some_and(|status| status["problems"].to_string().contains("copy_kept"))
+    });
+    succeeded(&fleet.run(3, &["drain", "--undo"]));
+    fleet.wait("node 3 takes changes again", |fleet| fleet.register(3, "late", PATIENCE).is_ok());
+    let mut removal = waiting(&fleet, 1, &remove);
+    unblock(&fleet, 1);
+    fleet.wait("one copy is not enough", |fleet| has_said(fleet, "only 1 other node has a good copy"));
+    unblock(&fleet, 2);
+    assert!(removal.wait().success());
+    assert!(has_file(&fleet, 1) && has_file(&fleet, 2));
+}
+
+#[test]
+fn a_leave_that_accepts_the_loss_goes_on_and_lists_the_files() {
+    let place = Place::new();
+    let fleet = with_only_copy(&place);
+    let left = fleet.run(3, &["cluster", "leave", "--accept-loss", "-o", "json"]);
+    succeeded(&left);
+    let file = &json(&left)["copies"][0]["at_risk"][0];
+    assert_eq!((&file["path"], &file["good_copies"]), (&PATH.into(), &0.into()));
+    assert!(has_file(&fleet, 3), "its disk is left as it is");
+}
+
+#[test]
+fn remove_dead_names_the_files_that_only_the_dead_node_had() {
+    let place = Place::new();
+    let mut fleet = with_only_copy(&place);
+    // A removal that has waited for the file does not take the node for dead.
+    let mut removal = waiting(&fleet, 1, &["members", "remove", "--node", "3"]);
+    fleet.kill(3);
+    fleet.wait("the removal still waits", |fleet| has_said(fleet, "does not say which files"));
+    removal.kill();
+    let mut said = String::new();
+    fleet.wait("node 3 is dead and removed", |fleet| {
+        said = succeeded(&fleet.run(1, &["cluster", "remove-dead"]));
+        said.contains("node 3 was removed")
+    });
+    assert!(said.contains("lost: shard 0, \"only\""), "{said}");
+}
