@@ -46,6 +46,11 @@ pub(crate) enum ClusterCommand {
     Replicas(Replicas),
     /// Show which nodes hold each shard, the shards that move, and what they wait for.
     Shards(Reading),
+    /// Let the voters of a shard change although the new ones lack a growing file that has no writer.
+    ///
+    /// Acknowledged appends of that file may then be lost. Ask the node that reports the problem `growing_file_behind`.
+    /// An engine that opens the file ends the problem too, and loses nothing.
+    AcceptLoss(super::args_follow::AcceptLoss),
     /// Print a token that lets new nodes join until it expires (`ringway join`).
     Token(Token),
     /// Remove the node that is asked from the cluster. Its disk is left as it is.

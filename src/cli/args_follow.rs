@@ -1,4 +1,4 @@
-//! Arguments of `ringway follow`.
+//! Arguments of the commands about growing files.
 
 use std::path::PathBuf;
 
@@ -26,5 +26,16 @@ pub(crate) struct Follow {
     #[arg(long, default_value_t = 150)]
     pub(crate) attempts: u32,
     /// Path relative to the shard's directory.
+    pub(crate) path: String,
+}
+
+/// `ringway cluster accept-loss`.
+#[derive(Args, Debug)]
+pub(crate) struct AcceptLoss {
+    #[command(flatten)]
+    pub(crate) node: Steered,
+    #[command(flatten)]
+    pub(crate) shard: OfShard,
+    /// Path of the growing file, as the problem names it.
     pub(crate) path: String,
 }

@@ -1,6 +1,7 @@
-//! `ringway follow`: writes a growing file to a file or to standard output, as it grows.
+//! `ringway follow`: writes a growing file to a file or to standard output, as it grows. `ringway cluster accept-loss`
+//! gives one up.
 //!
-//! The command keeps its place in a file. Interrupted at any moment, it goes on there: the copy is first cut to the
+//! `follow` keeps its place in a file. Interrupted at any moment, it goes on there: the copy is first cut to the
 //! place, because the bytes are written before it.
 
 use std::fs::{self, File, OpenOptions};
@@ -11,11 +12,12 @@ use std::time::Duration;
 
 use ringway::engine::{ShardTails, TailPlace};
 
-use super::args_follow::Follow;
-use super::ask::{steered, token};
+use super::args::Output;
+use super::args_follow::{AcceptLoss, Follow};
+use super::ask::{Done, steered, token};
 use super::exit::{Exit, Failure};
-use super::output::bytes as size;
-use crate::daemon::{TailBody, TailHead};
+use super::output::{bytes as size, print};
+use crate::daemon::{TailBody, TailHead, TailLossBody};
 
 /// Time for which the node waits for bytes.
 const WAIT: Duration = Duration::from_secs(2);
@@ -62,6 +64,19 @@ pub(crate) fn run(asked: &Follow) -> Result<(), Failure> {
             return Ok(());
         }
     }
+}
+
+pub(super) fn accept_loss(asked: AcceptLoss, output: Output) -> Result<(), Failure> {
+    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let body = TailLossBody { shard: asked.shard.id, path: asked.path };
+    let _: Done = endpoint.post("/v1/tail-loss", &token, &body)?;
+    print(output, &body, |out| {
+        writeln!(
+            out,
+            "for ten minutes, the voters of shard {} may change without {:?}",
+            body.shard, body.path
+        )
+    })
 }
 
 fn read(answer: &[u8]) -> Option<(TailHead, &[u8])> {

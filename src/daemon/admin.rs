@@ -250,6 +250,7 @@ fn methods(path: &str) -> Option<&'static str> {
         | "/v1/sync"
         | "/v1/scrub"
         | "/v1/tail"
+        | "/v1/tail-loss"
         | "/v1/restore"
         | "/v1/view"
         | "/v1/level"
@@ -328,6 +329,7 @@ fn route(
             };
             done.map_err(|refused| elsewhere::named(engine, &body, refused))
         }
+        ("POST", "/v1/tail-loss") => accept_tail_loss(engine, &access.permitted(request)?),
         ("POST", "/v1/reload") => access.permitted(request).and_then(|_| access.reload()).map(json),
         ("POST", "/v1/level") => raise_level(engine, &access.permitted(request)?),
         ("POST", "/v1/copies") => copies::wait(engine, &access.permitted(request)?),
@@ -337,6 +339,11 @@ fn route(
         _ => Err((404, format!("{path} does not exist; try /v1/status, /metrics or /readyz"))),
     };
     text.map(|text| Answer::json(200, text))
+}
+
+fn accept_tail_loss(engine: &Engine, body: &str) -> Result<String, Refusal> {
+    let done = tails::accept_loss(engine, &parse(body)?).map(|()| json(Empty {}));
+    done.map_err(|refused| elsewhere::named(engine, body, refused))
 }
 
 /// Returns the metrics of the node in the format of Prometheus.

@@ -61,5 +61,5 @@ pub(crate) use health::{RestoreBody, RestoreReport, ScrubBody, SegmentRow, Segme
 pub(crate) use host::{Executors, Host};
 pub(crate) use placement::PlacementBody;
 pub(crate) use stream::https;
-pub(crate) use tails::{TailBody, TailHead};
+pub(crate) use tails::{TailBody, TailHead, TailLossBody};
 pub(crate) use views::{ViewBody, ViewPage, ViewRow};

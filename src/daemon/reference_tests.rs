@@ -24,7 +24,7 @@ use super::metrics::{self, HostFacts, Sources};
 use super::placement::PlacementBody;
 use super::recent::LogReport;
 use super::sample::sample;
-use super::tails::{TailBody, TailHead};
+use super::tails::{TailBody, TailHead, TailLossBody};
 use super::views::{ViewBody, ViewPage};
 use super::watch::{DeletionsBody, DeletionsReport};
 use support::page::{fields, lines, same, table};
@@ -185,6 +185,7 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/scrub", fields_of::<ScrubBody>()))
         .chain(under("POST /v1/sync", fields_of::<SyncBody>()))
         .chain(under("POST /v1/tail", fields_of::<TailBody>()))
+        .chain(under("POST /v1/tail-loss", fields_of::<TailLossBody>()))
         .chain(under("POST /v1/transfer-leader", fields_of::<TransferBody>()))
         .chain(under("POST /v1/view", fields_of::<ViewBody>()))
         .chain(parameters);

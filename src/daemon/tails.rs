@@ -37,6 +37,23 @@ pub(crate) struct TailHead {
     pub(crate) lag_millis: u64,
 }
 
+/// Request to accept the loss of a growing file.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TailLossBody {
+    pub(crate) shard: u32,
+    pub(crate) path: String,
+}
+
+/// Lets the voters of a shard change without a growing file.
+pub(super) fn accept_loss(engine: &Engine, asked: &TailLossBody) -> Result<(), Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    match shard.accept_tail_loss(&asked.path).wait() {
+        Ok(true) => Ok(()),
+        Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", asked.path))),
+        Err(error) => Err((503, error.to_string())),
+    }
+}
+
 /// Returns the next bytes of a growing file with their head.
 pub(super) fn follow(engine: &Engine, asked: TailBody) -> Result<(TailHead, Vec<u8>), Refusal> {
     let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;

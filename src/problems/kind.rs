@@ -99,6 +99,8 @@ kinds! {
     CopyKept = "copy_kept" after 5,
     /// A change of voters waits for a growing file.
     GrowingFileBehind = "growing_file_behind" after 5,
+    /// The quarantine has appends to a growing file that the cluster has gone on without.
+    AppendsSetAside = "appends_set_aside" after 0,
     /// A large part of a watched directory has vanished, and the deletions wait for a confirmation.
     DeletionsHeld = "deletions_held" after 0,
     /// Files of a watched directory are not registered.

@@ -11,7 +11,9 @@ use crate::limits::CHUNK_BYTES;
 use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
 
 use super::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
+use super::file::bytes::{read_all, write_file};
 use super::file::hash::identity_of;
+use super::file::stat::{absent, look_at};
 use super::landing::error::LandError;
 use super::landing::land::Landed;
 use super::path::RelativePath;
@@ -23,6 +25,8 @@ use super::store::{Store, Want};
 
 /// Name of the folder inside of `.ringway`.
 const FOLDER: &str = "tails";
+/// Beginning of the names in `quarantine/` of copies that may have acknowledged appends.
+const APPENDS: &str = "appends-";
 
 impl Store {
     /// Opens the folder of growing files. Returns `None` if there has never been one.
@@ -71,6 +75,8 @@ impl Store {
     /// A disk operation fails.
     pub async fn give_growing(&self, tails: &Dir, name: &str, path: &RelativePath) -> Result<(), DiskError> {
         let _name = self.0.names.lock(path.clone()).await;
+        // After an attempt that failed half-way, the file under the name is the copy itself.
+        tails.stat_name(name).await.map_err(failed(Doing::Stat, path))?;
         let folder = self.0.make_folder(path.folder()).await?;
         match folder.open(path.name(), OpenOptions::default()).await {
             Ok(old) => {
@@ -83,6 +89,82 @@ impl Store {
         tails.rename(name, &folder, path.name()).await.map_err(failed(Doing::Rename, path))?;
         folder.sync().await.map_err(failed(Doing::SyncFolder, path))?;
         tails.sync().await.map_err(failed(Doing::SyncFolder, FOLDER))
+    }
+
+    /// Moves the file of a former writer to quarantine, if it still has its name and is no segment. With a reason, its
+    /// appends are listed by `appends_set_aside`.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn set_growing_aside(
+        &self,
+        file: &File,
+        path: &RelativePath,
+        why: Option<&str>,
+    ) -> Result<(), DiskError> {
+        let _name = self.0.names.lock(path.clone()).await;
+        let folder = match self.0.folder_of(path).await {
+            Ok(folder) => folder,
+            Err(errno) => return absent::<()>(errno, Doing::Open, path.as_str()).map(drop),
+        };
+        let own = identity_of(file, path.as_str()).await?;
+        let found = look_at(&folder, path.name(), path.as_str()).await?;
+        if found.is_none_or(|found| found.inode != own.inode) || self.id_at(path).is_some() {
+            return Ok(());
+        }
+        match why {
+            Some(why) => self.set_appends_aside(file, (&folder, path.name()), path, why).await,
+            None => {
+                self.0.set_aside(&folder, path, &own, &Why::Unknown(own)).await?;
+                folder.sync().await.map_err(failed(Doing::SyncFolder, path))
+            }
+        }
+    }
+
+    /// Moves the copy of a growing file to quarantine, where `appends_set_aside` lists it. A repeated call is no error.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn set_appends_aside(
+        &self,
+        file: &File,
+        from: (&Dir, &str),
+        path: &RelativePath,
+        why: &str,
+    ) -> Result<(), DiskError> {
+        let (quarantine, found) = (&self.0.folders.quarantine, identity_of(file, path.as_str()).await?);
+        let name = format!("{APPENDS}{:x}-{:x}", found.inode, found.modified.0);
+        file.sync_data().await.map_err(failed(Doing::SyncData, path))?;
+        if look_at(from.0, from.1, path.as_str()).await?.is_some() {
+            write_file(quarantine, &format!("{name}.why"), format!("{path}\n{why}\n").as_bytes()).await?;
+            self.0.rename_to_free(from, (quarantine, &name)).await.map_err(failed(Doing::Rename, path))?;
+        }
+        quarantine.sync().await.map_err(failed(Doing::SyncFolder, "quarantine"))?;
+        from.0.sync().await.map_err(failed(Doing::SyncFolder, path))
+    }
+
+    /// Returns the copies of growing files in `quarantine/`: the name there, the former path, and the reason.
+    ///
+    /// # Errors
+    /// The folder cannot be listed.
+    pub async fn appends_set_aside(&self) -> Result<Vec<(String, String, String)>, DiskError> {
+        let quarantine = &self.0.folders.quarantine;
+        let names = quarantine.list().await.map_err(failed(Doing::Read, "quarantine"))?;
+        let mut kept = Vec::new();
+        for name in names.iter().filter_map(|name| std::str::from_utf8(&name.bytes).ok()) {
+            if !name.starts_with(APPENDS) || name.contains('.') {
+                continue;
+            }
+            let text = match quarantine.open(&format!("{name}.why"), OpenOptions::default()).await {
+                Ok(file) => read_all(&file, name).await.unwrap_or_default(),
+                Err(_) => Vec::new(),
+            };
+            let text = String::from_utf8_lossy(&text);
+            let told = text.trim_end().rsplit_once('\n');
+            let (path, why) = told.unwrap_or((name, "the copy of a growing file was set aside"));
+            kept.push((name.to_owned(), path.to_owned(), why.to_owned()));
+        }
+        Ok(kept)
     }
 
     /// Lands a segment whose file grew here. `chunks` are the digests that were computed while it grew. Without them

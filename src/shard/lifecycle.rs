@@ -113,6 +113,7 @@ impl Shard {
                     inner.replication.deriving.replaced();
                     inner.replication.installed.borrow_mut().unknown();
                     inner.events.log.borrow_mut().installed_snapshot(state.applied());
+                    inner.tails_skipped(previous.applied(), state.applied());
                     inner.derive_soon();
                     inner.fence_applied(state, true);
                 }

@@ -32,6 +32,7 @@ impl Inner {
                     self.segment_removed(entry, index);
                     let what = EventKind::Deleted { reason: reason.to_string() };
                     self.events.log.borrow_mut().entry_event(entry, what);
+                    self.tail_deleted(entry, index);
                     self.remove_superseded(entry.id);
                     self.remove(entry.id);
                 }
@@ -87,7 +88,7 @@ impl Inner {
             let state = machine.borrow();
             if let Some(entry) = state.entry(&id) {
                 self.events.log.borrow_mut().change_here(entry, Local::Landed);
-                self.end_tail(entry.path().as_str());
+                self.tail_landed(entry);
             }
         }
         self.advance_readable();

@@ -146,6 +146,12 @@ impl History {
         ends.flatten().next().map_or(0, |(ours, theirs)| ours.min(theirs))
     }
 
+    /// Returns whether this copy has bytes that were appended after those of the sealed file, and that this file lacks.
+    #[must_use]
+    pub fn exceeds(&self, sealed: &Self) -> bool {
+        self.rank() > sealed.rank() && self.len > self.common(sealed)
+    }
+
     /// Returns the end of the bytes of a term, if the copy has come to it.
     fn end_of(&self, term: Term) -> Option<u64> {
         let at = self.spans.iter().position(|(known, _)| *known == term)?;
@@ -218,13 +224,14 @@ impl History {
         if grows && is_whole && is_within { Ok(Self { spans, len }) } else { Err(HistoryError::Order) }
     }
 
-    /// Returns the terms that have bytes, as a text for a segment's label: `epoch.generation@start`, with commas.
+    /// Returns the terms that have bytes and the last term, as a text for a segment's label: `epoch.generation@start`,
+    /// with commas.
     #[must_use]
     pub fn to_label(&self) -> String {
         let mut text = String::new();
         for (at, (term, start)) in self.spans.iter().enumerate() {
             let end = self.spans.get(at + 1).map_or(self.len, |(_, start)| *start);
-            if end > *start {
+            if end > *start || at + 1 == self.spans.len() {
                 let comma = if text.is_empty() { "" } else { "," };
                 text.push_str(&format!("{comma}{}.{}@{start}", term.epoch, term.generation));
             }

@@ -4,11 +4,13 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::NodeId;
 
-use super::history::History;
+use super::history::{History, Term};
 
 /// Bytes that each replica has.
 #[derive(Clone, Debug, Default)]
 pub struct Progress {
+    /// Present term of the writer.
+    term: Term,
     replicas: BTreeMap<NodeId, Replica>,
     /// Replicas that promise epochs. Only what they have counts as durable.
     voters: BTreeSet<NodeId>,
@@ -32,9 +34,11 @@ impl Progress {
         self.replicas.retain(|node, _| is_member(*node));
     }
 
-    /// Notes how much a replica has, in the writer's present term.
-    pub fn has(&mut self, node: NodeId, received: u64, durable: u64) {
-        self.replicas.insert(node, Replica { received, durable });
+    /// Notes how much a replica has in a term. An answer from before a cut speaks of other bytes, and is ignored.
+    pub fn has(&mut self, node: NodeId, term: Term, received: u64, durable: u64) {
+        if term == self.term {
+            self.replicas.insert(node, Replica { received, durable });
+        }
     }
 
     /// Notes that a replica has lost its connection. What it has made durable stays.
@@ -45,7 +49,8 @@ impl Progress {
     }
 
     /// Begins a new term: what replicas have counts again once they have come to it.
-    pub fn begin(&mut self) {
+    pub fn begin(&mut self, term: Term) {
+        self.term = term;
         self.replicas.clear();
     }
 

@@ -94,6 +94,7 @@ impl World {
         history.begin(Term { epoch, generation: 0 });
         self.writers.retain(|writer| writer.ballot.node != ballot.node);
         let mut progress = Progress::default();
+        progress.begin(history.last().0);
         progress.set_voters((0..self.nodes.len() as u64).map(NodeId).collect());
         self.writers.push(Writing { ballot, history, bytes, progress });
         self.openings += 1;
@@ -106,7 +107,12 @@ impl World {
         let node = &mut self.nodes[writer.ballot.node.0 as usize];
         if node.copy.take(writer.ballot, &writer.history).is_ok() {
             node.bytes.clone_from(&writer.bytes);
-            writer.progress.has(writer.ballot.node, writer.history.len(), writer.history.len());
+            writer.progress.has(
+                writer.ballot.node,
+                writer.history.last().0,
+                writer.history.len(),
+                writer.history.len(),
+            );
         }
     }
 
@@ -136,7 +142,7 @@ impl World {
         writer.history = writer.history.prefix(to);
         writer.history.begin(Term { generation: term.generation + 1, ..term });
         writer.bytes.truncate(to as usize);
-        writer.progress.begin();
+        writer.progress.begin(writer.history.last().0);
         self.own(at);
     }
 
@@ -159,7 +165,7 @@ impl World {
         let mark = common + self.chance.below(writer.history.len() - common + 1);
         node.bytes = writer.bytes[..mark as usize].to_vec();
         node.copy.take(writer.ballot, &writer.history.prefix(mark)).expect("it has just followed");
-        writer.progress.has(NodeId(to as u64), mark, mark);
+        writer.progress.has(NodeId(to as u64), writer.history.last().0, mark, mark);
     }
 
     fn acknowledge(&mut self, at: usize) {
@@ -280,6 +286,11 @@ fn w3_the_label_of_a_sealed_file_tells_its_terms() {
     assert_eq!((read.resume(place), read.common(&sealed)), (Resumed::Here, 80));
     let old = TailPlace { epoch: 7, generation: 0, offset: 60 };
     assert_eq!(read.resume(old), Resumed::Gap(TailPlace { epoch: 7, generation: 0, offset: 50 }));
+    let cut = history(&[(7, 0, 0), (7, 1, 50)], 50);
+    assert_eq!(cut.to_label(), "7.0@0,7.1@50");
+    assert!(!history(&[(7, 0, 0)], 80).exceeds(&cut), "the writer has cut these bytes off");
+    assert!(!history(&[(7, 0, 0), (7, 1, 50), (8, 0, 50)], 50).exceeds(&cut), "nothing was appended");
+    assert!(history(&[(7, 0, 0), (7, 1, 50), (8, 0, 50)], 51).exceeds(&cut));
     for wrong in ["7.0@5", "7.0@0,6.0@9", "7.0@0,9.0@90", "x"] {
         assert_eq!(History::from_label(wrong, 80), None, "{wrong}");
     }

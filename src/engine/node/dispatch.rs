@@ -54,7 +54,9 @@ pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
             };
             if let ShardRequest::Tail(request) = request {
                 let duties = Arc::clone(&node.parts.duties);
-                drop(core.spawn(Priority::Urgent, answer_tail(shard, duties, request)));
+                let node = Rc::clone(node);
+                let dispatch = move |request| answer(&node, Request::Shard(id, request));
+                drop(core.spawn(Priority::Urgent, answer_tail(shard, duties, request, dispatch)));
             } else if let Some((request, under_way)) = admitted(&node.parts.duties, request) {
                 let change = changes(&request).then(|| shard.begin_change());
                 drop(core.spawn(Priority::Urgent, async move {

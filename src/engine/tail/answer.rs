@@ -10,7 +10,9 @@ use crate::shard::{
 use crate::tail::TailPlace;
 
 use crate::engine::duties::DutyBoard;
-use crate::engine::types::reply::{NoAnswer, Replier};
+use crate::engine::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::engine::types::reply::{NoAnswer, Replier, reply};
+use crate::engine::types::request::ShardRequest;
 
 /// Writer of a growing file: its path and its epoch.
 type WriterId = (String, u64);
@@ -25,8 +27,8 @@ pub(crate) enum TailRequest {
     Cut(WriterId, u64, Replier<Result<TailPlace, TailError>>),
     /// Waits until so many bytes are durable on so many replicas.
     WaitDurable(WriterId, u64, usize, Nanos, Replier<Result<usize, TailError>>),
-    /// Waits until the replicas have the whole file.
-    PrepareSeal(WriterId, Replier<Result<(u64, String), TailError>>),
+    /// Registers the file of the writer of this epoch.
+    Seal(u64, Box<NewSegment>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
     /// Ends the writer.
     Close(WriterId),
     /// Accepts that changes of the voters lose the file.
@@ -37,12 +39,19 @@ pub(crate) enum TailRequest {
     Status(Replier<Result<ShardTails, NoAnswer>>),
 }
 
-/// Answers a request.
-pub(in crate::engine) async fn answer_tail(shard: Shard, duties: Arc<DutyBoard>, request: TailRequest) {
+/// Answers a request. `dispatch` takes a request to the same shard, as the embedder could send it.
+pub(in crate::engine) async fn answer_tail(
+    shard: Shard,
+    duties: Arc<DutyBoard>,
+    request: TailRequest,
+    dispatch: impl FnOnce(ShardRequest),
+) {
     match request {
         TailRequest::Open(path, options, replier) => {
             let may_write = may_write(duties, shard.group().node());
-            replier.answer(Box::pin(shard.open_tail(&path, options, may_write)).await);
+            let is_wanted = || !replier.is_abandoned();
+            let opened = Box::pin(shard.open_tail(&path, options, may_write, &is_wanted)).await;
+            replier.answer(opened);
         }
         TailRequest::Advanced((path, epoch)) => shard.tail_advanced(&path, epoch),
         TailRequest::Cut((path, epoch), len, replier) => {
@@ -51,8 +60,8 @@ pub(in crate::engine) async fn answer_tail(shard: Shard, duties: Arc<DutyBoard>,
         TailRequest::WaitDurable((path, epoch), len, replicas, within, replier) => {
             replier.answer(shard.wait_tail_durable((&path, epoch), len, replicas, within).await);
         }
-        TailRequest::PrepareSeal((path, epoch), replier) => {
-            replier.answer(Box::pin(shard.prepare_seal(&path, epoch)).await);
+        TailRequest::Seal(epoch, new, ask, replier) => {
+            replier.answer(Box::pin(seal(&shard, (epoch, *new), ask, dispatch)).await);
         }
         TailRequest::Close((path, epoch)) => shard.close_tail(&path, epoch),
         TailRequest::AcceptLoss(path, replier) => {
@@ -63,6 +72,29 @@ pub(in crate::engine) async fn answer_tail(shard: Shard, duties: Arc<DutyBoard>,
         }
         TailRequest::Status(replier) => replier.answer(Ok(shard.tails())),
     }
+}
+
+/// Seals a growing file. Its registration needs the same leases and placement as every other change.
+async fn seal(
+    shard: &Shard,
+    (epoch, new): (u64, NewSegment),
+    ask: ChangeOptions,
+    dispatch: impl FnOnce(ShardRequest),
+) -> Result<Committed, ChangeError> {
+    let path = new.path.clone();
+    let refused = |error: TailError| {
+        if let TailError::NotHolder { holder } = error {
+            return ChangeError::NotHolder { epoch: 0, holder };
+        }
+        match matches!(error, TailError::NoQuorum { .. }) {
+            true => ChangeError::NoLeader { last: shard.group().leader() },
+            false => ChangeError::File { path: path.clone(), why: error.to_string() },
+        }
+    };
+    let sealing = shard.prepare_seal(new, epoch).await.map_err(refused)?;
+    let (replier, registered) = reply();
+    dispatch(ShardRequest::Change(Vec::new(), vec![sealing.change()], ask, replier));
+    registered.await.map_err(|error| sealing.refusal().map_or(error, refused))
 }
 
 /// Returns the callback that tells whether this node may append: its duty includes writing, and it holds the writer

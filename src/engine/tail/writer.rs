@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use crate::ids::Nanos;
-use crate::shard::{Advanced, OpenedTail, ShardTails, TAIL_LABEL, TailError, TailOptions};
+use crate::shard::{Advanced, OpenedTail, ShardTails, TailError, TailOptions};
 use crate::tail::TailPlace;
 
 use crate::engine::handle::Shard;
@@ -29,7 +29,8 @@ impl Shard {
     /// are refused from then on.
     ///
     /// If the writer lease is on, the call waits until this node holds it. The engine opens the tail before it reads or
-    /// repairs the file. If it then cuts off the end, it calls [`Tail::cut`].
+    /// repairs the file. If it then cuts off the end, it calls [`Tail::cut`]. If the reply is dropped, no writer
+    /// stays.
     ///
     /// ```no_run
     /// # use std::io::Write;
@@ -126,25 +127,14 @@ impl Tail {
 
     /// Registers the file as a segment, once every replica that makes progress has all of it. No bytes move: the
     /// replicas have the file and its digests. The engine has given all of the file, and does not write to it any more.
-    /// A repeated call is safe.
+    /// A repeated call is safe. The seal goes on if its reply or this value is dropped.
+    ///
+    /// The seal fails if a later writer has opened the file. It fails with [`ChangeError::NoLeader`] if no majority of
+    /// the voters confirms in time that it has every byte.
     pub fn seal(&self, mut new: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        let (shard, path) = (self.shard.clone(), self.path.clone());
-        let prepared = shard.ask(|replier| ShardRequest::Tail(TailRequest::PrepareSeal(self.id(), replier)));
-        Reply::of(async move {
-            match prepared.await {
-                Ok((_, label)) => {
-                    new.path.clone_from(&path);
-                    if label.len() <= crate::limits::LABEL_BYTES_MAX {
-                        new.labels.push((TAIL_LABEL.to_owned(), label));
-                    }
-                }
-                Err(TailError::NotHolder { holder }) => {
-                    return Err(ChangeError::NotHolder { epoch: 0, holder });
-                }
-                Err(error) => return Err(ChangeError::File { path, why: error.to_string() }),
-            }
-            shard.register(new, ask).await
-        })
+        new.path.clone_from(&self.path);
+        self.shard
+            .ask(|replier| ShardRequest::Tail(TailRequest::Seal(self.epoch, Box::new(new), ask, replier)))
     }
 
     fn id(&self) -> (String, u64) {
@@ -154,7 +144,7 @@ impl Tail {
 
 impl Drop for Tail {
     fn drop(&mut self) {
-        // If the core is busy, the writer goes on idly until the node stops or the file is opened again.
+        // If the core is busy, it notices by itself within half a second that the handle is gone.
         let _told = self.shard.tell(ShardRequest::Tail(TailRequest::Close(self.id())));
     }
 }

@@ -59,6 +59,7 @@ impl Shard {
         let proposed = async {
             let prepared = inner.prepare(&asked, &captured, &mut drafts, &mut keeping).await?;
             preparing.take_if(|_| keeping.is_empty());
+            inner.confirm_seals(&asked, timeout).await?;
             inner.check_right(lost_before)?;
             // The time limit begins here, because digesting files may take any time.
             let until = Core::current().now().plus(timeout);

@@ -11,7 +11,7 @@ use crate::tail::{History, Resumed, TailPlace};
 use crate::uring::{Buffer, Core, Errno, deadline};
 
 use crate::shard::context::Shard;
-use crate::shard::tail::TAIL_LABEL;
+use crate::shard::tail::end::sealed_history;
 use crate::shard::tail::state::Tail;
 use crate::shard::tail::types::{FollowError, TailBytes, TailReader};
 
@@ -112,8 +112,7 @@ impl Shard {
         let Some(entry) = entry.filter(|entry| self.0.store.is_held(entry.id, entry.root)) else {
             return Ok(None);
         };
-        let history = entry.label(TAIL_LABEL).and_then(|label| History::from_label(label, entry.bytes));
-        let history = history.unwrap_or_else(|| History::unknown(entry.bytes));
+        let history = sealed_history(&entry).unwrap_or_else(|| History::unknown(entry.bytes));
         let at = place.offset;
         if at > 0 && history.resume(place) != Resumed::Here {
             let from = match history.resume(place) {

@@ -10,8 +10,8 @@ use crate::segment::{LandError, LandGrownError, Want};
 use crate::uring::{Core, Priority, timeout};
 
 use crate::shard::context::Inner;
+use crate::shard::tail::end::End;
 use crate::shard::tail::state::Tail;
-use crate::shard::tail::types::TailError;
 
 /// Time for which the last bytes may still arrive from the writer.
 const LAST_BYTES: Nanos = Nanos::from_secs(1);
@@ -20,7 +20,13 @@ impl Inner {
     /// Lands a segment from the copy of its growing file, if this node has one. Returns false if it has none.
     pub(in crate::shard) fn obtain_grown(self: &Rc<Self>, entry: &Rc<Entry>, want: &Want) -> bool {
         let Some(tail) = self.tails.get(want.path.as_str()) else { return false };
-        if tail.state.borrow().is_writer || !self.replication.pinning.borrow_mut().insert(entry.id) {
+        if !tail.precedes(entry.id.index) {
+            self.doubt_tail(&tail, entry.id.index, None);
+            return true;
+        }
+        tail.stop_writer();
+        let is_engines = tail.state.borrow().is_writer && !tail.exceeds(entry);
+        if is_engines || !self.replication.pinning.borrow_mut().insert(entry.id) {
             return false;
         }
         let landing = Rc::clone(self).land_tail(tail, Rc::clone(entry), want.clone());
@@ -31,25 +37,16 @@ impl Inner {
     async fn land_tail(self: Rc<Self>, tail: Rc<Tail>, entry: Rc<Entry>, want: Want) {
         let has_all = || (tail.state.borrow().copy.history.len() >= want.len).then_some(());
         let _either = timeout(LAST_BYTES, tail.changed.until(has_all)).await;
-        let landed = {
-            let _turn = tail.turn().await;
-            let chunks = {
-                let state = tail.state.borrow();
-                let hasher = state.hasher.clone().filter(|hasher| hasher.len() == want.len);
-                hasher.map(|hasher| hasher.finish().into())
-            };
-            let landed = self.store.land_grown(&want, (&tail.folder, &tail.data()), chunks).await;
-            // Steps that still wait for the turn find that the copy is gone.
-            self.end_tail(want.path.as_str());
-            landed
-        };
-        let is_landed = match landed {
-            Ok(_) | Err(LandGrownError::Land(LandError::Held)) => true,
-            Err(error) => {
-                tracing::info!(%error, shard = %self.id, segment = %want.id, "a growing file is fetched after all");
-                false
-            }
-        };
+        let turn = tail.turn().await;
+        let is_usable = !tail.is_gone.get() && !tail.state.borrow().is_writer && !tail.exceeds(&entry);
+        let is_landed = is_usable && self.land_copy(&tail, &want).await;
+        // Steps that still wait for the turn find that the copy is gone.
+        self.end_tail(&tail, End::Registered(Rc::clone(&entry)));
+        drop(turn);
+        if !is_usable {
+            // The file that is set aside may have the segment's name. If the disk refuses, the landing moves it.
+            let _either = timeout(LAST_BYTES, self.tails.until_ended(want.path.as_str())).await;
+        }
         self.replication.pinning.borrow_mut().remove(&want.id);
         let is_listed = self.group().machine().borrow().entry(&want.id).is_some();
         match (is_landed, is_listed) {
@@ -67,12 +64,16 @@ impl Inner {
         self.changed.notify();
     }
 
-    /// Forgets the tail of a path whose segment is here, or was deleted.
-    pub(in crate::shard) fn end_tail(&self, path: &str) {
-        let Some(tail) = self.tails.take_out(path) else { return };
-        if let Some(writing) = tail.writing.borrow().clone() {
-            writing.end(TailError::Stopped);
+    /// Returns whether the copy has landed as the segment. The caller has the turn.
+    async fn land_copy(&self, tail: &Tail, want: &Want) -> bool {
+        let hasher = tail.state.borrow().hasher.clone().filter(|hasher| hasher.len() == want.len);
+        let chunks = hasher.map(|hasher| hasher.finish().into());
+        match self.store.land_grown(want, (&tail.folder, &tail.data()), chunks).await {
+            Ok(_) | Err(LandGrownError::Land(LandError::Held)) => true,
+            Err(error) => {
+                tracing::info!(%error, shard = %self.id, segment = %want.id, "a growing file is fetched after all");
+                false
+            }
         }
-        drop(Core::current().spawn(Priority::Bulk, async move { tail.remove_files().await }));
     }
 }

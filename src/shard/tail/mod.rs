@@ -7,13 +7,17 @@
 //! - `follow` reads tails, and the segments that they have become.
 //! - `survey` asks the members for their copies.
 //! - `voters` keeps acknowledged bytes while the voters of the shard's group change.
+//! - `seal` registers the file while its writer is the latest one.
 //! - `land` turns a copy into a segment when the file is registered, without moving bytes.
+//! - `end` removes a copy whose file is sealed or deleted, and keeps the bytes that the segment lacks.
 
+mod end;
 mod follow;
 mod land;
 mod open;
 mod receive;
 mod requests;
+mod seal;
 mod state;
 mod survey;
 mod types;
@@ -21,6 +25,7 @@ mod voters;
 mod write;
 
 pub use follow::FollowRequest;
+pub use seal::Sealing;
 pub(super) use state::Tails;
 pub use types::{
     Advanced, FollowError, MayWrite, OpenedTail, ShardTails, TailBytes, TailError, TailOptions, TailReader,

@@ -7,12 +7,12 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
-use crate::ids::{Incarnation, Nanos, NodeId};
+use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::segment::RelativePath;
 use crate::tail::{Ballot, Election, History, Term, quorum};
-use crate::transport::{Peer, Stream};
+use crate::transport::Stream;
 use crate::uring::{Buffer, Core, Priority, deadline, sleep, timeout};
-use crate::wire::{Body, Class, Purpose, Reader, Tail as Step, TailAnswer, TailStep};
+use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailStep};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::tail::receive::encode_begin;
@@ -28,7 +28,7 @@ const LINGER: Nanos = Nanos::from_millis(50);
 const ANSWER: Nanos = Nanos::from_secs(2);
 
 /// Answer of a replica that was asked for its promise.
-enum Promise {
+pub(super) enum Promise {
     Given(NodeId, History, Box<Stream>),
     /// The replica has promised this epoch, or a later one.
     Refused(u64),
@@ -44,7 +44,8 @@ struct Best {
 }
 
 impl Shard {
-    /// Makes this node the writer of a growing file. Every earlier writer is refused from then on.
+    /// Makes this node the writer of a growing file. Every earlier writer is refused from then on. The call
+    /// gives up once `is_wanted` is false, so that it supersedes no later opening of the same engine.
     ///
     /// # Errors
     /// This node may not write, the path is registered, or too few replicas have answered.
@@ -53,6 +54,7 @@ impl Shard {
         path: &str,
         options: TailOptions,
         may_write: MayWrite,
+        is_wanted: &dyn Fn() -> bool,
     ) -> Result<OpenedTail, TailError> {
         let path = RelativePath::parse(path).map_err(|why| TailError::Path { why: format!("{why:?}") })?;
         let inner = &self.0;
@@ -75,8 +77,14 @@ impl Shard {
                 }
                 Err(_) => return Err(TailError::NoQuorum { found: 0, needed: inner.needed(&options) }),
             };
+            if inner.tails.get(path.as_str()).is_some_and(|tail| tail.doubt.borrow().is_some()) {
+                inner.settle_doubts().await;
+            }
             if inner.group().machine().borrow().by_path(path.as_str()).is_some() {
                 return Err(TailError::Registered);
+            }
+            if !is_wanted() {
+                return Err(TailError::Stopped);
             }
             let tail = inner.tail_at(&path).await?;
             match inner.elect(&tail, &options, least).await {
@@ -122,6 +130,10 @@ impl Inner {
         let mut election = Election::new(needed as usize);
         {
             let _turn = tail.turn().await;
+            if tail.is_gone.get() {
+                return Err((epoch, TailError::Registered));
+            }
+            tail.is_dated.set(true);
             let answer = self.promise(tail, ballot).await.map_err(|errno| (epoch, disk(errno)))?;
             if answer.answer != TailAnswer::Done {
                 return Err((answer.epoch, TailError::Superseded { epoch: answer.epoch }));
@@ -133,7 +145,7 @@ impl Inner {
         let is_asked = |node: &&NodeId| **node != self.node && !broken::is(Broken::TailUnpromised);
         let others = voters.keys().filter(is_asked);
         let mut asked: FuturesUnordered<_> =
-            others.map(|node| self.ask_promise(*node, &tail.path, ballot)).collect();
+            others.map(|node| self.ask_promise(*node, &tail.path, ballot, self.applied_to())).collect();
         let (mut streams, mut latest) = (Vec::new(), epoch);
         let mut until = Core::current().now().plus(ANSWER);
         while let Ok(Some(promise)) = deadline(until, asked.next()).await {
@@ -161,14 +173,17 @@ impl Inner {
         Ok((ballot, Best { history: history.clone(), voters, stream }))
     }
 
-    async fn ask_promise(&self, node: NodeId, path: &RelativePath, ballot: Ballot) -> Promise {
-        let Some(address) = self.addresses.borrow().get(&node).copied() else { return Promise::None };
-        let peer = Peer { node: Some(node), address };
+    pub(super) async fn ask_promise(
+        &self,
+        node: NodeId,
+        path: &RelativePath,
+        ballot: Ballot,
+        unsealed_to: LogIndex,
+    ) -> Promise {
         let ask = async {
-            let opened = self.transport.open_stream(peer, self.id.group(), Class::Tail, Purpose::Tail).await;
-            let mut stream = opened.ok()?;
+            let mut stream = self.tail_stream(node).await?;
             let begin = encode_begin(path, &History::default());
-            stream.send(step(TailStep::Promise, ballot, 0, &begin)).await.ok()?;
+            stream.send(step(TailStep::Promise, ballot, unsealed_to.0, &begin)).await.ok()?;
             let message = stream.receive().await.ok()?;
             let Body::TailReply(reply) = message.decode().ok()? else { return None };
             match reply.answer {
@@ -193,17 +208,31 @@ impl Inner {
         may_write: &MayWrite,
     ) -> Result<Option<OpenedTail>, TailError> {
         let _turn = tail.turn().await;
-        if tail.state.borrow().copy.promised != ballot {
+        // A node that has lost its record may have drawn the epoch of its earlier opening again.
+        let is_used = best.history.last().0.epoch >= ballot.epoch;
+        if tail.state.borrow().copy.promised != ballot || tail.is_gone.get() || is_used {
             return Ok(None);
+        }
+        // A deleted segment keeps its name for a while. Its bytes are no part of the new file.
+        let deleted =
+            self.store.id_at(&tail.path).filter(|id| self.group().machine().borrow().has_removed(id));
+        if let Some(id) = deleted {
+            self.store.take_name(id).await.map_err(disk)?;
         }
         if !self.complete(tail, ballot, &mut best).await? {
             return Ok(None);
         }
         // A node that became a voter meanwhile may follow an earlier writer.
         let is_current = self.group().read_barrier(ANSWER).await.is_ok();
-        if !is_current || self.group().voters() != best.voters {
+        let is_registered = self.group().machine().borrow().by_path(tail.path.as_str()).is_some();
+        if !is_current || self.group().voters() != best.voters || is_registered || tail.is_gone.get() {
             return Ok(None);
         }
+        // No attempt begins anew from here on: the next one would look for the private copy.
+        if !tail.state.borrow().is_writer {
+            self.store.give_growing(&tail.folder, &tail.data(), &tail.path).await.map_err(disk)?;
+        }
+        tail.doubt.take();
         let len = best.history.len();
         {
             let mut state = tail.state.borrow_mut();
@@ -220,7 +249,8 @@ impl Inner {
         tail.flush().await.map_err(disk)?;
         let writing = Writing::new(ballot, len, may_write.clone());
         self.count_voters(&writing);
-        writing.progress.borrow_mut().has(self.node, len, len);
+        writing.progress.borrow_mut().begin(Term { epoch: ballot.epoch, generation: 0 });
+        self.count_own(tail, &writing);
         let before = tail.writing.replace(Some(Rc::clone(&writing)));
         before.into_iter().for_each(|before| before.end(TailError::Superseded { epoch: ballot.epoch }));
         tail.changed.notify();
@@ -232,8 +262,7 @@ impl Inner {
         Ok(Some(OpenedTail { epoch: ballot.epoch, place, advanced: writing.advanced.clone() }))
     }
 
-    /// Fetches the bytes that this node's copy lacks, and sees to it that the engine finds the copy under its name.
-    /// Returns false if the other node does not answer.
+    /// Fetches the bytes that this node's copy lacks. Returns false if the other node does not answer.
     async fn complete(&self, tail: &Tail, ballot: Ballot, best: &mut Best) -> Result<bool, TailError> {
         let (own, is_writer) = {
             let state = tail.state.borrow();
@@ -270,9 +299,6 @@ impl Inner {
             file.truncate(best.history.len()).await.map_err(disk)?;
         }
         file.sync_data().await.map_err(disk)?;
-        if !tail.state.borrow().is_writer {
-            self.store.give_growing(&tail.folder, &tail.data(), &tail.path).await.map_err(disk)?;
-        }
         tail.state.borrow_mut().file = Some(file);
         Ok(true)
     }

@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use crate::cluster::Level;
 use crate::config::Work;
-use crate::ids::{Nanos, NodeId};
+use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::limits::{
     PATH_BYTES_MAX, TAIL_ANSWER_DELAY, TAIL_EARLY_BYTES_MAX, TAIL_PIECE_BYTES, TAIL_SILENCE,
     TAIL_SYNC_INTERVAL, TAIL_WINDOW_BYTES,
@@ -17,6 +17,9 @@ use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailReply, TailStep, W
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::tail::state::{Arriving, Tail};
+
+/// Longest time for which a new writer's step waits until this node has applied what the writer has.
+const APPLIED_WITHIN: Nanos = Nanos::from_secs(1);
 
 /// Answer to a step, with bytes of its own.
 pub(super) struct Answer {
@@ -139,13 +142,19 @@ impl Inner {
         match step.step {
             TailStep::Promise | TailStep::Follow => {
                 let Some((path, history)) = decode_begin(step.bytes) else { return Answer::refused() };
-                if self.group().machine().borrow().by_path(path.as_str()).is_some() {
+                let unsealed_to = LogIndex(step.at);
+                let Some(tail) = self.tail_for(&path, ballot, unsealed_to).await else {
                     return Answer::refused();
-                }
-                let Ok(tail) = self.tail_at(&path).await else { return Answer::refused() };
+                };
                 let _turn = tail.turn().await;
                 if tail.state.borrow().has_failed || tail.is_gone.get() {
                     return Answer::refused();
+                }
+                // A writer of an earlier build names no index.
+                let is_dated = step.at > 0 && self.applied_to() >= unsealed_to;
+                let promised = tail.state.borrow().copy.promised;
+                if ballot.epoch > promised.epoch || (ballot == promised && is_dated) {
+                    tail.is_dated.set(is_dated);
                 }
                 let done = match step.step == TailStep::Promise {
                     true => self.promise(&tail, ballot).await,
@@ -176,6 +185,26 @@ impl Inner {
                 None => Answer::refused(),
             },
         }
+    }
+
+    /// Returns the tail for a writer that knows the log up to `unsealed_to`. Returns `None` if its file may have ended.
+    async fn tail_for(&self, path: &RelativePath, ballot: Ballot, unsealed_to: LogIndex) -> Option<Rc<Tail>> {
+        let is_known =
+            self.tails.get(path.as_str()).is_some_and(|tail| tail.state.borrow().copy.promised == ballot);
+        let is_checked = !is_known && unsealed_to.0 > 0;
+        let may_grow = || {
+            let is_behind = is_checked && unsealed_to < self.tails.ends.last.get();
+            !is_behind && self.group().machine().borrow().by_path(path.as_str()).is_none()
+        };
+        if is_checked {
+            // The entries before the opening may end the copy of an earlier file of this name.
+            let is_applied = || (self.applied_to() >= unsealed_to).then_some(());
+            timeout(APPLIED_WITHIN, self.group().changed().until(is_applied)).await.ok()?;
+        }
+        if !may_grow() {
+            return None;
+        }
+        self.tail_at(path).await.ok().filter(|_| may_grow())
     }
 
     /// Promises an epoch, and tells the writer what this node has. The caller has the turn.

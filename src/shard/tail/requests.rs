@@ -11,9 +11,6 @@ use crate::shard::tail::state::{Tail, disk};
 use crate::shard::tail::types::{ShardTails, TailError, TailReplica, TailStatus};
 use crate::shard::tail::write::Writing;
 
-/// Time for which sealing waits for a replica that makes no progress.
-const STALLED: Nanos = Nanos::from_secs(1);
-
 impl Shard {
     /// Looks at the length that the engine has given.
     pub fn tail_advanced(&self, path: &str, epoch: u64) {
@@ -43,11 +40,10 @@ impl Shard {
             state.is_cut(len);
             writing.is_cut(len);
             writing.wanted.set(writing.wanted.get().min(len));
-            writing.progress.borrow_mut().begin();
+            writing.progress.borrow_mut().begin(state.copy.history.last().0);
         }
         tail.flush().await.map_err(disk)?;
-        let durable = tail.state.borrow().durable;
-        writing.progress.borrow_mut().has(self.0.node, durable, durable);
+        self.0.count_own(&tail, &writing);
         tail.changed.notify();
         Ok(tail.place())
     }
@@ -78,43 +74,12 @@ impl Shard {
         }
     }
 
-    /// Waits until every replica that makes progress has the whole file, so that sealing moves no bytes. Returns the
-    /// length of the file and the label that keeps its history.
-    ///
-    /// # Errors
-    /// This node no longer writes, or the file has bytes that the engine has not given.
-    pub async fn prepare_seal(&self, path: &str, epoch: u64) -> Result<(u64, String), TailError> {
-        let (tail, writing) = self.written(path, epoch)?;
-        tail.take_advance(&writing);
-        let (len, file) = {
-            let state = tail.state.borrow();
-            (state.copy.history.len(), state.file.clone().ok_or(TailError::Stopped)?)
-        };
-        let found = file.stat().await.map_err(disk)?.bytes;
-        if found != len {
-            return Err(TailError::Short { expected: len, found });
-        }
-        let others: Vec<NodeId> = self.0.members().into_iter().filter(|node| *node != self.0.node).collect();
-        let sum = || others.iter().map(|node| writing.progress.borrow().of(*node).0.min(len)).sum::<u64>();
-        let all = len * others.len() as u64;
-        loop {
-            let before = sum();
-            if before == all || writing.is_over() {
-                break;
-            }
-            let moved = tail.changed.until(|| (sum() != before || writing.is_over()).then_some(()));
-            if timeout(STALLED, moved).await.is_err() {
-                tracing::info!(path, "a growing file is sealed before every replica has all of it");
-                break;
-            }
-        }
-        let label = tail.state.borrow().copy.history.to_label();
-        Ok((len, label))
-    }
-
-    /// Ends the writer. The file and its copies stay, and any node may open the tail again.
+    /// Ends the writer. The file and its copies stay, and any node may open the tail again. A seal that is under
+    /// way goes on first.
     pub fn close_tail(&self, path: &str, epoch: u64) {
-        if let Ok((tail, writing)) = self.written(path, epoch) {
+        if let Ok((tail, writing)) = self.written(path, epoch)
+            && writing.seals.get() == 0
+        {
             tail.take_advance(&writing);
             writing.end(TailError::Stopped);
             tail.changed.notify();
@@ -153,7 +118,7 @@ impl Shard {
         }
     }
 
-    fn written(&self, path: &str, epoch: u64) -> Result<(Rc<Tail>, Rc<Writing>), TailError> {
+    pub(super) fn written(&self, path: &str, epoch: u64) -> Result<(Rc<Tail>, Rc<Writing>), TailError> {
         let tail = self.0.tails.get(path).ok_or(TailError::Stopped)?;
         let writing = tail.writer(epoch)?;
         Ok((tail, writing))

@@ -1,18 +1,22 @@
 //! The shard's tails, with the files and the durable record of each.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
 use crate::digest::{Kernel, TreeHasher, chunk_digest};
 use crate::ids::Nanos;
-use crate::limits::{CHUNK_BYTES, TAIL_MARKS_MAX, TAIL_SLOT_BYTES, TAILS_MAX};
+use crate::limits::{CHUNK_BYTES, TAIL_MARKS_MAX, TAIL_SILENCE, TAIL_SLOT_BYTES, TAILS_MAX};
 use crate::segment::{DiskError, RelativePath};
 use crate::tail::{Ballot, Copy, History, TailPlace, TailRecord, Term, Unflushed};
-use crate::uring::{Buffer, Core, Dir, Errno, File, Notify, OpenOptions, Permit, Semaphore, yield_now};
+use crate::uring::{
+    Buffer, Core, Dir, Errno, File, Notify, OpenOptions, Permit, Semaphore, timeout, yield_now,
+};
 
 use crate::shard::context::Inner;
+use crate::shard::tail::end::{Doubt, Ends};
+use crate::shard::tail::seal::Seal;
 use crate::shard::tail::types::{TailError, TailReader};
 use crate::shard::tail::voters::Changes;
 use crate::shard::tail::write::Writing;
@@ -25,6 +29,13 @@ pub(in crate::shard) struct Tails {
     /// Readers by their names, with the time of their last request.
     pub(super) readers: RefCell<BTreeMap<String, (TailReader, Nanos)>>,
     pub(super) changes: RefCell<Changes>,
+    /// Seals that are under way.
+    pub(super) seals: RefCell<Vec<Rc<Seal>>>,
+    pub(super) ends: Ends,
+    /// Paths of the tails that have ended and still have files. The next tail of such a path needs the same names.
+    ending: RefCell<BTreeSet<String>>,
+    /// Notified when the files of a tail are gone.
+    ended: Notify,
 }
 
 /// One growing file on this node.
@@ -40,6 +51,11 @@ pub(super) struct Tail {
     /// Notified when the copy has changed, and when the tail has ended.
     pub(super) changed: Notify,
     pub(super) is_gone: Cell<bool>,
+    /// Whether this process has applied the log as far as the writer of the promised ballot had. Every later entry
+    /// with this path then speaks of this file, and not of an earlier one of the same name.
+    pub(super) is_dated: Cell<bool>,
+    /// Reason to think that the file was sealed and deleted without this copy.
+    pub(super) doubt: RefCell<Option<Doubt>>,
 }
 
 /// State of a copy in memory.
@@ -130,19 +146,36 @@ impl Tails {
         self.all.borrow().values().cloned().collect()
     }
 
-    /// Takes a tail out. Its files are the caller's to remove.
-    pub(super) fn take_out(&self, path: &str) -> Option<Rc<Tail>> {
-        let tail = self.all.borrow_mut().remove(path)?;
-        tail.is_gone.set(true);
+    /// Takes a tail out, unless it is gone already. The caller removes its files, and then calls `has_ended`.
+    pub(super) fn take_out(&self, tail: &Tail) -> bool {
+        if tail.is_gone.replace(true) {
+            return false;
+        }
+        self.all.borrow_mut().remove(tail.path.as_str());
+        self.ending.borrow_mut().insert(tail.path.as_str().to_owned());
         tail.changed.notify();
-        Some(tail)
+        true
+    }
+
+    /// Notes that the files of a tail are gone.
+    pub(super) fn has_ended(&self, path: &str) {
+        self.ending.borrow_mut().remove(path);
+        self.ended.notify();
+    }
+
+    /// Waits until no ended tail of this path has files.
+    pub(super) async fn until_ended(&self, path: &str) {
+        self.ended.until(|| (!self.ending.borrow().contains(path)).then_some(())).await;
     }
 }
 
 impl Inner {
     /// Reads the records of an earlier start.
-    pub(in crate::shard) async fn load_tails(&self) -> Result<(), DiskError> {
-        let Some(folder) = self.store.tails().await? else { return Ok(()) };
+    pub(in crate::shard) async fn load_tails(self: &Rc<Self>) -> Result<(), DiskError> {
+        let Some(folder) = self.store.tails().await? else {
+            self.tails_loaded();
+            return Ok(());
+        };
         let names = folder.list().await.unwrap_or_default();
         for name in names {
             let Some(name) =
@@ -155,14 +188,8 @@ impl Inner {
             }
         }
         *self.tails.folder.borrow_mut() = Some(folder);
-        for tail in self.tails.all() {
-            let path = tail.path.as_str();
-            let machine = self.group().machine();
-            let entry = machine.borrow().by_path(path).cloned();
-            if entry.is_some_and(|entry| self.store.is_held(entry.id, entry.root)) {
-                self.end_tail(path);
-            }
-        }
+        self.tails_loaded();
+        self.report_appends_set_aside();
         Ok(())
     }
 
@@ -206,6 +233,9 @@ impl Inner {
 
     /// Returns the tail of a path, and creates it if there is none.
     pub(super) async fn tail_at(&self, path: &RelativePath) -> Result<Rc<Tail>, TailError> {
+        if timeout(TAIL_SILENCE, self.tails.until_ended(path.as_str())).await.is_err() {
+            return Err(disk("the copy of an earlier file of this name is not removed yet"));
+        }
         if let Some(tail) = self.tails.get(path.as_str()) {
             return Ok(tail);
         }
@@ -237,6 +267,8 @@ impl Tail {
             writing: RefCell::default(),
             changed: Notify::default(),
             is_gone: Cell::new(false),
+            is_dated: Cell::new(false),
+            doubt: RefCell::default(),
         })
     }
 
@@ -381,14 +413,11 @@ impl Tail {
         Ok(())
     }
 
-    /// Removes the files of a tail that has ended.
-    pub(super) async fn remove_files(&self) {
-        let _turn = self.turn().await;
-        for name in [self.data(), format!("{}.record", self.name)] {
-            if let Err(errno) = self.folder.remove(&name).await {
-                tracing::warn!(path = %self.path, %errno, "the file of an ended tail could not be removed");
-            }
-        }
+    /// Removes the files of a tail that has ended. The caller has the turn.
+    pub(super) async fn remove_files(&self) -> Result<(), Errno> {
+        self.folder.remove(&self.data()).await?;
+        self.folder.remove(&format!("{}.record", self.name)).await?;
+        self.folder.sync().await
     }
 
     /// Returns the writer on this node, if it still may write.

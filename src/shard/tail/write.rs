@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use futures_util::future::{Either, select};
 
-use crate::ids::{Incarnation, Nanos, NodeId};
+use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::limits::{
     TAIL_BEAT, TAIL_MARKS_MAX, TAIL_PIECE_BYTES, TAIL_REST, TAIL_SILENCE, TAIL_WINDOW_BYTES,
 };
@@ -35,6 +35,8 @@ pub(super) struct Writing {
     pub(super) wanted: Cell<u64>,
     /// Reason why this node no longer writes.
     pub(super) ended: RefCell<Option<TailError>>,
+    /// Number of seals that are under way. They need the writer, also after its engine has dropped it.
+    pub(super) seals: Cell<u32>,
     /// Lengths that the engine has given, with their times.
     appended: RefCell<VecDeque<(u64, Nanos)>>,
     /// Incarnation in which each replica has answered last.
@@ -74,6 +76,7 @@ impl Writing {
             progress: RefCell::default(),
             wanted: Cell::default(),
             ended: RefCell::default(),
+            seals: Cell::default(),
             appended: RefCell::default(),
             met: RefCell::default(),
             may_write,
@@ -143,6 +146,10 @@ impl Inner {
         let mut senders: BTreeMap<NodeId, Task<()>> = BTreeMap::new();
         while !self.stopped.get() && !writing.is_over() && !tail.is_gone.get() {
             tail.take_advance(&writing);
+            // No handle is left: the engine has dropped the reply of the opening, or its word did not get through.
+            if Arc::strong_count(&writing.advanced) == 1 && writing.seals.get() == 0 {
+                break;
+            }
             let members = self.members();
             for node in members.iter().copied().filter(|node| *node != self.node) {
                 senders.entry(node).or_insert_with(|| {
@@ -178,6 +185,17 @@ impl Inner {
         writing.progress.borrow_mut().set_voters(voters.map(|(node, _)| node).collect());
     }
 
+    /// Tells the writer how much of its own file is durable. The caller has the turn.
+    pub(super) fn count_own(&self, tail: &Tail, writing: &Writing) {
+        let state = tail.state.borrow();
+        writing.progress.borrow_mut().has(
+            self.node,
+            state.copy.history.last().0,
+            state.durable,
+            state.durable,
+        );
+    }
+
     /// Makes the engine's file durable when somebody waits for that.
     async fn sync_own(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
         while !writing.is_over() {
@@ -195,8 +213,7 @@ impl Inner {
                 writing.end(disk(errno));
                 return;
             }
-            let durable = tail.state.borrow().durable;
-            writing.progress.borrow_mut().has(self.node, durable, durable);
+            self.count_own(&tail, &writing);
             tail.changed.notify();
         }
     }
@@ -213,7 +230,7 @@ impl Inner {
                     writing.met.borrow_mut().insert(node, stream.peer().incarnation);
                     self.count_voters(&writing);
                     let pacer = &self.replication.options.serving;
-                    send_all(&tail, &writing, (node, pacer), stream).await;
+                    send_all(&tail, &writing, (node, pacer), self.unsealed_to(&tail), stream).await;
                     writing.progress.borrow_mut().is_lost(node);
                 }
             }
@@ -227,6 +244,7 @@ async fn send_all(
     tail: &Tail,
     writing: &Writing,
     (node, pacer): (NodeId, &Pacer),
+    unsealed_to: LogIndex,
     mut stream: Stream,
 ) -> Option<()> {
     let (history, file) = (tail.history(writing)?, tail.state.borrow().file.clone()?);
@@ -234,7 +252,7 @@ async fn send_all(
         step: TailStep::Follow,
         sync: false,
         epoch: writing.ballot.epoch,
-        at: 0,
+        at: unsealed_to.0,
         mark: 0,
         end: history.len(),
         age: 0,
@@ -252,7 +270,7 @@ async fn send_all(
         synced: Cell::new(0),
         heard: Cell::new(Core::current().now()),
     };
-    writing.progress.borrow_mut().has(node, received, durable);
+    writing.progress.borrow_mut().has(node, term, received, durable);
     tail.changed.notify();
     let (sender, mut receiver) = stream.split();
     let sent = pin!(send_pieces(tail, writing, node, (&sending, &file, pacer), &sender));
@@ -286,10 +304,8 @@ async fn take_answers(
         };
         sending.received.set(received);
         sending.heard.set(Core::current().now());
-        if tail.history(writing)?.last().0 != sending.term {
-            return None; // The engine has cut the file, so the answer may speak of other bytes.
-        }
-        writing.progress.borrow_mut().has(node, received, durable);
+        tail.history(writing)?;
+        writing.progress.borrow_mut().has(node, sending.term, received, durable);
         tail.changed.notify();
     }
 }

@@ -4,6 +4,10 @@
 //! same bytes.
 
 mod copies;
+mod deleted;
+mod turns;
+mod voters;
+mod writers;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -11,7 +15,7 @@ use std::task::{Context, Poll, Waker};
 
 use ringway::broken::Broken;
 use ringway::engine::{
-    ChangeOptions, Durability, FollowError, Follower, NewSegment, Reply, Tail, TailBytes, TailError,
+    ChangeOptions, Durability, FollowError, Follower, NewSegment, Reply, Shard, Tail, TailBytes, TailError,
     TailOptions, TailPlace,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
@@ -90,6 +94,8 @@ struct Tails {
     appender: Option<Appender>,
     readers: BTreeMap<NodeId, Reader>,
     next: u32,
+    /// Number of the first record since the file was last deleted.
+    first: u32,
     /// Records that were acknowledged, in their order.
     acknowledged: Vec<u32>,
     openings: u64,
@@ -107,7 +113,11 @@ impl Tails {
     }
 
     fn with_nodes(nodes: u64, seed: u64) -> Result<Self, Found> {
-        let shape = Shape { nodes, has_duties: true, ..three() };
+        Self::of_shape(Shape { nodes, ..three() }, seed)
+    }
+
+    fn of_shape(shape: Shape, seed: u64) -> Result<Self, Found> {
+        let shape = Shape { has_duties: true, ..shape };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
         cluster.until(secs(20), |cluster| cluster.is_founded())?;
@@ -118,10 +128,16 @@ impl Tails {
             appender: None,
             readers,
             next: 1,
+            first: 1,
             acknowledged: Vec::new(),
             openings: 0,
             may_open: true,
         })
+    }
+
+    /// Returns the handle of the shard on a node that runs.
+    fn shard(&self, node: NodeId) -> Shard {
+        self.cluster.host(node).engine().expect("the node runs").shard(ShardId(0)).expect("there is one")
     }
 
     fn majority(&self) -> u32 {
@@ -209,6 +225,9 @@ impl Tails {
             let (has, all) = (numbers.len(), self.acknowledged.len());
             let what = format!("{node} lacks record {lost}; it has {has}, and {all} are acknowledged");
             return Err(found("acknowledged_records", what));
+        }
+        if numbers.first().is_some_and(|number| *number < self.first) {
+            return Err(found("deleted_records", format!("{node} has records of a deleted file")));
         }
         if !numbers.is_sorted_by(|one, next| one < next) {
             return Err(found("one_order", format!("{node} has records twice or in another order")));
@@ -401,7 +420,7 @@ fn w1_every_acknowledged_record_is_on_every_node_once_and_in_order() {
 
 #[test]
 fn the_checker_finds_a_writer_that_begins_without_promises() {
-    found_by("acknowledged_records", Broken::TailUnpromised, 4, scene);
+    found_by("acknowledged_records", Broken::TailUnpromised, 1, scene);
 }
 
 /// Lets the writer and one replica have acknowledged records that the third node lacks. Then the replica loses its

@@ -1,16 +1,16 @@
-//! `ringway follow` against a plain node, while an engine in another process appends to the file.
+//! The commands about growing files against plain nodes, while an engine in another process appends to the file.
 
 use std::fs;
 use std::path::Path;
 use std::process::Command;
 
-use ringway::engine::{Engine, NewSegment};
+use ringway::engine::{Engine, MemberRole, NewSegment};
 use ringway::ids::{ClusterId, NodeId, ShardId};
 
 use super::{Log, PATH, patient, records};
 use support::binary::{Running, errors, json, ringway, secret, write};
 use support::ports;
-use support::wait::until;
+use support::wait::{PATIENCE, until, until_some};
 
 use ringway::engine::Durability;
 
@@ -39,13 +39,11 @@ fn follow(dir: &Path, endpoint: &str) -> Command {
     command
 }
 
-#[test]
-fn w3_follow_goes_on_where_it_was_however_often_it_is_killed() {
-    let dir = tempfile::tempdir().expect("a directory");
-    let dir = dir.path();
+/// Founds a cluster of an engine and two plain nodes. The last two addresses are their admin endpoints.
+fn found(dir: &Path) -> (Engine, [Running; 2], Vec<String>) {
     let text = fs::read_to_string(secret(dir, "secret")).expect("it was made");
     let addresses: Vec<String> = ports::addresses(5).iter().map(ToString::to_string).collect();
-    let _others = [node(dir, 2, &addresses), node(dir, 3, &addresses)];
+    let others = [node(dir, 2, &addresses), node(dir, 3, &addresses)];
     let mut builder = Engine::builder().cluster(ClusterId([7; 16])).root(dir.join("1")).secret(text.trim());
     for (number, address) in (1..4).zip(&addresses) {
         let address = address.parse().expect("it was one");
@@ -56,6 +54,14 @@ fn w3_follow_goes_on_where_it_was_however_often_it_is_killed() {
     }
     let engine = builder.open().expect("it starts");
     engine.bootstrap().wait().expect("the others run");
+    (engine, others, addresses)
+}
+
+#[test]
+fn w3_follow_goes_on_where_it_was_however_often_it_is_killed() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let (engine, _others, addresses) = found(dir);
     let mut log = Log::open(&engine.shard(ShardId(0)).expect("there is one"), 0);
 
     let copied = || fs::metadata(dir.join("copy")).map_or(0, |copy| copy.len());
@@ -75,4 +81,44 @@ fn w3_follow_goes_on_where_it_was_however_often_it_is_killed() {
     let done = follow(dir, &addresses[4]).output().expect("it runs");
     assert!(done.status.success(), "{}", errors(&done));
     assert!(fs::read(dir.join("copy")).expect("there") == records(0..300 * KILLS));
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_w1_an_operator_ends_the_wait_for_a_file_without_a_writer() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let (engine, [_second, mut third], addresses) = found(dir);
+    let mut log = Log::open(&engine.shard(ShardId(0)).expect("there is one"), 0);
+    log.append(10);
+    log.durable(3);
+    third.kill();
+    log.append(10);
+    log.durable(2);
+    drop(log);
+    let _third = node(dir, 3, &addresses);
+    engine.set_member_role(NodeId(1), MemberRole::NonVoter, PATIENCE).wait().expect("committed");
+
+    let waits = |endpoint: &&String| {
+        let status =
+            ringway().args(["status", "-o", "json", "--endpoint", endpoint]).output().expect("it runs");
+        let problems =
+            (!status.stdout.is_empty()).then(|| json(&status)["problems"].clone()).unwrap_or_default();
+        let mut problems = problems.as_array().into_iter().flatten();
+        problems.any(|problem| problem["kind"] == "growing_file_behind" && problem["path"] == PATH)
+    };
+    let leader = until_some("the leader names the file", || addresses[3..].iter().find(waits));
+    let accept = |path: &str| {
+        let mut command = ringway();
+        command.args(["cluster", "accept-loss", path, "--endpoint", leader, "--secret-file"]);
+        command.arg(dir.join("secret")).output().expect("it runs")
+    };
+    let refused = accept("other");
+    assert!(!refused.status.success() && errors(&refused).contains("\"other\""), "{}", errors(&refused));
+    let done = accept(PATH);
+    assert!(done.status.success(), "{}", errors(&done));
+    until("node 1 votes no more", || {
+        let members = engine.members().wait().expect("it runs");
+        members[0].seats.iter().all(|seat| !seat.voter) && !waits(&leader)
+    });
 }

@@ -18,7 +18,7 @@ const GLANCE: Nanos = Nanos(20_000);
 
 impl Tails {
     /// Founds three nodes. Returns the writer and the replicas once a record is acknowledged.
-    fn written(seed: u64) -> Result<(Self, [NodeId; 3]), Found> {
+    pub(super) fn written(seed: u64) -> Result<(Self, [NodeId; 3]), Found> {
         let mut tails = Self::with_nodes(3, seed)?;
         while tails.acknowledged.is_empty() {
             tails.work(millis(100))?;
@@ -31,7 +31,7 @@ impl Tails {
     }
 
     /// Lets a node open the file, and tries again until it has.
-    fn opened_by(&mut self, node: NodeId) -> Result<Tail, Found> {
+    pub(super) fn opened_by(&mut self, node: NodeId) -> Result<Tail, Found> {
         for _ in 0..10 {
             self.open(node);
             let (_, reply) = self.opening.take().expect("the node runs");
