@@ -54,4 +54,6 @@ fn a_write_through_a_mapping_arrives_from_fuse() {
     let rig = Rig::new();
     let Some(_fuse) = Disk::through_fuse(&rig.source, &rig.dir.path().join("below")) else { return };
     a_second_write_arrives(&rig);
+    let cache = fs::read(rig.dir.path().join("cache/digests")).expect("written");
+    assert_eq!(cache.len(), 12, "the cache has its magic and its checksum, and no digest");
 }
