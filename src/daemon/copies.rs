@@ -41,11 +41,16 @@ fn answer(done: Result<CopyReport, MemberError>) -> Result<String, Refusal> {
 
 /// Returns the answer to a change of the members that has failed.
 pub(super) fn refusal(error: &MemberError) -> Refusal {
-    let code = match error {
-        MemberError::HoldsShards { .. } | MemberError::CopiesNeeded { answers: true, .. } => 423,
-        MemberError::CopiesNeeded { .. } => 424,
-        _ if error.is_retryable() || *error == MemberError::Stopped => 503,
-        _ => 409,
-    };
+    let code =
+        if matches!(error, MemberError::HoldsShards { .. } | MemberError::CopiesNeeded { answers: true, .. })
+        {
+            423
+        } else if matches!(error, MemberError::CopiesNeeded { .. }) {
+            424
+        } else if error.is_retryable() || *error == MemberError::Stopped {
+            503
+        } else {
+            409
+        };
     (code, error.to_string())
 }

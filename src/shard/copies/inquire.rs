@@ -154,7 +154,7 @@ impl Shard {
             let asked = HoldingQuestion { index: Some(index), looks, remaining };
             Some((member.node, self.holding_of((member.node, &member.member), &asked).await?))
         };
-        join_all(members.iter().map(|member| ask(member))).await.into_iter().flatten().collect()
+        join_all(members.iter().map(&ask)).await.into_iter().flatten().collect()
     }
 
     /// Returns an obstacle unless the voters that stay and answer are a majority. A dead voter counts against them,

@@ -4,7 +4,9 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use ringway::config::{Rates, TlsMode};
-use ringway::engine::{Access, Certificates, MemberRole, NewSegment, block_on};
+use ringway::engine::{
+    Access, Certificates, CopyReport, MemberError, MemberRole, NewSegment, RemovalOptions, block_on,
+};
 use ringway::ids::{NodeId, ShardId};
 
 use super::{Durability, Log, PATH, patient, read_to, records};
@@ -85,18 +87,18 @@ fn w1_a_node_with_the_only_bytes_of_a_growing_file_is_removed_only_if_their_loss
     for node in 1..=3 {
         nodes.open(node);
     }
-    let names = |report: &ringway::engine::CopyReport| {
+    let names = |report: &CopyReport| {
         report.at_risk.iter().any(|file| file.growing && file.path == PATH && file.good_copies == 0)
     };
-    let short = std::time::Duration::from_millis(100);
+    let short = Duration::from_millis(100);
     until("node 3 cannot be stopped", || {
         nodes.engine(3).wait_for_copies(short).wait().is_ok_and(|told| names(&told))
     });
-    let mut options = ringway::engine::RemovalOptions::default();
+    let mut options = RemovalOptions::default();
     options.wait = Some(short.into());
     until("the removal names the file", || {
         match nodes.engine(1).remove_member_with(NodeId(3), options, PATIENCE).wait() {
-            Err(ringway::engine::MemberError::CopiesNeeded { report, .. }) => names(&report),
+            Err(MemberError::CopiesNeeded { report, .. }) => names(&report),
             other => panic!("{other:?}"),
         }
     });
