@@ -165,3 +165,21 @@ fn is_copying(engine: &Engine, shard: ShardId) -> bool {
     let mut replicas = report.shard(shard).into_iter().flat_map(|placed| &placed.replicas);
     replicas.any(|replica| replica.node == engine.config().node.0 && replica.state == "copying")
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With the first holder paused, each chunk of a backup waited for that holder.
+    #[test]
+    fn the_holder_that_has_answered_last_is_asked_first() {
+        let views = Views::default();
+        views.note_answer(ShardId(1), 4);
+        let order = |shard: u32| {
+            let mut nodes = [1, 2, 4];
+            views.prefer_answering(ShardId(shard), &mut nodes);
+            nodes
+        };
+        assert_eq!((order(0), order(1)), ([1, 2, 4], [4, 1, 2]));
+    }
+}
