@@ -281,30 +281,7 @@ fn route(
         ("GET", "/readyz") => ready(engine),
         ("GET", "/v1/cluster") => duties::cluster(engine).map(json),
         ("GET", "/v1/log") => Ok(json(LogReport::now())),
-        ("GET", "/v1/status") => {
-            let (level, heard) = peers(engine)?;
-            let warnings = block_on(engine.warnings()).map_err(stopped)?;
-            let status = engine.status().wait().map_err(stopped)?;
-            let (build, disk) = (env!("CARGO_PKG_VERSION").to_owned(), Disk::of(&engine.config().root));
-            let (health, level) = (health::all(engine)?, Some(level));
-            let access = block_on(engine.access_status()).map_err(stopped)?;
-            let growing = tails::all(engine)?;
-            let problems = engine.problems();
-            let founding = engine.founding().wait().map_err(stopped)?.map(|id| id.to_string());
-            Ok(json(StatusReport {
-                status,
-                founding,
-                level,
-                heard,
-                health,
-                warnings,
-                problems,
-                access,
-                growing,
-                build,
-                disk,
-            }))
-        }
+        ("GET", "/v1/status") => status(engine),
         ("GET", "/v1/members") => members(engine),
         ("GET", "/v1/placement") => placement::show(engine).map(json),
         ("GET", "/v1/segments") => return elsewhere::read(engine, views, &url, String::new()),
@@ -339,6 +316,31 @@ fn route(
         _ => Err((404, format!("{path} does not exist; try /v1/status, /metrics or /readyz"))),
     };
     text.map(|text| Answer::json(200, text))
+}
+
+fn status(engine: &Engine) -> Result<String, Refusal> {
+    let (level, heard) = peers(engine)?;
+    let warnings = block_on(engine.warnings()).map_err(stopped)?;
+    let status = engine.status().wait().map_err(stopped)?;
+    let (build, disk) = (env!("CARGO_PKG_VERSION").to_owned(), Disk::of(&engine.config().root));
+    let (health, level) = (health::all(engine)?, Some(level));
+    let access = block_on(engine.access_status()).map_err(stopped)?;
+    let growing = tails::all(engine)?;
+    let problems = engine.problems();
+    let founding = engine.founding().wait().map_err(stopped)?.map(|id| id.to_string());
+    Ok(json(StatusReport {
+        status,
+        founding,
+        level,
+        heard,
+        health,
+        warnings,
+        problems,
+        access,
+        growing,
+        build,
+        disk,
+    }))
 }
 
 fn accept_tail_loss(engine: &Engine, body: &str) -> Result<String, Refusal> {
