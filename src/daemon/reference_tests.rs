@@ -218,7 +218,13 @@ fn the_page_has_every_field_of_a_status() {
     let access = fields_of::<AccessStatus>().into_iter().map(|line| format!("access.{line}"));
     let growing = fields_of::<ShardTails>().into_iter().map(|line| format!("growing.{line}"));
     let problems = fields_of::<Problem>().into_iter().map(|line| format!("problems[].{line}"));
-    let warnings = ["warnings[] | string", "build | string", "disk.free | number", "disk.total | number"];
+    let warnings = [
+        "warnings[] | string",
+        "founding | string or null",
+        "build | string",
+        "disk.free | number",
+        "disk.total | number",
+    ];
     let level = fields_of::<ClusterLevel>().into_iter().map(|line| format!("level.{line}"));
     same(
         "Status",
