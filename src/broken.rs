@@ -28,6 +28,8 @@ pub enum Broken {
     EntriesUnflushed,
     /// A session forgets the outcomes of its proposals, so that a proposal that is sent again is applied again.
     AnswerForgotten,
+    /// A manifest does not look at its receipts, so that a repeated change is judged as a new one.
+    ReceiptIgnored,
     /// A registrar does not ask for the outcome of proposals that an earlier process sent, and treats them as never
     /// applied.
     AskedAgain,

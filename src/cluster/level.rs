@@ -47,6 +47,8 @@ impl Level {
     pub const INLINE: Self = Self(7);
     /// Level from which on the record of a growing file may have the file's last bytes.
     pub const TAIL_BYTES: Self = Self(8);
+    /// Level from which on a manifest keeps receipts, which recognise a repeated change.
+    pub const RECEIPTS: Self = Self(9);
     /// Level from which on the members tell each other that the loss of a growing file is accepted.
     pub const TAIL_LOSS: Self = Self(9);
     /// Level from which on the members tell each other their problems.

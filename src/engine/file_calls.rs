@@ -13,7 +13,7 @@ use super::types::change::{
 use super::types::error::{EventsError, LocateError};
 use super::types::lookup::{FindCursor, FoundSegments, SegmentFilter};
 use super::types::reply::Reply;
-use super::types::request::{SegmentRef, ShardRequest};
+use super::types::request::{Preconditions, SegmentRef, ShardRequest};
 use crate::shard::{Event, EventCursor};
 
 impl From<&str> for NewSegment {
@@ -100,6 +100,10 @@ impl Shard {
     /// Performs changes as one log entry, if all conditions hold. Otherwise the call fails with
     /// [`ChangeError::ConditionFailed`], and nothing is changed.
     ///
+    /// A call whose answer is unknown or lost can be repeated on the same node, also after a restart. From level 9 on,
+    /// the repetition succeeds if the first attempt was applied. It must have the same conditions and changes, and
+    /// register the very same files. Changes that only delete need [`apply_once`](Self::apply_once) for that.
+    ///
     /// ```no_run
     /// # use ringway::engine::{Change, ChangeError, Condition, Durability, Shard};
     /// # use ringway::ids::SegmentId;
@@ -119,8 +123,33 @@ impl Shard {
         options: impl Into<ChangeOptions>,
     ) -> Reply<Committed, ChangeError> {
         let (conditions, changes) = (conditions.into_iter().collect(), changes.into_iter().collect());
-        let options = options.into();
-        self.ask(|replier| ShardRequest::Change(conditions, changes, options, replier))
+        let (preconditions, options) = (Preconditions { conditions, token: None }, options.into());
+        self.ask(|replier| ShardRequest::Change(preconditions, changes, options, replier))
+    }
+
+    /// Performs changes as [`apply_if`](Self::apply_if) does, at most once for this token. If they were applied with it
+    /// before, on any node, the call changes nothing and returns that commit. The conditions may be empty.
+    ///
+    /// The token names one batch of one caller, such as the id of a job. Callers that race need different tokens. A
+    /// shard remembers its latest 16,384 batches that had a token, or conditions and a file.
+    ///
+    /// # Errors
+    /// `Refused` if the token is empty, or other changes were applied with it. `LevelTooLow` below level 9.
+    pub fn apply_once(
+        &self,
+        token: &str,
+        conditions: impl IntoIterator<Item = Condition>,
+        changes: impl IntoIterator<Item = Change>,
+        options: impl Into<ChangeOptions>,
+    ) -> Reply<Committed, ChangeError> {
+        if token.is_empty() {
+            let why = "the token is empty; give each batch a token of its own".to_owned();
+            return Reply::of(std::future::ready(Err(ChangeError::Refused { ordinal: None, why })));
+        }
+        let (conditions, changes) = (conditions.into_iter().collect(), changes.into_iter().collect());
+        let (preconditions, options) =
+            (Preconditions { conditions, token: Some(token.to_owned()) }, options.into());
+        self.ask(|replier| ShardRequest::Change(preconditions, changes, options, replier))
     }
 
     /// Opens the verified file of a segment, by its path for the latest content or by its id. The opened file is always

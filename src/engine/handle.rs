@@ -24,7 +24,9 @@ use super::types::error::{
 };
 use super::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
 use super::types::reply::{NoAnswer, Replier, Reply, reply};
-use super::types::request::{ClusterRequest, Located, MemberChange, Request, SegmentRef, ShardRequest, ask};
+use super::types::request::{
+    ClusterRequest, Located, MemberChange, Preconditions, Request, SegmentRef, ShardRequest, ask,
+};
 use super::types::status::{MemberStatus, NodeStatus, SegmentPage};
 use super::types::status_gather::StatusAggregator;
 use super::types::sync::{AllSynced, SyncError, Synced};
@@ -442,7 +444,7 @@ impl Shard {
 
     /// Performs changes as one log entry: either all of them or none.
     pub fn batch(&self, changes: Vec<Change>, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.ask(|replier| ShardRequest::Change(Vec::new(), changes, ask, replier))
+        self.ask(|replier| ShardRequest::Change(Preconditions::default(), changes, ask, replier))
     }
 
     /// Waits until every segment up to the log index is stored on this node, superseded or deleted. Returns the index

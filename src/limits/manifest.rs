@@ -47,6 +47,8 @@ pub const SESSION_NUMBERS_RESERVED: u64 = 4096;
 pub const SESSIONS_MAX: usize = 4096;
 /// Retired sessions that a manifest remembers, so that a late message does not open one of them again.
 pub const SESSIONS_RETIRED_MAX: usize = 4096;
+/// Receipts of the latest batches with conditions or a token that a manifest keeps. Each has 48 bytes in a snapshot.
+pub const RECEIPTS_MAX: usize = 16_384;
 /// Target size of one slice of a snapshot, in bytes. Writing a slice takes under a millisecond, after which other tasks
 /// run. A single entry may be larger.
 pub const SNAPSHOT_SLICE_BYTES: usize = 128 * 1024;
@@ -65,7 +67,7 @@ pub const SNAPSHOT_SESSION_BYTES_MAX: usize = SESSION_OUTCOMES_MAX * 64 + 1024;
 /// all of them paths and labels. A snapshot that is announced as larger is invalid.
 pub const SNAPSHOT_BYTES_MAX: u64 = (ENTRIES_MAX * SNAPSHOT_ENTRY_BYTES_MAX
     + SESSIONS_MAX * SNAPSHOT_SESSION_BYTES_MAX
-    + SESSIONS_RETIRED_MAX * 64
+    + (SESSIONS_RETIRED_MAX + RECEIPTS_MAX) * 64
     + 2 * ENTRY_BYTES_MAX) as u64;
 /// Snapshot files of a group that are kept: the latest ones.
 pub const SNAPSHOT_FILES_KEPT: usize = 1;
@@ -78,6 +80,7 @@ const _: () = assert!(SEGMENT_CHUNKS_MAX * 32 <= SNAPSHOT_ARCHIVE_BYTES_MAX as u
 const _: () = assert!((ENTRIES_MAX as u64).checked_mul(SEGMENT_BYTES_MAX).is_some());
 const _: () = assert!(ENTRIES_MAX * LABELS_MAX < u32::MAX as usize);
 const _: () = assert!(SNAPSHOT_SLICE_BYTES + ENTRY_BYTES_MAX < SNAPSHOT_ARCHIVE_BYTES_MAX);
+const _: () = assert!((SESSIONS_RETIRED_MAX + RECEIPTS_MAX) * 64 < ENTRY_BYTES_MAX);
 const _: () = assert!(PROPOSALS_IN_FLIGHT_MAX <= SESSION_OUTCOMES_MAX);
 const _: () =
     assert!(REGISTRAR_BATCH_MAX <= BATCH_OPERATIONS_MAX && REGISTRAR_BATCH_MAX <= QUEUE_CHANGES_MAX);

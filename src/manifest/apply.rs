@@ -49,6 +49,16 @@ impl State {
         batch: &ArchivedBatch,
         conditions: &[ArchivedCondition],
     ) -> Effect {
+        self.admit_batch(index, batch, |state| state.perform_if(index, batch, conditions))
+    }
+
+    /// Answers a batch from its session if that is possible. Otherwise calls `decide`, and keeps the outcome there.
+    pub(super) fn admit_batch(
+        &mut self,
+        index: LogIndex,
+        batch: &ArchivedBatch,
+        decide: impl FnOnce(&mut Self) -> Effect,
+    ) -> Effect {
         let (session, number) = (batch.session.native(), batch.number.to_native());
         match self.sessions.admit(session, index, number, batch.low_water.to_native()) {
             Admission::Repeated(outcome) => return Effect { repeated: true, ..Effect::new(outcome) },
@@ -57,8 +67,20 @@ impl State {
             }
             Admission::New => {}
         }
+        let effect = decide(self);
+        self.sessions.keep(session, number, effect.outcome);
+        effect
+    }
+
+    /// Performs a batch that its session has admitted, if its form is valid and the conditions hold.
+    pub(super) fn perform_if(
+        &mut self,
+        index: LogIndex,
+        batch: &ArchivedBatch,
+        conditions: &[ArchivedCondition],
+    ) -> Effect {
         let performed = batch.validate().and_then(|()| self.check(conditions));
-        let effect = match performed.and_then(|()| self.perform(index, batch)) {
+        match performed.and_then(|()| self.perform(index, batch)) {
             Ok(changes) => {
                 if changes.changed() > 0 {
                     self.last_change.iter_mut().for_each(|last| *last = index);
@@ -66,9 +88,7 @@ impl State {
                 Effect::applied(index, changes)
             }
             Err(refusal) => Effect::new(Outcome::Refused(refusal)),
-        };
-        self.sessions.keep(session, number, effect.outcome);
-        effect
+        }
     }
 
     /// Performs a batch whose form is valid.

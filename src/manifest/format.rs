@@ -9,6 +9,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::entry::Entry;
 use super::fence::FenceRecord;
 use super::outcome::Outcome;
+use super::receipt::Receipt;
 use super::session::Session;
 use crate::ids::{Digest, LogIndex, NodeId, SegmentId, SessionId, UnixNanos};
 use crate::limits::{SESSION_OUTCOMES_MAX, SNAPSHOT_SESSION_BYTES_MAX};
@@ -22,6 +23,9 @@ pub const HEAD_VERSION_WITH_CHANGE: u16 = 2;
 
 /// Version of the head of a snapshot whose state has a fence.
 pub const HEAD_VERSION_WITH_FENCE: u16 = 3;
+
+/// Version of the head of a snapshot whose state has receipts.
+pub const HEAD_VERSION_WITH_RECEIPTS: u16 = 4;
 
 /// Payload of one archive. A snapshot has a head, then sessions, then entries; the last archive's header is marked.
 #[derive(Debug, Archive, Serialize, Deserialize)]
@@ -55,6 +59,16 @@ pub(super) struct HeadWithFence {
     pub(super) head: Head,
     pub(super) last_change: Option<LogIndex>,
     pub(super) fence: FenceRecord,
+}
+
+/// Payload of a head of version `HEAD_VERSION_WITH_RECEIPTS`.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct HeadWithReceipts {
+    pub(super) head: Head,
+    pub(super) last_change: Option<LogIndex>,
+    pub(super) fence: Option<FenceRecord>,
+    /// Receipts in order of their log indexes.
+    pub(super) receipts: Vec<Receipt>,
 }
 
 #[derive(Debug, Archive, Serialize, Deserialize)]

@@ -66,8 +66,14 @@ impl CommandV7 {
     #[must_use]
     pub fn file(bytes: &[u8], ordinal: u32) -> Option<InlineFile> {
         let mut scratch = ValueBytes::new();
-        let command = access_value::<ArchivedCommandV7>(bytes, &mut scratch).ok()?;
-        let file = command.files.iter().find(|file| file.ordinal == ordinal)?;
+        access_value::<ArchivedCommandV7>(bytes, &mut scratch).ok()?.file(ordinal)
+    }
+}
+
+impl ArchivedCommandV7 {
+    /// Returns the file of the registration at this position, if the command has it.
+    pub(super) fn file(&self, ordinal: u32) -> Option<InlineFile> {
+        let file = self.files.iter().find(|file| file.ordinal == ordinal)?;
         Some(InlineFile {
             ordinal,
             inode: file.inode.to_native(),

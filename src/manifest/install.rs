@@ -20,12 +20,13 @@ use super::format::{
     ArchivedEntryRecord, ArchivedHead, ArchivedLabelRecord, ArchivedPart, ArchivedSessionRecord,
 };
 use super::format::{
-    ArchivedHeadWithChange, ArchivedHeadWithFence, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE,
-    SNAPSHOT_VERSION, SessionRecord,
+    ArchivedHeadWithChange, ArchivedHeadWithFence, ArchivedHeadWithReceipts, HEAD_VERSION_WITH_CHANGE,
+    HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_RECEIPTS, SNAPSHOT_VERSION, SessionRecord,
 };
 use super::keys::{ById, ByPath};
 use super::labels::{Carriers, LabelIndex, LabelRef};
 use super::path::{PathError, SafePath};
+use super::receipt::Receipts;
 use super::session::{Session, Sessions};
 use super::state::State;
 use super::sum::ManifestSum;
@@ -101,6 +102,7 @@ pub struct Installer {
     declared: Totals,
     found: Totals,
     sessions: Sessions,
+    receipts: Receipts,
     labels: LabelIndex,
     carriers: Carriers,
     /// Entries in order of their paths.
@@ -171,6 +173,7 @@ impl Installer {
             declared: Totals::default(),
             found: Totals::default(),
             sessions: Sessions::default(),
+            receipts: Receipts::default(),
             labels: LabelIndex::default(),
             carriers: Carriers::default(),
             entries: Vec::new(),
@@ -187,27 +190,12 @@ impl Installer {
         let open = |version| open_archive(part, ArchiveKind::Manifest, version, SNAPSHOT_ARCHIVE_BYTES_MAX);
         let mut scratch = std::mem::take(&mut self.scratch);
         let (header, payload) = match open(SNAPSHOT_VERSION) {
-            Err(ArchiveError::Version { found: HEAD_VERSION_WITH_CHANGE, .. }) => {
-                let (header, payload) = open(HEAD_VERSION_WITH_CHANGE).map_err(SnapshotError::Archive)?;
-                let archived = access::<ArchivedHeadWithChange>(&header, aligned(payload, &mut scratch))?;
-                self.check_sequence(&header, PartKind::Head)?;
-                self.take_head(&header, &archived.head)?;
-                let last_change = archived.last_change.native();
-                bounded("the last change", last_change.0, header.index)?;
-                self.last_change = Some(last_change);
-                self.parts += 1;
-                self.scratch = scratch;
-                return Ok(self);
-            }
-            Err(ArchiveError::Version { found: HEAD_VERSION_WITH_FENCE, .. }) => {
-                let (header, payload) = open(HEAD_VERSION_WITH_FENCE).map_err(SnapshotError::Archive)?;
-                let archived = access::<ArchivedHeadWithFence>(&header, aligned(payload, &mut scratch))?;
-                self.check_sequence(&header, PartKind::Head)?;
-                self.take_head(&header, &archived.head)?;
-                self.last_change = archived.last_change.as_ref().map(|at| at.native());
-                self.fence = archived.fence.native();
-                let latest = self.last_change.unwrap_or_default().max(self.fence.1);
-                bounded("the last change or fence", latest.0, header.index)?;
+            Err(ArchiveError::Version {
+                found: found @ HEAD_VERSION_WITH_CHANGE..=HEAD_VERSION_WITH_RECEIPTS,
+                ..
+            }) => {
+                let (header, payload) = open(found).map_err(SnapshotError::Archive)?;
+                self.take_later_head(&header, aligned(payload, &mut scratch))?;
                 self.parts += 1;
                 self.scratch = scratch;
                 return Ok(self);
@@ -258,6 +246,7 @@ impl Installer {
             labels: self.labels.restore(self.carriers),
             bytes_total: self.found.bytes,
             sessions: self.sessions,
+            receipts: self.receipts,
             sum: ManifestSum::without_entries_to(self.index),
             ..State::default()
         })
@@ -274,6 +263,35 @@ impl Installer {
             return Ok(());
         }
         Err(SnapshotError::Sequence { expected: self.parts, found: header.ordinal })
+    }
+
+    /// Takes a head of one of the versions after the first.
+    fn take_later_head(&mut self, header: &ArchiveHeader, payload: &[u8]) -> Result<(), SnapshotError> {
+        let (head, last_change, fence, receipts) = match header.version {
+            HEAD_VERSION_WITH_CHANGE => {
+                let later = access::<ArchivedHeadWithChange>(header, payload)?;
+                (&later.head, Some(&later.last_change), None, &[][..])
+            }
+            HEAD_VERSION_WITH_FENCE => {
+                let later = access::<ArchivedHeadWithFence>(header, payload)?;
+                (&later.head, later.last_change.as_ref(), Some(&later.fence), &[][..])
+            }
+            _ => {
+                let later = access::<ArchivedHeadWithReceipts>(header, payload)?;
+                (&later.head, later.last_change.as_ref(), later.fence.as_ref(), &later.receipts[..])
+            }
+        };
+        self.check_sequence(header, PartKind::Head)?;
+        self.take_head(header, head)?;
+        self.last_change = last_change.map(|at| at.native());
+        self.fence = fence.map(|fence| fence.native()).unwrap_or_default();
+        bounded("the last change", self.last_change.unwrap_or_default().0, header.index)?;
+        bounded("the last fence", self.fence.1.0, header.index)?;
+        let why = || "its receipts are too many, repeated or out of order".to_owned();
+        let receipts = Receipts::restore(receipts, self.index);
+        self.receipts =
+            receipts.ok_or_else(|| SnapshotError::Payload { part: header.ordinal, why: why() })?;
+        Ok(())
     }
 
     fn take_head(&mut self, header: &ArchiveHeader, head: &ArchivedHead) -> Result<(), SnapshotError> {

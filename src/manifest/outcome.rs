@@ -104,6 +104,11 @@ pub enum Refusal {
         /// Primary writer. Node 0 means that every node may write by now.
         holder: NodeId,
     },
+    /// Another batch was applied with the same token. Exists from level 9 on.
+    TokenUsed {
+        /// Log index of that batch.
+        at: LogIndex,
+    },
 }
 
 /// Reason why an operation failed.
@@ -211,6 +216,9 @@ impl fmt::Display for Refusal {
             Self::Changed { at, .. } => write!(f, "the manifest was changed at log entry {at}"),
             Self::OtherSegment { id, .. } => write!(f, "the path has segment {id}"),
             Self::NotThere { .. } => write!(f, "the path is not registered"),
+            Self::TokenUsed { at } => {
+                write!(f, "other changes were applied with this token, at log entry {at}; use a new token")
+            }
             Self::Fenced { epoch, holder: NodeId(0) } => {
                 write!(
                     f,
@@ -275,6 +283,7 @@ mod tests {
             Refusal::Changed { condition: 1, at: LogIndex(u64::MAX) },
             Refusal::OtherSegment { condition: 2, id },
             Refusal::NotThere { condition: 3 },
+            Refusal::TokenUsed { at: LogIndex(4) },
             Refusal::Fenced { epoch: u64::MAX, holder: NodeId(7) },
         ];
         let mut outcomes: Vec<Outcome> = refusals.map(Outcome::Refused).to_vec();

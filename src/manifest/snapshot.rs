@@ -21,10 +21,11 @@ use rkyv::util::AlignedVec;
 use super::entry::Entry;
 use super::fence::{Fence, FenceRecord};
 use super::format::{
-    EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, Head, HeadWithChange, HeadWithFence,
-    LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
+    EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_RECEIPTS, Head,
+    HeadWithChange, HeadWithFence, HeadWithReceipts, LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
 };
 use super::labels::LabelRef;
+use super::receipt::Receipt;
 use super::session::Sessions;
 use super::state::State;
 use crate::ids::{LogIndex, SessionId};
@@ -69,6 +70,7 @@ pub struct SnapshotWriter {
     entries: u64,
     bytes_total: u64,
     sessions: Sessions,
+    receipts: Vec<Receipt>,
     gone: Rc<RefCell<Gone>>,
     step: Step,
     ordinal: u32,
@@ -109,6 +111,7 @@ impl State {
             entries: self.len() as u64,
             bytes_total: self.bytes_total,
             sessions: self.sessions.clone(),
+            receipts: self.receipts.records(),
             gone,
             step: Step::Head,
             ordinal: 0,
@@ -203,6 +206,16 @@ impl SnapshotWriter {
     fn seal(&mut self, part: Part) -> AlignedVec<ARCHIVE_ALIGNMENT> {
         let buffer = archive_buffer(SNAPSHOT_SLICE_BYTES);
         let (version, bytes) = match (part, self.last_change, self.fence) {
+            (Part::Head(head), last_change, fence) if !self.receipts.is_empty() => {
+                let fence = fence.map(|(fence, at)| FenceRecord { fence, at });
+                let head = HeadWithReceipts {
+                    head,
+                    last_change,
+                    fence,
+                    receipts: std::mem::take(&mut self.receipts),
+                };
+                (HEAD_VERSION_WITH_RECEIPTS, to_bytes_in::<_, rancor::Error>(&head, buffer))
+            }
             (Part::Head(head), last_change, Some((fence, at))) => {
                 let head = HeadWithFence { head, last_change, fence: FenceRecord { fence, at } };
                 (HEAD_VERSION_WITH_FENCE, to_bytes_in::<_, rancor::Error>(&head, buffer))

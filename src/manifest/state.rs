@@ -15,6 +15,7 @@ use super::fence::Fence;
 use super::keys::{ById, ByPath};
 use super::labels::LabelIndex;
 use super::path::SafePath;
+use super::receipt::Receipts;
 use super::session::{Session, Sessions};
 use super::snapshot::Watches;
 use super::sum::ManifestSum;
@@ -35,6 +36,7 @@ pub struct State {
     pub(super) labels: LabelIndex,
     pub(super) bytes_total: u64,
     pub(super) sessions: Sessions,
+    pub(super) receipts: Receipts,
     pub(super) watches: Watches,
     pub(super) sum: ManifestSum,
 }

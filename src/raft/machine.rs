@@ -115,10 +115,11 @@ impl Machine for State {
         match command.format() {
             CommandFormat::V1 => Self::apply(self, index, command),
             // Levels 2, 6 and 9 have no command for a shard. No bytes are no command, which is refused.
-            CommandFormat::V2 | CommandFormat::V6 | CommandFormat::V9 => Self::apply(self, index, &[]),
+            CommandFormat::V2 | CommandFormat::V6 => Self::apply(self, index, &[]),
             CommandFormat::V3 => self.apply_v3(index, command),
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V7 => self.apply_v7(index, command),
+            CommandFormat::V9 | CommandFormat::V9Inline => self.apply_v9(index, command),
         }
     }
 
@@ -202,7 +203,7 @@ impl Machine for ClusterState {
             CommandFormat::V1 => Self::apply(self, index, command),
             CommandFormat::V2 => self.apply_v2(index, command),
             // Levels 3 and 7 have no command for the cluster. No bytes are no command, which is refused.
-            CommandFormat::V3 | CommandFormat::V7 => self.apply_v2(index, &[]),
+            CommandFormat::V3 | CommandFormat::V7 | CommandFormat::V9Inline => self.apply_v2(index, &[]),
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V6 => self.apply_v6(index, command),
             CommandFormat::V9 => self.apply_v9(index, command),

@@ -35,6 +35,8 @@ pub enum CommandFormat {
     V7,
     /// Command that exists from level 9 of the cluster on.
     V9,
+    /// Command of level 9 with the content of small files.
+    V9Inline,
 }
 
 #[derive(Clone)]

@@ -385,9 +385,9 @@ impl<M: Machine> Server<M> {
         installed.map(|reply| reply.vote).map_err(text)
     }
 
-    /// Commits the leader's entries up to its snapshot, and waits until the log is durable. openraft then has no use for
-    /// a snapshot that ends among those entries. It would acknowledge one before their flush, or set its progress back
-    /// and leave the later entries unapplied (D5).
+    /// Commits the leader's entries up to its snapshot, and waits until the log is durable. openraft then has no use
+    /// for a snapshot that ends among those entries. It would acknowledge one before their flush, or set its progress
+    /// back and leave the later entries unapplied (D5).
     async fn commit_up_to(&self, offer: &SnapshotOffer) -> Result<(), String> {
         if broken::is(Broken::SnapshotUnprepared) || broken::is(Broken::SnapshotsQueued) {
             return Ok(());

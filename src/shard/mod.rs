@@ -47,6 +47,7 @@ pub use proposals::condition::Condition;
 pub use proposals::durability::{Committed, Durability};
 pub use proposals::error::ProposalError;
 pub use proposals::propose::BatchRequest;
+pub use proposals::repetition::Recognition;
 pub use readers::record::{decode_readable, encode_readable};
 pub use readers::versions::HeldVersion;
 pub use readers::view::VersionPage;

@@ -451,6 +451,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::ProposeReply
         | Kind::ProposeV3
         | Kind::ProposeV7
+        | Kind::ProposeV9
         | Kind::ListPage
         | Kind::ListReply
         | Kind::Fetch

@@ -5,8 +5,8 @@ use std::fmt;
 use crate::limits::{FRAME_BODY_BYTES_MAX, FRAME_PAYLOAD_BYTES_MAX};
 use crate::wire::body::{
     Announce, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage, ListReply,
-    Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, RaftRequest, RaftResponse, Ready,
-    Refused, Reset, Suspect, Tail, TailReply, Welcome,
+    Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, RaftRequest,
+    RaftResponse, Ready, Refused, Reset, Suspect, Tail, TailReply, Welcome,
 };
 use crate::wire::codec::{CodecError, Reader, Writer};
 
@@ -201,6 +201,8 @@ kinds! {
     ProposeV3(ProposeV3<'a>) = 50, "propose_v3", 0;
     /// Proposal of a command that exists from level 7 on.
     ProposeV7(ProposeV7<'a>) = 51, "propose_v7", 0;
+    /// Proposal of a command that exists from level 9 on.
+    ProposeV9(ProposeV9<'a>) = 52, "propose_v9", 0;
 
     /// Requests one page of the list of a source's files.
     ListPage(ListPage<'a>) = 64, "list_page", 0;

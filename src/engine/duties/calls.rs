@@ -11,7 +11,7 @@ use crate::engine::types::duties::{
     SendError,
 };
 use crate::engine::types::reply::Reply;
-use crate::engine::types::request::{ClusterRequest, DutyRequest, Request, ShardRequest, ask};
+use crate::engine::types::request::{ClusterRequest, DutyRequest, Preconditions, Request, ShardRequest, ask};
 
 impl Engine {
     /// Returns the epoch under which this node is the primary writer, or `None` if it is not.
@@ -155,6 +155,6 @@ impl Shard {
         let reason = format!("compaction:{job}");
         let deleted = sources.into_iter().map(|path| Change::delete(path, reason.clone()));
         let changes = outputs.into_iter().map(Change::Register).chain(deleted).collect();
-        self.ask(|replier| ShardRequest::Compact(Vec::new(), changes, ask, replier))
+        self.ask(|replier| ShardRequest::Compact(Preconditions::default(), changes, ask, replier))
     }
 }

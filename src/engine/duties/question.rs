@@ -187,7 +187,8 @@ async fn ask_leader(
         | CommandFormat::V3
         | CommandFormat::V5
         | CommandFormat::V7
-        | CommandFormat::V9 => Question::Propose(command.to_vec()),
+        | CommandFormat::V9
+        | CommandFormat::V9Inline => Question::Propose(command.to_vec()),
     };
     let question = question.encode();
     match group.ask((leader, &member), question, ANSWER_TIMEOUT).await {

@@ -9,7 +9,7 @@ use crate::broken::{self, Broken};
 use crate::cluster::Lineage;
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, LogIndex, ShardId};
-use crate::manifest::{Command, CommandV3, CommandV7};
+use crate::manifest::{Command, CommandV3, CommandV7, CommandV9};
 use crate::raft::{CommandBytes, CommandFormat, LogPosition, commands_after};
 use crate::uring::Dir;
 
@@ -95,9 +95,10 @@ pub(super) async fn only_here(
 fn changed_paths(command: &CommandBytes) -> Option<Vec<String>> {
     match command.format() {
         CommandFormat::V1 => Command::changed_paths(command),
-        CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 | CommandFormat::V9 => None,
+        CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 => None,
         CommandFormat::V3 => CommandV3::changed_paths(command),
         CommandFormat::V7 => CommandV7::changed_paths(command),
+        CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::changed_paths(command),
     }
 }
 

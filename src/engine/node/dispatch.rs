@@ -8,7 +8,9 @@ use crate::limits::{PAGE_ENTRIES_MAX, PROPOSE_TIMEOUT};
 use crate::manifest::Refusal;
 use crate::raft::TransferError;
 use crate::segment::DigestError;
-use crate::shard::{BatchRequest, Event, EventCursor, EventsGone, ProposalError, Shard};
+use crate::shard::{
+    BatchRequest, Condition, Event, EventCursor, EventsGone, ProposalError, Recognition, Shard,
+};
 use crate::uring::{Core, Priority, deadline};
 
 use crate::engine::checkpoint::CheckpointError;
@@ -37,8 +39,8 @@ use crate::engine::types::placement::Holders;
 use crate::engine::types::registrar::EnqueueError;
 use crate::engine::types::reply::{NoAnswer, Replier};
 use crate::engine::types::request::{
-    CheckpointRequest, ClusterRequest, DutyRequest, HealthRequest, RegistrarRequest, Request, ShardRequest,
-    ViewRequest,
+    CheckpointRequest, ClusterRequest, DutyRequest, HealthRequest, Preconditions, RegistrarRequest, Request,
+    ShardRequest, ViewRequest,
 };
 use crate::engine::types::status::{SegmentPage, SegmentStatus};
 use crate::engine::types::sync::SyncError;
@@ -284,11 +286,12 @@ fn groups(node: &CoreNode) -> Vec<GroupReport> {
 /// with larger futures are boxed.
 async fn answer_shard(shard: Shard, request: ShardRequest) {
     match request {
-        ShardRequest::Change(conditions, changes, ask, replier)
-        | ShardRequest::Compact(conditions, changes, ask, replier) => {
+        ShardRequest::Change(Preconditions { conditions, token }, changes, ask, replier)
+        | ShardRequest::Compact(Preconditions { conditions, token }, changes, ask, replier) => {
+            let recognition = recognition(token, &conditions, &replier);
             let ChangeOptions { durability, timeout } = ask;
             let request = BatchRequest { conditions, changes, captured: Vec::new(), durability, timeout };
-            replier.answer(shard.perform(request).await.map_err(change_error));
+            replier.answer(shard.perform_once(request, recognition).await.map_err(change_error));
         }
         ShardRequest::AreRegistered(paths, within, replier) => {
             replier.answer(are_registered(&shard, &paths, within).await);
@@ -385,6 +388,19 @@ async fn events(shard: &Shard, after: EventCursor) -> Result<Vec<Event>, EventsE
             let now = shard.events_end().await.ok_or(EventsError::Stopped)?;
             Err(EventsError::Gap { now })
         }
+    }
+}
+
+/// Returns the means by which the repetition of a change is recognised.
+fn recognition<T: 'static>(
+    token: Option<String>,
+    conditions: &[Condition],
+    replier: &Replier<T>,
+) -> Recognition {
+    match token {
+        Some(token) => Recognition::Token(token),
+        None if conditions.is_empty() => Recognition::Results,
+        None => Recognition::Files(Rc::new(replier.watch())),
     }
 }
 

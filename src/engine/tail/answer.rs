@@ -12,7 +12,7 @@ use crate::tail::TailPlace;
 use crate::engine::duties::DutyBoard;
 use crate::engine::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::engine::types::reply::{NoAnswer, Replier, reply};
-use crate::engine::types::request::ShardRequest;
+use crate::engine::types::request::{Preconditions, ShardRequest};
 
 /// Writer of a growing file: its path and its epoch.
 type WriterId = (String, u64);
@@ -93,7 +93,7 @@ async fn seal(
     };
     let sealing = shard.prepare_seal(new, epoch).await.map_err(refused)?;
     let (replier, registered) = reply();
-    dispatch(ShardRequest::Change(Vec::new(), vec![sealing.change()], ask, replier));
+    dispatch(ShardRequest::Change(Preconditions::default(), vec![sealing.change()], ask, replier));
     registered.await.map_err(|error| sealing.refusal().map_or(error, refused))
 }
 

@@ -86,7 +86,7 @@ pub enum ChangeError {
         /// State of the manifest that contradicts it.
         why: String,
     },
-    /// The batch has conditions, and the cluster's level is too low for them: some member may run an older build.
+    /// The batch has conditions or a token, and the cluster's level is too low: some member may run an older build.
     /// Upgrade all members and raise the level (`Engine::raise_level`). Nothing was sent.
     LevelTooLow,
     /// Another node holds the lease for this work, or this node has lost it since it began the change. The change did
@@ -103,7 +103,7 @@ pub enum ChangeError {
         last: Option<NodeId>,
     },
     /// The time-out passed after the proposal was sent, so it may or may not be committed. It is safe to repeat the
-    /// same change: a registration that happened is recognized.
+    /// same change: a registration that happened is recognized. Conditional deletions need `Shard::apply_once`.
     OutcomeUnknown,
     /// Other nodes hold the shard.
     Elsewhere(Holders),
@@ -153,7 +153,7 @@ impl fmt::Display for ChangeError {
                 write!(f, "condition {condition} does not hold: {why}")
             }
             Self::LevelTooLow => f.write_str(
-                "the cluster's level is too low for conditions; upgrade all members, then raise the level",
+                "the cluster's level is too low for conditions or tokens; upgrade all members, then raise it",
             ),
             Self::NotHolder { epoch, holder: Some(holder) } => {
                 write!(

@@ -73,6 +73,21 @@ impl<T> Replier<T> {
     pub(crate) fn is_abandoned(&self) -> bool {
         self.0.as_ref().is_none_or(|shared| Arc::strong_count(shared) == 1)
     }
+
+    /// Returns a function that tells whether the reply was dropped without its answer, also after `answer`. It must be
+    /// called on this thread. `is_abandoned` is false while the function exists.
+    pub(crate) fn watch(&self) -> impl Fn() -> bool + use<T> {
+        let shared = self.0.clone();
+        move || {
+            let Some(shared) = &shared else { return true };
+            let state = shared.0.lock().unwrap_or_else(PoisonError::into_inner);
+            match *state {
+                State::Waiting(_) => Arc::strong_count(shared) == 2,
+                State::Answered(_) | State::Dropped => Arc::strong_count(shared) == 1,
+                State::Taken => false,
+            }
+        }
+    }
 }
 
 impl<T> Drop for Replier<T> {

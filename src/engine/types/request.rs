@@ -87,12 +87,19 @@ pub(crate) enum Request {
     Stop(Replier<Result<(), NoAnswer>>),
 }
 
+/// Conditions of a batch, and the token with which it must not have been applied yet.
+#[derive(Default)]
+pub(crate) struct Preconditions {
+    pub(crate) conditions: Vec<Condition>,
+    pub(crate) token: Option<String>,
+}
+
 /// Request to a shard.
 pub(crate) enum ShardRequest {
     /// Applies a batch of changes that belongs to a compaction.
-    Compact(Vec<Condition>, Vec<Change>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
+    Compact(Preconditions, Vec<Change>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
     /// Applies a batch of changes.
-    Change(Vec<Condition>, Vec<Change>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
+    Change(Preconditions, Vec<Change>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
     /// Returns whether each path is registered.
     AreRegistered(Vec<String>, Nanos, Replier<Result<Vec<bool>, ChangeError>>),
     /// Waits until everything up to an index is installed here.

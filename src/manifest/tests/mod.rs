@@ -5,10 +5,12 @@ mod conditions;
 mod differences;
 mod fences;
 mod properties;
+mod receipts;
 mod snapshots;
 
-use super::format::{HeadWithChange, HeadWithFence, Part};
-use super::{Command, CommandV3, CommandV5, Outcome};
+use super::format::{HeadWithChange, HeadWithFence, HeadWithReceipts, Part};
+use super::receipt::Receipt;
+use super::{Command, CommandV3, CommandV5, CommandV9, Outcome};
 
 /// The sizes are part of the format: an archived value is found from the end of its bytes by the size of its type.
 #[test]
@@ -21,6 +23,9 @@ fn the_archived_types_keep_their_sizes() {
         size_of::<rkyv::Archived<HeadWithChange>>(),
         size_of::<rkyv::Archived<CommandV5>>(),
         size_of::<rkyv::Archived<HeadWithFence>>(),
+        size_of::<rkyv::Archived<CommandV9>>(),
+        size_of::<rkyv::Archived<HeadWithReceipts>>(),
+        size_of::<rkyv::Archived<Receipt>>(),
     ];
-    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88]);
+    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48]);
 }

@@ -15,7 +15,8 @@ pub type KeepFrom = Box<dyn Fn() -> Option<LogIndex>>;
 
 /// Returns whether an entry has the content of small files.
 pub(super) fn has_files(entry: &Entry) -> bool {
-    matches!(&entry.payload, EntryPayload::Normal(command) if command.format() == CommandFormat::V7)
+    let EntryPayload::Normal(command) = &entry.payload else { return false };
+    matches!(command.format(), CommandFormat::V7 | CommandFormat::V9Inline)
 }
 
 impl Log {

@@ -78,10 +78,12 @@ pub(in crate::raft) enum Kind {
     CommandV7,
     /// Entry with a command that exists from level 9 of the cluster on.
     CommandV9,
+    /// Entry with a command of level 9 and small files.
+    CommandV9Inline,
 }
 
 impl Kind {
-    const ALL: [Self; 18] = [
+    const ALL: [Self; 19] = [
         Self::Head,
         Self::Batch,
         Self::Blank,
@@ -100,6 +102,7 @@ impl Kind {
         Self::CommandV6,
         Self::CommandV7,
         Self::CommandV9,
+        Self::CommandV9Inline,
     ];
 
     fn number(self) -> u8 {
@@ -122,6 +125,7 @@ impl Kind {
             Self::CommandV6 => 16,
             Self::CommandV7 => 17,
             Self::CommandV9 => 18,
+            Self::CommandV9Inline => 19,
         }
     }
 

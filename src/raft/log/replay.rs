@@ -142,6 +142,7 @@ impl Replay {
             | Kind::CommandV6
             | Kind::CommandV7
             | Kind::CommandV9
+            | Kind::CommandV9Inline
             | Kind::Members => self.entry(file, offset, record, point)?,
             Kind::Vote => {
                 let granted = match record.payload {
@@ -194,7 +195,7 @@ impl Replay {
         let bytes = number(record_bytes(record.payload.len()));
         let at = Written { file: file.number, offset: number(offset), bytes };
         self.index.push(point, Spot::Written(at));
-        if record.kind == Kind::CommandV7 {
+        if matches!(record.kind, Kind::CommandV7 | Kind::CommandV9Inline) {
             self.index.last_has_files();
         }
         Ok(())

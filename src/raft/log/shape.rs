@@ -36,6 +36,7 @@ impl Shape {
                     CommandFormat::V6 => Kind::CommandV6,
                     CommandFormat::V7 => Kind::CommandV7,
                     CommandFormat::V9 => Kind::CommandV9,
+                    CommandFormat::V9Inline => Kind::CommandV9Inline,
                 };
                 Self { kind, content: Content::Command(bytes.clone()) }
             }
@@ -73,6 +74,9 @@ pub(in crate::raft) fn entry_of(
         Kind::CommandV6 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V6)),
         Kind::CommandV7 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V7)),
         Kind::CommandV9 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V9)),
+        Kind::CommandV9Inline => {
+            EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V9Inline))
+        }
         Kind::Members => {
             let members = read_members_payload(record.payload, own, record.index);
             EntryPayload::Membership(members.map_err(|_| Fault::Content)?)

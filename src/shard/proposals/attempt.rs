@@ -1,6 +1,7 @@
 //! Result of one attempt at a proposal, and its bytes in the leader's reply.
 
 use crate::ids::{LogIndex, NodeId};
+use crate::manifest::CommandV9;
 use crate::raft::{CommandBytes, CommandFormat, ProposeError};
 use crate::wire::ProposeReply;
 
@@ -25,6 +26,14 @@ impl<'a> Encoded<'a> {
     /// Returns the bytes of a `CommandV7`.
     pub(in crate::shard) fn v7(bytes: &'a [u8]) -> Self {
         Self { bytes, format: CommandFormat::V7 }
+    }
+
+    /// Returns the bytes of a `CommandV9`.
+    pub(in crate::shard) fn v9(bytes: &'a [u8]) -> Self {
+        Self {
+            bytes,
+            format: if CommandV9::has_files(bytes) { CommandFormat::V9Inline } else { CommandFormat::V9 },
+        }
     }
 
     /// Copies the bytes into a buffer with the alignment that the log needs.

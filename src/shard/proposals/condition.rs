@@ -13,7 +13,7 @@ use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::attempt::{Attempt, Encoded};
 
 /// Level of the cluster from which on members apply conditions.
-const CONDITIONS_LEVEL: Level = Level(3);
+pub(super) const CONDITIONS_LEVEL: Level = Level(3);
 /// Time in which the level of a new cluster is raised.
 const FOUNDED_WITHIN: Nanos = Nanos::from_secs(2);
 /// Pause before the leader is looked for again.
@@ -97,10 +97,10 @@ impl Shard {
 }
 
 impl Inner {
-    /// Returns whether a batch may have conditions. The level of a cluster that was just founded is raised within a
+    /// Returns whether the cluster has this level. The level of a cluster that was just founded is raised within a
     /// moment, which is waited for.
-    pub(in crate::shard) async fn takes_conditions(&self) -> bool {
-        let is_high = || (self.proposals.level.get() >= CONDITIONS_LEVEL).then_some(());
+    pub(super) async fn reaches_level(&self, level: Level) -> bool {
+        let is_high = || (self.proposals.level.get() >= level).then_some(());
         timeout(FOUNDED_WITHIN, self.changed.until(is_high)).await.is_ok()
     }
 

@@ -1,6 +1,6 @@
 //! Bytes of a batch, in the oldest format that can express it.
 
-use crate::manifest::{Batch, Command, CommandV3, CommandV7, InlineFile};
+use crate::manifest::{Batch, BatchName, Command, CommandV3, CommandV7, CommandV9, InlineFile};
 use crate::raft::CommandFormat;
 use crate::wire::ValueBytes;
 
@@ -11,14 +11,20 @@ pub(super) fn encode(
     batch: Batch,
     conditions: &[Condition],
     files: Vec<InlineFile>,
+    name: Option<BatchName>,
 ) -> (ValueBytes, CommandFormat, Batch, Vec<InlineFile>) {
-    let conditions = || conditions.iter().cloned().map(Into::into).collect::<Vec<_>>();
+    let conditions: Vec<_> = conditions.iter().cloned().map(Into::into).collect();
+    if let Some(name) = name {
+        let format = if files.is_empty() { CommandFormat::V9 } else { CommandFormat::V9Inline };
+        let named = CommandV9 { name, command: CommandV7 { conditions, batch, files } };
+        let bytes = named.encode();
+        return (bytes, format, named.command.batch, named.command.files);
+    }
     if !files.is_empty() {
-        let command = CommandV7 { conditions: conditions(), batch, files };
+        let command = CommandV7 { conditions, batch, files };
         let bytes = command.encode();
         return (bytes, CommandFormat::V7, command.batch, command.files);
     }
-    let conditions = conditions();
     if conditions.is_empty() {
         let command = Command::Batch(batch);
         let bytes = command.encode();

@@ -52,7 +52,7 @@ pub enum ProposalError {
         /// Reason of the failure.
         why: String,
     },
-    /// The batch has conditions, and the cluster's level is too low for them.
+    /// The batch has conditions or a token, and the cluster's level is too low for that.
     NoConditions,
     /// The batch is not in this node's own session, so the leader refuses it.
     Foreign,

@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 
 use crate::ids::NodeId;
 use crate::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
-use crate::manifest::{Command, CommandV3, CommandV7, State};
+use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, State};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
 use crate::transport::{Peer, Stream, StreamReceiver};
 use crate::uring::{Core, Priority, Semaphore};
@@ -110,6 +110,7 @@ impl Shard {
                 Ok(Body::Propose(propose)) => (propose.id, Encoded::v1(propose.bytes)),
                 Ok(Body::ProposeV3(propose)) => (propose.id, Encoded::v3(propose.bytes)),
                 Ok(Body::ProposeV7(propose)) => (propose.id, Encoded::v7(propose.bytes)),
+                Ok(Body::ProposeV9(propose)) => (propose.id, Encoded::v9(propose.bytes)),
                 Ok(_) | Err(_) => return,
             };
             let (shard, sender, command) = (self.clone(), Rc::clone(&sender), command.to_command());
@@ -146,11 +147,10 @@ impl Inner {
         let proposer = match command.format() {
             CommandFormat::V3 => CommandV3::proposer(&command, peer),
             CommandFormat::V7 => CommandV7::proposer(&command),
-            CommandFormat::V1
-            | CommandFormat::V2
-            | CommandFormat::V5
-            | CommandFormat::V6
-            | CommandFormat::V9 => Command::proposer(&command),
+            CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::proposer(&command),
+            CommandFormat::V1 | CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 => {
+                Command::proposer(&command)
+            }
         };
         if proposer.is_ok_and(|proposer| proposer == Some(peer)) {
             return Attempt::of(self.group().propose(command, PROPOSE_TIMEOUT).await);

@@ -10,6 +10,7 @@ pub(super) mod forward_to_leader;
 mod forwarder;
 pub(super) mod prepare;
 pub(super) mod propose;
+pub(super) mod repetition;
 pub(super) mod session;
 pub(super) mod session_numbers;
 pub(super) mod state;

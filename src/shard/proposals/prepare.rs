@@ -5,7 +5,7 @@ use std::fmt;
 use futures_util::future::join_all;
 
 use crate::cluster::Level;
-use crate::ids::Digest;
+use crate::ids::{Digest, UnixNanos};
 use crate::journal::{Change, Facts, NewSegment};
 use crate::limits::{INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
 use crate::manifest::{InlineFile, Label, Operation, Registration, SafePath, Tier};
@@ -30,7 +30,12 @@ pub(in crate::shard) enum Content<'a> {
 pub(super) struct Prepared {
     pub(super) operations: Vec<Operation>,
     pub(super) files: Vec<InlineFile>,
+    /// Identity of each file that the operations register.
+    pub(super) identities: Vec<FileIdentity>,
 }
+
+/// Inode of a file, and the time of its last change.
+type FileIdentity = (u64, UnixNanos);
 
 impl Inner {
     /// Digests and pins the files, and returns the operations of the batch.
@@ -46,6 +51,7 @@ impl Inner {
             return Box::pin(self.prepare_many(asked, drafts)).await;
         }
         let (mut operations, mut files) = (Vec::with_capacity(asked.len()), Vec::new());
+        let mut identities = Vec::new();
         let is_inline = is_short && self.proposals.level.get() >= Level::INLINE;
         for (ordinal, change) in (0..).zip(asked) {
             let content = match captured.get(operations.len()) {
@@ -53,9 +59,11 @@ impl Inner {
                 None if is_inline => Content::Inline(&mut files, keeping, ordinal),
                 None => Content::File,
             };
-            operations.push(self.operation_of(change, content, drafts).await?);
+            let (operation, identity) = self.operation_of(change, content, drafts).await?;
+            operations.push(operation);
+            identities.extend(identity);
         }
-        Ok(Prepared { operations, files })
+        Ok(Prepared { operations, files, identities })
     }
 
     /// Digests many files at the same time, so that they share the flushes of the disk. Each digest runs to its end,
@@ -65,31 +73,33 @@ impl Inner {
         asked: &[Change],
         drafts: &mut Vec<(RelativePath, Digest)>,
     ) -> Result<Prepared, ProposalError> {
-        let mut operations = Vec::with_capacity(asked.len());
+        let (mut operations, mut identities) = (Vec::with_capacity(asked.len()), Vec::new());
         for changes in asked.chunks(REGISTRAR_DIGESTS_MAX) {
             let mut own = vec![Vec::new(); changes.len()];
             let each = changes.iter().zip(&mut own);
             let done =
                 join_all(each.map(|(change, own)| self.operation_of(change, Content::File, own))).await;
             drafts.extend(own.into_iter().flatten());
-            for operation in done {
-                operations.push(operation?);
+            for prepared in done {
+                let (operation, identity) = prepared?;
+                operations.push(operation);
+                identities.extend(identity);
             }
         }
-        Ok(Prepared { operations, files: Vec::new() })
+        Ok(Prepared { operations, files: Vec::new(), identities })
     }
 
-    /// Digests and pins the file of one change, if it has one, and returns the change's operation.
+    /// Digests and pins the file of one change, if it has one, and returns the change's operation with that file.
     pub(in crate::shard) async fn operation_of(
         &self,
         asked: &Change,
         content: Content<'_>,
         drafts: &mut Vec<(RelativePath, Digest)>,
-    ) -> Result<Operation, ProposalError> {
+    ) -> Result<(Operation, Option<FileIdentity>), ProposalError> {
         let (update, NewSegment { path, flat, tier, labels, facts }) = match asked {
             Change::Delete { path, reason } => {
                 check_path(path)?;
-                return Ok(Operation::Delete { path: path.clone(), reason: reason.clone() });
+                return Ok((Operation::Delete { path: path.clone(), reason: reason.clone() }, None));
             }
             Change::Register(new) => (false, new),
             Change::Update(new) => (true, new),
@@ -116,7 +126,9 @@ impl Inner {
             tier: Tier(*tier),
             labels: labels.collect(),
         };
-        Ok(if update { Operation::Update(registration) } else { Operation::Register(registration) })
+        let operation =
+            if update { Operation::Update(registration) } else { Operation::Register(registration) };
+        Ok((operation, Some((inode, modified))))
     }
 
     async fn digest(

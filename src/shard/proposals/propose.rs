@@ -9,6 +9,7 @@
 
 use std::rc::Rc;
 
+use crate::cluster::Level;
 use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::journal::Change;
 use crate::limits::ENTRY_BYTES_MAX;
@@ -18,11 +19,12 @@ use crate::uring::{Core, deadline, sleep};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::attempt::{Attempt, Encoded};
-use crate::shard::proposals::condition::Condition;
+use crate::shard::proposals::condition::{CONDITIONS_LEVEL, Condition};
 use crate::shard::proposals::durability::{Committed, Durability};
 use crate::shard::proposals::encoding::encode;
 use crate::shard::proposals::error::ProposalError;
 use crate::shard::proposals::prepare::Prepared;
+use crate::shard::proposals::repetition::Recognition;
 use crate::shard::proposals::session_numbers::ProposalId;
 
 /// Pause between attempts while there is no leader.
@@ -48,10 +50,24 @@ impl Shard {
     ///
     /// # Errors
     /// The batch was not applied, or is not known to be applied.
-    pub async fn perform(&self, request: BatchRequest) -> Result<Committed, ProposalError> {
+    pub fn perform(&self, request: BatchRequest) -> impl Future<Output = Result<Committed, ProposalError>> {
+        self.perform_once(request, Recognition::Results)
+    }
+
+    /// Applies a batch as `perform` does. A repetition of a batch that was applied gets the answer of that batch.
+    ///
+    /// # Errors
+    /// The batch was not applied, or is not known to be applied.
+    pub async fn perform_once(
+        &self,
+        request: BatchRequest,
+        recognition: Recognition,
+    ) -> Result<Committed, ProposalError> {
         let BatchRequest { conditions, changes: asked, captured, durability, timeout } = request;
         let inner = &self.0;
-        if !conditions.is_empty() && !inner.takes_conditions().await {
+        let has_token = matches!(recognition, Recognition::Token(_));
+        let level = if has_token { Level::RECEIPTS } else { CONDITIONS_LEVEL };
+        if (has_token || !conditions.is_empty()) && !inner.reaches_level(level).await {
             return Err(ProposalError::NoConditions);
         }
         let (mut drafts, lost_before) = (Vec::new(), inner.rights_lost());
@@ -63,13 +79,19 @@ impl Shard {
             inner.check_right(lost_before)?;
             // The time limit begins here, because digesting files may take any time.
             let until = Core::current().now().plus(timeout);
-            inner.propose_once(prepared, &conditions, until).await.map(|done| (done, until))
+            inner.propose_once(prepared, (&conditions, &recognition), until).await.map(|done| (done, until))
         };
-        let proposed = proposed.await;
+        let mut proposed = proposed.await;
         for task in keeping {
             task.await;
         }
         drop(preparing);
+        if let (Err(ProposalError::Digest { .. }), Recognition::Token(token)) = (&proposed, &recognition) {
+            proposed = Box::pin(self.applied_with(token, asked.len(), timeout))
+                .await
+                .transpose()
+                .unwrap_or(proposed);
+        }
         let (Performed { index, unchanged }, until) = match proposed {
             Ok(done) => done,
             Err(error) => {
@@ -116,26 +138,27 @@ pub(in crate::shard) struct Answered {
 }
 
 /// Batch that was applied.
-struct Performed {
-    index: LogIndex,
+pub(super) struct Performed {
+    pub(super) index: LogIndex,
     /// Number of operations that changed nothing, because the manifest had their result already.
-    unchanged: u32,
+    pub(super) unchanged: u32,
 }
 
 impl Inner {
     /// Proposes a batch until its outcome is known or the time runs out. At most one of the attempts is applied.
     async fn propose_once(
         self: &Rc<Self>,
-        Prepared { mut operations, mut files }: Prepared,
-        conditions: &[Condition],
+        prepared: Prepared,
+        (conditions, recognition): (&[Condition], &Recognition),
         until: Nanos,
     ) -> Result<Performed, ProposalError> {
-        let begun = Core::current().now();
+        let (begun, mut name) = (Core::current().now(), self.name_of(recognition, conditions, &prepared));
+        let Prepared { mut operations, mut files, .. } = prepared;
         loop {
             let ProposalId { session, number, low_water } = self.ticket(until).await?;
             let proposed_at = Core::current().wall();
             let batch = Batch { session, number, low_water, proposed_at, operations };
-            let (bytes, format, batch, kept) = encode(batch, conditions, files);
+            let (bytes, format, batch, kept) = encode(batch, conditions, files, name);
             let answered = if bytes.len() > ENTRY_BYTES_MAX {
                 Err(ProposalError::Refused(Refusal::EntryTooLong { bytes: bytes.len() as u64 }))
             } else {
@@ -148,7 +171,17 @@ impl Inner {
             {
                 open.finish(number);
             }
+            let is_taken = |index| match recognition {
+                Recognition::Files(caller) => !self.proposals.winners.claim(index, caller),
+                Recognition::Results | Recognition::Token(_) => false,
+            };
             match answered? {
+                // Another caller has this success, so this one is no repetition.
+                Answered { outcome: Outcome::Applied { index, .. }, .. }
+                    if name.is_some() && is_taken(index) =>
+                {
+                    name = None
+                }
                 Answered { outcome: Outcome::Applied { index, unchanged, .. }, .. } => {
                     self.proposals.stats.committed.count();
                     self.proposals.stats.commit.count(Core::current().now().since(begun));

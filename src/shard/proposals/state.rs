@@ -10,6 +10,7 @@ use crate::stats::{LogThrottle, ProposalStats};
 use crate::uring::Semaphore;
 
 use crate::shard::proposals::forwarder::Forwarder;
+use crate::shard::proposals::repetition::Winners;
 use crate::shard::proposals::session_numbers::{Session, StoredSession};
 
 /// Owner of the session and of everything that waits for an outcome.
@@ -28,6 +29,7 @@ pub(in crate::shard) struct Proposals {
     pub(in crate::shard) session_busy: Cell<bool>,
     /// Whether old sessions are being retired.
     pub(in crate::shard) retiring: Cell<bool>,
+    pub(super) winners: Winners,
     /// Stream that carries proposals to a leader on another node.
     pub(in crate::shard) forwarder: RefCell<Option<Rc<Forwarder>>>,
     /// Semaphore of each peer for its proposals that are being answered.
@@ -51,6 +53,7 @@ impl Proposals {
             kept_session: Cell::new(StoredSession::Earlier(None)),
             session_busy: Cell::default(),
             retiring: Cell::default(),
+            winners: Winners::default(),
             forwarder: RefCell::default(),
             answering: RefCell::default(),
             foreign: Cell::default(),

@@ -216,7 +216,7 @@ impl Inner {
         while !registrar.queue.is_refused(number) {
             let mut drafts = Vec::new();
             let error = match self.operation_of(&asked, Content::File, &mut drafts).await {
-                Ok(operation) => return item(path, Some(operation), drafts),
+                Ok((operation, _)) => return item(path, Some(operation), drafts),
                 Err(error) => error,
             };
             for (path, root) in drafts {

@@ -7,8 +7,8 @@ use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
-use crate::manifest::{CommandV7, Entry, InlineFile};
-use crate::raft::CommandBytes;
+use crate::manifest::{CommandV7, CommandV9, Entry, InlineFile};
+use crate::raft::{CommandBytes, CommandFormat};
 use crate::segment::Want;
 use crate::transfer::{Failure, Fetched};
 use crate::uring::{Core, deadline, sleep};
@@ -36,7 +36,7 @@ impl Inner {
     /// Returns a segment's file from the log, if the log has it.
     pub(in crate::shard) async fn inline_file(&self, entry: &Entry) -> Option<InlineFile> {
         let command = self.group().command_with_files(entry.id.index).await?;
-        CommandV7::file(&command, entry.id.ordinal)
+        file_in(&command, entry.id.ordinal)
     }
 
     /// Lands a segment from the log a little later. Returns false if the log does not have its content.
@@ -94,7 +94,7 @@ impl Inner {
             if last.as_ref().is_none_or(|(index, _)| *index != id.index) {
                 last = self.group().command_with_files(id.index).await.map(|command| (id.index, command));
             }
-            let file = last.as_ref().and_then(|(_, command)| CommandV7::file(command, id.ordinal));
+            let file = last.as_ref().and_then(|(_, command)| file_in(command, id.ordinal));
             match file {
                 Some(file) => found.push((entry, want, file.content)),
                 None => {
@@ -185,5 +185,13 @@ impl Inner {
         let missing = self.replication.installed.borrow().missing().find(is_kept).map(|(id, _)| id.index);
         let unsynced = self.store.first_unsynced().map(|id| id.index);
         missing.into_iter().chain(unsynced).min()
+    }
+}
+
+/// Returns the file of the registration at this position of a command with small files.
+fn file_in(command: &CommandBytes, ordinal: u32) -> Option<InlineFile> {
+    match command.format() == CommandFormat::V7 {
+        true => CommandV7::file(command, ordinal),
+        false => CommandV9::file(command, ordinal),
     }
 }

@@ -6,8 +6,8 @@ use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, Se
 use ringway::wire::{
     Announce, Body, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch, FetchRefused,
     Hello, ListPage, ListReply, Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
-    Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer,
-    TailReply, TailStep, Text, Welcome,
+    ProposeV9, Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail,
+    TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 
 /// Frame with the payload after it.
@@ -102,6 +102,7 @@ fn agreement() -> Vec<Sample> {
         sample(5, 1, 9, ProposeReply { id: 11, status: 1, bytes: b"" }),
         sample(5, 1, 8, ProposeV3 { id: 11, bytes: b"batch" }),
         sample(5, 1, 8, ProposeV7 { id: 11, bytes: b"batch" }),
+        sample(5, 1, 8, ProposeV9 { id: 11, bytes: b"batch" }),
     ]
 }
 

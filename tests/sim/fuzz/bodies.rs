@@ -5,9 +5,9 @@ use std::borrow::Cow;
 use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, SegmentId, ShardId};
 use ringway::wire::{
     Announce, Body, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused, Hello,
-    Kind, ListPage, ListReply, Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, Purpose,
-    RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail, TailAnswer, TailReply,
-    TailStep, Text, Welcome,
+    Kind, ListPage, ListReply, Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
+    ProposeV9, Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect, Tail,
+    TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 
 use crate::fuzz::chance::Chance;
@@ -52,6 +52,7 @@ impl Bodies {
             Kind::Propose => Propose { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeV3 => ProposeV3 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeV7 => ProposeV7 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
+            Kind::ProposeV9 => ProposeV9 { id: chance.u64(), bytes: self.bytes(chance) }.into(),
             Kind::ProposeReply => {
                 ProposeReply { id: chance.u64(), status: chance.byte(), bytes: self.bytes(chance) }.into()
             }

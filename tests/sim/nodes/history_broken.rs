@@ -80,7 +80,7 @@ fn that_a_leader_without_a_quorum_keeps_its_followers_is_found() {
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
 #[test]
 fn that_a_snapshot_outruns_the_log_is_found() {
-    is_found_in(1, Broken::SnapshotOutrunsLog, 2, outruns);
+    is_found_in(1, Broken::SnapshotOutrunsLog, 5, outruns);
 }
 
 /// In this product a leader keeps asking its log for purged entries, and sends the member neither them nor a snapshot.

@@ -43,6 +43,7 @@ mod recovered;
 mod registrar;
 mod regressions;
 mod removing;
+mod repeated;
 mod returning;
 mod rot;
 mod rotten_logs;

@@ -138,8 +138,8 @@ fn append_unanswered(cluster: &mut Cluster, [leader, follower, third]: [NodeId; 
     cluster.sim.world().unblock(follower, leader);
 }
 
-/// Lets the leader commit the first entries of `append_unanswered`, and runs until the follower has been sent a snapshot
-/// of them. Returns the snapshot's index.
+/// Lets the leader commit the first entries of `append_unanswered`, and runs until the follower has been sent a
+/// snapshot of them. Returns the snapshot's index.
 fn send_first_snapshot(cluster: &mut Cluster, [leader, follower, third]: [NodeId; 3]) -> LogIndex {
     let (leading, following) = (cluster.group(leader), cluster.group(follower));
     cluster.sim.world().unblock(third, leader);

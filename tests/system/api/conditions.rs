@@ -1,10 +1,10 @@
 //! Batches with conditions: two writers that compact the same files, and deletions that have to find their file.
 
-use ringway::engine::{Change, ChangeError, Condition, Durability};
+use ringway::engine::{Change, ChangeError, Condition, Durability, NewSegment, Shard};
 use ringway::ids::LogIndex;
 
 use crate::nodes::{Nodes, patient, register, seal};
-use support::wait::PATIENCE;
+use support::wait::{PATIENCE, until};
 
 #[test]
 fn of_two_writers_that_compact_the_same_files_one_succeeds_and_the_other_is_told() {
@@ -50,4 +50,76 @@ fn a_batch_can_require_that_nothing_has_changed_and_a_deletion_that_its_file_is_
     assert!(!stale.is_retryable());
     assert!(apply(Condition::unchanged_since(second.index), "b").is_ok());
     assert!(strict().is_err(), "it is gone");
+}
+
+fn is_registered(shard: &Shard, path: &str) -> bool {
+    shard.are_registered(vec![path.to_owned()], PATIENCE).wait().expect("it runs")[0]
+}
+
+#[test]
+fn of_racers_with_the_same_bytes_one_wins_even_if_they_name_the_very_same_file() {
+    let nodes = Nodes::new(3);
+    let put = |node, path: &str| {
+        let (condition, change) = (Condition::not_registered(path), Change::register(path));
+        nodes.shard(node).apply_if([condition], [change], patient(Durability::Committed))
+    };
+    for (round, racers) in [[1, 1, 1], [2, 2, 2], [3, 3, 3]].into_iter().enumerate() {
+        let path = format!("lock-{round}");
+        seal(&nodes.shard(racers[0]), &path, b"mine");
+        let done = racers.map(|node| put(node, &path)).map(|reply| reply.wait());
+        let lost = done.iter().filter(|done| matches!(done, Err(ChangeError::ConditionFailed { .. })));
+        assert!(lost.count() == 2 && done.iter().any(Result::is_ok), "{done:?}");
+    }
+    seal(&nodes.shard(1), "lock", b"mine");
+    // This winner never hears of its success.
+    drop(put(1, "lock"));
+    until("the lock is taken", || is_registered(&nodes.shard(1), "lock"));
+    assert!(nodes.shard(2).sync(PATIENCE).wait().is_ok());
+    assert!(matches!(put(2, "lock").wait(), Err(ChangeError::ConditionFailed { .. })), "another node");
+    seal(&nodes.shard(1), "lock", b"mine");
+    assert!(matches!(put(1, "lock").wait(), Err(ChangeError::ConditionFailed { .. })), "another file");
+}
+
+/// The repetition answered `ConditionFailed`, although its first attempt had registered the file.
+#[test]
+fn a_compaction_whose_answer_was_lost_can_be_repeated_at_once_and_after_a_restart() {
+    let mut nodes = Nodes::new(1);
+    let source = register(&nodes.shard(1), "old", b"old").segments[0];
+    seal(&nodes.shard(1), "new", b"new");
+    let options = patient(Durability::LandedQuorum);
+    let merge = |shard: Shard| {
+        let changes = [Change::register("new"), Change::delete("old", "merged")];
+        shard.apply_if([Condition::segment("old", source)], changes, options)
+    };
+    drop(merge(nodes.shard(1)));
+    let first = merge(nodes.shard(1)).wait().expect("it is the same change");
+    nodes.stop(1);
+    nodes.open(1);
+    assert_eq!(merge(nodes.shard(1)).wait().as_ref(), Ok(&first));
+    let again = nodes.shard(1).compact("job", vec![NewSegment::at("new")], vec!["old".to_owned()], options);
+    assert_eq!(again.wait().expect("it has no conditions").segments, first.segments);
+}
+
+#[test]
+fn a_token_applies_its_changes_once_on_whichever_node_and_no_other_changes() {
+    let nodes = Nodes::new(3);
+    let options = patient(Durability::Committed);
+    let delete = |node, token: &str, path: &str| {
+        let (condition, change) = (Condition::registered(path), Change::delete(path, "test"));
+        nodes.shard(node).apply_once(token, [condition], [change], options).wait()
+    };
+    seal(&nodes.shard(1), "a", b"one");
+    let put = || nodes.shard(1).apply_once("put", [], [Change::register("a")], options).wait();
+    let registered = put().expect("it is new");
+    let deleted = delete(1, "job 7", "a").expect("it is there");
+    assert!(matches!(delete(2, "job 8", "a"), Err(ChangeError::ConditionFailed { .. })));
+    until("the file is gone", || !nodes.shard(1).directory().join("a").exists());
+    assert_eq!(put().expect("it was applied").segments, registered.segments);
+    assert!(!is_registered(&nodes.shard(1), "a"));
+    register(&nodes.shard(1), "a", b"two");
+    assert_eq!(delete(2, "job 7", "a").expect("it was applied").index, deleted.index);
+    assert!(is_registered(&nodes.shard(1), "a"), "the new file stays");
+    let other = delete(3, "job 7", "b").expect_err("the token is used").to_string();
+    assert!(other.contains("other changes were applied with this token"), "{other}");
+    assert!(matches!(delete(3, "", "a"), Err(ChangeError::Refused { .. })));
 }

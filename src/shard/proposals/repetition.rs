@@ -1,0 +1,110 @@
+//! Recognises a change that its caller repeats, by the receipts in the manifest.
+//!
+//! Two callers on this node may name the very same file, for example when both have written one path. The manifest
+//! takes the second for a repetition. So a success belongs to the first caller that can still hear of it, and every
+//! other caller is judged by its conditions.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::fmt;
+use std::rc::Rc;
+
+use crate::cluster::Level;
+use crate::ids::{LogIndex, Nanos};
+use crate::limits::RECEIPTS_MAX;
+use crate::manifest::{self, BatchName, Outcome};
+use crate::uring::{Core, deadline};
+
+use crate::shard::context::{Inner, Shard};
+use crate::shard::proposals::condition::Condition;
+use crate::shard::proposals::error::ProposalError;
+use crate::shard::proposals::prepare::Prepared;
+use crate::shard::proposals::propose::Performed;
+
+/// Function that returns whether a caller has stopped waiting without its answer.
+pub type HasLeft = Rc<dyn Fn() -> bool>;
+
+/// Means by which the repetition of a batch is recognised.
+pub enum Recognition {
+    /// The operations find their results in the manifest, which is enough for a batch without conditions.
+    Results,
+    /// The batch has the same conditions and the very same files.
+    Files(HasLeft),
+    /// The batch has the same token.
+    Token(String),
+}
+
+/// Callers that were given the success of a batch, by the log index of that batch.
+#[derive(Default)]
+pub(in crate::shard) struct Winners(RefCell<BTreeMap<LogIndex, HasLeft>>);
+
+impl Winners {
+    /// Gives the success at `index` to a caller. Returns false if another caller has it.
+    pub(super) fn claim(&self, index: LogIndex, caller: &HasLeft) -> bool {
+        let mut winners = self.0.borrow_mut();
+        if winners.get(&index).is_some_and(|has_left| !has_left()) {
+            return false;
+        }
+        winners.insert(index, Rc::clone(caller));
+        if winners.len() > RECEIPTS_MAX {
+            winners.pop_first();
+        }
+        true
+    }
+}
+
+impl Inner {
+    /// Returns the name under which a batch leaves a receipt, if it leaves one.
+    pub(super) fn name_of(
+        &self,
+        recognition: &Recognition,
+        conditions: &[Condition],
+        Prepared { operations, identities, .. }: &Prepared,
+    ) -> Option<BatchName> {
+        // After a start, the manifest may show the level before the cluster group does.
+        let has_level = || {
+            self.proposals.level.get() >= Level::RECEIPTS || self.group().machine().borrow().has_receipts()
+        };
+        match recognition {
+            Recognition::Token(token) => Some(BatchName::of_token(token, operations)),
+            Recognition::Files(_) if !identities.is_empty() && has_level() => {
+                let conditions: Vec<manifest::Condition> =
+                    conditions.iter().cloned().map(Into::into).collect();
+                Some(BatchName::of_files(self.node, &conditions, operations, identities))
+            }
+            Recognition::Files(_) | Recognition::Results => None,
+        }
+    }
+}
+
+impl Shard {
+    /// Returns the batch of `count` changes that was applied with this token. A repetition needs this if its files are
+    /// gone: a later change may have deleted them.
+    pub(super) async fn applied_with(
+        &self,
+        token: &str,
+        count: usize,
+        timeout: Nanos,
+    ) -> Result<Option<(Performed, Nanos)>, ProposalError> {
+        let until = Core::current().now().plus(timeout);
+        // Without the leader's word, an earlier attempt may have been applied.
+        let due = self.due(until).await.map_err(|_| ProposalError::OutcomeUnknown)?;
+        let is_applied = || (self.group().watermarks().applied >= due).then_some(());
+        let applied = deadline(until, self.0.changed.until(is_applied)).await;
+        applied.map_err(|_| ProposalError::OutcomeUnknown)?;
+        let outcome = self.group().machine().borrow().outcome_of_token(token);
+        let Some(Outcome::Applied { index, changed, unchanged }) = outcome else { return Ok(None) };
+        Ok((changed as usize + unchanged as usize == count)
+            .then_some((Performed { index, unchanged }, until)))
+    }
+}
+
+impl fmt::Debug for Recognition {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Results => f.write_str("Results"),
+            Self::Files(_) => f.write_str("Files"),
+            Self::Token(token) => write!(f, "Token({token:?})"),
+        }
+    }
+}
