@@ -51,6 +51,8 @@ impl Level {
     pub const RECEIPTS: Self = Self(9);
     /// Level from which on the members tell each other that the loss of a growing file is accepted.
     pub const TAIL_LOSS: Self = Self(9);
+    /// Level from which on an announcement may leave out a range of log entries.
+    pub const ANNOUNCED_RANGE: Self = Self(9);
     /// Level from which on the members tell each other their problems.
     pub const PROBLEMS: Self = Self(9);
     /// Level from which on the founding of a cluster has an id.

@@ -247,10 +247,15 @@ impl Source {
 }
 
 impl Announced {
+    /// Mark of the second of the `exceptions`: the first two stand for all indexes from one to the other.
+    pub const RANGE_END: u64 = 1 << 63;
+
     /// Whether the node announced that it can serve the segment.
     #[must_use]
     pub fn holds(&self, id: SegmentId) -> bool {
-        id.index <= self.held_to && !self.exceptions.contains(&id.index.0)
+        let is_in_range = matches!(self.exceptions[..], [first, last, ..]
+            if last >= Self::RANGE_END && (first..=last - Self::RANGE_END).contains(&id.index.0));
+        id.index <= self.held_to && !is_in_range && !self.exceptions.contains(&id.index.0)
     }
 }
 

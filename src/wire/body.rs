@@ -306,6 +306,7 @@ bodies! {
         /// Highest index up to which every entry is installed on the node, except for `exceptions`.
         held_to: LogIndex,
         /// Indexes at or below `held_to` with a segment that the node cannot serve at this moment.
+        /// From level 9 on, the first two are the ends of a range if the second one has its highest bit set.
         exceptions: Vec<u64>,
     }
 

@@ -6,7 +6,9 @@
 
 use std::rc::Rc;
 
+use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
+use crate::limits::ANNOUNCE_EXCEPTIONS_MAX;
 use crate::transfer::{Announced, Driver};
 use crate::transport::{Peer, Stream};
 use crate::uring::{Core, Priority, sleep, timeout};
@@ -136,7 +138,12 @@ impl Inner {
 
     fn announcement(&self) -> Announce {
         let installed = self.replication.installed.borrow();
-        let (held_to, exceptions) = installed.held();
+        let stuck = &self.replication.stuck.borrow().reasons;
+        let are_many = stuck.len() > ANNOUNCE_EXCEPTIONS_MAX / 2;
+        let (held_to, exceptions) = match are_many && self.proposals.level.get() >= Level::ANNOUNCED_RANGE {
+            true => installed.held_around(stuck.keys().next_back().map(|id| id.index)),
+            false => installed.held(),
+        };
         Announce {
             incarnation: self.incarnation,
             shard: self.id,

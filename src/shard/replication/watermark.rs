@@ -11,6 +11,7 @@ use std::ops::Bound;
 
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::ANNOUNCE_EXCEPTIONS_MAX;
+use crate::transfer::Announced;
 
 /// Watermarks at one moment.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -241,13 +242,23 @@ impl Installed {
     /// Returns what other nodes are told: an index, and the few indexes up to it whose segments this node cannot serve.
     #[must_use]
     pub fn held(&self) -> (LogIndex, Vec<u64>) {
+        self.held_around(None)
+    }
+
+    /// Returns the same as `held`. If many segments are stuck, `stuck` is the index of the last one. All exceptions up
+    /// to there then become one range, so that later segments are announced too.
+    #[must_use]
+    pub fn held_around(&self, stuck: Option<LogIndex>) -> (LogIndex, Vec<u64>) {
         if !self.known {
             return (LogIndex(0), Vec::new());
         }
         // The exceptions are limited, because very many segments may be missing and announcements are frequent.
         let first = self.exception_behind(None);
-        let all = iter::successors(first, |last| self.exception_behind(Some(*last)));
-        let mut exceptions: Vec<u64> = all.take(ANNOUNCE_EXCEPTIONS_MAX + 1).map(|index| index.0).collect();
+        let range = first.zip(stuck).filter(|(first, last)| first < last);
+        let first = range.map_or(first, |(_, last)| self.exception_behind(Some(last)));
+        let single = iter::successors(first, |last| self.exception_behind(Some(*last))).map(|index| index.0);
+        let range = range.into_iter().flat_map(|(first, last)| [first.0, last.0 | Announced::RANGE_END]);
+        let mut exceptions: Vec<u64> = range.chain(single).take(ANNOUNCE_EXCEPTIONS_MAX + 1).collect();
         match exceptions.get(ANNOUNCE_EXCEPTIONS_MAX) {
             Some(first_left_out) => {
                 let held_to = LogIndex(first_left_out - 1);
@@ -398,6 +409,27 @@ mod tests {
         assert_eq!(exceptions, told.collect::<Vec<_>>());
         let first_left_out = ANNOUNCE_EXCEPTIONS_MAX as u64 * 2;
         assert_eq!(held_to, LogIndex(first_left_out - 1));
+    }
+
+    #[test]
+    fn a_range_claims_no_missing_segment_and_lets_later_ones_be_announced() {
+        for seed in 1..=100_u64 {
+            let mut installed = Installed { known: true, ..Installed::default() };
+            let is_missing =
+                |index: u64| index < 900 && (index * seed).wrapping_mul(0x9e37_79b9) >> 7 & 3 == 0;
+            (1..900).filter(|index| is_missing(*index)).for_each(|index| installed.lacks(id(index, 0), LACK));
+            installed.applied(LogIndex(1000));
+            for stuck in [seed * 9, 899] {
+                let (held_to, exceptions) = installed.held_around(Some(LogIndex(stuck)));
+                assert!(exceptions.len() <= ANNOUNCE_EXCEPTIONS_MAX);
+                let told = Announced { held_to, exceptions, ..Announced::default() };
+                assert!(
+                    (1..=1000).all(|index| !(is_missing(index) && told.holds(id(index, 0)))),
+                    "seed {seed}"
+                );
+                assert!(stuck < 899 || told.holds(id(950, 0)), "seed {seed}");
+            }
+        }
     }
 
     #[test]

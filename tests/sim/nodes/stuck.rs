@@ -5,7 +5,7 @@ use ringway::engine::{
     ViewError,
 };
 use ringway::ids::{NodeId, ShardId};
-use ringway::limits::{FETCH_QUEUE_MAX, INLINE_CHANGES_MAX};
+use ringway::limits::{ANNOUNCE_EXCEPTIONS_MAX, FETCH_QUEUE_MAX, INLINE_CHANGES_MAX};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
@@ -170,6 +170,21 @@ fn a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
         assert!(cluster.until(secs(40), named)?);
         assert_eq!(problems(cluster, OTHER, ProblemKind::FileLost).1, 0);
         assert!(cluster.until(secs(60), |cluster| has(cluster, OTHER, "away") && !named(cluster))?);
+        Ok(())
+    });
+}
+
+/// An announcement ended before the 65th lost file, so no later file was known to have landed anywhere.
+#[test]
+fn more_lost_files_than_an_announcement_names_delay_no_durability_of_another_file() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let (cluster, count) = (&mut found(seed)?, ANNOUNCE_EXCEPTIONS_MAX as u64 + 5);
+        lose(cluster, &(0..count).map(|number| vec![format!("lost-{number}")]).collect::<Vec<_>>())?;
+        assert!(
+            cluster.until(secs(90), |cluster| problems(cluster, OTHER, ProblemKind::FileLost).1 == count)?
+        );
+        let later = seal(cluster, THIRD, "later", LARGE);
+        assert!(change(cluster, THIRD, vec![later], Durability::Landed(3))?.reached);
         Ok(())
     });
 }
