@@ -1,5 +1,5 @@
 //! Reconciles the members of each group with the nodes that the cluster has agreed on:
-//! - An added node becomes a learner, and a voter once it has installed.
+//! - An added node becomes a learner, and a voter once it has all files that any voter has.
 //! - A removed node is removed from the group.
 //! - A node that returns with another incarnation (D15) is replaced. The cluster's leader records the new incarnation.
 //!   Each group's leader removes the old member and adds the new one.
@@ -122,7 +122,7 @@ pub(in crate::engine) async fn reconcile_shard(
     let mut reconciler = MembershipReconciler::default();
     let (group, mut told) = (shard.id().group(), BTreeSet::new());
     let mut reporter = ProgressReporter::default();
-    let has_installed = |node, life, index| shard.installed_by(node, life).is_some_and(|at| at >= index);
+    let has_installed = |node, life, index| shard.has_all_of_voters(node, life, index);
     while let Some(role) = look(shard.group(), reconciler.busy).await {
         let voters: BTreeSet<NodeId> = shard.group().voter_sets().into_iter().flatten().collect();
         if shard.group().is_asleep() && voters == told {

@@ -2,6 +2,7 @@
 //! `fetch_backlog` refills the fetch plan, `inline` lands files from the log, and `delete_files` removes surplus files.
 //! `watermark`, `readiness`, `sync` and `announce` track how far this node and the others are. `stuck` finds
 //! and reports the segments that do not come, and `returned` takes their files when somebody puts them back.
+//! `promotion` compares a learner with the voters.
 
 pub(super) mod absence;
 pub(super) mod acquire;
@@ -10,6 +11,7 @@ pub(super) mod delete_files;
 pub(super) mod fetch_backlog;
 pub(super) mod inline;
 pub(super) mod inline_queue;
+pub(super) mod promotion;
 pub(super) mod readiness;
 pub(super) mod reconcile;
 pub(super) mod returned;

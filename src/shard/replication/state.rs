@@ -6,7 +6,7 @@ use std::rc::Rc;
 use std::sync::Weak;
 
 use crate::config::Spread;
-use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, SegmentId};
 use crate::problems::ProblemReporter;
 use crate::segment::Identity;
 use crate::stats::TransferStats;
@@ -45,6 +45,8 @@ pub(in crate::shard) struct Replication {
     /// First entry that did not fit the fetch plan.
     pub(in crate::shard) left_out: Cell<Option<SegmentId>>,
     pub(in crate::shard) stuck: RefCell<Stuck>,
+    /// Latest comparison of each learner with the voters, while this node leads and has stuck segments.
+    pub(super) learners: RefCell<BTreeMap<NodeId, Comparison>>,
     pub(in crate::shard) problems: ProblemReporter,
     pub(in crate::shard) options: ReplicationOptions,
 }
@@ -67,6 +69,16 @@ pub(in crate::shard) struct Stuck {
     /// Whether a task looks at such paths, and the segment at which the next one begins.
     pub(super) is_looking: bool,
     pub(super) look_from: Option<SegmentId>,
+}
+
+/// Result of comparing a learner's files with those of the voters.
+#[derive(Debug)]
+pub(super) struct Comparison {
+    /// Incarnation of the learner, and the log index up to which the files count.
+    pub(super) of: (Incarnation, LogIndex),
+    pub(super) has_all: bool,
+    /// Time of the next comparison. `None` while one is in progress.
+    pub(super) next: Option<Nanos>,
 }
 
 /// Settings of the fetches, from the shard's parts.
@@ -105,6 +117,7 @@ impl Replication {
             is_full: Cell::default(),
             left_out: Cell::default(),
             stuck: RefCell::default(),
+            learners: RefCell::default(),
             problems,
             options,
         }

@@ -1,10 +1,10 @@
 //! Files that are lost or blocked. Each is a problem with its path, and delays no vote, view or other file.
 
 use ringway::engine::{
-    Absence, Change, ChangeOptions, Committed, Durability, LocateError, ProblemKind, SegmentFilter, Shard,
-    ViewError,
+    Absence, Change, ChangeOptions, Committed, Durability, LocateError, PlacementChange, ProblemKind,
+    SegmentFilter, Shard, ViewError,
 };
-use ringway::ids::{NodeId, ShardId};
+use ringway::ids::{Incarnation, NodeId, ShardId};
 use ringway::limits::{ANNOUNCE_EXCEPTIONS_MAX, FETCH_QUEUE_MAX, INLINE_CHANGES_MAX};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
@@ -104,6 +104,63 @@ fn strand(cluster: &mut Cluster, batches: &[Vec<String>], fail: fn(&mut Cluster)
 
 fn is_named_everywhere(cluster: &Cluster, path: &str) -> bool {
     cluster.nodes().into_iter().all(|node| problems(cluster, node, ProblemKind::FileLost).0 == [path])
+}
+
+/// Returns whether the origin's new data root votes in the shard's group.
+fn votes_again(cluster: &Cluster, was: Incarnation) -> bool {
+    let voters = cluster.shard(OTHER, SHARD).map(|shard| shard.group().voters());
+    voters.is_some_and(|voters| voters.get(&ORIGIN).is_some_and(|life| *life != was))
+}
+
+/// No installed watermark passed a lost file. So a node with an emptied disk never voted again, and the next failure
+/// stopped the shard.
+#[test]
+fn a_learner_votes_when_it_has_all_that_any_voter_has_and_not_before() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let cluster = &mut found(seed)?;
+        let was = cluster.shard(OTHER, SHARD).expect("it runs").group().voters()[&ORIGIN];
+        // The third node can land the second file of the batch from its own disk.
+        seal(cluster, THIRD, "kept", LARGE);
+        lose(cluster, &[vec!["lost".to_owned(), "kept".to_owned()]])?;
+        cluster.sim.host(ORIGIN).disk.plant_dir(&file(SHARD, "kept"));
+        seal(cluster, ORIGIN, "kept/stray", 10);
+        let is_blocked =
+            |cluster: &mut Cluster| problems(cluster, ORIGIN, ProblemKind::FileBlocked).0 == ["kept"];
+        assert!(cluster.until(secs(90), is_blocked)?);
+        assert!(
+            !cluster.until(secs(10), |cluster| votes_again(cluster, was))?,
+            "voters have a file that it lacks"
+        );
+        cluster.sim.host(ORIGIN).disk.remove(&file(SHARD, "kept/stray"));
+        assert!(cluster.until(secs(45), |cluster| votes_again(cluster, was))?);
+        cluster.kill(THIRD, secs(1000));
+        put(cluster, OTHER, "last", 100).map(drop)
+    });
+}
+
+#[test]
+fn a_shard_with_a_lost_file_moves() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let cluster = &mut found(seed)?;
+        put(cluster, OTHER, "kept", LARGE)?;
+        lose(cluster, &[vec!["lost".to_owned()]])?;
+        assert!(cluster.until(secs(90), |cluster| is_named_everywhere(cluster, "lost"))?);
+        let engine = cluster.host(OTHER).engine().expect("it runs").clone();
+        for copies in [2, 3] {
+            let mut change = PlacementChange::default();
+            change.copies = Some(copies);
+            cluster.answer_of(engine.set_placement(change, secs(10)))?.expect("the rule changes");
+            let is_placed = |cluster: &mut Cluster| {
+                let open: Vec<_> =
+                    cluster.nodes().into_iter().filter_map(|node| cluster.shard(node, SHARD)).collect();
+                open.len() == copies as usize
+                    && open.iter().all(|shard| shard.group().voters().len() == open.len())
+            };
+            assert!(cluster.until(secs(60), is_placed)?, "{copies} copies");
+        }
+        assert!(cluster.nodes().into_iter().all(|node| has(cluster, node, "kept")));
+        Ok(())
+    });
 }
 
 /// One lost file stopped every view before it, also that of a backup, and `status` named it by its id only.
