@@ -141,7 +141,7 @@ impl Shard {
 
 impl Inner {
     /// Calls a function for each entry of the manifest up to an index. Other tasks run between two pages.
-    pub(super) async fn each_entry(&self, index: LogIndex, visit: &mut dyn FnMut(&Entry)) {
+    pub(in crate::shard) async fn each_entry(&self, index: LogIndex, visit: &mut dyn FnMut(&Entry)) {
         let (machine, mut after) = (self.group().machine(), None);
         loop {
             let page: Vec<Rc<Entry>> = {

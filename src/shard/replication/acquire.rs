@@ -7,7 +7,7 @@ use crate::config::Work;
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
-use crate::segment::Want as SegmentWant;
+use crate::segment::{DigestError, PinError, Want as SegmentWant};
 use crate::uring::{Core, Priority, timeout};
 
 use crate::shard::context::{Inner, segment_want};
@@ -81,6 +81,8 @@ impl Inner {
             match self.store.pin(&want).await {
                 Ok(()) => break true,
                 Err(error) if error.is_gone() => break false,
+                // A folder or a link has the name, so there is no file of the engine to wait for.
+                Err(PinError::Digest(DigestError::NotRegular)) => break false,
                 // Somebody has written to a file that was registered. It stays, and the registered content is fetched
                 // beside it.
                 Err(error) if error.is_other_content() && self.store.id_at(&want.path) == Some(id) => {
