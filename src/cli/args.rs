@@ -108,8 +108,8 @@ pub(crate) enum Command {
     Repair(Repair),
     /// Decide about a mass deletion in a watched directory.
     ///
-    /// If more than half of the bytes of a directory with `[register.N]` vanish, no node deletes them until this command
-    /// confirms it. Ask the node that watches the directory.
+    /// If more than half of the bytes of a directory with `[register.N]` vanish, no node deletes them until this
+    /// command confirms it. Ask the node that watches the directory.
     Deletions(Deletions),
     /// Read every segment of a node again and compare it with its digest.
     ///
