@@ -59,6 +59,8 @@ kinds! {
     LeaseVacant = "lease_vacant" after 10,
     /// The copies of a shard are not where the rules of placement want them.
     PlacementWaits = "placement_waits" after 60,
+    /// A shard is placed on this node, which cannot open it.
+    ShardUnopened = "shard_unopened" after 0,
     /// The node lacks files that were committed a while ago.
     ShardBehind = "shard_behind" after 60,
     /// The manifest of another node differs from this node's.

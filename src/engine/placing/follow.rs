@@ -12,7 +12,7 @@ use std::sync::Arc;
 use crate::broken::{self, Broken};
 use crate::cluster::{Replica, ReplicaChange, ReplicaState};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
-use crate::problems::{Problem, ProblemKind};
+use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::raft::Member;
 use crate::shard::Shard;
 use crate::uring::{Core, timeout};
@@ -29,13 +29,15 @@ const LOOK_INTERVAL: Nanos = Nanos::from_secs(5);
 /// Interval while a shard has to be opened, closed or deleted.
 const BUSY_INTERVAL: Nanos = Nanos::from_millis(250);
 
-/// State of a shard that this node should not hold.
+/// State of a shard that is not on this node as the placement wants it.
 #[derive(Default)]
 struct Leftover {
     /// Log index at which the deletion was due, once the files are deleted.
     deleted: Option<LogIndex>,
     /// Question before the deletion, with the log index at which that became due.
     inquiry: Option<(LogIndex, Inquiry)>,
+    /// Problem of a shard that this node should hold, and cannot open.
+    unopened: Option<ProblemReporter>,
 }
 
 /// Follows the placement until the node stops.
@@ -77,19 +79,9 @@ async fn follow(
     let shard = node.shards.get(&id);
     if placement.runs(own, id) {
         leftover.inquiry = None;
-        if shard.is_some() {
-            return false;
-        }
-        if let Err(errno) = is_here(&node.root, id).await {
-            tracing::warn!(shard = %id, %errno, "the shard cannot be opened yet");
-            return true;
-        }
-        match node.open_placed(id).await {
-            Ok(()) => tracing::info!(shard = %id, "this node holds the shard from now on"),
-            Err(error) => tracing::warn!(shard = %id, %error, "the shard cannot be opened yet"),
-        }
-        return node.shards.get(&id).is_none();
+        return shard.is_none() && !open(node, id, leftover).await;
     }
+    leftover.unopened = None;
     let is_deleting = |placement: &Placement| {
         placement.replica(own, id).filter(|replica| replica.state == ReplicaState::Deleting)
     };
@@ -143,8 +135,26 @@ async fn follow(
         return true;
     }
     tracing::info!(shard = %id, "other nodes hold the shard; its files were deleted here");
-    *leftover = Leftover { deleted: is_deleting(&now).map(|replica| replica.since), inquiry: None };
+    *leftover = Leftover { deleted: is_deleting(&now).map(|replica| replica.since), ..Leftover::default() };
     report(node, id, is_deleting(&now), None)
+}
+
+/// Opens a shard that is placed on this node. Returns whether it is open now.
+async fn open(node: &CoreNode, id: ShardId, leftover: &mut Leftover) -> bool {
+    let opened = match is_here(&node.root, id).await {
+        Ok(()) => node.open_placed(id).await.map_err(|error| error.to_string()),
+        Err(errno) => Err(errno.to_string()),
+    };
+    if let Err(why) = opened {
+        let message = format!("the shard is placed on this node, and cannot be opened: {why}");
+        let problem =
+            Problem::new(ProblemKind::ShardUnopened, message, "repair its files; the node tries again");
+        leftover.unopened.get_or_insert_with(|| node.parts.problems.reporter()).set([problem.in_shard(id)]);
+        return false;
+    }
+    leftover.unopened = None;
+    tracing::info!(shard = %id, "this node holds the shard from now on");
+    true
 }
 
 /// Returns whether the holders have just said that they have this node's files. If they need any of them, the node asks

@@ -54,7 +54,7 @@ pub struct FileAtRisk {
     pub path: String,
     /// Number of good copies on the other nodes. For a growing file it is 1 if any other node has all of its bytes.
     pub good_copies: u32,
-    /// Whether it is a growing file.
+    /// Whether the file is a growing one.
     pub growing: bool,
 }
 

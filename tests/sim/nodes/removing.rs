@@ -27,7 +27,7 @@ fn assembled(seed: u64, nodes: u64) -> Result<Cluster, Found> {
     Ok(cluster)
 }
 
-/// Removes a node without waiting for a majority of the other holders, so that the groups' own rules have to protect it.
+/// Removes a node without waiting for a majority of the other holders, so that only the groups' own rules apply.
 fn remove(cluster: &Cluster, asked: NodeId, leaver: NodeId) {
     let mut options = RemovalOptions::default();
     options.accept_loss = true;
