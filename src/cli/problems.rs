@@ -1,5 +1,6 @@
 //! Problems of all members, below the table of `ringway cluster`.
 
+use std::collections::BTreeMap;
 use std::io::{self, Write};
 
 use ringway::engine::{ClusterReport, Problem};
@@ -9,14 +10,13 @@ const LEVEL: u32 = 9;
 
 /// Writes each problem once, with the nodes that have it.
 pub(super) fn write_problems(out: &mut dyn Write, report: &ClusterReport) -> io::Result<()> {
-    let mut lines = std::collections::BTreeMap::<String, Vec<String>>::new();
+    let mut lines = BTreeMap::<String, Vec<String>>::new();
     let mut untold = Vec::new();
     for member in &report.members {
-        let Some(problems) = &member.problems else {
+        if !member.tells_problems {
             untold.extend(member.version.as_ref().map(|_| member.node.to_string()));
-            continue;
-        };
-        for line in Problem::lines(problems) {
+        }
+        for line in Problem::lines(&member.problems) {
             lines.entry(line).or_default().push(member.node.to_string());
         }
     }

@@ -8,10 +8,19 @@ use crate::ids::Nanos;
 use super::kind::ProblemKind;
 use super::problem::Problem;
 
-/// Most problems of one kind that one reporter names. One more problem counts the rest.
+/// Most paths and nodes that one reporter names for one kind. One more problem counts the rest.
 pub(super) const NAMED_MAX: usize = 100;
 
-type Key = (ProblemKind, Option<u32>, Option<u64>, Option<String>);
+/// Identity of a problem, in the order of the list.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
+struct Key {
+    kind: ProblemKind,
+    /// Whether the problem counts the rest of a long list.
+    is_rest: bool,
+    shard: Option<u32>,
+    node: Option<u64>,
+    path: Option<String>,
+}
 
 /// Problems of one node. Clones are the same list.
 #[derive(Clone, Debug, Default)]
@@ -94,11 +103,19 @@ impl Problems {
 }
 
 impl State {
-    /// Returns the problems of all reporters. A problem that several of them have counts once.
+    /// Returns the problems of all reporters. A problem that several of them have is shown once, with all their texts.
     fn present(&self) -> BTreeMap<Key, Problem> {
-        let mut present = BTreeMap::new();
+        let mut present: BTreeMap<Key, Problem> = BTreeMap::new();
         for (key, problem) in self.reported.values().flatten() {
-            present.entry(key.clone()).or_insert_with(|| problem.clone());
+            match present.get_mut(key) {
+                None => drop(present.insert(key.clone(), problem.clone())),
+                Some(known) if key.is_rest => {
+                    count_with(known, problem);
+                    known.message = rest_message(known);
+                }
+                Some(known) if known.message.contains(&problem.message) => {}
+                Some(known) => known.message = format!("{}; {}", known.message, problem.message),
+            }
         }
         present
     }
@@ -120,19 +137,18 @@ impl ProblemReporter {
         let mut kinds: BTreeMap<ProblemKind, (usize, Option<Problem>)> = BTreeMap::new();
         for problem in problems {
             let (count, rest) = kinds.entry(problem.kind).or_default();
-            if *count < NAMED_MAX {
+            if problem.path.is_none() && problem.node.is_none() {
+                named.insert(key(&problem), problem);
+            } else if *count < NAMED_MAX {
                 *count += usize::from(named.insert(key(&problem), problem).is_none());
-                continue;
+            } else {
+                let first = || Problem { node: None, path: None, count: 0, ..problem.clone() };
+                count_with(rest.get_or_insert_with(first), &problem);
             }
-            let first = || Problem { node: None, path: None, count: 0, ..problem.clone() };
-            let rest = rest.get_or_insert_with(first);
-            rest.shard = rest.shard.filter(|shard| Some(*shard) == problem.shard);
-            rest.count += problem.count;
         }
         for mut rest in kinds.into_values().filter_map(|(_, rest)| rest) {
-            rest.count += named.get(&key(&rest)).map_or(0, |alike: &Problem| alike.count);
-            rest.message = format!("{} more of the kind {}", rest.count, rest.kind);
-            named.insert(key(&rest), rest);
+            rest.message = rest_message(&rest);
+            named.insert(Key { is_rest: true, ..key(&rest) }, rest);
         }
         match named.is_empty() {
             true => self.clear(),
@@ -148,7 +164,18 @@ impl Drop for ProblemReporter {
 }
 
 fn key(problem: &Problem) -> Key {
-    (problem.kind, problem.shard, problem.node, problem.path.clone())
+    let Problem { kind, shard, node, .. } = *problem;
+    Key { kind, is_rest: false, shard, node, path: problem.path.clone() }
+}
+
+/// Counts a problem in the rest of a long list.
+fn count_with(rest: &mut Problem, problem: &Problem) {
+    rest.shard = rest.shard.filter(|shard| Some(*shard) == problem.shard);
+    rest.count += problem.count;
+}
+
+fn rest_message(rest: &Problem) -> String {
+    format!("{} more of the kind {}", rest.count, rest.kind)
 }
 
 fn aged(problem: Problem, age: Nanos) -> Problem {

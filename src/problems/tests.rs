@@ -1,3 +1,5 @@
+//! Tests of the list of problems.
+
 use std::collections::BTreeSet;
 
 use crate::ids::{Nanos, NodeId, ShardId};
@@ -48,7 +50,19 @@ fn a_long_list_names_the_first_problems_and_counts_the_rest() {
     reporter.set((0..1000).map(|number| lost(&number.to_string())));
     let list = problems.list();
     assert_eq!((list.len(), list.iter().map(|problem| problem.count).sum::<u64>()), (NAMED_MAX + 1, 1000));
-    assert_eq!(list[0].to_string(), "shard 2: 900 more of the kind file_lost; restore it");
+    assert_eq!(list[NAMED_MAX].to_string(), "shard 2: 900 more of the kind file_lost; restore it");
+}
+
+#[test]
+fn a_problem_of_a_whole_shard_is_hidden_neither_by_a_long_list_nor_by_another_reporter() {
+    let problems = Problems::default();
+    let whole = |what| Problem::new(ProblemKind::FileLost, what, "").in_shard(ShardId(2));
+    let (one, other) = (problems.reporter(), problems.reporter());
+    one.set((0..150).map(|number| lost(&number.to_string())).chain([whole("first")]));
+    other.set((200..350).map(|number| lost(&number.to_string())).chain([whole("second")]));
+    let list = problems.list();
+    assert_eq!(list[0].to_string(), "shard 2: first; second");
+    assert_eq!(list.iter().map(|problem| problem.count).sum::<u64>(), 301);
 }
 
 #[test]

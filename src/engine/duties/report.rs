@@ -32,7 +32,9 @@ pub(in crate::engine) async fn report_cluster(node: &CoreNode) -> ClusterReport 
             presence: heard.get(&id),
             is_leader: leader == Some(id),
         };
-        ClusterMember { problems: problems.remove(&id), ..member_of(&state, member, &known, &committed) }
+        let told = problems.remove(&id);
+        let (tells_problems, problems) = (told.is_some(), told.unwrap_or_default());
+        ClusterMember { tells_problems, problems, ..member_of(&state, member, &known, &committed) }
     });
     let members: Vec<ClusterMember> = members.collect();
     let warnings = warnings(&state, &members);
@@ -114,7 +116,8 @@ fn member_of(
         disk_total: report.map(|report| report.disk_total),
         started_at: report.map(|report| report.started_at),
         joined_at: member.joined.0,
-        problems: None,
+        tells_problems: false,
+        problems: Vec::new(),
         engine: report.map(|report| EngineStats::from_array(report.stats)).unwrap_or_default(),
     }
 }

@@ -80,9 +80,12 @@ pub struct ClusterMember {
     pub joined_at: u64,
     /// Statistics that the node's engine has told.
     pub engine: EngineStats,
-    /// Problems of the node. `None` if it does not answer, and for other nodes below level 9.
+    /// Whether the node has told its problems. Other nodes tell them from level 9 on.
     #[cfg_attr(feature = "serde", serde(default))]
-    pub problems: Option<Vec<Problem>>,
+    pub tells_problems: bool,
+    /// Problems of the node.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub problems: Vec<Problem>,
 }
 
 /// Statistics of a storage engine, by its own account. Ringway passes them on.

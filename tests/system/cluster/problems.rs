@@ -33,8 +33,8 @@ fn a_lost_member_is_one_problem_in_every_place_until_it_returns() {
     let metrics = || get(&admin(&place.root, 1), "/metrics").1;
     let is_on = |fleet: &Asked, number: usize, expected: &[&str]| {
         let report = json(&fleet.run(1, &["cluster", "-o", "json"]));
-        let problems = &report["members"][number - 1]["problems"];
-        problems.is_array() && kinds(problems) == expected
+        let member = &report["members"][number - 1];
+        member["tells_problems"] == true && kinds(&member["problems"]) == expected
     };
     fleet.wait("every member tells that it has no problem", |fleet| {
         (1..=3).all(|number| is_on(fleet, number, &[]))
