@@ -16,6 +16,7 @@ pub(crate) use super::args_follow::Follow;
 pub(crate) use super::args_health::{Deletions, Repair, Scrub, Sync};
 pub(crate) use super::args_pull::Pull;
 pub(crate) use super::args_root::{Adopt, Recover, Rejoin, Seal, Take};
+pub(crate) use super::args_trash::Trash;
 
 /// Replicates the immutable files of storage engines to several hosts, verified by SHA-256.
 #[derive(Parser, Debug)]
@@ -126,6 +127,10 @@ pub(crate) enum Command {
     Support(Support),
     /// Back a running cluster up as plain files, and restore it.
     Backup(Backup),
+    /// List and restore the files that nodes have deleted or replaced.
+    ///
+    /// Each node keeps such files for a day and up to a tenth of its disk, unless it is configured otherwise.
+    Trash(Trash),
     /// Turn the copy of a node's root into the root of a new node.
     ///
     /// The copy may come from a volume's clone or a backup; no node may run on it. The command removes the logs, votes

@@ -22,6 +22,7 @@ use super::follow::write_growing;
 use super::members::write_level;
 use super::output::{bytes, count, print};
 use super::secret;
+use super::trash::write_trash;
 use crate::daemon::{
     ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRow, SegmentRows, StatusReport, TransferBody,
 };
@@ -297,6 +298,7 @@ fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Re
     let is_problem = |line: &&String| problems.iter().any(|problem| line.contains(&problem.message));
     warnings.iter().filter(|line| !is_problem(line)).try_for_each(|line| writeln!(out, "warning: {line}"))?;
     Problem::lines(problems).iter().try_for_each(|line| writeln!(out, "problem: {line}"))?;
+    write_trash(out, &report.trash)?;
     for plain in &access.plain {
         let (way, node) = (if plain.dialled { "to" } else { "from" }, plain.node.unwrap_or_default());
         writeln!(out, "connection without TLS: {way} node {node}, {}", plain.address)?;

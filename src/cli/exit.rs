@@ -25,7 +25,7 @@ pub(crate) enum Exit {
     Damaged = 7,
     /// `status --check`: the node is not ready.
     NotReady = 8,
-    /// The backup lacks shards or files, which the command names.
+    /// A backup or a restore from the trash lacks shards or files, which the command names.
     Incomplete = 9,
     /// Ctrl-C or SIGTERM stopped the command before its work was done.
     Interrupted = 130,

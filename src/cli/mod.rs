@@ -24,6 +24,7 @@ mod args_health;
 mod args_placement;
 mod args_pull;
 mod args_root;
+mod args_trash;
 mod ask;
 mod backup;
 mod cache;
@@ -65,6 +66,7 @@ mod stop;
 mod support;
 mod sync;
 mod systemd;
+mod trash;
 mod up;
 mod verify;
 

@@ -109,6 +109,7 @@ fn run_once(asked: &args::Node, output: Output, stop: &AtomicBool, is_first: boo
 fn builder(loaded: &Loaded, read: &ReadAccess) -> Builder {
     let builder = Engine::builder().config(loaded.node.clone()).secret(&read.secret);
     let builder = builder.scrub_period(loaded.scrub_period).health_rules(loaded.health).copies(loaded.copies);
+    let builder = builder.trash(loaded.trash.clone());
     let builder = if loaded.register.is_empty() { builder.without_engine() } else { builder };
     let builder = match &read.previous {
         Some(previous) => builder.previous_secret(previous),

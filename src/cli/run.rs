@@ -14,8 +14,8 @@ use super::output::{count, print, write};
 use super::stop::end_on_signal;
 use super::{
     access, adopt, ask, backup, certs, change, cluster, copy, deletions, digest, doctor, drain, fetch,
-    follow, health, init, join, log, members, node, recover, rejoin, reload, seal, secret, support, sync, up,
-    verify,
+    follow, health, init, join, log, members, node, recover, rejoin, reload, seal, secret, support, sync,
+    trash, up, verify,
 };
 use crate::daemon;
 
@@ -89,6 +89,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Drain(asked) => drain::run(&asked, output),
         Command::Support(asked) => support::run(&asked, output),
         Command::Backup(asked) => backup::run(asked, output, quiet),
+        Command::Trash(asked) => trash::run(asked, output),
         Command::Adopt(asked) => adopt::run(&asked, output),
         Command::Recover(asked) => recover::run(&asked, output),
         Command::Seal(asked) => seal::seal_original(&asked, output),

@@ -43,6 +43,8 @@ impl Level {
     pub const PLACEMENT: Self = Self(6);
     /// Level from which on the holders of a shard say file by file what they have, before a copy goes.
     pub const HOLDINGS: Self = Self(9);
+    /// Level from which on the members list and read each other's trash.
+    pub const TRASH: Self = Self(9);
     /// Level from which on small files travel in the entries of the log.
     pub const INLINE: Self = Self(7);
     /// Level from which on the record of a growing file may have the file's last bytes.

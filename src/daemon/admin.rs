@@ -11,7 +11,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
     self, AccessStatus, ClusterLevel, Engine, HeardStatus, LevelError, MemberStatus, NodeStatus, Problem,
-    RemovalOptions, ShardHealth, ShardTails, SyncError, Synced, block_on,
+    RemovalOptions, ShardHealth, ShardTails, SyncError, Synced, TrashStatus, block_on,
 };
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
@@ -27,6 +27,7 @@ use super::metrics::{self, HostFacts, Sources};
 use super::placement;
 use super::recent::LogReport;
 use super::tails;
+use super::trash;
 use super::views::Views;
 use super::watch;
 
@@ -66,6 +67,9 @@ pub(crate) struct StatusReport {
     /// Growing files on the node, and their readers. Empty if an older node answers.
     #[serde(default)]
     pub(crate) growing: ShardTails,
+    /// Size of the trash. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) trash: TrashStatus,
     /// Version of the program. Empty if an older node answers.
     #[serde(default)]
     pub(crate) build: String,
@@ -252,6 +256,10 @@ fn methods(path: &str) -> Option<&'static str> {
         | "/v1/tail"
         | "/v1/tail-loss"
         | "/v1/restore"
+        | "/v1/trash/content"
+        | "/v1/trash/empty"
+        | "/v1/trash/list"
+        | "/v1/trash/restore"
         | "/v1/view"
         | "/v1/level"
         | "/v1/reload"
@@ -307,6 +315,9 @@ fn route(
             done.map_err(|refused| elsewhere::named(engine, &body, refused))
         }
         ("POST", "/v1/tail-loss") => accept_tail_loss(engine, &access.permitted(request)?),
+        ("POST", "/v1/trash/list" | "/v1/trash/content" | "/v1/trash/restore" | "/v1/trash/empty") => {
+            return trash::route(engine, access, path, request);
+        }
         ("POST", "/v1/reload") => access.permitted(request).and_then(|_| access.reload()).map(json),
         ("POST", "/v1/level") => raise_level(engine, &access.permitted(request)?),
         ("POST", "/v1/copies") => copies::wait(engine, &access.permitted(request)?),
@@ -338,6 +349,7 @@ fn status(engine: &Engine) -> Result<String, Refusal> {
         problems,
         access,
         growing,
+        trash: engine.trash_status().wait().map_err(stopped)?,
         build,
         disk,
     }))
@@ -355,7 +367,8 @@ fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
     let (status, health) = (engine.status().wait().map_err(stopped)?, health::all(engine)?);
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let heard = engine.heard().wait().map_err(stopped)?;
-    let host = HostFacts { disk: Disk::of(&engine.config().root), clock, heard };
+    let trash = engine.trash_status().wait().map_err(stopped)?;
+    let host = HostFacts { disk: Disk::of(&engine.config().root), clock, heard, trash };
     Ok(metrics::text(&Sources {
         status: &status,
         level: &level,

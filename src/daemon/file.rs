@@ -14,7 +14,7 @@ use ringway::config::{
     CONGESTION_AUTO, ConfigError, CoreConfig, DIGEST_KERNELS, DigestConfig, NodeConfig, RaftConfig, Rates,
     Spread, TransferConfig, WorkShares,
 };
-use ringway::engine::{self, HealthRules, PathFilter};
+use ringway::engine::{self, HealthRules, PathFilter, TrashRules};
 use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
 use ringway::limits::NODES_MAX;
 use serde::{Deserialize, Serialize};
@@ -23,6 +23,7 @@ use super::address::{Address, AddressError};
 use super::file_access::{Changeable, Connections};
 use super::file_health::HealthPart;
 use super::file_members::resolve;
+use super::file_trash::TrashPart;
 use super::home;
 use super::host::{Host, NotBuilt};
 use super::text;
@@ -102,6 +103,9 @@ pub(crate) struct NodeFile {
     /// Silence after which members count as unhealthy or dead.
     #[serde(default)]
     pub(crate) health: HealthPart,
+    /// Limits of the trash.
+    #[serde(default, skip_serializing_if = "TrashPart::is_default")]
+    pub(crate) trash: TrashPart,
 }
 
 #[derive(Deserialize, Serialize, Debug, Default)]
@@ -194,6 +198,8 @@ pub(crate) struct Loaded {
     pub(crate) scrub_period: Option<Duration>,
     /// Silence after which members count as unhealthy or dead.
     pub(crate) health: HealthRules,
+    /// Limits of the trash.
+    pub(crate) trash: TrashRules,
     /// Number of nodes that hold each shard of a new cluster. 0 means all of them.
     pub(crate) copies: u32,
     /// Address of the admin endpoint.
@@ -265,18 +271,9 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     };
     host.check().map_err(|error| FileError::Host { path: path.to_owned(), error })?;
     let (scrub_period, health) = (file.transfer.scrub_period(), file.health.rules(path)?);
+    let trash = file.trash.rules(path, &register)?;
     let node = file.into_config(path, &base)?;
-    if fs::metadata(&node.root).is_ok_and(|facts| !facts.is_dir()) {
-        return Err(wrong("root", node.root.display().to_string(), "a directory, but it is a file"));
-    }
-    if root_must_exist && !engine::is_root(&node.root) {
-        let given = node.root.display().to_string();
-        return Err(wrong(
-            "root",
-            given,
-            "a data root that exists, as root_must_exist says; is its disk mounted?",
-        ));
-    }
+    check_root(path, &node.root, root_must_exist)?;
     if let Some(admin) = admin.filter(|admin| is_one_place(*admin, node.listen)) {
         return Err(wrong("admin", admin.to_string(), "another address than `listen` is"));
     }
@@ -288,6 +285,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         host,
         scrub_period,
         health,
+        trash,
         copies,
         admin,
         admin_names,
@@ -295,6 +293,18 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         previous_secret_file,
         changeable,
     })
+}
+
+/// Refuses a root that is a file, or that is missing although it must exist.
+fn check_root(path: &Path, root: &Path, must_exist: bool) -> Result<(), FileError> {
+    let wanted = if fs::metadata(root).is_ok_and(|facts| !facts.is_dir()) {
+        "a directory, but it is a file"
+    } else if must_exist && !engine::is_root(root) {
+        "a data root that exists, as root_must_exist says; is its disk mounted?"
+    } else {
+        return Ok(());
+    };
+    Err(FileError::Value { path: path.to_owned(), key: "root", given: root.display().to_string(), wanted })
 }
 
 /// Whether two listeners need the same address and port.

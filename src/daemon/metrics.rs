@@ -7,7 +7,7 @@ use std::fmt::{self, Display, Write};
 
 use ringway::engine::{
     AccessStatus, ClusterLevel, CoreStatus, CountStatus, GroupStatus, HeardStatus, HistogramStatus,
-    NodeStatus, PeerStatus, Problem, ShardHealth, ShardStatus, ShardTails,
+    NodeStatus, PeerStatus, Problem, ShardHealth, ShardStatus, ShardTails, TrashStatus,
 };
 
 use super::admin::Disk;
@@ -35,6 +35,7 @@ pub(super) struct HostFacts {
     /// Time of the host's clock, in seconds since 1970.
     pub(super) clock: u64,
     pub(super) heard: Vec<HeardStatus>,
+    pub(super) trash: TrashStatus,
 }
 
 /// Metric with its name, its description and the source of its values.

@@ -9,6 +9,7 @@
 //! - `health` scrubs and repairs segments.
 //! - `metrics` and `families` write the status for Prometheus.
 //! - `placement` shows which nodes hold each shard, and changes the rules.
+//! - `trash` lists, restores and empties the trash.
 //! - `names` follows members whose address changes, and `watch` registers the files of a directory.
 
 mod address;
@@ -25,6 +26,7 @@ mod file;
 mod file_access;
 mod file_health;
 mod file_members;
+mod file_trash;
 mod health;
 pub(crate) mod home;
 mod host;
@@ -41,6 +43,7 @@ mod sample;
 mod stream;
 mod tails;
 pub(crate) mod text;
+mod trash;
 mod views;
 pub(crate) mod watch;
 
@@ -57,9 +60,11 @@ pub(crate) use duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 pub(crate) use file::{Cores, DigestPart, Loaded, NodeFile, Raft, Transfer, load};
 pub(crate) use file_access::{Changeable, Connections, TlsFiles, Values};
 pub(crate) use file_health::HealthPart;
+pub(crate) use file_trash::TrashPart;
 pub(crate) use health::{RestoreBody, RestoreReport, ScrubBody, SegmentRow, SegmentRows};
 pub(crate) use host::{Executors, Host};
 pub(crate) use placement::PlacementBody;
 pub(crate) use stream::https;
 pub(crate) use tails::{TailBody, TailHead, TailLossBody};
+pub(crate) use trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 pub(crate) use views::{ViewBody, ViewPage, ViewRow};

@@ -5,7 +5,7 @@ use std::fs;
 
 use ringway::engine::{
     AccessStatus, ClusterLevel, ClusterReport, HeardStatus, NodeStatus, PlacementReport, Problem,
-    ScrubReport, SegmentPage, ShardHealth, ShardTails,
+    ScrubReport, SegmentPage, ShardHealth, ShardTails, TrashListing, TrashRestored, TrashStatus,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -25,6 +25,7 @@ use super::placement::PlacementBody;
 use super::recent::LogReport;
 use super::sample::sample;
 use super::tails::{TailBody, TailHead, TailLossBody};
+use super::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 use super::views::{ViewBody, ViewPage};
 use super::watch::{DeletionsBody, DeletionsReport};
 use support::page::{fields, lines, same, table};
@@ -187,6 +188,10 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/tail", fields_of::<TailBody>()))
         .chain(under("POST /v1/tail-loss", fields_of::<TailLossBody>()))
         .chain(under("POST /v1/transfer-leader", fields_of::<TransferBody>()))
+        .chain(under("POST /v1/trash/list", fields_of::<TrashListBody>()))
+        .chain(under("POST /v1/trash/content", fields_of::<TrashContentBody>()))
+        .chain(under("POST /v1/trash/restore", fields_of::<TrashRestoreBody>()))
+        .chain(under("POST /v1/trash/empty", fields_of::<TrashEmptyBody>()))
         .chain(under("POST /v1/view", fields_of::<ViewBody>()))
         .chain(parameters);
     same("Requests", &lines("Requests", 3), &asked.collect());
@@ -204,6 +209,9 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/sync", fields_of::<SyncReport>()))
         .chain(under("POST /v1/view", fields_of::<ViewPage>()))
         .chain(under("POST /v1/tail", fields_of::<TailHead>()))
+        .chain(under("POST /v1/trash/list", fields_of::<TrashListing>()))
+        .chain(under("POST /v1/trash/restore", fields_of::<TrashRestored>()))
+        .chain(under("POST /v1/trash/empty", fields_of::<TrashStatus>()))
         .chain(under("every failure", fields_of::<ErrorBody>()))
         .chain(under("GET /v1/log", fields_of::<LogReport>()))
         .chain(under("GET /v1/segments", fields_of::<SegmentPage>()))
@@ -236,6 +244,7 @@ fn the_page_has_every_field_of_a_status() {
             .chain(health)
             .chain(access)
             .chain(growing)
+            .chain(fields_of::<TrashStatus>().into_iter().map(|line| format!("trash.{line}")))
             .chain(problems)
             .chain(warnings.map(str::to_owned))
             .collect(),
@@ -257,7 +266,7 @@ fn the_page_has_every_metric_with_its_labels() {
     let (status, level) = (sample::<NodeStatus>(true), sample::<ClusterLevel>(true));
     let (health, access) = ([sample::<ShardHealth>(true)], sample::<AccessStatus>(true));
     let (disk, heard) = (Some(sample::<Disk>(true)), vec![sample::<HeardStatus>(true)]);
-    let host = HostFacts { disk, clock: 1, heard };
+    let host = HostFacts { disk, clock: 1, heard, trash: sample(true) };
     let text = metrics::text(&Sources {
         status: &status,
         level: &level,

@@ -17,6 +17,7 @@ use crate::ids::{ClusterId, Nanos, NodeId, ShardId};
 use crate::limits::{CHUNK_BYTES, MAILBOX_MESSAGES_MAX, RING_ENTRIES, SCRUB_PERIOD, SLEEP_AFTER};
 use crate::problems::Problems;
 use crate::raft::NodeSigns;
+use crate::segment::{TrashIndex, TrashRules};
 use crate::shard::{OwnData, OwnDataHook};
 use crate::transfer::{Limits, Resolver};
 use crate::uring::{
@@ -49,6 +50,7 @@ pub struct Builder {
     own_data: Option<OwnDataHook>,
     removes_deleted: bool,
     may_have_engine: bool,
+    trash: Option<TrashRules>,
     tls: Option<Tls>,
 }
 
@@ -88,6 +90,7 @@ impl Default for Builder {
             own_data: None,
             removes_deleted: false,
             may_have_engine: true,
+            trash: None,
             tls: None,
         }
     }
@@ -257,6 +260,13 @@ impl Builder {
         Self { removes_deleted, ..self }
     }
 
+    /// Switches the trash on: the node keeps the files that it removes, within these limits. By default it has none.
+    /// [`Engine::restore_trashed`] brings files back. Space that the engine frees returns only when the trash shrinks.
+    #[must_use]
+    pub fn trash(self, rules: TrashRules) -> Self {
+        Self { trash: Some(rules), ..self }
+    }
+
     /// Tells that no storage engine writes to the segments' directories of this node. A file that somebody has changed
     /// there is then replaced with the registered content. By default, the changed file stays, because an engine may
     /// register it next, and the registered content is kept beside it.
@@ -311,6 +321,7 @@ impl Builder {
         let limits = Limits::new(&config.transfer.rates, config.shards);
         let signs = Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER));
         let problems = Problems::default();
+        let trash = self.trash.map(TrashIndex::new);
         let parts = |index: usize| CoreParts {
             config: Arc::clone(&config),
             index: u16::try_from(index).expect("bounded by the configuration"),
@@ -327,6 +338,7 @@ impl Builder {
             duties: Arc::clone(&duties),
             signs: Arc::clone(&signs),
             problems: problems.clone(),
+            trash: trash.clone(),
             cores: senders.clone(),
             host: HOST_PINNED,
         };

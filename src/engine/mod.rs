@@ -56,6 +56,7 @@ mod segment_chunks;
 mod stop_signal;
 mod tail;
 mod token;
+mod trash;
 mod types;
 mod versioned;
 mod view;
@@ -75,6 +76,7 @@ pub use crate::cluster::{
 pub use crate::problems::{Problem, ProblemKind, ProblemReporter};
 pub use crate::raft::GroupRole;
 pub use crate::repair::{ParseVersionError, VersionOrder, VersionVector};
+pub use crate::segment::{TrashCause, TrashRules, TrashStatus};
 pub use crate::shard::{Absence, AbsentFile, MissingFiles};
 pub use crate::shard::{Event, EventCursor, EventKind, EventSegment, OwnData, ParseCursorError};
 pub use crate::shard::{
@@ -128,6 +130,10 @@ pub use segment_chunks::SegmentChunks;
 pub use tail::{Follower, Tail};
 pub use token::{
     TokenError, TokenRight, admin_token, limited_token, new_cluster_id, new_secret, same_token, token_right,
+};
+pub use trash::{
+    NotRestored, TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashedFile,
+    UnaskedNode,
 };
 pub use types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, Durability, NewSegment};
 pub use types::copies::{CopyReport, FileAtRisk, RemovalOptions};

@@ -96,11 +96,38 @@ impl FilePlacer {
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(refused(error)),
         }
+        self.write_and_name(path, root, content, false)
+    }
+
+    /// Gives `path` the content like `place`, and replaces the file that has the path.
+    pub(super) fn replace(
+        &mut self,
+        path: &str,
+        root: Digest,
+        content: &mut dyn Read,
+    ) -> Result<Placed, PlaceError> {
+        match self.place(path, root, content) {
+            Err(PlaceError::Occupied) => self.write_and_name(path, root, content, true),
+            placed => placed,
+        }
+    }
+
+    fn write_and_name(
+        &mut self,
+        path: &str,
+        root: Digest,
+        content: &mut dyn Read,
+        replaces: bool,
+    ) -> Result<Placed, PlaceError> {
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
         let private = self.make_folder(&self.top, RESERVED_COMPONENT).map_err(PlaceError::Write)?;
         let unfinished = format!("{UNFINISHED}{}", new_cluster_id());
         let placed = self.write(&private, &unfinished, root, content).and_then(|_locked| {
             let folder = self.folder(above, true).map_err(refused)?;
-            rename_new((&private, &unfinished), (&folder, name)).map_err(refused)
+            match replaces {
+                true => renameat(&private, &unfinished, &folder, name).map_err(|errno| refused(errno.into())),
+                false => rename_new((&private, &unfinished), (&folder, name)).map_err(refused),
+            }
         });
         if placed.is_err() {
             let _removed_by_the_next_placer = unlinkat(&private, &unfinished, AtFlags::empty());

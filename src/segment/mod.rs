@@ -12,7 +12,7 @@
 //!    instead of fetching it.
 //!
 //! [`Store::open_segment`] reads a held segment, and [`Store::partial`] one that is still being staged.
-//! [`Store::remove`] and [`Store::quarantine`] end a segment.
+//! [`Store::remove`] and [`Store::quarantine`] end a segment. A store with a [`Trash`] moves removed files there.
 //!
 //! After a restart, [`Store::open`] checks every recorded file by inode, size and mtime. [`Store::settle_to`] then
 //! compares the result with the manifest. `recovery/` has the decision table for that.
@@ -42,6 +42,7 @@ mod recovery;
 mod reuse;
 mod staging;
 mod store;
+mod trash;
 
 pub use disk_error::{DiskError, Doing};
 pub use file::chunked::{ChunkUnread, ChunkedFile, is_resident};
@@ -73,3 +74,6 @@ pub use staging::shared_file::{Lent, LentFile, Outline};
 pub use staging::staging_file::Staging;
 pub use staging::writer::{ChunkSink, ChunkWriter};
 pub use store::{Held, Paths, Store, StoreOptions, Want};
+pub use trash::{
+    TRASH_FOLDER, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState, TrashStatus,
+};

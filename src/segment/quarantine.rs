@@ -18,6 +18,7 @@ use super::inventory::table::RecordState;
 use super::path::RelativePath;
 use super::private_names::{GoneName, SegmentVersion};
 use super::store::{Inner, Store};
+use super::trash::TrashCause;
 
 /// Reason why a file is moved to quarantine. The reason is written beside the file, for people.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -74,7 +75,10 @@ impl Store {
     /// continues the removal.
     pub async fn remove(&self, id: SegmentId) -> Result<Gone, DiskError> {
         let _claim = self.give_up(id).await?;
-        self.take_out(id, None).await
+        let was_open = self.0.held_open.borrow().contains_key(&id);
+        let gone = self.take_out(id, None).await?;
+        self.0.end_expecting(id, was_open);
+        Ok(gone)
     }
 
     /// Moves a damaged segment's file to quarantine, so that the segment can be fetched again. An engine's own file
@@ -115,12 +119,16 @@ impl Store {
         let Some((record, was)) =
             self.0.inventory.table().known(id).map(|(record, was)| (record.clone(), was))
         else {
+            self.0.move_pins_to_trash(id).await?;
             self.0.drop_pins(id).await?;
             return self.0.take_unfinished(id, why.as_ref()).await;
         };
         let name = self.0.names.lock(record.path.clone()).await;
         if self.0.inventory.table().known(id).is_none_or(|(now, _)| *now != record) {
             return Ok(Gone::Unknown); // the record was replaced while this call waited for the name's lock
+        }
+        if why.is_none() {
+            self.0.expect_record(&record, TrashCause::Deleted);
         }
         self.0.inventory.set_standing(id, RecordState::Suspect);
         let gone = match record.owner {
@@ -139,6 +147,9 @@ impl Store {
                 }
             },
         };
+        if why.is_none() && self.0.is_expected(record.stem()) {
+            self.0.move_pins_to_trash(id).await?;
+        }
         self.0.forget(&record).await?;
         drop(name);
         if why.is_none() && gone == Gone::File && record.owner == Ownership::Ours {
@@ -220,7 +231,7 @@ impl Inner {
         found: &Identity,
         gone: GoneName,
     ) -> Result<(), DiskError> {
-        let (staging, gone) = (&self.folders.staging, gone.to_string());
+        let (staging, version, gone) = (&self.folders.staging, gone.stem(), gone.to_string());
         match folder.rename(path.name(), staging, &gone).await {
             Ok(()) => {}
             Err(Errno::NOT_FOUND) => return Ok(()),
@@ -228,7 +239,8 @@ impl Inner {
             Err(errno) if errno.is_disk_full() => {
                 return match look_at(folder, path.name(), path.as_str()).await? {
                     Some(still) if still == *found => {
-                        folder.unlink(path.name()).await.map_err(failed(Doing::Unlink, path))
+                        self.move_to_trash(version, (folder, path.name())).await;
+                        folder.remove(path.name()).await.map_err(failed(Doing::Unlink, path))
                     }
                     Some(_) | None => Err(failed(Doing::Rename, path)(errno)),
                 };
@@ -237,7 +249,8 @@ impl Inner {
         }
         let came = look_at(staging, &gone, path.as_str()).await?;
         if came == Some(*found) {
-            return staging.unlink(&gone).await.map_err(failed(Doing::Unlink, path));
+            self.move_to_trash(version, (staging, &gone)).await;
+            return staging.remove(&gone).await.map_err(failed(Doing::Unlink, path));
         }
         if let Some(came) = came
             && self.is_proposed(&came).await?
@@ -259,7 +272,10 @@ impl Inner {
         let stat = staging.stat_name(&name).await.map_err(failed(Doing::Stat, &name))?;
         let found = Identity::from(stat);
         if stat.kind == FileKind::Regular && gone.means(&found) {
-            return staging.unlink(&name).await.map_err(failed(Doing::Unlink, &name));
+            let record = self.inventory.table().known(gone.stem().id).map(|(record, _)| record.clone());
+            record.inspect(|record| self.expect_record(record, TrashCause::Deleted));
+            self.move_to_trash(gone.stem(), (staging, &name)).await;
+            return staging.remove(&name).await.map_err(failed(Doing::Unlink, &name));
         }
         let whence = self.path_of(gone.stem().id);
         self.set_aside_from((staging, &name), &whence, &found, &Why::Unknown(found)).await

@@ -11,7 +11,7 @@ use std::fmt;
 use std::rc::{Rc, Weak};
 
 use crate::digest::Kernel;
-use crate::ids::{Digest, SegmentId};
+use crate::ids::{Digest, SegmentId, ShardId};
 use crate::limits::{PAGE_ENTRIES_MAX, SEGMENT_BYTES_DIRECT_MIN};
 use crate::uring::{Dir, Errno, File, Notify, OpenOptions, WriteScheduler};
 
@@ -34,6 +34,7 @@ use super::pins::listing::PinListing;
 use super::pins::unregistered::Drafts;
 use super::private_names::SegmentVersion;
 use super::staging::staging_file::Staging;
+use super::trash::Trash;
 
 /// Options of a store.
 #[derive(Clone, Debug)]
@@ -147,6 +148,8 @@ pub(super) struct Inner {
     pub(super) rename_flags_refused: Cell<bool>,
     /// File mode creation mask of the files and folders that get a final name. `None` if only the process may use them.
     pub(super) umask: Cell<Option<u32>>,
+    /// Trash for removed files, and the shard as which the store uses it.
+    pub(super) trash: Option<(Trash, ShardId)>,
     pub(super) hooks: Hooks,
 }
 

@@ -108,6 +108,7 @@ impl Shard {
                     inner.advance_readable();
                 }
                 Applied::Installed { state, previous } => {
+                    inner.note_snapshot_for_trash(previous, state);
                     inner.retire_replaced(previous, state);
                     inner.replication.installed_snapshot.set(Some(state.applied()));
                     inner.replication.deriving.replaced();

@@ -18,6 +18,7 @@ impl Inner {
         self.events.log.borrow_mut().begin(index);
         self.readers.borrow_mut().reach(index);
         for change in &effect.changes.0 {
+            self.note_change_for_trash(change);
             match change {
                 Change::Registered(entry) => self.segment_added(entry, EventKind::Registered),
                 Change::Updated { entry, previous } => {

@@ -17,6 +17,7 @@ use crate::ids::{Nanos, UnixNanos};
 use crate::limits::{ROUND_BULK_TIME_MAX, SEND_GRACE, TURN_BULK_POLLS_MAX, TURN_POLLS_MAX};
 
 use super::buffer::Slab;
+use super::disk_full::DiskFull;
 use super::errno::Errno;
 use super::handle::Handle;
 use super::op::{Completion, Op};
@@ -51,6 +52,7 @@ struct Inner {
     flushes: Semaphore,
     completions: RefCell<Vec<Completion>>,
     turns_cut: Cell<u64>,
+    disk_full: Rc<DiskFull>,
     outside: WakeBatch,
     span: OnceCell<tracing::Span>,
 }
@@ -89,6 +91,7 @@ impl Core {
             flushes,
             completions: RefCell::default(),
             turns_cut: Cell::new(0),
+            disk_full: Rc::default(),
             outside: WakeBatch::default(),
             span: OnceCell::new(),
         }))
@@ -353,6 +356,12 @@ impl Core {
     /// Returns the permits for flushes of segments. They keep a worker free for the flush of the log.
     pub(crate) fn flushes(&self) -> &Semaphore {
         &self.0.flushes
+    }
+
+    /// Returns the signal that every operation of this core sets which fails for lack of space.
+    #[must_use]
+    pub fn disk_full(&self) -> Rc<DiskFull> {
+        Rc::clone(&self.0.disk_full)
     }
 
     /// Returns the monotonic time.

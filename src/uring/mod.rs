@@ -21,6 +21,7 @@ mod buffer_parts;
 mod core;
 mod depth_beside_log;
 mod depth_without_log;
+mod disk_full;
 mod errno;
 #[cfg(test)]
 mod executor_tests;
@@ -48,6 +49,7 @@ mod write_scheduler;
 pub use beside::{beside, release_freed_memory};
 pub use buffer::{Buffer, Slab, Span};
 pub use core::{Core, Turn, WeakCore};
+pub use disk_full::DiskFull;
 pub use errno::Errno;
 pub use file::{DESCRIPTORS, Dir, Extent, File};
 #[cfg(feature = "glommio")]

@@ -143,6 +143,9 @@ impl Operations {
 
     pub(crate) fn complete(&self, core: &Core, completion: Completion) {
         let Completion { token, result, buffer, more } = completion;
+        if matches!(result, Err(errno) if errno.is_disk_full()) {
+            core.disk_full().set();
+        }
         let mut table = self.0.borrow_mut();
         let Some(state) = table.state(token) else {
             unreachable!("completion for unknown operation {token:#x}")

@@ -148,6 +148,7 @@ fn make(asked: &Up, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
             log: None,
             connections: daemon::Connections::default(),
             health: daemon::HealthPart::default(),
+            trash: daemon::TrashPart::default(),
             secret_file: PathBuf::from("../secret"),
             previous_secret_file: None,
             shards,

@@ -1,6 +1,6 @@
 //! Metrics of the disk, of the clock, and of members that do not answer.
 
-use crate::daemon::metrics::{Family, Read, gauge};
+use crate::daemon::metrics::{Family, Read, counter, gauge};
 
 pub(super) const FAMILIES: &[Family] = &[
     gauge(
@@ -12,6 +12,21 @@ pub(super) const FAMILIES: &[Family] = &[
         "ringway_disk_size_bytes",
         "Size of the disk of the data root.",
         Read::Host(|host, out| host.disk.iter().for_each(|disk| out.put(&[], disk.total))),
+    ),
+    gauge(
+        "ringway_trash_files",
+        "Files in the trash.",
+        Read::Host(|host, out| out.put(&[], host.trash.files)),
+    ),
+    gauge(
+        "ringway_trash_bytes",
+        "Space of the files in the trash.",
+        Read::Host(|host, out| out.put(&[], host.trash.bytes)),
+    ),
+    counter(
+        "ringway_trash_dropped_early_total",
+        "Files that the trash has dropped before their time, or could not take.",
+        Read::Host(|host, out| out.put(&[], host.trash.dropped_early)),
     ),
     gauge(
         "ringway_clock_timestamp_seconds",

@@ -156,7 +156,6 @@ pub(crate) fn answer(engine: &Engine, asked: &DeletionsBody) -> Result<Deletions
 
 /// Brings back the files that have vanished from a watched directory and that the manifest still has, whether their
 /// deletion is held yet or not. Does nothing if this node does not watch the shard.
-#[expect(dead_code, reason = "for the restore from the trash")]
 pub(crate) fn discard(
     engine: &Engine,
     shard: u32,

@@ -16,7 +16,6 @@ mod deletions;
 mod mass_deletion;
 mod watcher;
 
-#[expect(unused_imports, reason = "for the restore from the trash")]
 pub(crate) use deletions::discard;
 pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, answer};
 pub(crate) use watcher::{Watched, start};

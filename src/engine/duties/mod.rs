@@ -31,4 +31,4 @@ pub(super) use keeper::{DutyKeeper, KeeperParts};
 pub(super) use question::{ask_about_copy, commit_as, propose_v6};
 pub(super) use report::report_cluster;
 pub use router::{Route, RouteError, Router, RouterStats, Strategy};
-pub(super) use send::{check_member, read_at, send};
+pub(super) use send::{ask_about_trash, check_member, read_at, send};

@@ -43,6 +43,8 @@ pub(crate) enum Question {
     Problems,
     /// Asks a holder of a shard whether a node's copy may go. Exists from level 9 on.
     Copies(Vec<u8>),
+    /// Question about the member's trash, which only reads. Exists from level 9 on.
+    Trash(Vec<u8>),
 }
 
 /// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.
@@ -213,6 +215,7 @@ mod tests {
             Question::Request { work: 2, bytes: b"select".to_vec() },
             Question::ProposeV6(vec![4, 5]),
             Question::Read(b"/v1/view".to_vec()),
+            Question::Trash(vec![6]),
         ];
         for question in questions {
             let bytes = question.encode();

@@ -1,8 +1,8 @@
 //! Sends requests of this node's engine to the engines of other nodes.
 
-use crate::cluster::Capability;
+use crate::cluster::{Capability, ClusterState};
 use crate::ids::{Nanos, NodeId};
-use crate::raft::CallError;
+use crate::raft::{CallError, Group};
 use crate::uring::{Core, sleep};
 
 use super::question::{Question, report_of};
@@ -66,6 +66,18 @@ pub(in crate::engine) async fn read_at(
     let known = known.ok_or_else(|| not_taken("there is no such node".to_owned()))?;
     let answer = group.ask_for_content((member, &known), Question::Read(bytes).encode(), within).await;
     answer.map_err(|error| not_taken(error.to_string()))
+}
+
+/// Puts a question to a member about its trash, and returns the answer.
+pub(in crate::engine) async fn ask_about_trash(
+    group: &Group<ClusterState>,
+    member: NodeId,
+    bytes: Vec<u8>,
+    within: Nanos,
+) -> Result<Vec<u8>, String> {
+    let known = group.agreed_members().remove(&member).ok_or("there is no such node")?;
+    let answer = group.ask_for_content((member, &known), Question::Trash(bytes).encode(), within).await;
+    answer.map_err(|error| error.to_string())
 }
 
 /// Returns whether a member answers within this time.

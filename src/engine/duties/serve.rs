@@ -12,6 +12,7 @@ use super::keeper::DutyKeeper;
 use super::problems;
 use super::question::{MemberReport, Question, commit, commit_as};
 use crate::engine::placing::answer_about_copy;
+use crate::engine::trash::TrashRequest;
 use crate::engine::types::duties::{EngineRequest, GroupReport};
 use crate::engine::types::reply::{NoAnswer, Replier, reply};
 use crate::engine::types::request::{Request, ask};
@@ -102,6 +103,10 @@ impl DutyKeeper {
                 answered(&self.requests, (*work, peer), bytes).await
             }
             Question::Read(bytes) => answered(&self.reads, (Capability::Query, peer), bytes).await,
+            Question::Trash(bytes) => {
+                let request = |replier| Request::Trash(TrashRequest::Ask(None, bytes, replier));
+                ask(&self.cores[0], request).await.map_err(|error| error.to_string())
+            }
         }
     }
 

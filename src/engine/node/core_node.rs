@@ -11,6 +11,7 @@ use std::rc::Rc;
 use crate::ids::{GroupId, Nanos, NodeId};
 use crate::limits::REGISTRAR_STOP_TIMEOUT;
 use crate::problems::ProblemReporter;
+use crate::segment::Trash;
 use crate::shard::Addresses;
 use crate::transfer::{ContentLookup, HelpRequest, Helper, ServeLimiter};
 use crate::transport::Transport;
@@ -66,6 +67,7 @@ pub(crate) struct CoreNode {
     /// Notified of every placement of the shards.
     pub(in crate::engine) placed: Notify,
     pub(super) helper: Rc<Helper>,
+    pub(in crate::engine) trash: Option<Trash>,
 }
 
 /// Progress of stopping a core. If the cluster was recovered without this node, the node stops before the embedder asks

@@ -10,6 +10,7 @@ use crate::ids::Nanos;
 use crate::limits::{CORE_GROUPS_UNSTRETCHED, CORE_HEARTBEAT_GAP, LOG_ENTRIES_KEPT};
 use crate::problems::Problems;
 use crate::raft::{GroupConfig, NodeSigns, Resolve};
+use crate::segment::TrashIndex;
 use crate::shard::{Addresses, OwnDataHook};
 use crate::transfer::{Limits, Resolver};
 use crate::uring::{Congestion, MailSender, WriteScheduler};
@@ -47,6 +48,8 @@ pub(crate) struct CoreParts {
     pub(crate) signs: Arc<NodeSigns>,
     /// Problems of the node, shared by all cores.
     pub(crate) problems: Problems,
+    /// Table of the trash, shared by all cores. `None` if the node has no trash.
+    pub(crate) trash: Option<TrashIndex>,
     pub(crate) cores: Vec<MailSender<Request>>,
     /// Name in `status` of the host that runs the core.
     pub(crate) host: &'static str,

@@ -32,6 +32,7 @@ use crate::engine::node::status_report;
 use crate::engine::placing::answer_placement;
 use crate::engine::registrar;
 use crate::engine::tail::answer_tail;
+use crate::engine::trash::answer_trash;
 use crate::engine::types::change::{ChangeError, ChangeOptions};
 use crate::engine::types::duties::GroupReport;
 use crate::engine::types::error::{EventsError, LocateError, TransferLeaderError, WaitError};
@@ -91,6 +92,7 @@ pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
             replier.answer(Ok(()));
         }
         Request::Access(request) => answer_access(node, request),
+        Request::Trash(request) => drop(core.spawn(Priority::Urgent, answer_trash(Rc::clone(node), request))),
         Request::RootWasEmpty => node.shards.values().for_each(|shard| shard.report_empty_root()),
         Request::LogEnds(replier) => replier.answer(Ok(log_ends(node))),
         Request::Groups(replier) => replier.answer(Ok(groups(node))),

@@ -12,7 +12,7 @@ use crate::cluster::Lineage;
 use crate::config::{Direction, NodeConfig, Work};
 use crate::ids::ShardId;
 use crate::raft::{Group, GroupOptions, StoredGroup};
-use crate::segment::{Ownership, StoreOptions};
+use crate::segment::{Ownership, StoreOptions, Trash};
 use crate::shard::{Addresses, HealthOptions, Shard, ShardParts};
 use crate::transfer::{Helper, ServeLimiter};
 use crate::transport::Transport;
@@ -35,6 +35,7 @@ use crate::engine::node::test_hooks::Hooks;
 use crate::engine::placing::{follow_placement, is_elsewhere};
 use crate::engine::root::identity::{Identity, IdentityError};
 use crate::engine::root::layout::{beside, folder, group_place, text};
+use crate::engine::trash::{keep_trash, open_trash};
 use crate::engine::types::error::OpenError;
 use crate::engine::types::reply::Replier;
 use crate::engine::types::request::Request;
@@ -83,6 +84,9 @@ pub(in crate::engine) async fn run_watched(
     drop(Core::current().spawn(Priority::Urgent, watch(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, look_after_sleep(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Bulk, follow_placement(Rc::clone(&node))));
+    if let Some(trash) = node.trash.clone() {
+        drop(Core::current().spawn(Priority::Urgent, keep_trash(Rc::clone(&node), trash)));
+    }
     while let Some(request) = mail.receive().await {
         if let Request::Stop(replier) = request {
             node.stop().await;
@@ -97,6 +101,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     capabilities::tell(&Core::current().probe(), parts.index, congestion(&config));
     let root = Dir::open_root(&text(&config.root)?).await;
     let root = root.map_err(|errno| OpenError::root(&config.root, errno.is_disk_full(), &errno))?;
+    let trash = Box::pin(open_trash(&parts)).await?;
     let is_root_new = matches!(Identity::load(&root).await, Ok(None));
     let (identity, lineage) = identify(&config, &root, hooks).await?;
     let addresses: Addresses = Rc::new(RefCell::new(config.members.clone()));
@@ -109,7 +114,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
         if is_elsewhere(&root, id).await {
             continue;
         }
-        let shared = (&transport, &addresses, &desk);
+        let shared = (&transport, &addresses, &desk, trash.as_ref());
         let shard = open_shard(&parts, &root, id, &identity, shared, hooks).await?;
         begin_shard(&parts, &admission, &shard);
         shards.insert(shard);
@@ -142,6 +147,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
         root: root.clone(),
         hooks: hooks.clone(),
         placed: Notify::default(),
+        trash,
     };
     let mut address = None;
     if node.parts.index == 0 {
@@ -201,7 +207,7 @@ fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<St
 impl CoreNode {
     /// Opens a shard that is placed on this node while the node runs.
     pub(in crate::engine) async fn open_placed(&self, id: ShardId) -> Result<(), OpenError> {
-        let shared = (&self.transport, &self.addresses, &self.desk);
+        let shared = (&self.transport, &self.addresses, &self.desk, self.trash.as_ref());
         self.hooks.opens_shard(id);
         let shard = open_shard(&self.parts, &self.root, id, &self.identity, shared, &self.hooks).await?;
         if self.is_stopping() {
@@ -221,12 +227,14 @@ impl CoreNode {
     pub(in crate::engine) async fn delete_stored(&self, id: ShardId) -> Result<(), String> {
         let options = store_options(&self.parts, &self.parts.config.segments_dir(id), &self.hooks);
         let locked = self.hooks.lock_store(options.map_err(|error| error.to_string())?).await;
-        let opened = locked.map_err(|error| error.to_string())?.open().await;
+        let opened =
+            locked.map_err(|error| error.to_string())?.with_trash(self.trash.as_ref(), id).open().await;
         let (store, _) = opened.map_err(|error| error.to_string())?;
+        store.expect_all_in_trash().await;
         while let Some(segment) = store.next_held(None) {
             store.remove(segment).await.map_err(|error| error.to_string())?;
         }
-        Ok(())
+        store.remove_kept().await.map_err(|error| error.to_string())
     }
 }
 
@@ -245,7 +253,7 @@ async fn open_shard(
     root: &Dir,
     id: ShardId,
     identity: &Identity,
-    (transport, addresses, desk): (&Transport, &Addresses, &Rc<ServeLimiter>),
+    (transport, addresses, desk, trash): (&Transport, &Addresses, &Rc<ServeLimiter>, Option<&Trash>),
     hooks: &Hooks,
 ) -> Result<Shard, OpenError> {
     let config = &parts.config;
@@ -258,7 +266,7 @@ async fn open_shard(
     let locked = locked.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
     let replica = (id.group(), config.node, transport.incarnation());
     let reading = StoredGroup::read(Some(root.clone()), &raft, replica, Some(parts.gate.clone()));
-    let (opened, stored) = Box::pin(join(locked.open(), reading)).await;
+    let (opened, stored) = Box::pin(join(locked.with_trash(trash, id).open(), reading)).await;
     let (store, recovery) = opened.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
     if let Some(cut) = &recovery.inventory_cut {
         tracing::warn!(shard = %id, %cut, "the inventory is damaged; what it lost is hashed again");

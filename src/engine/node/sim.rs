@@ -12,6 +12,7 @@ use crate::ids::{GroupId, Incarnation, Nanos};
 use crate::limits::{MAILBOX_MESSAGES_MAX, SCRUB_PERIOD};
 use crate::problems::Problems;
 use crate::raft::{Group, NodeSigns};
+use crate::segment::{TrashIndex, TrashRules};
 use crate::shard::Shard;
 use crate::transfer::Limits;
 use crate::transport::Transport;
@@ -48,6 +49,7 @@ pub struct Opening {
     duties: Arc<DutyBoard>,
     signs: Arc<NodeSigns>,
     problems: Problems,
+    trash: Option<TrashIndex>,
     next: u16,
 }
 
@@ -81,8 +83,14 @@ impl Opening {
             duties: Arc::new(DutyBoard::simulated()),
             signs: Arc::new(signs),
             problems: Problems::default(),
+            trash: None,
             next: 0,
         })
+    }
+
+    /// Gives the node a trash. Call this before the first core starts.
+    pub fn use_trash(&mut self, rules: TrashRules) {
+        self.trash = Some(TrashIndex::new(rules));
     }
 
     /// Starts the next core, after the core before it has answered. Returns `None` when all cores are started.
@@ -104,6 +112,7 @@ impl Opening {
             duties: Arc::clone(&self.duties),
             signs: Arc::clone(&self.signs),
             problems: self.problems.clone(),
+            trash: self.trash.clone(),
             kernel: self.kernel,
             cores: self.senders.clone(),
             host: "simulator",

@@ -7,7 +7,7 @@ use std::pin::Pin;
 
 use crate::ids::ShardId;
 use crate::journal::LogMark;
-use crate::segment::PRIVATE_FOLDER;
+use crate::segment::{PRIVATE_FOLDER, TRASH_FOLDER};
 use crate::shard::Shard;
 use crate::uring::{Dir, Errno};
 
@@ -46,7 +46,7 @@ async fn mark_elsewhere(root: &Dir, shard: ShardId) -> Result<Dir, Errno> {
     Ok(dir)
 }
 
-/// Deletes the files of a shard that this node has stopped. Files of the engine stay.
+/// Deletes the files of a shard that this node has stopped. Files of the engine stay, and so does the trash.
 pub(super) async fn delete(node: &CoreNode, id: ShardId, shard: Option<&Shard>) -> Result<(), String> {
     let errno = |errno: Errno| errno.to_string();
     let dir = mark_elsewhere(&node.root, id).await.map_err(errno)?;
@@ -65,7 +65,7 @@ pub(super) async fn delete(node: &CoreNode, id: ShardId, shard: Option<&Shard>) 
     let above = text(beside(&segments)).map_err(|error| error.to_string())?;
     let private = Dir::open_root(&above).await.map_err(errno)?;
     if let Ok(private) = private.open_dir(PRIVATE_FOLDER).await {
-        remove_all_but(&private, &[QUARANTINE]).await.map_err(errno)?;
+        remove_all_but(&private, &[QUARANTINE, TRASH_FOLDER]).await.map_err(errno)?;
         let _not_empty = private.remove_dir(QUARANTINE).await;
     }
     let _not_empty = private.remove_dir(PRIVATE_FOLDER).await;

@@ -20,6 +20,7 @@ use crate::engine::generation::LeftBehind;
 use crate::engine::node::placement::{Moved, Placement};
 use crate::engine::segment_chunks::SegmentChunks;
 use crate::engine::tail::TailRequest;
+use crate::engine::trash::TrashRequest;
 use crate::engine::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition};
 use crate::engine::types::copies::{CopyReport, RemovalOptions};
 use crate::engine::types::duties::{
@@ -73,6 +74,8 @@ pub(crate) enum Request {
     Rates(Rates, Replier<Result<(), RatesError>>),
     /// Changes the access to the core, or returns its state.
     Access(AccessRequest),
+    /// Request about the trash. It goes to core 0.
+    Trash(TrashRequest),
     /// The node's data root was empty although the cluster knew the node. Core 0 sends this to all cores.
     RootWasEmpty,
     /// Returns the last entry of each group on the core.

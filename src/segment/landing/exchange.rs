@@ -54,7 +54,8 @@ impl Inner {
         let (staging, name) = (&self.folders.staging, swap.to_string());
         let aside = match look_at(staging, &name, &name).await {
             Ok(Some(out)) if swap.is_older(&out) => {
-                if let Err(errno) = staging.unlink(&name).await {
+                self.move_unpinned_to_trash(path, (staging, &name)).await;
+                if let Err(errno) = staging.remove(&name).await {
                     tracing::warn!(%path, %errno, "the previous version is removed at the next start");
                 }
                 return Ok(Tried::Named);

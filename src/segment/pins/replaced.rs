@@ -11,6 +11,7 @@ use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::path::{PRIVATE_FOLDER, RelativePath};
 use crate::segment::private_names::SegmentVersion;
 use crate::segment::store::{Inner, Store};
+use crate::segment::trash::TrashCause;
 
 impl Store {
     /// Returns the absolute path of a version that has a pin and no record. `list_pins` finds those of earlier
@@ -80,6 +81,7 @@ impl Inner {
     ) {
         let record = self.inventory.table().held(old.id).filter(|record| record.stem() == old).cloned();
         let Some(record) = record.filter(|record| record.owner == Ownership::Ours) else { return };
+        self.expect_record(&record, TrashCause::Replaced);
         match self.pin_version(&record, folder).await {
             Ok(true) => {}
             Ok(false) => tracing::debug!(%path, "the version before is not where it was, and is not kept"),

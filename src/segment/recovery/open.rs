@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
-use crate::ids::{Nanos, SegmentId};
+use crate::ids::{Nanos, SegmentId, ShardId};
 use crate::limits::{LOOK_NAMES_MAX, LOOK_PAGES, LOOK_SAMPLE_SHARE, STORE_LOCK_ATTEMPTS};
 use crate::uring::{Dir, Errno, File, Notify, OpenOptions, sleep};
 
@@ -24,6 +24,7 @@ use crate::segment::path::PRIVATE_FOLDER;
 use crate::segment::pins::listing::PinListing;
 use crate::segment::private_names::{SegmentVersion, StagingName, is_captured, staging_name};
 use crate::segment::store::{Inner, PrivateFolders, Store, StoreOptions};
+use crate::segment::trash::Trash;
 
 /// Pause between two attempts to take the lock. The io_uring instance of a killed process releases its files only a
 /// little after the process has died.
@@ -72,7 +73,7 @@ impl Store {
         let segments = Dir::open_root(root).await.map_err(failed(Doing::Open, root))?;
         let folders = open_folders(&options.private).await?;
         check_devices(&options, &segments, &folders).await?;
-        Ok(LockedStore { options, segments, folders, hooks: Hooks::default() })
+        Ok(LockedStore { options, segments, folders, trash: None, hooks: Hooks::default() })
     }
 }
 
@@ -81,10 +82,18 @@ pub struct LockedStore {
     options: StoreOptions,
     segments: Dir,
     folders: PrivateFolders,
+    trash: Option<(Trash, ShardId)>,
     hooks: Hooks,
 }
 
 impl LockedStore {
+    /// Lets the store move removed files to a trash that has loaded this shard.
+    #[must_use]
+    pub fn with_trash(self, trash: Option<&Trash>, shard: ShardId) -> Self {
+        let trash = trash.filter(|trash| trash.index().keeps_files());
+        Self { trash: trash.map(|trash| (trash.clone(), shard)), ..self }
+    }
+
     /// Injects a fault.
     #[cfg(feature = "sim")]
     #[must_use]
@@ -98,7 +107,7 @@ impl LockedStore {
     /// # Errors
     /// A disk operation fails.
     pub async fn open(self) -> Result<(Store, Recovery), OpenError> {
-        let Self { options, segments, folders, hooks } = self;
+        let Self { options, segments, folders, trash, hooks } = self;
         let (inventory, inventory_cut) = Inventory::load(folders.private.clone()).await?;
         let has_many_pins = inventory.table().engine_files() > options.looks_first;
         let inner = Inner {
@@ -128,6 +137,7 @@ impl LockedStore {
             pins_full_at: Cell::new(None),
             rename_flags_refused: Cell::new(false),
             umask: Cell::new(None),
+            trash,
             hooks,
         };
         let store = Store(Rc::new(inner));

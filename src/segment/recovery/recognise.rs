@@ -7,7 +7,8 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::ids::SegmentId;
 
-use crate::segment::disk_error::DiskError;
+use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::file::hash::identity_of;
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::inventory::table::RecordState;
@@ -58,6 +59,29 @@ impl Store {
             Some(record) => self.recognise(None, Some(&record)).await,
             None => Ok(self.0.inventory.table().held(id).is_some()),
         }
+    }
+
+    /// Returns whether the file under the path of a suspect record has the segment's content although its pin has not.
+    /// The file then takes the place of the pin.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn recognise_beside_pin(&self, want: &Want) -> Result<bool, DiskError> {
+        let (_name, path) = (self.0.names.lock(want.path.clone()).await, want.path.as_str());
+        if !self.is_suspect(want.id) || !self.0.may_be_pinned(&want.stem()) {
+            return Ok(false);
+        }
+        let Some(file) = self.0.open_named(&want.path, u64::MAX, false).await? else { return Ok(false) };
+        let identity = identity_of(&file.0, path).await?;
+        let tree = self.0.tree(&file, path, identity.bytes).await?;
+        if (tree.root, tree.len) != (want.root, want.len) || identity_of(&file.0, path).await? != identity {
+            return Ok(false);
+        }
+        file.0.sync_segment().await.map_err(failed(Doing::SyncData, path))?;
+        self.0.drop_pins(want.id).await?;
+        let Want { id, ref path, len, root } = *want;
+        let record = Record { id, root, len, path: path.clone(), identity, owner: Ownership::Engine };
+        self.0.keep_adopted(&record, tree).await.map(|()| true)
     }
 
     /// Returns whether a file whose content is unknown is this segment, and records it as such. The content is unknown

@@ -289,6 +289,7 @@ impl Store {
         let is_settled =
             |stem: &SegmentVersion| stem.id.index <= known_to && !is_listed(stem.id) && !is_of_use(stem);
         for stem in loose.into_iter().filter(is_settled) {
+            self.0.move_pins_to_trash(stem.id).await?;
             self.0.drop_pins(stem.id).await?;
         }
         Ok(())

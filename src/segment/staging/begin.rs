@@ -182,7 +182,7 @@ impl Inner {
         let (name, folder, len) = (want.stem().to_string(), &self.folders.staging, want.len);
         let room = if len <= CHUNK_BYTES as u64 { len.next_multiple_of(IO_ALIGNMENT as u64) } else { 0 };
         let refused = |errno: Errno| match errno.is_disk_full() {
-            true => BeginError::DiskFull { needed: len },
+            true => self.refuse_for_space(len),
             false => failed(Doing::Create, &want.path)(errno).into(),
         };
         if self.goes_direct(len) {
@@ -192,6 +192,12 @@ impl Inner {
             }
         }
         folder.create(&name, false, 0).await.map(|file| (file, false)).map_err(refused)
+    }
+
+    /// Returns the error for a file of `needed` bytes that the disk has refused, and asks the trash for that space.
+    fn refuse_for_space(&self, needed: u64) -> BeginError {
+        self.lacks_space(needed);
+        BeginError::DiskFull { needed }
     }
 
     /// Removes the data and the map of a staged version.
@@ -249,7 +255,7 @@ impl Staging {
         };
         match taken {
             Ok(()) | Err(Errno::NOT_SUPPORTED) => Ok(()),
-            Err(errno) if errno.is_disk_full() => Err(BeginError::DiskFull { needed: len }),
+            Err(errno) if errno.is_disk_full() => Err(self.store.refuse_for_space(len)),
             Err(errno) => Err(failed(Doing::Allocate, &self.want.path)(errno).into()),
         }
     }

@@ -42,6 +42,8 @@ impl Shard {
     /// A disk operation fails. A repeated call continues.
     pub async fn delete_segments(&self) -> Result<(), DiskError> {
         let inner = &self.0;
+        inner.move_tails_to_trash().await;
+        inner.note_all_for_trash().await;
         while let Some(id) = inner.store.next_held(None) {
             let is_pinned =
                 || inner.replication.pins.borrow().get(&id).is_some_and(|pin| pin.strong_count() > 0);
@@ -50,7 +52,7 @@ impl Shard {
             }
             inner.store.remove(id).await?;
         }
-        Ok(())
+        inner.store.remove_kept().await
     }
 
     /// Returns the number of segments that the manifest no longer lists and whose files still exist here.

@@ -18,4 +18,5 @@ pub(super) mod returned;
 pub(super) mod state;
 pub(super) mod stuck;
 pub(super) mod sync;
+pub(super) mod trash_notes;
 pub(super) mod watermark;

@@ -47,7 +47,10 @@ impl Inner {
             return;
         }
         let is_taken = match self.store.is_suspect(id) {
-            true => self.store.recognise_suspect(id).await.unwrap_or(false),
+            true => {
+                self.store.recognise_suspect(id).await.unwrap_or(false)
+                    || self.store.recognise_beside_pin(&want).await.unwrap_or(false)
+            }
             false => self.store.pin(&want).await.is_ok(),
         };
         if !is_taken {

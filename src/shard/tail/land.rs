@@ -17,6 +17,16 @@ use crate::shard::tail::state::Tail;
 const LAST_BYTES: Nanos = Nanos::from_secs(1);
 
 impl Inner {
+    /// Moves the copies of growing files to the trash, because this node gives the shard up.
+    pub(in crate::shard) async fn move_tails_to_trash(&self) {
+        for tail in self.tails.all() {
+            let (is_writer, len) = (tail.state.borrow().is_writer, tail.state.borrow().durable);
+            if !is_writer && len > 0 {
+                self.store.move_grown_to_trash(&tail.path, len, (&tail.folder, &tail.data())).await;
+            }
+        }
+    }
+
     /// Lands a segment from the copy of its growing file, if this node has one. Returns false if it has none.
     pub(in crate::shard) fn obtain_grown(self: &Rc<Self>, entry: &Rc<Entry>, want: &Want) -> bool {
         let Some(tail) = self.tails.get(want.path.as_str()) else { return false };

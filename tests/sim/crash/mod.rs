@@ -23,3 +23,4 @@ mod session;
 mod shared;
 pub mod stray;
 mod taken;
+mod trash;

@@ -29,5 +29,6 @@ mod small_files;
 mod sources;
 mod status;
 mod sync;
+mod trash;
 mod views;
 mod without_io_uring;

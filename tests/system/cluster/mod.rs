@@ -26,6 +26,7 @@ mod recoveries;
 mod returns;
 mod seven;
 mod space;
+mod trash;
 mod watched;
 mod without_io_uring;
 mod writers;

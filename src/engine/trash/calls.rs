@@ -1,0 +1,115 @@
+//! Calls of the engine about the trash, and the merging of the members' notes into one listing.
+
+use std::collections::BTreeMap;
+
+use crate::ids::{Digest, Nanos, NodeId, SegmentId, ShardId};
+use crate::segment::{SegmentVersion, TrashCause, TrashNote, TrashState, TrashStatus};
+
+use super::answer::TrashRequest;
+use super::question::{Page, TrashQuestion};
+use super::source::TrashSource;
+use super::types::{TrashError, TrashListing, TrashedFile, UnaskedNode};
+use crate::engine::handle::Engine;
+use crate::engine::types::reply::Reply;
+use crate::engine::types::request::{Request, ask};
+
+impl Engine {
+    /// Returns the size of this node's trash. [`Builder::trash`](crate::engine::Builder::trash) switches it on.
+    pub fn trash_status(&self) -> Reply<TrashStatus> {
+        ask(self.first_core(), |replier| Request::Trash(TrashRequest::Status(replier)))
+    }
+
+    /// Removes the files in this node's trash for good: those of one shard, or all. Returns their number and size.
+    pub fn empty_trash(&self, shard: Option<ShardId>) -> Reply<TrashStatus, TrashError> {
+        ask(self.first_core(), |replier| Request::Trash(TrashRequest::Empty(shard, replier)))
+    }
+
+    fn ask_trash(&self, node: u64, question: TrashQuestion) -> Reply<Vec<u8>, TrashError> {
+        let request = |replier| TrashRequest::Ask(Some(NodeId(node)), question.encode(), replier);
+        ask(self.first_core(), |replier| Request::Trash(request(replier)))
+    }
+}
+
+impl TrashSource for Engine {
+    fn trash_page(
+        &self,
+        shard: ShardId,
+        after: Option<&str>,
+        skipped: &[u64],
+    ) -> Result<TrashListing, TrashError> {
+        self.shard(shard).map_err(TrashError::failed)?;
+        let parse =
+            |text| SegmentVersion::parse(text).ok_or_else(|| TrashError::failed("there is no such position"));
+        let question = TrashQuestion::List(shard, after.map(parse).transpose()?);
+        // This node comes first, so that its own files are read first.
+        let others: Reply<Vec<u64>> =
+            ask(self.first_core(), |replier| Request::Trash(TrashRequest::Others(replier)));
+        let nodes =
+            [self.config().node.0].into_iter().chain(others.wait()?).filter(|node| !skipped.contains(node));
+        let asked: Vec<_> = nodes.map(|node| (node, self.ask_trash(node, question))).collect();
+        let (mut pages, mut unasked) = (Vec::new(), Vec::new());
+        for (node, reply) in asked {
+            let invalid = || TrashError::failed("the answer is not valid");
+            match reply.wait().and_then(|bytes| Page::decode(&bytes).ok_or_else(invalid)) {
+                Ok(page) => pages.push((node, page)),
+                Err(error) => unasked.push(UnaskedNode { node, why: error.to_string() }),
+            }
+        }
+        Ok(TrashListing { unasked, shards: self.config().shards, ..merge(shard, pages) })
+    }
+
+    fn read_trashed(
+        &self,
+        node: u64,
+        (shard, id, root): (ShardId, SegmentId, Digest),
+        offset: u64,
+    ) -> Result<Vec<u8>, TrashError> {
+        self.ask_trash(node, TrashQuestion::Read(shard, SegmentVersion { id, root }, offset)).wait()
+    }
+}
+
+/// Merges the pages of several nodes, as far as all of them reach.
+fn merge(shard: ShardId, pages: Vec<(u64, Page)>) -> TrashListing {
+    let ends = pages.iter().filter(|(_, page)| page.has_more).filter_map(|(_, page)| page.notes.last());
+    let end = ends.map(|(note, _)| note.version).min();
+    let watched_by = pages.iter().filter(|(_, page)| page.is_watched).map(|(node, _)| *node).collect();
+    let mut told: BTreeMap<SegmentVersion, Vec<(u64, TrashNote, TrashState)>> = BTreeMap::new();
+    for (node, page) in pages {
+        for (note, state) in
+            page.notes.into_iter().filter(|(note, _)| end.is_none_or(|end| note.version <= end))
+        {
+            told.entry(note.version).or_default().push((node, note, state));
+        }
+    }
+    let files = told.values().filter_map(|told| file_of(shard, told)).collect();
+    TrashListing { files, next: end.map(|end| end.to_string()), watched_by, ..TrashListing::default() }
+}
+
+/// Returns a file from the notes that the nodes have about it.
+///
+/// A node that has given its copy up does not know what became of the file. A node that got a snapshot takes a
+/// compaction for a deletion, and learns of both late.
+fn file_of(shard: ShardId, told: &[(u64, TrashNote, TrashState)]) -> Option<TrashedFile> {
+    let notes = || told.iter().map(|(_, note, _)| note);
+    let doubt =
+        |note: &&TrashNote| (note.path.is_empty(), note.cause == TrashCause::GivenUp, note.cause, note.at);
+    let (best, fullest) =
+        (notes().min_by_key(doubt)?, notes().max_by_key(|note| (note.labels.len(), note.tier))?);
+    let in_state =
+        |wanted: TrashState| told.iter().filter(move |(.., state)| *state == wanted).map(|(node, ..)| *node);
+    let (nodes, pending): (Vec<u64>, _) =
+        (in_state(TrashState::Kept).collect(), in_state(TrashState::Expected).count() > 0);
+    (best.cause == TrashCause::Deleted || pending || !nodes.is_empty()).then(|| TrashedFile {
+        shard: shard.0,
+        path: best.path.to_string(),
+        segment: best.version.id.to_string(),
+        root: best.version.root.to_string(),
+        bytes: best.bytes,
+        cause: best.cause,
+        removed_at: best.at.0 / Nanos::SECOND.0,
+        tier: fullest.tier,
+        labels: fullest.labels.to_vec(),
+        nodes,
+        pending,
+    })
+}

@@ -1,0 +1,76 @@
+//! Selects files of the trash, and chooses the version of each path that a restore brings back.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::segment::TrashCause;
+
+use super::types::TrashedFile;
+
+/// Files of the trash to list or to restore. A file has to meet every condition that is set.
+///
+/// A restore takes the version of each path that was deleted last. It takes a replaced version only if its very path or
+/// its segment is named.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(default))]
+#[non_exhaustive]
+pub struct TrashSelection {
+    /// Paths of files or of folders, relative to the shard's directory. Empty for all.
+    pub paths: BTreeSet<String>,
+    /// Earliest time of the removal, in seconds since 1970.
+    pub since: Option<u64>,
+    /// Id of one version, as [`TrashedFile::segment`] has it.
+    pub segment: Option<String>,
+    /// Whether a restore replaces other content that has the path now. Without it, the restore names such paths.
+    pub overwrite: bool,
+}
+
+impl TrashSelection {
+    /// Returns whether the selection has a path, by its name or by one of its folders.
+    #[must_use]
+    pub fn has_path(&self, path: &str) -> bool {
+        self.paths.is_empty() || with_folders(path).any(|name| self.paths.contains(name))
+    }
+
+    pub(super) fn selects(&self, file: &TrashedFile) -> bool {
+        self.since.is_none_or(|since| file.removed_at >= since)
+            && self.segment.as_ref().is_none_or(|segment| *segment == file.segment)
+            && self.has_path(&file.name())
+    }
+
+    /// Returns whether a file was asked for by its very path or by its segment.
+    pub(super) fn names(&self, file: &TrashedFile) -> bool {
+        self.segment.is_some() || self.paths.contains(&file.name())
+    }
+
+    /// Returns one version of each path. The result has the order in which a trash drops files, because the restore
+    /// itself may take the space that the trash has to give up.
+    pub(super) fn choose(&self, files: Vec<TrashedFile>) -> Vec<TrashedFile> {
+        let mut by_path: BTreeMap<String, TrashedFile> = BTreeMap::new();
+        for file in files.into_iter().filter(|file| file.cause != TrashCause::Replaced || self.names(file)) {
+            // The copies of a growing file have one id, and the longest has the most.
+            let rank = |file: &TrashedFile| {
+                (file.cause == TrashCause::Deleted, file.version().map(|version| version.id), file.bytes)
+            };
+            if by_path.get(&file.name()).is_none_or(|known| rank(known) < rank(&file)) {
+                by_path.insert(file.name(), file);
+            }
+        }
+        let mut chosen: Vec<TrashedFile> = by_path.into_values().collect();
+        chosen.sort_by_cached_key(|file| (file.cause, file.removed_at, file.version()));
+        chosen
+    }
+
+    /// Returns the paths of the selection that have none of these files.
+    pub(super) fn unmatched(&self, files: &[TrashedFile]) -> BTreeSet<String> {
+        let mut paths = self.paths.clone();
+        for file in files {
+            with_folders(&file.name()).for_each(|name| _ = paths.remove(name));
+        }
+        paths
+    }
+}
+
+/// Returns the folders of a path, and the path.
+fn with_folders(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(at, _)| &path[..at]).chain([path])
+}

@@ -1,0 +1,263 @@
+//! Folders of the trash on the disk: reads them at a start, writes their notes, and moves files in and reads them.
+
+use std::cell::RefCell;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::rc::Rc;
+
+use crate::ids::ShardId;
+use crate::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};
+use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
+
+use super::index::{Loss, TrashIndex, TrashState};
+use super::note::{TrashCause, TrashNote};
+use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::file::bytes::{read_into, write_all};
+use crate::segment::locks::Locks;
+use crate::segment::path::PRIVATE_FOLDER;
+use crate::segment::private_names::SegmentVersion;
+
+/// Name of the trash in a shard's private folder.
+pub const TRASH_FOLDER: &str = "trash";
+const NOTES: &str = "notes";
+const NOTES_NEW: &str = "notes.new";
+
+/// Trash of a node, as one core uses it. Clones are the same.
+#[derive(Clone)]
+pub struct Trash(Rc<Inner>);
+
+struct Inner {
+    index: TrashIndex,
+    /// Locks that allow one write of a shard's notes at a time.
+    writing: Locks<ShardId>,
+    /// Shards whose folder and file of notes have durable names.
+    named: RefCell<BTreeSet<ShardId>>,
+}
+
+impl Trash {
+    /// Returns the trash of the calling core.
+    #[must_use]
+    pub fn new(index: TrashIndex) -> Self {
+        Self(Rc::new(Inner { index, writing: Locks::default(), named: RefCell::default() }))
+    }
+
+    /// Reads the trash of a shard, once for each start of the node. `beside` is the folder that contains the shard's
+    /// private folder. A failure is a problem of the trash, and does not keep the node from starting.
+    pub async fn load(&self, shard: ShardId, beside: &str) {
+        let device = self.watch_device(beside).await;
+        if device.is_err() {
+            self.index().lock().add_device(u64::MAX, beside, 0);
+        }
+        self.index().lock().add_bin(shard, beside, device.unwrap_or(u64::MAX));
+        match self.read_folder(shard).await {
+            Err(error) if (error.doing, error.errno) != (Doing::Open, Errno::NOT_FOUND) => {
+                self.index().lock().report(shard, Loss::Failure(error.to_string()), Core::current().wall());
+            }
+            Ok(()) | Err(_) => {}
+        }
+    }
+
+    /// Adds the file system of a folder to those on which the node writes. Returns its device number.
+    ///
+    /// # Errors
+    /// The kernel's error.
+    pub async fn watch_device(&self, path: &str) -> Result<u64, Errno> {
+        let dir = Dir::open_root(path).await?;
+        let (number, total) = (dir.stat().await?.device, dir.space().await?.total);
+        self.index().lock().add_device(number, path, total);
+        Ok(number)
+    }
+
+    /// Writes the notes anew of those shards of this core whose files have many notes without use.
+    pub async fn tidy(&self, is_own: &dyn Fn(ShardId) -> bool) {
+        let stale: Vec<ShardId> = {
+            let table = self.index().lock();
+            table
+                .bins
+                .iter()
+                .filter(|(shard, bin)| bin.is_stale() && is_own(**shard))
+                .map(|(shard, _)| *shard)
+                .collect()
+        };
+        for shard in stale {
+            let _turn = self.0.writing.lock(shard).await;
+            if let Err(error) = self.write_notes(shard).await {
+                // The next file that comes reports the failure.
+                tracing::debug!(%error, %shard, "the notes of the trash are not written anew");
+            }
+        }
+    }
+
+    /// Returns the table that all cores share.
+    #[must_use]
+    pub fn index(&self) -> &TrashIndex {
+        &self.0.index
+    }
+
+    /// Reads up to one chunk of a file in the trash. The bytes are not verified.
+    ///
+    /// # Errors
+    /// `NOT_FOUND` if the trash does not have the file, or the kernel's error.
+    pub async fn read(&self, shard: ShardId, version: SegmentVersion, offset: u64) -> Result<Vec<u8>, Errno> {
+        let file = self.folder(shard).await?.open(&version.to_string(), OpenOptions::default()).await?;
+        let left = file.stat().await?.bytes.saturating_sub(offset);
+        let bytes = usize::try_from(left).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
+        if bytes == 0 {
+            return Ok(Vec::new());
+        }
+        let (count, buffer) = file.read_at(Buffer::heap(bytes), 0..bytes, offset).await;
+        Ok(buffer.memory()[..count?].to_vec())
+    }
+
+    /// Renames a file into the trash, after its note is durable. Notes that have come meanwhile share the flush.
+    pub(super) async fn move_in(
+        &self,
+        shard: ShardId,
+        version: SegmentVersion,
+        (from, name): (&Dir, &str),
+    ) -> Result<(), DiskError> {
+        // A write in progress may have this note, so the look comes after the lock.
+        let turn = self.0.writing.lock(shard).await;
+        let is_unwritten =
+            self.index().lock().bins.get(&shard).is_some_and(|bin| bin.unwritten.contains(&version));
+        if is_unwritten {
+            self.write_notes(shard).await?;
+        }
+        drop(turn);
+        let folder = self.folder(shard).await.map_err(failed(Doing::Open, TRASH_FOLDER))?;
+        from.rename(name, &folder, &version.to_string()).await.map_err(failed(Doing::Rename, name))
+    }
+
+    pub(super) async fn folder(&self, shard: ShardId) -> Result<Dir, Errno> {
+        self.private(shard).await?.open_dir(TRASH_FOLDER).await
+    }
+
+    async fn private(&self, shard: ShardId) -> Result<Dir, Errno> {
+        let beside = self.index().lock().bins.get(&shard).map(|bin| bin.beside.clone());
+        Dir::open_root(&format!("{}/{PRIVATE_FOLDER}", beside.ok_or(Errno::NOT_FOUND)?)).await
+    }
+
+    async fn read_folder(&self, shard: ShardId) -> Result<(), DiskError> {
+        let folder = self.folder(shard).await.map_err(failed(Doing::Open, TRASH_FOLDER))?;
+        let mut bytes = Vec::new();
+        let read = match folder.open(NOTES, OpenOptions::default()).await {
+            Ok(file) => read_into(&file, NOTES, &mut bytes).await,
+            Err(errno) => Err(failed(Doing::Open, NOTES)(errno)),
+        };
+        let mut stored = 0;
+        let notes = TrashNote::all_in(&bytes).inspect(|_| stored += 1);
+        let mut notes: BTreeMap<SegmentVersion, TrashNote> =
+            BTreeMap::from_iter(notes.map(|note| (note.version, note)));
+        self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored = stored);
+        for name in folder.list().await.map_err(failed(Doing::List, TRASH_FOLDER))? {
+            let version = std::str::from_utf8(&name.bytes).ok().and_then(SegmentVersion::parse);
+            let Some(version) = version.filter(|_| !name.is_dir && !name.is_special) else { continue };
+            let note = match notes.remove(&version) {
+                Some(note) => note,
+                None => {
+                    let Ok(stat) = folder.stat_name(&version.to_string()).await else { continue };
+                    TrashNote::unnamed(version, TrashCause::Deleted, stat.changed, stat.bytes)
+                }
+            };
+            self.index().lock().put(shard, note, TrashState::Kept);
+        }
+        // The store may still have some of these files.
+        notes.into_values().for_each(|note| self.index().lock().put(shard, note, TrashState::Dropped));
+        read
+    }
+
+    /// Makes all notes of a shard durable. The caller holds the shard's lock.
+    async fn write_notes(&self, shard: ShardId) -> Result<(), DiskError> {
+        let (unwritten, is_stale) = {
+            let mut table = self.index().lock();
+            let Some(bin) = table.bins.get_mut(&shard) else { return Ok(()) };
+            let is_stale = bin.is_stale();
+            bin.is_distrusted = false;
+            (std::mem::take(&mut bin.unwritten), is_stale)
+        };
+        let written = self.store_notes(shard, &unwritten, is_stale).await;
+        if written.is_err() {
+            self.index().lock().bins.entry(shard).and_modify(|bin| {
+                bin.is_distrusted = true;
+                bin.unwritten.extend(unwritten);
+            });
+        }
+        written
+    }
+
+    async fn store_notes(
+        &self,
+        shard: ShardId,
+        unwritten: &BTreeSet<SegmentVersion>,
+        is_stale: bool,
+    ) -> Result<(), DiskError> {
+        let private = self.private(shard).await.map_err(failed(Doing::Open, PRIVATE_FOLDER))?;
+        let folder = private.make_dir(TRASH_FOLDER).await.map_err(failed(Doing::Create, TRASH_FOLDER))?;
+        let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
+        let file = folder.open(NOTES, options).await.map_err(failed(Doing::Create, NOTES))?;
+        let end = file.stat().await.map_err(failed(Doing::Stat, NOTES))?.bytes;
+        // An empty file is new, or somebody has removed the one before.
+        let is_anew = is_stale || end == 0;
+        if is_anew {
+            let new = folder.open(NOTES_NEW, options).await.map_err(failed(Doing::Create, NOTES_NEW))?;
+            let count = self.write_every_note(shard, &new).await?;
+            folder.rename(NOTES_NEW, &folder, NOTES).await.map_err(failed(Doing::Rename, NOTES_NEW))?;
+            self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored = count);
+        } else {
+            self.append(shard, unwritten, &file, end).await?;
+        }
+        if is_anew || !self.0.named.borrow().contains(&shard) {
+            folder.sync().await.map_err(failed(Doing::SyncFolder, TRASH_FOLDER))?;
+            private.sync().await.map_err(failed(Doing::SyncFolder, PRIVATE_FOLDER))?;
+            self.0.named.borrow_mut().insert(shard);
+        }
+        Ok(())
+    }
+
+    async fn append(
+        &self,
+        shard: ShardId,
+        versions: &BTreeSet<SegmentVersion>,
+        file: &File,
+        mut end: u64,
+    ) -> Result<(), DiskError> {
+        let mut rest = versions.iter().peekable();
+        while rest.peek().is_some() {
+            let mut bytes = Vec::new();
+            {
+                let table = self.index().lock();
+                let page = rest.by_ref().take(PAGE_ENTRIES_MAX);
+                page.filter_map(|version| table.item(shard, *version))
+                    .for_each(|(note, _)| note.encode(&mut bytes));
+            }
+            write_all(file, NOTES, &bytes, end).await?;
+            end += bytes.len() as u64;
+        }
+        self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored += versions.len());
+        file.sync_segment().await.map_err(failed(Doing::SyncData, NOTES))
+    }
+
+    /// Replaces the content of a file by all notes of a shard, durably. Returns their number.
+    async fn write_every_note(&self, shard: ShardId, file: &File) -> Result<usize, DiskError> {
+        file.truncate(0).await.map_err(failed(Doing::Truncate, NOTES_NEW))?;
+        let (mut after, mut end, mut count, mut has_more) = (None, 0, 0, true);
+        while has_more {
+            let (mut bytes, from) = (Vec::new(), after);
+            has_more = self.index().look_after(shard, from, &mut |note, _| {
+                note.encode(&mut bytes);
+                (after, count) = (Some(note.version), count + 1);
+                count % PAGE_ENTRIES_MAX != 0
+            });
+            write_all(file, NOTES_NEW, &bytes, end).await?;
+            end += bytes.len() as u64;
+        }
+        file.sync_segment().await.map_err(failed(Doing::SyncData, NOTES_NEW))?;
+        Ok(count)
+    }
+}
+
+impl fmt::Debug for Trash {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Trash({:?})", self.index().status())
+    }
+}

@@ -1,0 +1,27 @@
+//! Trash of a node: the files that its stores have removed, for a limited time and space (decision D34).
+//!
+//! Each shard has the folder `.ringway/trash` beside its segments. A file there has the name of its version, so its
+//! name tells its digest. The file `notes` in that folder has the path, the labels and the time of each version.
+//!
+//! 1. The manifest drops a segment. The shard calls [`Store::expect_in_trash`](super::Store::expect_in_trash), which
+//!    makes a note in memory.
+//! 2. After the grace time the store removes the segment. It makes all notes durable that it has by then, with one
+//!    flush, and renames the file into the trash.
+//! 3. [`Trash::shrink`] unlinks files that are too old, or whose space is needed.
+//!
+//! All cores share one [`TrashIndex`], because several shards share a file system. Any core may unlink a file. Only the
+//! core of a shard writes its notes.
+
+mod folder;
+mod index;
+#[cfg(test)]
+mod index_tests;
+mod note;
+mod removal;
+mod rules;
+mod shrink;
+
+pub use folder::{TRASH_FOLDER, Trash};
+pub use index::{TrashIndex, TrashState};
+pub use note::{TrashCause, TrashNote};
+pub use rules::{TrashRules, TrashStatus};

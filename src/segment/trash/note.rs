@@ -1,0 +1,139 @@
+//! Notes of the trash, and their encoding. docs/formats.md has the layout.
+//!
+//! Each frame begins with a mark and has a checksum of its own. A reader skips damage up to the next valid frame, so a
+//! torn or rotten frame costs one note.
+
+use std::fmt;
+
+use crate::ids::{Digest, LogIndex, SegmentId, UnixNanos};
+use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX, PATH_BYTES_MAX};
+
+use crate::segment::private_names::SegmentVersion;
+
+const MARK: [u8; 4] = *b"RWT1";
+
+/// Reason why a node has removed a file. A trash that lacks space drops the files in this order.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(rename_all = "snake_case"))]
+#[non_exhaustive]
+pub enum TrashCause {
+    /// A newer version has taken the path, or a compaction has replaced the file.
+    Replaced,
+    /// The node has given up its copy of the shard.
+    GivenUp,
+    /// The path was deleted.
+    Deleted,
+}
+
+/// Facts about a removed file that its name in the trash does not tell.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TrashNote {
+    /// Id and root of the segment.
+    pub version: SegmentVersion,
+    /// Reason of the removal.
+    pub cause: TrashCause,
+    /// Time at which this node learnt of the removal.
+    pub at: UnixNanos,
+    /// Size in bytes.
+    pub bytes: u64,
+    /// Storage tier of the segment.
+    pub tier: u8,
+    /// Path of the segment. It is empty if it is not known.
+    pub path: Box<str>,
+    /// Names and values of the segment's labels.
+    pub labels: Box<[(String, String)]>,
+}
+
+impl TrashNote {
+    /// Returns a note without a path, a tier and labels.
+    #[must_use]
+    pub fn unnamed(version: SegmentVersion, cause: TrashCause, at: UnixNanos, bytes: u64) -> Self {
+        Self { version, cause, at, bytes, tier: 0, path: Box::default(), labels: Box::default() }
+    }
+
+    /// Appends the note to `out` as a frame.
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        let start = out.len();
+        let cause = match self.cause {
+            TrashCause::Replaced => 1,
+            TrashCause::GivenUp => 2,
+            TrashCause::Deleted => 3,
+        };
+        out.extend_from_slice(&MARK);
+        out.extend_from_slice(&self.version.id.ordinal.to_le_bytes());
+        for number in [self.version.id.index.0, self.at.0, self.bytes] {
+            out.extend_from_slice(&number.to_le_bytes());
+        }
+        out.extend_from_slice(&self.version.root.0);
+        out.extend_from_slice(&[cause, self.tier, u8::try_from(self.labels.len()).expect("labels are few")]);
+        let labels = self.labels.iter().flat_map(|(name, value)| [name.as_str(), value.as_str()]);
+        for text in std::iter::once(&*self.path).chain(labels) {
+            out.extend_from_slice(&u16::try_from(text.len()).expect("texts are bounded").to_le_bytes());
+            out.extend_from_slice(text.as_bytes());
+        }
+        let checksum = crc32fast::hash(&out[start..]);
+        out.extend_from_slice(&checksum.to_le_bytes());
+    }
+
+    /// Decodes the frame at the beginning of `bytes`. Returns its note and the bytes after it.
+    #[must_use]
+    pub fn decode(bytes: &[u8]) -> Option<(Self, &[u8])> {
+        let rest = &mut bytes.strip_prefix(&MARK)?;
+        let ordinal = u32::from_le_bytes(take(rest)?);
+        let mut number = || take(rest).map(u64::from_le_bytes);
+        let (index, at, size) = (LogIndex(number()?), UnixNanos(number()?), number()?);
+        let version = SegmentVersion { id: SegmentId { index, ordinal }, root: Digest(take(rest)?) };
+        let [cause, tier, labels] = take(rest)?;
+        let cause = match cause {
+            1 => TrashCause::Replaced,
+            2 => TrashCause::GivenUp,
+            3 => TrashCause::Deleted,
+            _ => return None,
+        };
+        if usize::from(labels) > LABELS_MAX {
+            return None;
+        }
+        let path = text(rest, PATH_BYTES_MAX)?.into();
+        let label = |_| Some((text(rest, LABEL_BYTES_MAX)?, text(rest, LABEL_BYTES_MAX)?));
+        let labels = (0..labels).map(label).collect::<Option<_>>()?;
+        let checksum = crc32fast::hash(&bytes[..bytes.len() - rest.len()]);
+        let note = Self { version, cause, at, bytes: size, tier, path, labels };
+        (u32::from_le_bytes(take(rest)?) == checksum).then_some((note, *rest))
+    }
+
+    /// Returns the valid notes of a file, in their order.
+    pub(super) fn all_in(mut bytes: &[u8]) -> impl Iterator<Item = Self> {
+        std::iter::from_fn(move || {
+            loop {
+                if let Some((note, rest)) = Self::decode(bytes) {
+                    bytes = rest;
+                    return Some(note);
+                }
+                bytes = bytes.get(1..)?;
+            }
+        })
+    }
+}
+
+fn take<const N: usize>(bytes: &mut &[u8]) -> Option<[u8; N]> {
+    let (first, rest) = bytes.split_first_chunk()?;
+    *bytes = rest;
+    Some(*first)
+}
+
+fn text(bytes: &mut &[u8], bytes_max: usize) -> Option<String> {
+    let length = usize::from(u16::from_le_bytes(take(bytes)?));
+    let (text, rest) = bytes.split_at_checked(length).filter(|_| length <= bytes_max)?;
+    *bytes = rest;
+    std::str::from_utf8(text).ok().map(str::to_owned)
+}
+
+impl fmt::Display for TrashCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(match self {
+            Self::Replaced => "replaced",
+            Self::GivenUp => "given up",
+            Self::Deleted => "deleted",
+        })
+    }
+}

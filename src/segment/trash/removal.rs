@@ -1,0 +1,218 @@
+//! Part of a store in the trash: notes what it is going to remove, and moves such files there instead of unlinking.
+//!
+//! No function here fails. A file that the trash cannot take is reported, and the store unlinks it as it would without
+//! a trash.
+
+use crate::ids::{LogIndex, SegmentId, ShardId};
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::uring::{Core, Dir, Errno, OpenOptions, yield_now};
+
+use super::folder::Trash;
+use super::index::{Loss, TrashState};
+use super::note::{TrashCause, TrashNote};
+use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::inventory::record::Record;
+use crate::segment::path::RelativePath;
+use crate::segment::private_names::SegmentVersion;
+use crate::segment::store::{Inner, Store};
+
+impl Store {
+    /// Returns whether the store moves removed files to a trash.
+    #[must_use]
+    pub fn has_trash(&self) -> bool {
+        self.0.trash.is_some()
+    }
+
+    /// Returns whether the store has the file of a version, or is landing it.
+    #[must_use]
+    pub fn has_file_of(&self, version: SegmentVersion) -> bool {
+        let table = self.0.inventory.table();
+        table.known(version.id).is_some()
+            || table.is_pinned(&version)
+            || self.0.landings.borrow().contains_key(&version.id)
+    }
+
+    /// Tells the trash why a version is going to be removed. The call does no I/O. Without it, the trash knows only
+    /// what the store's record tells.
+    pub fn expect_in_trash(&self, note: TrashNote) {
+        if let Some((trash, shard)) = &self.0.trash {
+            trash.index().lock().expect(*shard, note);
+        }
+    }
+
+    /// Tells the trash that the node gives up all held segments, so that their notes share one flush.
+    pub async fn expect_all_in_trash(&self) {
+        for (count, held) in self.held().take_while(|_| self.has_trash()).enumerate() {
+            if let Some(record) = self.record(held.id) {
+                self.0.expect_record(&record, TrashCause::GivenUp);
+            }
+            if count % PAGE_ENTRIES_MAX == 0 {
+                yield_now().await;
+            }
+        }
+    }
+
+    /// Moves the first `len` bytes of a growing file's copy to the trash, because the node gives its shard up. Such a
+    /// file has no segment, so its id in the trash has the log index 0, and the checksum of its path as the ordinal.
+    pub async fn move_grown_to_trash(&self, path: &RelativePath, len: u64, (tails, name): (&Dir, &str)) {
+        let Some((trash, shard)) = &self.0.trash else { return };
+        let hashed = async {
+            let options = OpenOptions { write: true, ..OpenOptions::default() };
+            let file = tails.open(name, options).await.map_err(failed(Doing::Open, name))?;
+            file.truncate(len).await.map_err(failed(Doing::Truncate, name))?;
+            file.sync_segment().await.map_err(failed(Doing::SyncData, name))?;
+            self.0.tree(&(file, false), name, len).await
+        };
+        let (hashed, now) = (Box::pin(hashed).await, Core::current().wall());
+        match hashed {
+            Ok(tree) => {
+                let id = SegmentId { index: LogIndex(0), ordinal: crc32fast::hash(path.as_str().as_bytes()) };
+                let version = SegmentVersion { id, root: tree.root };
+                let note = TrashNote::unnamed(version, TrashCause::GivenUp, now, len);
+                self.expect_in_trash(TrashNote { path: path.as_str().into(), ..note });
+                self.0.move_to_trash(version, (tails, name)).await;
+            }
+            // An earlier attempt has moved the copy.
+            Err(error) if error.errno == Errno::NOT_FOUND => {}
+            Err(error) => trash.index().lock().report(*shard, Loss::Failure(error.to_string()), now),
+        }
+    }
+
+    /// Removes the versions that have a pin and no record.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn remove_kept(&self) -> Result<(), DiskError> {
+        self.list_pins().await?;
+        for id in self.kept() {
+            self.remove(id).await?;
+        }
+        Ok(())
+    }
+}
+
+impl Inner {
+    /// Makes a note from a record, unless the shard has told the trash more about this removal.
+    pub(in crate::segment) fn expect_record(&self, record: &Record, cause: TrashCause) {
+        let Some((trash, shard)) = &self.trash else { return };
+        let mut table = trash.index().lock();
+        match table.item(*shard, record.stem()).filter(|(note, _)| !note.path.is_empty()).cloned() {
+            // An earlier process has written the note.
+            Some((note, TrashState::Dropped)) => table.put(*shard, note, TrashState::Expected),
+            Some((_, TrashState::Expected | TrashState::Kept)) => {}
+            None => {
+                let note = TrashNote::unnamed(record.stem(), cause, Core::current().wall(), record.len);
+                table.expect(*shard, TrashNote { path: record.path.as_str().into(), ..note });
+            }
+        }
+    }
+
+    /// Returns whether the trash waits for the file of a version.
+    pub(in crate::segment) fn is_expected(&self, version: SegmentVersion) -> bool {
+        self.trash.as_ref().is_some_and(|(trash, shard)| {
+            trash
+                .index()
+                .lock()
+                .item(*shard, version)
+                .is_some_and(|(_, state)| *state == TrashState::Expected)
+        })
+    }
+
+    /// Moves a replaced version to the trash that has no pin, because the file system has refused one.
+    pub(in crate::segment) async fn move_unpinned_to_trash(&self, path: &RelativePath, from: (&Dir, &str)) {
+        let version = self.inventory.table().at_path(path).map(|(record, _)| record.stem());
+        if let Some(version) = version.filter(|old| self.is_expected(*old) && !self.inventory.is_pinned(old))
+        {
+            self.move_to_trash(version, from).await;
+        }
+    }
+
+    /// Moves a file to the trash, if there is one. The caller removes the name afterwards in any case: a rename between
+    /// two names of one file does nothing.
+    pub(in crate::segment) async fn move_to_trash(&self, version: SegmentVersion, from: (&Dir, &str)) {
+        if let Some((trash, shard)) = &self.trash {
+            // Boxed, to keep the futures of all callers small.
+            Box::pin(keep(trash, *shard, version, from)).await;
+        }
+    }
+
+    /// Moves the pins of a segment to the trash, if there is one.
+    pub(in crate::segment) async fn move_pins_to_trash(&self, id: SegmentId) -> Result<(), DiskError> {
+        if self.trash.is_none() {
+            return Ok(());
+        }
+        self.list_pins().await?;
+        let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
+        for version in pinned {
+            self.move_to_trash(version, (&self.folders.pins, &version.to_string())).await;
+        }
+        Ok(())
+    }
+
+    /// Notes that no more files of a segment come to the trash. `was_open` tells that the store had only an open file.
+    pub(in crate::segment) fn end_expecting(&self, id: SegmentId, was_open: bool) {
+        let Some((trash, shard)) = &self.trash else { return };
+        let mut table = trash.index().lock();
+        let items =
+            table.bins.get(shard).into_iter().flat_map(|bin| bin.items.range(SegmentVersion::all_of(id)));
+        let expected = items.filter(|(_, (_, state))| *state == TrashState::Expected);
+        for version in expected.map(|(version, _)| *version).collect::<Vec<_>>() {
+            if was_open {
+                let loss = Loss::Failure("the node may not link its engine's files".to_owned());
+                table.lose(*shard, version, loss, Core::current().wall());
+            } else {
+                table.drop_file(*shard, version);
+            }
+        }
+    }
+
+    /// Tells the trash that a file of this size could not be created for lack of space.
+    pub(in crate::segment) fn lacks_space(&self, bytes: u64) {
+        let Some((trash, shard)) = &self.trash else { return };
+        let mut table = trash.index().lock();
+        let Some(number) = table.bins.get(shard).map(|bin| bin.device) else { return };
+        table.devices.entry(number).and_modify(|device| device.refused = device.refused.max(Some(bytes)));
+        drop(table);
+        Core::current().disk_full().set();
+    }
+}
+
+async fn keep(trash: &Trash, shard: ShardId, version: SegmentVersion, (from, name): (&Dir, &str)) {
+    let found = from.stat_name(name).await;
+    let now = Core::current().wall();
+    let note = {
+        let mut table = trash.index().lock();
+        let known = table.item(shard, version).map(|(note, _)| note.clone());
+        let bytes = match (found, &known) {
+            (Err(Errno::NOT_FOUND), _) => return,
+            // An engine has written to the file, which is another version by now.
+            (Ok(stat), Some(note)) if stat.bytes != note.bytes => return,
+            (_, Some(note)) => note.bytes,
+            (found, None) => found.map_or(0, |stat| stat.bytes),
+        };
+        let note = known.unwrap_or_else(|| {
+            let note = TrashNote::unnamed(version, TrashCause::Replaced, now, bytes);
+            table.expect(shard, note.clone());
+            note
+        });
+        if !table.fits(shard, bytes) {
+            return table.lose(shard, version, Loss::Limit, now);
+        }
+        note
+    };
+    let moved = trash.move_in(shard, version, (from, name)).await;
+    let mut table = trash.index().lock();
+    let now_known = table.item(shard, version).cloned();
+    match (moved, now_known) {
+        (Ok(()), Some((note, _))) => table.put(shard, note, TrashState::Kept),
+        // The trash was emptied meanwhile.
+        (Ok(()), None) => {
+            table.put(shard, note.clone(), TrashState::Kept);
+            table.expect(shard, note);
+        }
+        // The file has come by another of its names.
+        (Err(_), Some((_, TrashState::Kept))) => {}
+        (Err(error), _) if error.is_disk_full() => table.lose(shard, version, Loss::Space, now),
+        (Err(error), _) => table.lose(shard, version, Loss::Failure(error.to_string()), now),
+    }
+}

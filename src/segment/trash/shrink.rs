@@ -1,0 +1,136 @@
+//! Unlinks files of the trash: those that are too old, those whose space is needed, and all on request.
+
+use futures_util::stream::{self, StreamExt};
+
+use crate::ids::ShardId;
+use crate::limits::{CHUNK_BYTES, STORE_OPERATIONS_MAX};
+use crate::uring::{Core, Dir, Errno, Space, yield_now};
+
+use super::folder::Trash;
+use super::index::{Loss, charge};
+use super::rules::TrashStatus;
+use crate::segment::private_names::SegmentVersion;
+
+/// Part of the trash that goes if a write lacks space although the disk has some. A quota or the inodes are used up.
+const UNEXPLAINED_PART: u64 = 8;
+
+impl Trash {
+    /// Brings the trash within its limits on every file system. With `lacks_space`, some write has failed for lack of
+    /// space, and the function looks at file systems without trash too. Returns whether a file system lacks space.
+    pub async fn shrink(&self, lacks_space: bool) -> bool {
+        let mut is_short = false;
+        for number in self.devices() {
+            let Some((path, bytes, refused)) = self
+                .index()
+                .lock()
+                .devices
+                .get_mut(&number)
+                .map(|device| (device.path.clone(), device.bytes, device.refused.take()))
+            else {
+                continue;
+            };
+            let mut lack = 0;
+            if (bytes > 0 || lacks_space)
+                && let Ok(dir) = Dir::open_root(&path).await
+                && let Ok(space) = dir.space().await
+            {
+                self.index().lock().resize(number, space.total);
+                lack = lack_of(space, self.index().lock().rules.free_percent, bytes, refused);
+            }
+            is_short |= lack > 0 || refused.is_some();
+            self.shrink_device(number, lack).await;
+        }
+        is_short
+    }
+
+    /// Drops a part of the trash on every file system, because writes fail for lack of space that no figure shows.
+    pub async fn shrink_blindly(&self) {
+        for number in self.devices() {
+            let bytes = self.index().lock().devices.get(&number).map_or(0, |device| device.bytes);
+            self.shrink_device(number, bytes.div_ceil(UNEXPLAINED_PART)).await;
+        }
+    }
+
+    /// Unlinks all files of one shard's trash, or of all shards. Returns their number and their space.
+    ///
+    /// # Errors
+    /// The kernel's error for a file that is still there. The other files were unlinked.
+    pub async fn empty(&self, only: Option<ShardId>) -> Result<TrashStatus, Errno> {
+        let shards: Vec<ShardId> = self.index().lock().bins.keys().copied().collect();
+        let (mut gone, mut result) = (TrashStatus::default(), Ok(()));
+        for shard in shards.into_iter().filter(|shard| only.is_none_or(|only| only == *shard)) {
+            let mut after = None;
+            loop {
+                let Some((last, notes)) = self.index().lock().take_after(shard, after) else { break };
+                after = Some(last);
+                gone.files += notes.len() as u64;
+                gone.bytes += notes.iter().map(|note| charge(note.bytes)).sum::<u64>();
+                let files: Vec<_> = notes.iter().map(|note| (shard, note.version)).collect();
+                result = result.and(self.unlink(&files, false).await);
+            }
+        }
+        result.map(|()| gone)
+    }
+
+    fn devices(&self) -> Vec<u64> {
+        self.index().lock().devices.keys().copied().collect()
+    }
+
+    async fn shrink_device(&self, number: u64, mut lack: u64) {
+        let is_needed = lack > 0;
+        loop {
+            let now = Core::current().wall();
+            let Some(mut files) = self.index().lock().take_surplus(number, &mut lack, now) else { return };
+            files.sort_unstable();
+            let _reported = self.unlink(&files, is_needed).await;
+        }
+    }
+
+    /// Unlinks files that are sorted by shard. With `flush`, their space is free when the call ends. A file system with
+    /// a journal counts it only after a commit, and the next look would drop more files.
+    async fn unlink(&self, files: &[(ShardId, SegmentVersion)], flush: bool) -> Result<(), Errno> {
+        let mut result = Ok(());
+        for files in files.chunk_by(|one, other| one.0 == other.0) {
+            match self.unlink_in(files[0].0, files, flush).await {
+                Ok(()) | Err(Errno::NOT_FOUND) => {}
+                Err(errno) => {
+                    let loss = Loss::Failure(format!("cannot remove files from it: {errno}"));
+                    self.index().lock().report(files[0].0, loss, Core::current().wall());
+                    result = Err(errno);
+                }
+            }
+        }
+        yield_now().await;
+        result
+    }
+
+    async fn unlink_in(
+        &self,
+        shard: ShardId,
+        files: &[(ShardId, SegmentVersion)],
+        flush: bool,
+    ) -> Result<(), Errno> {
+        let folder = self.folder(shard).await?;
+        let remove =
+            async |(_, version): &(ShardId, SegmentVersion)| folder.remove(&version.to_string()).await;
+        let removed: Vec<_> =
+            stream::iter(files).map(remove).buffer_unordered(STORE_OPERATIONS_MAX).collect().await;
+        if flush {
+            folder.sync().await?;
+        }
+        removed.into_iter().collect()
+    }
+}
+
+/// Returns the bytes that a trash of this size has to give up. `refused` is the size of a file that a store could not
+/// create.
+pub(super) fn lack_of(space: Space, free_percent: u8, trash_bytes: u64, refused: Option<u64>) -> u64 {
+    let for_file = match refused {
+        // The file would not fit even without a trash.
+        Some(bytes) if bytes > space.available.saturating_add(trash_bytes) => 0,
+        Some(bytes) if bytes > space.available => bytes - space.available + CHUNK_BYTES as u64,
+        Some(_) => trash_bytes.div_ceil(UNEXPLAINED_PART),
+        None => 0,
+    };
+    (space.total / 100 * u64::from(free_percent.min(100))).saturating_sub(space.available).max(for_file)
+}

@@ -1,0 +1,30 @@
+//! Signal that an operation of a core has failed for lack of space. A task that can free space waits for it.
+
+use std::cell::Cell;
+
+use super::task_channels::Notify;
+
+/// Signal that stays set until it is cleared.
+#[derive(Debug, Default)]
+pub struct DiskFull {
+    is_set: Cell<bool>,
+    was_set: Notify,
+}
+
+impl DiskFull {
+    /// Sets the signal.
+    pub fn set(&self) {
+        self.is_set.set(true);
+        self.was_set.notify();
+    }
+
+    /// Clears the signal.
+    pub fn clear(&self) {
+        self.is_set.set(false);
+    }
+
+    /// Waits until the signal is set.
+    pub async fn wait(&self) {
+        self.was_set.until(|| self.is_set.get().then_some(())).await;
+    }
+}

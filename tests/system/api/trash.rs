@@ -1,0 +1,97 @@
+//! Tests the trash through the library.
+
+use std::fs;
+
+use ringway::engine::{
+    Change, Durability, NewSegment, PlacementChange, SegmentFilter, TailOptions, TrashCause, TrashRules,
+    TrashSelection, TrashSource,
+};
+use ringway::ids::ShardId;
+
+use crate::nodes::{Nodes, patient, register, seal};
+use support::binary::content;
+use support::wait::{PATIENCE, until, until_some};
+
+const SHARD: ShardId = ShardId(0);
+
+/// Returns rules by which a trash keeps its files although the machine's disk may be nearly full.
+fn rules() -> TrashRules {
+    let mut rules = TrashRules::default();
+    rules.free_percent = 0;
+    rules
+}
+
+#[test]
+fn a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_source_of_a_compaction() {
+    let mut nodes = Nodes::new(2);
+    nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
+    nodes.stop(2);
+    nodes.open_as(2, |builder| builder.trash(rules()));
+    let (origin, replica) = (nodes.shard(1), nodes.shard(2));
+    // The labels are long enough for a listing of several pages.
+    let labels =
+        |path: &str| (10..40).map(|label| (label.to_string(), format!("{path:-<250}"))).collect::<Vec<_>>();
+    let paths: Vec<String> = (100..180).map(|number| format!("t/{number}")).collect();
+    let all = patient(Durability::Landed(2));
+    for paths in paths.chunks(20) {
+        paths.iter().for_each(|path| seal(&origin, path, path.as_bytes()));
+        let new = |path: &String| {
+            Change::Register(NewSegment { tier: 2, labels: labels(path), ..NewSegment::at(path) })
+        };
+        origin.apply(paths.iter().map(new), all).wait().expect("it is committed");
+    }
+    register(&origin, "source", b"source");
+    replica.sync(PATIENCE).wait().expect("nothing is missing");
+    seal(&origin, "merged", b"merged");
+    origin
+        .compact("job", vec![NewSegment::at("merged")], vec!["source".to_owned()], all)
+        .wait()
+        .expect("committed");
+    origin
+        .apply(paths.iter().map(|path| Change::delete(path, "a mistake")), all)
+        .wait()
+        .expect("it is committed");
+    fs::remove_dir_all(origin.directory().join("t")).expect("removed");
+    until("the trash has all", || nodes.engine(2).trash_status().wait().is_ok_and(|trash| trash.files == 81));
+    nodes.stop(2);
+    nodes.open_as(2, |builder| builder.trash(rules()));
+
+    let (engine, selection) = (nodes.engine(1), TrashSelection::default());
+    until("node 2 answers", || engine.trash_page(SHARD, None, &[]).is_ok_and(|page| page.next.is_some()));
+    let listed = engine.trashed(SHARD, &selection).expect("it answers").files;
+    assert_eq!((listed.len(), listed[80].cause, &listed[0].nodes[..]), (81, TrashCause::Replaced, &[2][..]));
+    let done = engine.restore_trashed(SHARD, &selection).expect("the node holds the shard");
+    assert_eq!((done.restored, done.failures), (80, Vec::new()));
+    let found = origin.find(SegmentFilter::All, None).wait().expect("it answers").segments;
+    assert_eq!(found.len(), 81);
+    for (segment, path) in found[1..].iter().zip(&paths) {
+        assert_eq!((&segment.path, segment.tier, &segment.labels), (path, 2, &labels(path)));
+        assert_eq!(fs::read(origin.directory().join(path)).expect("there"), path.as_bytes());
+    }
+    assert_eq!(engine.trash_status().wait().expect("it answers").files, 0);
+}
+
+#[test]
+fn the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {
+    let mut nodes = Nodes::unfounded(3, 1);
+    (1..=3).for_each(|node| _ = nodes.open_as(node, |builder| builder.trash(rules())));
+    nodes.found();
+    nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
+    let (shard, bytes) = (nodes.shard(1), content(1, 30_000));
+    let tail = until_some("it opens", || {
+        shard.open_tail("wal/1", TailOptions::default().within(PATIENCE)).wait().ok()
+    });
+    fs::write(shard.directory().join("wal/1"), &bytes).expect("written");
+    tail.advance(30_000);
+    assert_eq!(tail.wait_durable(3, PATIENCE).wait().expect("they run"), 3);
+    let mut change = PlacementChange::default();
+    change.copies = Some(1);
+    nodes.engine(1).set_placement(change, PATIENCE).wait().expect("it is committed");
+    let (engine, all) = (nodes.engine(1), TrashSelection::default());
+    until("a node has given its copy up", || {
+        engine.trashed(SHARD, &all).is_ok_and(|listed| listed.files.iter().any(|file| !file.nodes.is_empty()))
+    });
+    let to = tempfile::tempdir().expect("a directory");
+    assert_eq!(engine.restore_trashed_to(SHARD, &all, to.path()).expect("it answers").restored, 1);
+    assert!(fs::read(to.path().join("wal/1")).expect("there") == bytes);
+}
