@@ -11,7 +11,7 @@ use crate::cli::ask::{Endpoint, PAGE};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::fetch::repeated;
 use crate::cli::secret;
-use crate::daemon::{self, ChangeBody, FileFacts, Loaded};
+use crate::daemon::{self, ChangeBody, FileFacts, Loaded, StatusReport};
 
 /// Time limit of one registration. The answer has to come before the client gives the request up.
 const WITHIN_MILLIS: u64 = 15_000;
@@ -50,6 +50,11 @@ impl RestoreTarget for Target {
                 return Ok(all);
             }
         }
+    }
+
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
+        let tails = repeated(|| self.endpoint.get::<StatusReport>("/v1/status"))?.growing.tails;
+        Ok(tails.into_iter().filter(|tail| tail.shard == shard.0).map(|tail| tail.path).collect())
     }
 
     fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {

@@ -260,7 +260,8 @@ fn gather(
     let (mut content, mut wanted) = (Content::default(), Vec::new());
     for (root, same) in files {
         let text = root.to_string();
-        if let Some(entry) = listed.get(text.as_str()).filter(|entry| writer.backups.has(entry)) {
+        let is_trusted = |entry: &&&Entry| !left.contains_key(text.as_str()) && writer.backups.has(entry);
+        if let Some(entry) = listed.get(text.as_str()).filter(is_trusted) {
             content.stored.insert(root, entry.sha256.clone());
         } else if let Some(entry) =
             left.get(text.as_str()).filter(|entry| writer.backups.verify(entry).is_ok())

@@ -105,14 +105,16 @@ fn outdated<'a>(backups: &'a [Backup], keep: Keep, report: &mut BackupReport) ->
 
 fn candidate(Backup { name, document }: &Backup) -> Candidate {
     let Document { shards, missing, .. } = document;
-    let lacking: BTreeSet<u32> = missing.iter().map(|gap| gap.shard).collect();
+    let mut lacking: BTreeMap<u32, usize> = BTreeMap::new();
+    missing.iter().for_each(|gap| *lacking.entry(gap.shard).or_default() += 1);
     let parts = shards.iter().map(|part| {
-        let state = match (part.stale, lacking.contains(&part.shard)) {
+        let lacks = lacking.get(&part.shard).copied().unwrap_or(0);
+        let state = match (part.stale, lacks > 0) {
             (true, _) => PartState::Stale,
             (false, true) => PartState::Lacking,
             (false, false) => PartState::Whole,
         };
-        Part { shard: part.shard, state, has_files: !part.segments.is_empty() }
+        Part { shard: part.shard, state, has_files: !part.segments.is_empty(), lacks }
     });
     Candidate {
         time: time_of(name).unwrap_or_default(),

@@ -267,10 +267,13 @@ impl<'a> Restore<'a> {
         let (known, dir) = (target.registered(shard)?, target.node_config().segments_dir(shard));
         let mut placer = FilePlacer::open(&dir).map_err(BackupError::disk(&dir))?;
         for batch in files.chunks(BATCH) {
-            let mut placed = Vec::new();
+            let (mut placed, growing) = (Vec::new(), target.growing(shard)?);
             for entry in batch {
                 if known.get(&entry.path).is_some_and(|root| *root != entry.root) {
                     let why = "the shard has other content under this path; delete that first, or restore elsewhere";
+                    self.fail(shard.0, entry, GapKind::Occupied, why);
+                } else if growing.contains(&entry.path) {
+                    let why = "the shard has a growing file under this path; restore elsewhere";
                     self.fail(shard.0, entry, GapKind::Occupied, why);
                 } else if self.place((&mut placer, &dir), shard.0, &entry.path, entry)? {
                     placed.push(*entry);
@@ -400,6 +403,16 @@ fn choose(backups: &Backups, options: &RestoreOptions) -> Result<(Backup, Restor
         return Err(BackupError::Request { why: format!("backup {} has no {unknown}{hint}", all[at].name) });
     }
     if options.backup.is_none() {
+        if let Some(whole) =
+            all[..at].iter().rfind(|older| is_half_restored(chosen, &older.document, options))
+        {
+            let (name, whole) = (&all[at].name, &whole.name);
+            let why = format!(
+                "backup {name} has only a part of the files of backup {whole}, which is of another founding; it may \
+                 have met an unfinished restore. Choose one with `--backup`"
+            );
+            return Err(BackupError::Request { why });
+        }
         let mut remark = |among: &[Backup], why: &str, fits: &dyn Fn(&Document) -> bool| {
             let found = among.iter().rfind(|backup| fits(&backup.document));
             report.others.extend(found.map(|backup| BackupNote::new(&backup.name, why)));
@@ -416,6 +429,19 @@ fn choose(backups: &Backups, options: &RestoreOptions) -> Result<(Backup, Restor
         report.maybe_newer = unreadable;
     }
     Ok((all.swap_remove(at), report))
+}
+
+/// Returns whether a backup is of a new cluster that had got some of the files of an `older` backup, and not all.
+fn is_half_restored(newer: &Document, older: &Document, options: &RestoreOptions) -> bool {
+    let files = |of: &Document| -> BTreeSet<(u32, String, String)> {
+        let named = |shard, entry: &Entry| (shard, entry.path.clone(), entry.root.clone());
+        let parts = of.shards.iter().map(|part| (part.shard, options.files(part)));
+        parts.flat_map(|(shard, files)| files.into_iter().map(move |entry| named(shard, entry))).collect()
+    };
+    older.shares_founding(newer) == Some(false) && {
+        let (newer, older) = (files(newer), files(older));
+        newer.len() < older.len() && newer.is_subset(&older)
+    }
 }
 
 /// Refuses a directory with a file that is not one of these. The result would mix two versions.

@@ -4,6 +4,7 @@
 //! backups stay that can replace it:
 //! - Only complete backups replace a complete one.
 //! - A shard that lacks files replaces no shard that lacks none, and a stale shard replaces nothing.
+//! - If the shard lacks files, one of the newer backups lacks no more of them.
 //! - If the shard has files, one of the newer backups has files in it too.
 
 use std::collections::BTreeMap;
@@ -32,6 +33,8 @@ pub(super) struct Part {
     pub(super) shard: u32,
     pub(super) state: PartState,
     pub(super) has_files: bool,
+    /// Number of the version's files that the part lacks.
+    pub(super) lacks: usize,
 }
 
 /// State of a shard in a backup.
@@ -72,6 +75,8 @@ enum Rank {
 struct Newer {
     count: u32,
     has_files: bool,
+    /// Fewest files that one of the parts lacks.
+    lacks: Option<usize>,
 }
 
 /// Returns the verdict on each backup. The backups are in the order of their numbers, and the last one was just made.
@@ -87,7 +92,8 @@ pub(super) fn verdicts(backups: &[Candidate], keep: Keep) -> Vec<Verdict> {
         let parts = || backup.parts.iter();
         let verdict = if backup.parts.is_empty() || !parts().all(|part| is_enough(from(part, Rank::Stale))) {
             Verdict::Stays
-        } else if !parts().all(|part| is_enough(replacing(part))) {
+        } else if !parts().all(|part| is_enough(replacing(part)) && replacing(part).lacks <= Some(part.lacks))
+        {
             Verdict::NewerIncomplete
         } else if parts().any(|part| part.has_files && !replacing(part).has_files) {
             Verdict::NewerEmpty
@@ -98,7 +104,9 @@ pub(super) fn verdicts(backups: &[Candidate], keep: Keep) -> Vec<Verdict> {
             let ranks = [Rank::Stale, Rank::Lacking, Rank::Whole, Rank::OfCompleteBackup];
             for lower in ranks.into_iter().filter(|lower| *lower <= rank(backup, part)) {
                 let newer = newer.entry((part.shard, lower)).or_default();
-                *newer = Newer { count: newer.count + 1, has_files: newer.has_files || part.has_files };
+                let lacks = Some(newer.lacks.map_or(part.lacks, |lacks| lacks.min(part.lacks)));
+                *newer =
+                    Newer { count: newer.count + 1, has_files: newer.has_files || part.has_files, lacks };
             }
         }
         verdicts.push(verdict);

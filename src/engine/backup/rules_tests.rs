@@ -19,10 +19,10 @@ impl Chance {
         let states = [PartState::Stale, PartState::Lacking, PartState::Whole];
         let first = self.below(SHARDS);
         let shards: Vec<u32> = (0..SHARDS).filter(|shard| *shard == first || self.below(4) > 0).collect();
-        let part = |shard| Part {
-            shard,
-            state: states[self.below(9).min(2) as usize],
-            has_files: self.below(3) > 0,
+        let part = |shard| {
+            let state = states[self.below(9).min(2) as usize];
+            let lacks = if state == PartState::Lacking { 1 + self.below(3) as usize } else { 0 };
+            Part { shard, state, has_files: self.below(3) > 0, lacks }
         };
         let parts: Vec<Part> = shards.into_iter().map(part).collect();
         let is_complete = parts.iter().all(|part| part.state == PartState::Whole) && self.below(5) > 0;
@@ -31,7 +31,7 @@ impl Chance {
 }
 
 fn full(time: i64) -> Candidate {
-    let part = |shard| Part { shard, state: PartState::Whole, has_files: true };
+    let part = |shard| Part { shard, state: PartState::Whole, has_files: true, lacks: 0 };
     Candidate { time, is_complete: true, parts: (0..SHARDS).map(part).collect() }
 }
 
@@ -71,6 +71,7 @@ fn o2_a_backup_goes_exactly_if_enough_newer_ones_that_stay_replace_each_of_its_s
                         let new: Vec<_> =
                             staying().filter_map(|(newer, _)| replacement(newer, older, part)).collect();
                         new.len() >= count as usize
+                            && new.iter().any(|new| new.lacks <= part.lacks)
                             && (!part.has_files || new.iter().any(|new| new.has_files))
                     })
                 };
@@ -86,6 +87,19 @@ fn o2_a_backup_goes_exactly_if_enough_newer_ones_that_stay_replace_each_of_its_s
         }
     }
     assert!(gone > 5000, "only {gone} backups went");
+}
+
+/// One lost file makes every backup incomplete. A run that was cut short then replaced the one that lacked only that.
+#[test]
+fn o2_a_backup_that_lacks_many_files_replaces_none_that_lacks_one() {
+    let lacking = |lacks| {
+        let parts = vec![Part { shard: 0, state: PartState::Lacking, has_files: true, lacks }];
+        Candidate { time: 0, is_complete: false, parts }
+    };
+    let keep = Keep { count: Some(1), days: None };
+    let judged = verdicts(&[lacking(1), lacking(999), lacking(999)], keep);
+    assert_eq!(judged, [Verdict::NewerIncomplete, Verdict::Goes, Verdict::Stays]);
+    assert_eq!(verdicts(&[lacking(1), lacking(1)], keep), [Verdict::Goes, Verdict::Stays]);
 }
 
 #[test]

@@ -33,6 +33,12 @@ pub trait RestoreTarget {
     /// The node cannot read the shard.
     fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError>;
 
+    /// Returns the paths of a shard's growing files. A restore leaves these paths alone.
+    ///
+    /// # Errors
+    /// The node cannot read the shard.
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError>;
+
     /// Registers files of a shard's directory: all of them, or none.
     ///
     /// # Errors
@@ -60,6 +66,11 @@ impl RestoreTarget for Engine {
                 return Ok(all);
             }
         }
+    }
+
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
+        let tails = self.shard(shard).map_err(unavailable)?.tails().wait().map_err(unavailable)?;
+        Ok(tails.tails.into_iter().map(|tail| tail.path).collect())
     }
 
     fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {

@@ -10,6 +10,8 @@ use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Mutex, PoisonError};
 
+use rustix::io::Errno;
+
 use super::claims::{self, Claim, other_claim};
 use super::directory::{Backups, DOCUMENTS, FILES, MARK, Mark, NEWER};
 use super::document::{Document, Entry, VERSION};
@@ -132,8 +134,15 @@ impl Writer {
     }
 
     fn flush(&self, new: &[&Entry]) -> Result<(), BackupError> {
-        if self.has_syncfs && self.with_journal(|journal| Ok(rustix::fs::syncfs(journal)?)).is_ok() {
-            return Ok(());
+        if self.has_syncfs {
+            match rustix::fs::syncfs(&*self.journal.lock().unwrap_or_else(PoisonError::into_inner)) {
+                Ok(()) => return Ok(()),
+                // The host refuses the call. Any other error may be that of a write, which is reported only once.
+                Err(Errno::NOSYS | Errno::PERM | Errno::INVAL) => {}
+                Err(errno) => {
+                    return Err(BackupError::Disk { path: self.backups.dir.clone(), error: errno.into() });
+                }
+            }
         }
         let dir = &self.backups.dir;
         let mut folders = BTreeSet::from([dir.clone(), dir.join(FILES)]);

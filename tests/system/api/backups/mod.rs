@@ -4,6 +4,7 @@ mod folders;
 mod pruning;
 mod restoring;
 mod states;
+mod unfinished;
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -43,6 +43,10 @@ impl<F: Fn(&[NewSegment]) -> Result<(), NodeError>> RestoreTarget for Watched<'_
         self.0.registered(shard)
     }
 
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
+        self.0.growing(shard)
+    }
+
     fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
         self.1(&files).and_then(|()| self.0.register_restored(shard, files))
     }
