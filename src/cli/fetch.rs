@@ -1,7 +1,8 @@
 //! `ringway fetch`: writes the content of one segment, or its end from an offset, to a file or to standard output.
 
-use std::fs::OpenOptions;
+use std::fs::{File, OpenOptions};
 use std::io::{self, Write};
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
@@ -23,14 +24,37 @@ pub(crate) fn run(asked: &Fetch) -> Result<(), Failure> {
     match &asked.to {
         None => fetch(asked, &mut io::stdout().lock()),
         Some(path) => {
-            // The rest of an interrupted fetch is appended to the file.
-            let mut options = OpenOptions::new();
-            let options =
-                if asked.from > 0 { options.append(true) } else { options.write(true).truncate(true) };
-            let mut file = options.create(true).open(path).map_err(failed)?;
-            fetch(asked, &mut file)?;
-            file.sync_all().map_err(failed)
+            let mut target = Target { path, appends: asked.from > 0, file: None };
+            fetch(asked, &mut target)?;
+            target.file().and_then(|file| file.sync_all()).map_err(failed)
         }
+    }
+}
+
+/// File for the content. It is opened at the first verified byte, so a fetch that gets none leaves it as it was.
+struct Target<'a> {
+    path: &'a Path,
+    /// Whether the content is the rest of an interrupted fetch.
+    appends: bool,
+    file: Option<File>,
+}
+
+impl Target<'_> {
+    fn file(&mut self) -> io::Result<&mut File> {
+        let mut options = OpenOptions::new();
+        options.create(true).write(true).append(self.appends).truncate(!self.appends);
+        let file = self.file.take().map_or_else(|| options.open(self.path), Ok)?;
+        Ok(self.file.insert(file))
+    }
+}
+
+impl Write for Target<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file()?.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
     }
 }
 

@@ -4,7 +4,7 @@
 use std::os::unix::fs::FileExt;
 use std::time::Duration;
 
-use ringway::engine::{Engine, LocateError, SegmentChunks, SegmentRef, block_on};
+use ringway::engine::{Engine, LocateError, Problem, ProblemKind, SegmentChunks, SegmentRef, block_on};
 use ringway::ids::{SegmentId, ShardId};
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +47,11 @@ pub(crate) struct ContentBody {
 
 pub(super) fn chunks(engine: &Engine, asked: &ChunksBody) -> Result<ChunksReport, Refusal> {
     let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let is_it =
+        |problem: &Problem| problem.shard == Some(asked.shard) && problem.path.as_ref() == Some(&asked.path);
+    if let Some(lost) = engine.problems().iter().find(|one| one.kind == ProblemKind::FileLost && is_it(one)) {
+        return Err((503, lost.to_string()));
+    }
     // A segment that is damaged or on its way is fetched first.
     let segment =
         shard.open_within(asked.path.as_str(), BRING_TIME).wait().map_err(|error| refused(&error))?;

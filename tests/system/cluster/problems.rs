@@ -85,3 +85,15 @@ fn a_configuration_that_is_not_in_force_is_a_problem_until_it_is() {
     assert!(fleet.run(1, &["reload"]).status.success());
     assert_eq!(own_kinds(&fleet, 1), [""; 0]);
 }
+
+/// `fetch` once emptied its target before it asked the node.
+#[test]
+fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
+    let place = Place::new();
+    let mut fleet = Fleet::new(&place.root, &loopback(1));
+    fleet.found();
+    let target = place.root.join("precious");
+    fs::write(&target, "precious").expect("written");
+    let fetched = fleet.run(1, &["fetch", "unknown", "--to", target.to_str().expect("utf-8")]);
+    assert_eq!((fetched.status.code(), fs::read(&target).expect("there")), (Some(2), b"precious".to_vec()));
+}
