@@ -5,7 +5,7 @@ use std::fs;
 
 use ringway::engine::{
     AccessStatus, ClusterLevel, ClusterReport, HeardStatus, NodeStatus, PlacementReport, Problem,
-    ScrubReport, SegmentPage, ShardHealth, ShardTails, TrashListing, TrashRestored, TrashStatus,
+    ProblemKind, ScrubReport, SegmentPage, ShardHealth, ShardTails, TrashListing, TrashRestored, TrashStatus,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -249,6 +249,11 @@ fn the_page_has_every_field_of_a_status() {
             .chain(warnings.map(str::to_owned))
             .collect(),
     );
+}
+
+#[test]
+fn the_page_has_every_kind_of_problem() {
+    same("Problems", &lines("Problems", 1), &ProblemKind::ALL.iter().map(ToString::to_string).collect());
 }
 
 #[test]
