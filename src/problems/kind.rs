@@ -99,7 +99,7 @@ kinds! {
     DiskFull = "disk_full" after 0,
     /// This node keeps a copy that it should give up, because the other nodes lack some of its files.
     CopyKept = "copy_kept" after 5,
-    /// A change of voters waits for a growing file.
+    /// A change of voters waits for a growing file, or most voters lack one of this node's engine.
     GrowingFileBehind = "growing_file_behind" after 5,
     /// The quarantine has appends to a growing file that the cluster has gone on without.
     AppendsSetAside = "appends_set_aside" after 0,

@@ -5,7 +5,8 @@ use std::sync::Arc;
 use crate::cluster::{Capability, LeaseKind};
 use crate::ids::{Nanos, NodeId};
 use crate::shard::{
-    FollowError, FollowRequest, MayWrite, OpenedTail, Shard, ShardTails, TailBytes, TailError, TailOptions,
+    Advanced, FollowError, FollowRequest, MayWrite, OpenedTail, Shard, ShardTails, TailBytes, TailError,
+    TailOptions,
 };
 use crate::tail::TailPlace;
 
@@ -27,8 +28,8 @@ pub(crate) enum TailRequest {
     Cut(WriterId, u64, Replier<Result<TailPlace, TailError>>),
     /// Waits until so many bytes are durable on so many replicas.
     WaitDurable(WriterId, u64, usize, Nanos, Replier<Result<usize, TailError>>),
-    /// Registers the file of the writer of this epoch.
-    Seal(u64, Box<NewSegment>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
+    /// Registers the file of the writer of this epoch. The request has a handle of the writer, so that the writer stays.
+    Seal(u64, Arc<Advanced>, Box<NewSegment>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
     /// Ends the writer.
     Close(WriterId),
     /// Accepts that changes of the voters lose the file.
@@ -60,8 +61,9 @@ pub(in crate::engine) async fn answer_tail(
         TailRequest::WaitDurable((path, epoch), len, replicas, within, replier) => {
             replier.answer(shard.wait_tail_durable((&path, epoch), len, replicas, within).await);
         }
-        TailRequest::Seal(epoch, new, ask, replier) => {
+        TailRequest::Seal(epoch, handle, new, ask, replier) => {
             replier.answer(Box::pin(seal(&shard, (epoch, *new), ask, dispatch)).await);
+            drop(handle);
         }
         TailRequest::Close((path, epoch)) => shard.close_tail(&path, epoch),
         TailRequest::AcceptLoss(path, replier) => {

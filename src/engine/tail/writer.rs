@@ -133,8 +133,8 @@ impl Tail {
     /// the voters confirms in time that it has every byte.
     pub fn seal(&self, mut new: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
         new.path.clone_from(&self.path);
-        self.shard
-            .ask(|replier| ShardRequest::Tail(TailRequest::Seal(self.epoch, Box::new(new), ask, replier)))
+        let (handle, new) = (Arc::clone(&self.advanced), Box::new(new));
+        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Seal(self.epoch, handle, new, ask, replier)))
     }
 
     fn id(&self) -> (String, u64) {

@@ -3,7 +3,8 @@
 //! The log names paths, and a path may be used again. A copy can be ahead of the log: a start applies entries again.
 //! So an entry ends a copy only if the copy is known to precede it. Any other copy is doubted, as are all copies after
 //! a start or a snapshot, which tells no deletions. The other voters then decide: each opening leaves a record on a
-//! majority, so a file that a majority lacks has ended.
+//! majority, so a file that a majority lacks has ended. The voters may also have changed without the file, so an
+//! engine's own file ends only with an entry that this node has seen.
 //!
 //! Bytes that the registered file lacks are never dropped. They go to the quarantine, and are a problem while they are
 //! there.
@@ -16,7 +17,7 @@ use crate::config::Work;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
-use crate::problems::{Problem, ProblemKind};
+use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::tail::History;
 use crate::uring::{Core, Priority, sleep};
 
@@ -52,6 +53,8 @@ pub(super) struct Doubt {
     unsealed_to: LogIndex,
     /// Deleted segment that may have been this file.
     deleted: Option<Rc<Entry>>,
+    /// Reports an engine's file that stays although most voters lack it.
+    problems: ProblemReporter,
 }
 
 /// Reason why a copy ends.
@@ -147,7 +150,11 @@ impl Inner {
     /// Lets the other voters decide whether the file of a copy still grows.
     pub(super) fn doubt_tail(self: &Rc<Self>, tail: &Tail, from: LogIndex, deleted: Option<&Rc<Entry>>) {
         let mut doubt = tail.doubt.borrow_mut();
-        let doubt = doubt.get_or_insert(Doubt { unsealed_to: from.max(LogIndex(1)), deleted: None });
+        let doubt = doubt.get_or_insert_with(|| Doubt {
+            unsealed_to: from.max(LogIndex(1)),
+            deleted: None,
+            problems: self.problems.reporter(),
+        });
         doubt.deleted = deleted.cloned().or(doubt.deleted.take());
         let ends = &self.tails.ends;
         ends.doubts.set(ends.doubts.get() + 1);
@@ -179,7 +186,7 @@ impl Inner {
             let is_promise = tail.state.borrow().copy.history == History::default();
             let has_ended = lacking * 2 > voters.len() && !is_promise;
             let is_open = (lacking + unknown.len()) * 2 > voters.len() && !is_promise;
-            if entry.is_none() && !has_ended && is_open {
+            if entry.is_none() && if has_ended { self.keep_for_engine(&tail) } else { is_open } {
                 continue;
             }
             let Some(doubt) = tail.doubt.take() else { continue };
@@ -221,6 +228,25 @@ impl Inner {
                 sleep(LOOK).await;
             }
         }));
+    }
+
+    /// Keeps a file that most voters lack, if it is the engine's and no deletion was seen. Returns whether it stays.
+    /// So does the doubt, until the file is opened again.
+    fn keep_for_engine(&self, tail: &Tail) -> bool {
+        let is_engines = tail.state.borrow().is_writer && tail.state.borrow().file.is_some();
+        let doubt = tail.doubt.borrow();
+        let Some(doubt) = doubt.as_ref().filter(|doubt| is_engines && doubt.deleted.is_none()) else {
+            return false;
+        };
+        tail.stop_writer();
+        let problem = Problem::new(
+            ProblemKind::GrowingFileBehind,
+            "most voters lack this growing file of the node's engine; they never got it, or it was deleted \
+             without this node",
+            "let the engine open the file, which copies it to them; if it was deleted, remove it and restart the node",
+        );
+        doubt.problems.set([problem.in_shard(self.id).at_path(tail.path.as_str())]);
+        true
     }
 
     fn doubted(&self) -> Vec<Rc<Tail>> {

@@ -7,11 +7,11 @@ use crate::config::Work;
 use crate::ids::Nanos;
 use crate::manifest::Entry;
 use crate::segment::{LandError, LandGrownError, Want};
-use crate::uring::{Core, Priority, timeout};
+use crate::uring::{Core, Errno, Priority, timeout};
 
 use crate::shard::context::Inner;
 use crate::shard::tail::end::End;
-use crate::shard::tail::state::Tail;
+use crate::shard::tail::state::{AGAIN, Tail};
 
 /// Time for which the last bytes may still arrive from the writer.
 const LAST_BYTES: Nanos = Nanos::from_secs(1);
@@ -50,8 +50,14 @@ impl Inner {
         let turn = tail.turn().await;
         let is_usable = !tail.is_gone.get() && !tail.state.borrow().is_writer && !tail.exceeds(&entry);
         let is_landed = is_usable && self.land_copy(&tail, &want).await;
-        // Steps that still wait for the turn find that the copy is gone.
-        self.end_tail(&tail, End::Registered(Rc::clone(&entry)));
+        // A copy that has not become staged data may be the last one. It ends when the segment is here.
+        let is_kept = is_usable
+            && !is_landed
+            && !matches!(tail.folder.stat_name(&tail.data()).await, Err(Errno::NOT_FOUND));
+        if !is_kept {
+            // Steps that still wait for the turn find that the copy is gone.
+            self.end_tail(&tail, End::Registered(Rc::clone(&entry)));
+        }
         drop(turn);
         if !is_usable {
             // The file that is set aside may have the segment's name. If the disk refuses, the landing moves it.
@@ -72,16 +78,30 @@ impl Inner {
             (false, false) => {}
         }
         self.changed.notify();
+        if is_kept && has_all().is_some() {
+            let is_over = || {
+                tail.is_gone.get()
+                    || self.stopped.get()
+                    || self.group().machine().borrow().entry(&want.id).is_none()
+            };
+            if timeout(AGAIN, self.changed.until(|| is_over().then_some(()))).await.is_err() && !is_over() {
+                self.obtain(&entry, Work::CatchUp);
+            }
+        }
     }
 
     /// Returns whether the copy has landed as the segment. The caller has the turn.
     async fn land_copy(&self, tail: &Tail, want: &Want) -> bool {
+        if tail.restore().await.is_err() {
+            return false;
+        }
         let hasher = tail.state.borrow().hasher.clone().filter(|hasher| hasher.len() == want.len);
         let chunks = hasher.map(|hasher| hasher.finish().into());
         match self.store.land_grown(want, (&tail.folder, &tail.data()), chunks).await {
             Ok(_) | Err(LandGrownError::Land(LandError::Held)) => true,
             Err(error) => {
                 tracing::info!(%error, shard = %self.id, segment = %want.id, "a growing file is fetched after all");
+                tail.note("landed", &Err::<(), _>(error));
                 false
             }
         }

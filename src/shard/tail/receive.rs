@@ -298,8 +298,8 @@ impl Following {
             self.show_early(step);
             let written = file.write_at(Buffer::from_bytes(step.bytes), 0..step.bytes.len(), step.at).await.0;
             self.tail.state.borrow_mut().arriving = None;
-            if let Err(errno) = written {
-                tracing::warn!(path = %self.tail.path, %errno, "a growing file cannot be written");
+            self.tail.note("written", &written);
+            if written.is_err() {
                 return Answer::refused();
             }
         }

@@ -6,12 +6,13 @@ use std::rc::Rc;
 
 use crate::broken::{self, Broken};
 use crate::digest::{Kernel, TreeHasher, chunk_digest};
-use crate::ids::Nanos;
+use crate::ids::{LogIndex, Nanos, ShardId};
 use crate::limits::{CHUNK_BYTES, TAIL_MARKS_MAX, TAIL_SILENCE, TAIL_SLOT_BYTES, TAILS_MAX};
+use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::segment::{DiskError, RelativePath};
 use crate::tail::{Ballot, Copy, History, TailPlace, TailRecord, Term, Unflushed};
 use crate::uring::{
-    Buffer, Core, Dir, Errno, File, Notify, OpenOptions, Permit, Semaphore, timeout, yield_now,
+    Buffer, Core, Dir, Errno, File, Notify, OpenOptions, Permit, Priority, Semaphore, timeout, yield_now,
 };
 
 use crate::shard::context::Inner;
@@ -21,11 +22,16 @@ use crate::shard::tail::types::{TailError, TailReader};
 use crate::shard::tail::voters::Changes;
 use crate::shard::tail::write::Writing;
 
+/// Pause before a copy that could not be read or landed is tried again.
+pub(super) const AGAIN: Nanos = Nanos::from_secs(5);
+
 /// Owner of the shard's tails.
 #[derive(Default)]
 pub(in crate::shard) struct Tails {
     all: RefCell<BTreeMap<String, Rc<Tail>>>,
     folder: RefCell<Option<Dir>>,
+    /// Names of the copies that could not be read yet. The empty name stands for all, until the folder is listed.
+    unread: RefCell<BTreeSet<String>>,
     /// Readers by their names, with the time of their last request.
     pub(super) readers: RefCell<BTreeMap<String, (TailReader, Nanos)>>,
     pub(super) changes: RefCell<Changes>,
@@ -56,6 +62,10 @@ pub(super) struct Tail {
     pub(super) is_dated: Cell<bool>,
     /// Reason to think that the file was sealed and deleted without this copy.
     pub(super) doubt: RefCell<Option<Doubt>>,
+    shard: ShardId,
+    /// Work on the copy that has failed last, and is a problem until it succeeds.
+    failing: Cell<Option<&'static str>>,
+    problems: ProblemReporter,
 }
 
 /// State of a copy in memory.
@@ -138,6 +148,11 @@ impl Tails {
         self.all.borrow().is_empty()
     }
 
+    /// Returns the places of the records that could not be read. While there is one, the node cannot tell what it lacks.
+    pub(super) fn unread(&self) -> Vec<String> {
+        self.unread.borrow().iter().map(|name| place_of(name)).collect()
+    }
+
     pub(super) fn get(&self, path: &str) -> Option<Rc<Tail>> {
         self.all.borrow().get(path).cloned()
     }
@@ -153,6 +168,7 @@ impl Tails {
         }
         self.all.borrow_mut().remove(tail.path.as_str());
         self.ending.borrow_mut().insert(tail.path.as_str().to_owned());
+        tail.problems.clear();
         tail.changed.notify();
         true
     }
@@ -176,34 +192,77 @@ impl Inner {
             self.tails_loaded();
             return Ok(());
         };
-        let names = folder.list().await.unwrap_or_default();
-        for name in names {
-            let Some(name) =
-                std::str::from_utf8(&name.bytes).ok().and_then(|name| name.strip_suffix(".record"))
-            else {
-                continue;
-            };
-            if let Err(errno) = self.load_tail(&folder, name).await {
-                tracing::error!(shard = %self.id, name, %errno, "the copy of a growing file cannot be read");
-            }
-        }
-        *self.tails.folder.borrow_mut() = Some(folder);
+        self.tails.unread.borrow_mut().insert(String::new());
+        let problems = self.load_unread(&folder, |_| ()).await;
+        *self.tails.folder.borrow_mut() = Some(folder.clone());
         self.tails_loaded();
         self.report_appends_set_aside();
+        if !problems.is_empty() {
+            drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).load_later(folder, problems)));
+        }
         Ok(())
     }
 
-    async fn load_tail(&self, folder: &Dir, name: &str) -> Result<(), Errno> {
+    /// Reports the copies that could not be read, and tries them again.
+    async fn load_later(self: Rc<Self>, folder: Dir, mut problems: Vec<Problem>) {
+        let reporter = self.problems.reporter();
+        while !problems.is_empty() {
+            reporter.set(problems);
+            let is_stopped = self.changed.until(|| self.stopped.get().then_some(()));
+            if timeout(AGAIN, is_stopped).await.is_ok() {
+                return;
+            }
+            problems = self.load_unread(&folder, |tail| self.doubt_tail(tail, LogIndex(1), None)).await;
+        }
+    }
+
+    /// Loads the copies that are not read yet. Returns the problems of those that fail.
+    async fn load_unread(&self, folder: &Dir, loaded: impl Fn(&Tail)) -> Vec<Problem> {
+        let problem = |name: &str, errno: Errno| {
+            let message = format!("this node cannot read what it has of growing files: {errno}");
+            let remedy = "check the disk and the limit on open files; removing a record gives its copy up";
+            Problem::new(ProblemKind::FileUnchecked, message, remedy)
+                .in_shard(self.id)
+                .at_path(place_of(name))
+        };
+        if self.tails.unread.borrow().contains("") {
+            let names = match folder.list().await {
+                Ok(names) => names,
+                Err(errno) => return vec![problem("", errno)],
+            };
+            let names = names
+                .iter()
+                .filter_map(|name| std::str::from_utf8(&name.bytes).ok()?.strip_suffix(".record"));
+            *self.tails.unread.borrow_mut() =
+                names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
+        }
+        let (names, mut problems) = (self.tails.unread.borrow().clone(), Vec::new());
+        for name in names {
+            match self.load_tail(folder, &name).await {
+                Ok(tail) => {
+                    self.tails.unread.borrow_mut().remove(&name);
+                    tail.as_deref().into_iter().for_each(&loaded);
+                }
+                Err(errno) => problems.push(problem(&name, errno)),
+            }
+        }
+        problems
+    }
+
+    async fn load_tail(&self, folder: &Dir, name: &str) -> Result<Option<Rc<Tail>>, Errno> {
         let options = OpenOptions { write: true, ..OpenOptions::default() };
-        let file = folder.open(&format!("{name}.record"), options).await?;
+        let file = match folder.open(&format!("{name}.record"), options).await {
+            Err(Errno::NOT_FOUND) => return Ok(None),
+            file => file?,
+        };
         let (count, buffer) =
             file.read_at(Buffer::heap(2 * TAIL_SLOT_BYTES), 0..2 * TAIL_SLOT_BYTES, 0).await;
         let Some(record) = TailRecord::latest(&buffer.memory()[..count?]) else {
             // The first record was torn, so nobody has an answer that depends on it.
-            return folder.remove(&format!("{name}.record")).await;
+            return folder.remove(&format!("{name}.record")).await.map(|()| None);
         };
         let Ok(path) = RelativePath::parse(&record.path) else { return Err(Errno::INVALID) };
-        let tail = Tail::new(path, name.to_owned(), folder.clone());
+        let tail = Tail::new(self, path, name.to_owned(), folder.clone());
         {
             let mut state = tail.state.borrow_mut();
             state.durable = record.copy.history.len();
@@ -225,10 +284,14 @@ impl Inner {
         }
         if tail.state.borrow().is_writer {
             let file = self.store.open_growing(&tail.path, false).await;
-            tail.state.borrow_mut().file = file.ok();
+            let is_registered = self.group().machine().borrow().by_path(&record.path).is_some();
+            match file {
+                Err(error) if error.errno != Errno::NOT_FOUND && !is_registered => return Err(error.errno),
+                file => tail.state.borrow_mut().file = file.ok(),
+            }
         }
-        self.tails.all.borrow_mut().insert(record.path, tail);
-        Ok(())
+        self.tails.all.borrow_mut().insert(record.path, Rc::clone(&tail));
+        Ok(Some(tail))
     }
 
     /// Returns the tail of a path, and creates it if there is none.
@@ -249,7 +312,10 @@ impl Inner {
         };
         *self.tails.folder.borrow_mut() = Some(folder.clone());
         let name = chunk_digest(self.store.kernel(), path.as_str().as_bytes()).to_string();
-        let tail = Tail::new(path.clone(), name, folder);
+        if ["", name.as_str()].into_iter().any(|name| self.tails.unread.borrow().contains(name)) {
+            return Err(disk("the copy that this node may have cannot be read"));
+        }
+        let tail = Tail::new(self, path.clone(), name, folder);
         // Another task may have created it meanwhile.
         let mut all = self.tails.all.borrow_mut();
         Ok(Rc::clone(all.entry(path.as_str().to_owned()).or_insert(tail)))
@@ -257,7 +323,7 @@ impl Inner {
 }
 
 impl Tail {
-    fn new(path: RelativePath, name: String, folder: Dir) -> Rc<Self> {
+    fn new(shard: &Inner, path: RelativePath, name: String, folder: Dir) -> Rc<Self> {
         Rc::new(Self {
             path,
             name,
@@ -269,7 +335,31 @@ impl Tail {
             is_gone: Cell::new(false),
             is_dated: Cell::new(false),
             doubt: RefCell::default(),
+            shard: shard.id,
+            failing: Cell::new(None),
+            problems: shard.problems.reporter(),
         })
+    }
+
+    /// Makes a failure a problem, until the same work succeeds or the copy ends. `work` completes "cannot be".
+    pub(super) fn note<T, E: std::fmt::Display>(&self, work: &'static str, result: &Result<T, E>) {
+        match result {
+            Err(error) if !self.is_gone.get() => {
+                let message = format!("the copy of a growing file cannot be {work}: {error}");
+                let remedy = match self.state.borrow().has_failed {
+                    true => "check the disk, and restart the node",
+                    false => "check the disk",
+                };
+                let problem = Problem::new(ProblemKind::FileBlocked, message, remedy);
+                self.problems.set([problem.in_shard(self.shard).at_path(self.path.as_str())]);
+                self.failing.set(Some(work));
+            }
+            Ok(_) if self.failing.get() == Some(work) => {
+                self.failing.set(None);
+                self.problems.clear();
+            }
+            Ok(_) | Err(_) => {}
+        }
     }
 
     /// Returns the name of the copy in the private folder.
@@ -293,11 +383,10 @@ impl Tail {
     pub(super) async fn restore(&self) -> Result<(), Errno> {
         let Some((file, bytes)) = self.state.borrow().unrestored.clone() else { return Ok(()) };
         let at = self.state.borrow().durable - bytes.len() as u64;
-        if !broken::is(Broken::TailBytesForgotten)
-            && let (Err(errno), _) = file.write_at(Buffer::from_bytes(&bytes), 0..bytes.len(), at).await
-        {
-            tracing::warn!(path = %self.path, %errno, "the copy of a growing file cannot be written; check the disk");
-            return Err(errno);
+        if !broken::is(Broken::TailBytesForgotten) {
+            let written = file.write_at(Buffer::from_bytes(&bytes), 0..bytes.len(), at).await.0;
+            self.note("restored", &written);
+            written?;
         }
         let mut state = self.state.borrow_mut();
         (state.file, state.unrestored) = (Some(file), None);
@@ -316,9 +405,7 @@ impl Tail {
             return Err(Errno::IO); // A second flush would report success for bytes that are lost.
         }
         let flushed = self.flush_all(may_carry).await;
-        if let Err(errno) = flushed {
-            tracing::error!(path = %self.path, %errno, "the copy of a growing file cannot be made durable");
-        }
+        self.note("made durable", &flushed);
         flushed
     }
 
@@ -436,6 +523,11 @@ impl Tail {
         }
         self.changed.notify();
     }
+}
+
+/// Returns the place of a copy's record, or of the folder for the empty name.
+fn place_of(name: &str) -> String {
+    if name.is_empty() { ".ringway/tails".to_owned() } else { format!(".ringway/tails/{name}.record") }
 }
 
 /// Returns the error of a disk operation.

@@ -84,7 +84,7 @@ impl Inner {
     pub(super) async fn encode_tails(&self, after: &[u8]) -> Option<Vec<u8>> {
         let mut out = Vec::new();
         let mut writer = Writer::new(&mut out);
-        for copy in self.list_tails(std::str::from_utf8(after).ok()?, TAILS_LISTED_MAX).await {
+        for copy in self.list_tails(std::str::from_utf8(after).ok()?, TAILS_LISTED_MAX).await? {
             writer.bytes(copy.path.as_bytes(), PATH_BYTES_MAX).ok()?;
             let (Term { epoch, generation }, len) = copy.reach;
             [epoch, generation, len].into_iter().for_each(|value| writer.u64(value));
@@ -96,7 +96,7 @@ impl Inner {
     /// Returns a member's incarnation and growing files, or `None` if it does not answer.
     async fn tails_of(&self, node: NodeId) -> Option<(Incarnation, Vec<Listed>)> {
         if node == self.node {
-            return Some((self.incarnation, self.list_tails("", usize::MAX).await));
+            return Some((self.incarnation, self.list_tails("", usize::MAX).await?));
         }
         let list = async {
             let (mut stream, mut list) = (self.tail_stream(node).await?, Vec::<Listed>::new());
@@ -112,8 +112,12 @@ impl Inner {
         timeout(ANSWER, list).await.ok().flatten()
     }
 
-    /// Returns the growing files of this node whose paths follow `after`, as far as they are durable.
-    async fn list_tails(&self, after: &str, count: usize) -> Vec<Listed> {
+    /// Returns the growing files of this node whose paths follow `after`, as far as they are durable. Returns `None`
+    /// if the list may lack one.
+    async fn list_tails(&self, after: &str, count: usize) -> Option<Vec<Listed>> {
+        if !self.tails.unread().is_empty() {
+            return None;
+        }
         let mut list = Vec::new();
         let tails = self.tails.all().into_iter().filter(|tail| tail.path.as_str() > after);
         for tail in tails.take(count) {
@@ -127,7 +131,7 @@ impl Inner {
             }
             list.push(listed(&tail));
         }
-        list
+        Some(list)
     }
 }
 

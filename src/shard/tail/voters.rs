@@ -92,11 +92,13 @@ impl Shard {
     }
 
     /// Returns the growing files of which this node has durable bytes that none of the remaining nodes has, except
-    /// those whose loss is accepted. A node that does not answer has nothing.
+    /// those whose loss is accepted. A node that does not answer has nothing. While this node cannot read some
+    /// records, returns their places.
     pub async fn tails_only_here(&self, remaining: &BTreeSet<NodeId>) -> Vec<String> {
         let inner = &self.0;
-        if inner.tails.is_empty() {
-            return Vec::new();
+        let unread = inner.tails.unread();
+        if inner.tails.is_empty() || !unread.is_empty() {
+            return unread;
         }
         // This node is asked first, so that the others are not behind merely because a writer goes on.
         let here = inner.survey_tails(&BTreeSet::from([inner.node])).await;

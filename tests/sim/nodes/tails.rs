@@ -5,6 +5,7 @@
 
 mod copies;
 mod deleted;
+mod kept;
 mod turns;
 mod voters;
 mod writers;

@@ -24,7 +24,7 @@ impl Tails {
     }
 
     /// Returns whether a node votes with its present disk within this time.
-    fn votes_within(&mut self, node: NodeId, limit: Nanos) -> Result<bool, Found> {
+    pub(super) fn votes_within(&mut self, node: NodeId, limit: Nanos) -> Result<bool, Found> {
         self.cluster.until(limit, |cluster| {
             let Some(shard) = cluster.shard(node, ShardId(0)) else { return false };
             shard.group().voters().get(&node).is_some_and(|_| shard.group().voters().len() >= 3)
@@ -32,7 +32,7 @@ impl Tails {
     }
 
     /// Makes all records durable on three nodes, and ends the writer.
-    fn closed(&mut self) -> Result<(), Found> {
+    pub(super) fn closed(&mut self) -> Result<(), Found> {
         let tail = self.appender.take().expect("somebody appends").tail;
         assert!(self.cluster.answer_of(tail.wait_durable(3, secs(5)))?.is_ok());
         Ok(())
