@@ -421,7 +421,7 @@ fn w1_every_acknowledged_record_is_on_every_node_once_and_in_order() {
 
 #[test]
 fn the_checker_finds_a_writer_that_begins_without_promises() {
-    found_by("acknowledged_records", Broken::TailUnpromised, 1, scene);
+    found_by("acknowledged_records", Broken::TailUnpromised, 7, scene);
 }
 
 /// Lets the writer and one replica have acknowledged records that the third node lacks. Then the replica loses its
