@@ -45,6 +45,8 @@ kinds! {
     NotFounded = "not_founded" after 30,
     /// The cluster has removed the node, or has not added it.
     NotAMember = "not_a_member" after 0,
+    /// The removal of the node has begun, and is neither completed nor cancelled.
+    BeingRemoved = "being_removed" after 0,
     /// The node is to vote, and does not yet.
     NotVoting = "not_voting" after 60,
     /// Members have another secret.

@@ -180,7 +180,8 @@ fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
         return;
     };
     let is_other = |holder: &NodeId| *holder != node.parts.config.node || !leaves(node, id);
-    let holders = Holders::new(placement.holders(id).into_iter().filter(is_other));
+    let departs = placement.departing.contains_key(&node.parts.config.node) && node.shards.get(&id).is_some();
+    let holders = Holders::new(placement.holders(id).into_iter().filter(is_other)).departing(departs);
     match request {
         ShardRequest::Change(_, _, _, replier)
         | ShardRequest::Compact(_, _, _, replier)

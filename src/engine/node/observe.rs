@@ -14,7 +14,7 @@ use crate::engine::membership::ClusterSeat;
 use crate::engine::node::access::{plain_traffic, store_tls_peers};
 use crate::engine::node::core_node::{CoreNode, Presence};
 use crate::engine::node::own_problems::{LOST_AFTER, look_for_problems};
-use crate::engine::placing::placement_problems;
+use crate::engine::placing::{placement_problems, removal_problem};
 use crate::engine::types::members::HeardStatus;
 use crate::engine::types::request::Request;
 
@@ -46,7 +46,7 @@ pub(in crate::engine) async fn observe(node: Rc<CoreNode>) {
     let (placement, mut placement_due) = (node.parts.problems.reporter(), Nanos(0));
     let records = node.parts.problems.reporter();
     let (plain, mut had_tls) = (node.parts.problems.reporter(), false);
-    let groups = node.parts.problems.reporter();
+    let (groups, removal) = (node.parts.problems.reporter(), node.parts.problems.reporter());
     loop {
         sleep(LOOK_INTERVAL).await;
         let now = Core::current().now();
@@ -56,6 +56,7 @@ pub(in crate::engine) async fn observe(node: Rc<CoreNode>) {
             }
             observer.look_at_group(&node, seat.group(), now);
             look_at_members(&node, now);
+            removal.set(removal_problem(&node));
             store_tls_peers(&node, &mut observer.tls_peers, &records).await;
             plain.set(plain_traffic(&node, &mut had_tls).await);
             if now >= placement_due {

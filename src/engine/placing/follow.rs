@@ -10,14 +10,14 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::broken::{self, Broken};
-use crate::cluster::{Replica, ReplicaChange, ReplicaState};
+use crate::cluster::{Level, Replica, ReplicaChange, ReplicaState};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::raft::Member;
 use crate::shard::Shard;
 use crate::uring::{Core, timeout};
 
-use super::delete::{delete, is_here};
+use super::delete::{delete, is_here, may_have_segments};
 use super::inquiry::Inquiry;
 use crate::engine::membership::confirmed;
 use crate::engine::node::core_node::CoreNode;
@@ -38,6 +38,16 @@ struct Leftover {
     inquiry: Option<(LogIndex, Inquiry)>,
     /// Problem of a shard that this node should hold, and cannot open.
     unopened: Option<ProblemReporter>,
+    /// Whether this process has closed the shard in order to delete it, and so has asked the question.
+    is_cleared: bool,
+}
+
+impl Leftover {
+    /// Reports why the copy of a shard that is not open is still here.
+    fn keeps(&mut self, node: &CoreNode, id: ShardId, why: &str) {
+        let new = || (LogIndex(0), Inquiry::new(&node.parts.problems, id, node.parts.config.node));
+        self.inquiry.get_or_insert_with(new).1.keeps(why, "repair the disk; the node tries again");
+    }
 }
 
 /// Follows the placement until the node stops.
@@ -46,17 +56,9 @@ pub(in crate::engine) async fn follow_placement(node: Rc<CoreNode>) {
     let own: Vec<ShardId> =
         (0..config.shards).map(ShardId).filter(|id| config.core_of(id.group()) == node.parts.index).collect();
     let mut leftovers: BTreeMap<ShardId, Leftover> = BTreeMap::new();
-    let problems = node.parts.problems.reporter();
     while !node.is_stopping() {
         let changed = node.placed.notified();
         let mut is_busy = false;
-        let departs = node.admission.placement().is_some_and(|now| now.departing.contains_key(&config.node));
-        problems.set(departs.then(|| {
-            let message = "this node is being removed, and keeps its copies until the others have its files";
-            let remedy = "`ringway cluster leave` shows the files and completes the removal; `ringway drain --undo` \
-                          cancels it, and the node takes changes again";
-            Problem::new(ProblemKind::CopyKept, message, remedy)
-        }));
         for id in &own {
             if let Some(placement) = node.admission.placement()
                 && !node.is_stopping()
@@ -78,7 +80,7 @@ async fn follow(
     let own = node.parts.config.node;
     let shard = node.shards.get(&id);
     if placement.runs(own, id) {
-        leftover.inquiry = None;
+        (leftover.inquiry, leftover.is_cleared) = (None, false);
         return shard.is_none() && !open(node, id, leftover).await;
     }
     leftover.unopened = None;
@@ -126,17 +128,30 @@ async fn follow(
         }
         node.shards.remove(&id);
         shard.stop().await;
+        leftover.is_cleared = true;
+    } else if !leftover.is_cleared && may_have_segments(&node.root, id).await {
+        reopen(node, id, leftover).await;
+        return true;
     }
     if let Err(why) = delete(node, id, shard.as_ref()).await {
-        let new = || (LogIndex(0), Inquiry::new(&node.parts.problems, id, own));
-        let (_, inquiry) = leftover.inquiry.get_or_insert_with(new);
-        inquiry
-            .keeps(&format!("its files cannot be deleted: {why}"), "repair the disk; the node tries again");
+        leftover.keeps(node, id, &format!("its files cannot be deleted: {why}"));
         return true;
     }
     tracing::info!(shard = %id, "other nodes hold the shard; its files were deleted here");
     *leftover = Leftover { deleted: is_deleting(&now).map(|replica| replica.since), ..Leftover::default() };
     report(node, id, is_deleting(&now), None)
+}
+
+/// Opens a shard whose deletion an earlier process has begun, so that the holders are asked about the rest of it.
+async fn reopen(node: &CoreNode, id: ShardId, leftover: &mut Leftover) {
+    // The marker goes last, because a shard without one that cannot be opened keeps the node from starting.
+    let opened = match node.open_placed(id).await {
+        Ok(()) => is_here(&node.root, id).await.map_err(|errno| errno.to_string()),
+        Err(error) => Err(error.to_string()),
+    };
+    if let Err(why) = opened {
+        leftover.keeps(node, id, &format!("it cannot be opened to ask the holders about its files: {why}"));
+    }
 }
 
 /// Opens a shard that is placed on this node. Returns whether it is open now.
@@ -169,6 +184,10 @@ fn may_delete(
         return true;
     }
     let (id, is_exact) = (shard.id(), shard.has_exact_holdings());
+    if !is_exact && now.level >= Level::HOLDINGS {
+        // The shard hears of the level in a moment.
+        return false;
+    }
     let member = |holder: NodeId| Some((holder, now.nodes.get(&holder)?.member()));
     let holders: BTreeMap<NodeId, Member> = now.holders(id).into_iter().filter_map(member).collect();
     if holders.is_empty() {

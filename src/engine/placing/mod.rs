@@ -34,4 +34,4 @@ pub(super) use lead::lead_placement;
 pub(super) use progress::ProgressReporter;
 pub(super) use survey::answer_about_copy;
 pub(super) use vacate::{member_error, vacate};
-pub(super) use waits::placement_problems;
+pub(super) use waits::{placement_problems, removal_problem};

@@ -22,7 +22,7 @@ const REPEAT_AFTER: Nanos = Nanos::from_secs(1);
 const CONFIRM_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Time before the first question about a node that has to leave, below level 9. There the node cannot confirm that it
 /// has heard of that and takes no new changes.
-const FAREWELL: Nanos = Nanos::from_secs(1);
+pub(super) const FAREWELL: Nanos = Nanos::from_secs(1);
 
 /// Observations of one shard's leader.
 #[derive(Default)]

@@ -7,8 +7,9 @@ use crate::raft::Group;
 use crate::shard::{CopyQuestion, Departure};
 use crate::uring::{Core, deadline, sleep};
 
+use super::progress::FAREWELL;
 use super::survey::{Findings, SIGN_TIMEOUT, Survey};
-use crate::engine::duties::change_duties;
+use crate::engine::duties::{change_duties, report_cluster};
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::types::copies::{CopyReport, RemovalOptions};
 use crate::engine::types::duties::{DutyChange, DutyError, PlanChange};
@@ -21,16 +22,55 @@ const MAJORITY_PATIENCE: Nanos = Nanos::from_secs(5);
 
 /// Waits until a node can be removed without leaving a file with too few good copies. Returns the files that are lost,
 /// and with `accept_loss` those that the removal puts at risk.
+///
+/// A node that does not answer may only be restarting, or be cut off from this one. If files may depend on it, it is
+/// asked again until the cluster takes it for dead.
 pub(in crate::engine) async fn vacate(
     node: &CoreNode,
     (leaving, options): (NodeId, RemovalOptions),
     until: Nanos,
 ) -> Result<CopyReport, MemberError> {
     let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
+    let end = options.wait.map_or(until, |wait| until.min(Core::current().now().plus(wait)));
+    loop {
+        let (mut report, is_silent) = Box::pin(ask_shards(node, (leaving, options), until)).await?;
+        let is_departing = seat.group().machine().borrow().departing().any(|id| id == leaving);
+        let lost = report.lost.len() as u64 + report.more_lost;
+        let is_doubted = is_silent && !options.accept_loss && (lost > 0 || is_departing);
+        if !is_doubted || Box::pin(is_dead(node, leaving)).await {
+            return Ok(report);
+        }
+        if Core::current().now() >= end {
+            report.waits.push(format!("node {leaving} does not answer, and does not count as dead yet"));
+            report.at_risk = std::mem::take(&mut report.lost);
+            report.more_at_risk = std::mem::take(&mut report.more_lost);
+            return Err(MemberError::CopiesNeeded { report: Box::new(report), answers: false });
+        }
+    }
+}
+
+/// Returns whether the cluster's leader takes a member for dead. Below the level at which it judges the members, the
+/// time without a connection to this node decides.
+async fn is_dead(node: &CoreNode, member: NodeId) -> bool {
+    let report = report_cluster(node).await;
+    if report.level >= Level::DUTIES.0 {
+        return report.members.iter().any(|one| one.node == member.0 && one.state == "dead");
+    }
+    let (now, limit) = (Core::current().now(), node.parts.duties.health_rules().dead_after);
+    node.heard.borrow().get(&member).is_some_and(|known| !known.is_heard && now.since(known.since) >= limit)
+}
+
+/// Asks the shards until they can do without a node. Also returns whether the node was judged as one that is silent.
+async fn ask_shards(
+    node: &CoreNode,
+    (leaving, options): (NodeId, RemovalOptions),
+    until: Nanos,
+) -> Result<(CopyReport, bool), MemberError> {
+    let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
     let group = seat.group();
     catch_up(node, group, until).await?;
     if group.machine().borrow().node(leaving).is_none() || broken::is(Broken::CopiesUnasked) {
-        return Ok(CopyReport { node: leaving.0, exact: true, ..CopyReport::default() });
+        return Ok((CopyReport { node: leaving.0, exact: true, ..CopyReport::default() }, false));
     }
     let is_alive = options.expect_answer || answers(node, group, leaving).await;
     let moving = || if is_alive { group.machine().borrow().copies_to_move(leaving) } else { 0 };
@@ -39,7 +79,13 @@ pub(in crate::engine) async fn vacate(
     question.accepts_loss = options.accept_loss;
     if is_alive {
         depart(node, group, leaving, until).await?;
-        question.also_going = group.machine().borrow().departing().collect();
+        // Of two removals that overlap, the later one has to know of the earlier one.
+        catch_up(node, group, until).await?;
+        let level = group.machine().borrow().level();
+        if (Level::DUTIES..Level::HOLDINGS).contains(&level) && !options.accept_loss {
+            sleep(FAREWELL).await;
+        }
+        question.also_going = going(group);
     }
     let begun = Core::current().now();
     let wait = if options.accept_loss { Some(Nanos(0)) } else { options.wait };
@@ -55,10 +101,17 @@ pub(in crate::engine) async fn vacate(
     let is_hopeless = is_hopeless(&findings);
     let report = CopyReport { moving: moving() as u64, ..survey.report(findings) };
     match report.is_safe() || options.accept_loss {
-        true => Ok(report),
+        true => Ok((report, !is_alive)),
         false if is_hopeless => Err(MemberError::MajorityNeeded(Box::new(report))),
         false => Err(MemberError::CopiesNeeded { report: Box::new(report), answers: is_alive }),
     }
+}
+
+/// Returns the nodes that are about to be removed, and those that were removed and may still be members of a group.
+fn going(group: &Group<ClusterState>) -> Vec<NodeId> {
+    let (members, machine) = (group.agreed_members(), group.machine());
+    let state = machine.borrow();
+    members.into_keys().filter(|id| state.node(*id).is_none()).chain(state.departing()).collect()
 }
 
 /// Waits until every file of this node has a good copy on a node that is not drained. Returns the last report.

@@ -1,4 +1,4 @@
-//! Shards whose copies are not where the rules want them, as problems of the cluster group's leader.
+//! Problems of the placement: shards whose copies are not where the rules want them, and a removal that has begun.
 
 use crate::cluster::Wait;
 use crate::problems::{Problem, ProblemKind};
@@ -29,4 +29,14 @@ pub(in crate::engine) fn placement_problems(node: &CoreNode) -> Vec<Problem> {
         Problem::new(ProblemKind::PlacementWaits, what, remedy).in_shard(shard)
     });
     waits.collect()
+}
+
+/// Returns the problem of a node whose removal has begun. It lasts until that is completed or cancelled.
+pub(in crate::engine) fn removal_problem(node: &CoreNode) -> Option<Problem> {
+    node.admission.placement()?.departing.contains_key(&node.parts.config.node).then(|| {
+        let message = "the removal of this node has begun; it takes no changes of the shards that it gives up";
+        let remedy = "`ringway cluster leave` completes the removal, and shows what it waits for; `ringway drain \
+                      --undo` cancels it";
+        Problem::new(ProblemKind::BeingRemoved, message, remedy)
+    })
 }

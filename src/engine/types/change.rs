@@ -105,7 +105,7 @@ pub enum ChangeError {
     /// The time-out passed after the proposal was sent, so it may or may not be committed. It is safe to repeat the
     /// same change: a registration that happened is recognized. Conditional deletions need `Shard::apply_once`.
     OutcomeUnknown,
-    /// Other nodes hold the shard.
+    /// Other nodes hold the shard, or this node is being removed.
     Elsewhere(Holders),
     /// The limit on waiting changes is reached. This change was not accepted.
     TooMany,

@@ -13,8 +13,8 @@ const SHOWN_MAX: usize = 10;
 pub struct RemovalOptions {
     /// Whether the node is removed without waiting, even if files lose their last copy or a shard its majority.
     pub accept_loss: bool,
-    /// Whether a node that does not answer is waited for. Otherwise it is taken for dead, and its files for lost. Set
-    /// this when repeating a removal that has waited for the node's files.
+    /// Whether a node that does not answer is waited for. Otherwise its files count as lost once the cluster takes it
+    /// for dead. Set this when repeating a removal that has waited for the node's files.
     pub expect_answer: bool,
     /// Longest time to wait for copies, if it is to be shorter than the time-out of the call.
     pub wait: Option<Nanos>,
@@ -66,7 +66,7 @@ impl CopyReport {
     }
 }
 
-/// Shows what the node's copies are needed for, one reason in each line. Long lists are cut.
+/// Text with the reasons for which the node's copies are needed, one in each line. Long lists are cut.
 impl fmt::Display for CopyReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.is_safe() {

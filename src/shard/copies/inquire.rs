@@ -10,6 +10,7 @@ use futures_util::future::join_all;
 use crate::cluster::{Evidence, Fate, Holding, HoldingBuilder, Level, Witness};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::limits::PAGE_ENTRIES_MAX;
+use crate::manifest::Entry;
 use crate::raft::{Member, MemberState};
 use crate::uring::{Core, yield_now};
 
@@ -47,8 +48,14 @@ impl Shard {
             let obstacle = obstacle.or_else(|| (must_answer && is_silent).then_some(Obstacle::Silent));
             let mut verdict = CopyVerdict { index, obstacle, ..CopyVerdict::default() };
             self.judge_growing(question, &answers, &mut verdict).await;
-            let evidence = evidence(question, &members, answers, due);
-            let mut judge = |entry: &crate::manifest::Entry| match evidence.fate(entry.id) {
+            let mut evidence = evidence(question, &members, answers, due);
+            let mut fate = |entry: &Entry| {
+                // The node's own files are always due. It may have added some after a removal was cancelled.
+                let is_own = due > LogIndex(0) && entry.origin == question.node;
+                evidence.due = if is_own { index } else { due };
+                evidence.fate(entry.id)
+            };
+            let mut judge = |entry: &Entry| match fate(entry) {
                 Fate::Safe => {}
                 Fate::Short { good } => verdict.short.add(entry.path().as_str(), good),
                 Fate::Lost => verdict.lost.add(entry.path().as_str(), 0),
@@ -158,12 +165,14 @@ impl Shard {
     }
 
     /// Returns an obstacle unless the voters that stay and answer are a majority. A dead voter counts against them,
-    /// because the group needs a majority of its present voters to remove it.
+    /// because the group needs a majority of its present voters to remove it. So does a silent voter that is about to
+    /// go as well, because it may be the last to do so.
     fn lacks_majority(&self, question: &CopyQuestion, answers: &Answers) -> Option<Obstacle> {
         (question.departure != Departure::Drain).then_some(())?;
         self.group().voter_sets().into_iter().find_map(|mut voters| {
             if question.departure != Departure::Dead {
-                voters.remove(&question.node);
+                let is_silent = |node: &NodeId| *node != question.node && !answers.contains_key(node);
+                voters.retain(|node| stays(question, *node) || is_silent(node));
             }
             let silent: Vec<NodeId> =
                 voters.iter().copied().filter(|node| !answers.contains_key(node)).collect();

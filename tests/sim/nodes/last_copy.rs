@@ -181,6 +181,13 @@ impl Scene {
         Err(Found { checker: "placement", what: format!("the replicas are {now:?}, not {wanted:?}") })
     }
 
+    fn reports_removal(&self, node: NodeId) -> bool {
+        let problems = self.cluster.host(node).engine().map(Engine::problems).unwrap_or_default();
+        problems
+            .iter()
+            .any(|one| one.kind == ProblemKind::BeingRemoved && one.remedy.contains("drain --undo"))
+    }
+
     fn reports_kept(&self, node: NodeId, path: Option<&str>) -> bool {
         let problems = self.cluster.host(node).engine().map(Engine::problems).unwrap_or_default();
         problems.iter().any(|one| one.kind == ProblemKind::CopyKept && one.path.as_deref() == path)
@@ -211,6 +218,8 @@ fn leave(seed: u64, is_high: bool) -> Result<(), Found> {
     if is_high {
         let refused = scene.register(leaver, "late", Durability::Committed)?;
         assert!(matches!(refused, Err(ChangeError::Elsewhere(_))), "{refused:?}");
+        assert!(refused.is_err_and(|error| error.to_string().contains("drain --undo")));
+        assert!(scene.until(secs(1), |scene| scene.reports_removal(leaver))?);
         let stays = scene.engine(asked).plan_member(leaver, PlanChange::Drained(false), secs(5));
         assert_eq!(scene.answer(stays)?, Ok(()));
         scene.until(millis(500), |_| false)?;
@@ -219,6 +228,7 @@ fn leave(seed: u64, is_high: bool) -> Result<(), Found> {
             Ok(()),
             "the removal is cancelled"
         );
+        assert!(scene.until(secs(1), |scene| !scene.reports_removal(leaver))?);
     }
     if seed.is_multiple_of(2) {
         scene.cluster.power_cut(NodeId(2), secs(12));
@@ -248,6 +258,69 @@ fn a_node_with_the_only_copy_leaves_once_the_others_have_it() {
 #[test]
 fn below_level_9_announcements_keep_a_node_with_the_only_copy() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| leave(seed, false));
+}
+
+/// A removal that was repeated while its node restarted took the node for dead, and its only copy for lost. With an
+/// even seed, the first attempt already meets the silent node.
+#[test]
+fn a_short_silence_does_not_give_the_only_copy_up() {
+    for (seed, is_high) in [(1, true), (2, true), (2, false)] {
+        seeds::campaign(Seeds::one_of(seed..=seed), |seed| {
+            let mut scene = Scene::found(seed, 3, is_high)?;
+            let (asked, leaver) = (NodeId(1), NodeId(3));
+            scene.register_only_at(leaver)?;
+            if !seed.is_multiple_of(2) {
+                assert!(scene.remove(asked, leaver, secs(1))?.is_err());
+            }
+            scene.cluster.kill(leaver, secs(20));
+            scene.until(secs(5), |_| false)?;
+            match scene.remove(asked, leaver, secs(5))? {
+                Err(MemberError::CopiesNeeded { report, answers: false }) => {
+                    assert_eq!(paths(&report.at_risk), [PATH]);
+                }
+                other => panic!("{other:?}"),
+            }
+            let report = scene.remove(asked, leaver, secs(60))?.expect("it returns, and is removed");
+            assert!(report.lost.is_empty() && scene.has_file(NodeId(1)) && scene.has_file(NodeId(2)));
+            Ok(())
+        });
+    }
+}
+
+#[test]
+fn a_node_with_the_only_copy_is_removed_once_it_is_dead() {
+    for is_high in [true, false] {
+        seeds::campaign(Seeds::one_of(1..=1), |seed| {
+            let mut scene = Scene::found(seed, 3, is_high)?;
+            scene.register_only_at(NodeId(3))?;
+            scene.acknowledged = None;
+            scene.cluster.kill(NodeId(3), secs(3600));
+            let killed = scene.cluster.sim.now();
+            let report = scene.remove(NodeId(1), NodeId(3), secs(80))?.expect("it is removed");
+            assert_eq!(paths(&report.lost), [PATH]);
+            assert!(scene.cluster.sim.now().since(killed) >= secs(29));
+            Ok(())
+        });
+    }
+}
+
+/// Two of four nodes left while a third was down. Each counted the other as a voter that stays.
+#[test]
+fn two_nodes_that_leave_together_do_not_take_the_majority_away() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut scene = Scene::found(seed, 4, true)?;
+        scene.cluster.kill(NodeId(4), secs(3600));
+        scene.until(secs(5), |_| false)?;
+        let leave = |node| scene.engine(node).remove_member_with(node, RemovalOptions::default(), secs(8));
+        let (first, second) = (leave(NodeId(1)), leave(NodeId(2)));
+        let answers = [scene.answer(first)?, scene.answer(second)?];
+        let waits = |answer: &Result<CopyReport, MemberError>| {
+            answer.as_ref().is_err_and(|error| error.to_string().contains("node 4 does not answer"))
+        };
+        assert!(answers.iter().any(waits), "{answers:?}");
+        assert_eq!(scene.register(NodeId(3), "later", Durability::Committed)?, Ok(()));
+        Ok(())
+    });
 }
 
 /// The number of copies falls to one, and the copy that stays is gone without its node knowing. With an even seed that
@@ -283,6 +356,8 @@ fn a_move_keeps_the_good_copy_until_the_one_that_stays_is_repaired() {
 #[derive(Clone, Copy)]
 enum Meanwhile {
     LosesFile,
+    /// The holder loses the file, and the other node had begun its deletion before it went down.
+    LosesFileLate,
     Stops,
     LosesDisk,
 }
@@ -301,6 +376,10 @@ fn returns(seed: u64, meanwhile: Meanwhile) -> Result<(), Found> {
     scene.wait_for_replicas(holder, &[(holder, "present"), (away, "deleting")])?;
     match meanwhile {
         Meanwhile::LosesFile => scene.lose_file(holder),
+        Meanwhile::LosesFileLate => {
+            scene.cluster.sim.host(away).disk.plant_file(&format!("{FOLDER}/elsewhere"), b"");
+            scene.lose_file(holder);
+        }
         Meanwhile::Stops | Meanwhile::LosesDisk => {
             let rest = if matches!(meanwhile, Meanwhile::Stops) { secs(3600) } else { millis(50) };
             scene.cluster.power_cut(holder, rest);
@@ -315,7 +394,7 @@ fn returns(seed: u64, meanwhile: Meanwhile) -> Result<(), Found> {
         scene.cluster.power_cut(away, secs(1));
     }
     match meanwhile {
-        Meanwhile::LosesFile => {
+        Meanwhile::LosesFile | Meanwhile::LosesFileLate => {
             scene.wait_for_replicas(holder, &[(holder, "present")])?;
             assert!(scene.has_file(holder) && !scene.has_file(away));
         }
@@ -336,6 +415,12 @@ fn a_node_that_returns_keeps_a_copy_that_has_become_the_last_one() {
 #[test]
 fn a_node_that_returns_serves_the_file_that_the_holder_has_lost_and_then_deletes_its_copy() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesFile));
+}
+
+/// A node that had stopped during a deletion completed it without a question, however much later.
+#[test]
+fn a_node_that_returns_to_an_interrupted_deletion_asks_again() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesFileLate));
 }
 
 #[test]

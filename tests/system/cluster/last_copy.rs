@@ -86,7 +86,7 @@ fn members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_cancell
     write(&fleet.segments(3), "late", b"late");
     assert_eq!(fleet.register(3, "late", PATIENCE).map_err(|refused| refused.status), Err(409));
     fleet.wait("node 3 says that it is being removed", |fleet| {
-        fleet.status(3).is_some_and(|status| status["problems"].to_string().contains("copy_kept"))
+        fleet.status(3).is_some_and(|status| status["problems"].to_string().contains("being_removed"))
     });
     succeeded(&fleet.run(3, &["drain", "--undo"]));
     fleet.wait("node 3 takes changes again", |fleet| fleet.register(3, "late", PATIENCE).is_ok());
