@@ -25,6 +25,9 @@ use crate::wire::{DecodeError, ValueBytes, access_value, encode_value};
 
 /// First half of a SHA-256.
 type Key = [u8; 16];
+/// First bytes of the digest of a batch's operations, which depend on its paths alone. A repetition whose files are
+/// gone can still compare these.
+const PATHS_BYTES: usize = 8;
 
 /// Batch that leaves a receipt.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
@@ -174,10 +177,13 @@ impl State {
         })
     }
 
-    /// Returns the outcome of the batch that was applied with this token, if the manifest still has its receipt.
+    /// Returns the outcome of the batch that was applied with this token and these paths, if the manifest still has its
+    /// receipt. Each path comes with whether the batch gives it a file.
     #[must_use]
-    pub fn outcome_of_token(&self, token: &str) -> Option<Outcome> {
-        self.receipts.get(&token_key(token)).map(|receipt| receipt.outcome())
+    pub fn outcome_of_token(&self, token: &str, paths: &[(&str, bool)]) -> Option<Outcome> {
+        let paths = paths_key(paths.iter().copied());
+        let receipt = self.receipts.get(&token_key(token))?;
+        (receipt.operations[..PATHS_BYTES] == paths[..PATHS_BYTES]).then(|| receipt.outcome())
     }
 
     /// Returns whether a batch has left a receipt. The cluster then has level 9.
@@ -289,5 +295,18 @@ fn operations_key(operations: &[Operation]) -> Key {
             fields.add(label.value.as_bytes(), &[]);
         }
     }
+    let paths = operations.iter().map(|operation| match operation {
+        Operation::Register(new) | Operation::Update(new) => (new.path.as_str(), true),
+        Operation::Delete { path, .. } => (path.as_str(), false),
+    });
+    let mut key = fields.finish();
+    key[..PATHS_BYTES].copy_from_slice(&paths_key(paths)[..PATHS_BYTES]);
+    key
+}
+
+/// Returns the digest of a batch's paths, each with whether the batch gives it a file.
+fn paths_key<'a>(paths: impl IntoIterator<Item = (&'a str, bool)>) -> Key {
+    let mut fields = Fields::new("paths");
+    paths.into_iter().for_each(|(path, has_file)| fields.add(path.as_bytes(), &[has_file.into()]));
     fields.finish()
 }

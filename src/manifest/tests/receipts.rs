@@ -64,7 +64,8 @@ fn the_oldest_receipt_goes_at_the_limit() {
         with_token(&mut state, &number.to_string(), delete("a"));
     }
     for state in [reloaded(&mut state), state] {
-        assert!(state.outcome_of_token("0").is_none() && state.outcome_of_token("1").is_some());
+        let has = |token| state.outcome_of_token(token, &[("a", false)]).is_some();
+        assert!(!has("0") && has("1"));
     }
 }
 

@@ -87,10 +87,8 @@ impl Shard {
         }
         drop(preparing);
         if let (Err(ProposalError::Digest { .. }), Recognition::Token(token)) = (&proposed, &recognition) {
-            proposed = Box::pin(self.applied_with(token, asked.len(), timeout))
-                .await
-                .transpose()
-                .unwrap_or(proposed);
+            proposed =
+                Box::pin(self.applied_with(token, &asked, timeout)).await.transpose().unwrap_or(proposed);
         }
         let (Performed { index, unchanged }, until) = match proposed {
             Ok(done) => done,

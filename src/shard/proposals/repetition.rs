@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
+use crate::journal::Change;
 use crate::limits::RECEIPTS_MAX;
 use crate::manifest::{self, BatchName, Outcome};
 use crate::uring::{Core, deadline};
@@ -78,12 +79,12 @@ impl Inner {
 }
 
 impl Shard {
-    /// Returns the batch of `count` changes that was applied with this token. A repetition needs this if its files are
+    /// Returns the batch with these paths that was applied with this token. A repetition needs this if its files are
     /// gone: a later change may have deleted them.
     pub(super) async fn applied_with(
         &self,
         token: &str,
-        count: usize,
+        changes: &[Change],
         timeout: Nanos,
     ) -> Result<Option<(Performed, Nanos)>, ProposalError> {
         let until = Core::current().now().plus(timeout);
@@ -92,10 +93,13 @@ impl Shard {
         let is_applied = || (self.group().watermarks().applied >= due).then_some(());
         let applied = deadline(until, self.0.changed.until(is_applied)).await;
         applied.map_err(|_| ProposalError::OutcomeUnknown)?;
-        let outcome = self.group().machine().borrow().outcome_of_token(token);
-        let Some(Outcome::Applied { index, changed, unchanged }) = outcome else { return Ok(None) };
-        Ok((changed as usize + unchanged as usize == count)
-            .then_some((Performed { index, unchanged }, until)))
+        let paths = changes.iter().map(|change| match change {
+            Change::Register(new) | Change::Update(new) => (new.path.as_str(), true),
+            Change::Delete { path, .. } => (path.as_str(), false),
+        });
+        let outcome = self.group().machine().borrow().outcome_of_token(token, &paths.collect::<Vec<_>>());
+        let Some(Outcome::Applied { index, unchanged, .. }) = outcome else { return Ok(None) };
+        Ok(Some((Performed { index, unchanged }, until)))
     }
 }
 

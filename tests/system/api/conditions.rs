@@ -116,6 +116,8 @@ fn a_token_applies_its_changes_once_on_whichever_node_and_no_other_changes() {
     std::fs::remove_file(nodes.shard(1).directory().join("a")).expect("the engine removes its own file");
     assert_eq!(put().expect("it was applied").segments, registered.segments);
     assert!(!is_registered(&nodes.shard(1), "a"));
+    let other = nodes.shard(1).apply_once("put", [], [Change::register("missing")], options).wait();
+    assert!(other.is_err(), "a used token does not stand for another file that cannot be read");
     register(&nodes.shard(1), "a", b"two");
     assert_eq!(delete(2, "job 7", "a").expect("it was applied").index, deleted.index);
     assert!(is_registered(&nodes.shard(1), "a"), "the new file stays");
