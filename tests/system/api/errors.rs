@@ -147,9 +147,9 @@ fn an_identity_that_cannot_be_used_is_told_by_what_is_wrong_with_it() {
         assert_eq!(wrong(), IdentityError::Damaged { why });
     }
     let mut newer = good.clone();
-    newer[8] = 9;
+    newer[8] = 200;
     rewrite(&identity, &newer);
-    assert_eq!(wrong(), IdentityError::UnknownVersion { found: 9 });
+    assert_eq!(wrong(), IdentityError::UnknownVersion { found: 200 });
     rewrite(&identity, &good);
     let aside = identity.with_extension("aside");
     fs::rename(&identity, &aside).expect("ours");

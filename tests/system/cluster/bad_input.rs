@@ -72,7 +72,7 @@ fn identities(root: &Path) {
     };
     with(20, 1);
     refused(&node(&config), 3, "damaged");
-    with(8, 8);
+    with(8, 128);
     refused(&node(&config), 3, "version");
     fs::write(&identity, &good[..10]).expect("written");
     refused(&node(&config), 3, "damaged");
