@@ -14,7 +14,7 @@ use crate::uring::{Core, Errno, Notify, Priority, Socket, timeout};
 use crate::wire::Class;
 
 use super::connection::{AuthenticatedSocket, Connection, ConnectionFacts};
-use super::error::{DialError, DialPhase};
+use super::error::{DialError, DialPhase, RefusedCode};
 use super::handshake::{self, Ours, Proven};
 use super::options::{Peer, core_of};
 use super::secure_socket::Connected;
@@ -86,6 +86,14 @@ impl Dials {
         let failures = self.failures.borrow();
         let unproven = failures.iter().filter(|(_, failure)| failure.error.is_authentication());
         unproven.filter_map(|(key, _)| key.node).collect()
+    }
+
+    /// Returns the nodes that have refused the last dial because they do not know this node as a member.
+    pub(super) fn disowning(&self) -> BTreeSet<NodeId> {
+        let failures = self.failures.borrow();
+        let refused =
+            failures.iter().filter(|(_, failure)| failure.error.refusal() == Some(RefusedCode::UnknownNode));
+        refused.filter_map(|(key, _)| key.node).collect()
     }
 
     fn succeeded(&self, key: &DialKey) {

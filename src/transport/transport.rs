@@ -197,6 +197,12 @@ impl Transport {
         self.0.dials.unproven()
     }
 
+    /// Returns the nodes that have refused this node lately because they do not know it as a member.
+    #[must_use]
+    pub fn disowning(&self) -> BTreeSet<NodeId> {
+        self.0.dials.disowning()
+    }
+
     /// Stops accepting and dialling, and ends all open connections.
     pub fn shut_down(&self) {
         self.0.end();

@@ -23,7 +23,8 @@ const SECRETS_DIFFER: &str = "Their secrets differ: compare the files that `secr
 pub(in crate::engine) fn look_for_problems(node: &CoreNode) -> Vec<Problem> {
     let warnings = warnings(node);
     let mut problems = warnings.clone();
-    if node.cluster.is_some() {
+    let is_member = warnings.iter().all(|problem| problem.kind != ProblemKind::NotAMember);
+    if node.cluster.is_some() && is_member {
         of_members(node, &mut problems);
         of_cluster(node, &mut problems);
     }
@@ -108,9 +109,13 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
     }
 }
 
-/// Returns whether the cluster's state, as this node knows it, lacks this node.
+/// Returns whether the cluster's state, as this node knows it, lacks this node. A node that was removed while it was
+/// down learns that only from the refusals of the others.
 fn is_no_member(node: &CoreNode) -> bool {
-    node.admission.placement().is_some_and(|placement| !placement.nodes.contains_key(&node.parts.config.node))
+    let own = node.parts.config.node;
+    let Some(placement) = node.admission.placement() else { return false };
+    let is_alone = || node.transport.connections().iter().all(|info| info.peer.node.is_none());
+    !placement.nodes.contains_key(&own) || (!node.transport.disowning().is_empty() && is_alone())
 }
 
 fn of_members(node: &CoreNode, problems: &mut Vec<Problem>) {
