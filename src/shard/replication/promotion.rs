@@ -12,8 +12,12 @@ use super::state::Comparison;
 use crate::shard::context::Shard;
 use crate::shard::copies::holdings::HoldingQuestion;
 
-/// Pause between two comparisons of one learner. Each walks the manifest on every voter.
-const PAUSE: Nanos = Nanos::from_secs(2);
+/// Shortest pause between two comparisons of one learner.
+const PAUSE_MIN: Nanos = Nanos::from_millis(250);
+/// Longest pause between them.
+const PAUSE_MAX: Nanos = Nanos::from_secs(2);
+/// Length of the pause, as a multiple of the comparison's time. Each comparison walks the manifest on every voter.
+const PAUSE_FACTOR: u64 = 10;
 
 impl Shard {
     /// Returns whether a learner has every file up to a log index that any voter has. The caller asks repeatedly: the
@@ -25,8 +29,7 @@ impl Shard {
             return true;
         }
         // This node is a voter. The learner needs at least the files before the first one that this node lacks.
-        let first_stuck = self.0.replication.stuck.borrow().reasons.keys().next().map(|id| id.index);
-        if first_stuck.is_none_or(|first| first > index || installed.0 + 1 < first.0) {
+        if self.first_denied().is_none_or(|first| first > index || installed.0 + 1 < first.0) {
             return false;
         }
         let (now, mut learners) = (Core::current().now(), self.0.replication.learners.borrow_mut());
@@ -41,11 +44,28 @@ impl Shard {
                 let has_all = Box::pin(shard.compare_with_voters(node, life, index)).await;
                 let mut learners = shard.0.replication.learners.borrow_mut();
                 if let Some(last) = learners.get_mut(&node).filter(|last| last.of == (life, index)) {
-                    (last.has_all, last.next) = (has_all, Some(Core::current().now().plus(PAUSE)));
+                    let end = Core::current().now();
+                    let pause = Nanos(end.since(now).0 * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+                    (last.has_all, last.next) = (has_all, Some(end.plus(pause)));
                 }
             }));
         }
         last.has_all
+    }
+
+    /// Returns the index of the first segment that is stuck here, or that a source has denied. The vote does not wait
+    /// until such a segment counts as lost.
+    fn first_denied(&self) -> Option<LogIndex> {
+        let stuck = self.0.replication.stuck.borrow().reasons.keys().next().copied();
+        let denied = self.0.replication.driver.get().and_then(|driver| {
+            driver.with_plan(|plan| {
+                plan.troubles()
+                    .filter(|trouble| !trouble.denied.is_empty())
+                    .map(|trouble| trouble.want.id)
+                    .min()
+            })
+        });
+        stuck.into_iter().chain(denied).min().map(|id| id.index)
     }
 
     async fn compare_with_voters(&self, node: NodeId, life: Incarnation, index: LogIndex) -> bool {

@@ -102,8 +102,11 @@ fn slow_w1_an_operator_ends_the_wait_for_a_file_without_a_writer() {
     let waits = |endpoint: &&String| {
         let status =
             ringway().args(["status", "-o", "json", "--endpoint", endpoint]).output().expect("it runs");
-        let problems =
-            (!status.stdout.is_empty()).then(|| json(&status)["problems"].clone()).unwrap_or_default();
+        let problems = if status.stdout.is_empty() {
+            serde_json::Value::Null
+        } else {
+            json(&status)["problems"].clone()
+        };
         let mut problems = problems.as_array().into_iter().flatten();
         problems.any(|problem| problem["kind"] == "growing_file_behind" && problem["path"] == PATH)
     };
