@@ -73,7 +73,7 @@ kinds! {
     TooManyFiles = "too_many_files" after 0,
     /// A registered file has other content than was registered.
     FileChanged = "file_changed" after 0,
-    /// The node cannot check a file, or the files of a shard.
+    /// The node cannot check a file, the files of a shard, or the record of a growing file.
     FileUnchecked = "file_unchecked" after 0,
     /// A group has stopped on this node after a fault, such as a failed flush of its log.
     GroupStopped = "group_stopped" after 0,
@@ -93,7 +93,7 @@ kinds! {
     FileLost = "file_lost" after 0,
     /// No node has served a file yet, although one may have it.
     FileUnavailable = "file_unavailable" after 10,
-    /// A file cannot be written under its path on this node.
+    /// A segment or the copy of a growing file cannot be written on this node.
     FileBlocked = "file_blocked" after 3,
     /// A file on this node is damaged, and not repaired yet.
     FileDamaged = "file_damaged" after 3,
@@ -101,7 +101,7 @@ kinds! {
     DiskFull = "disk_full" after 0,
     /// This node keeps a copy that it should give up, because the other nodes lack some of its files.
     CopyKept = "copy_kept" after 5,
-    /// A change of voters waits for a growing file, or most voters lack one of this node's engine.
+    /// Voters lack a growing file, and a change of voters waits for it. or most voters lack one of this node's engine.
     GrowingFileBehind = "growing_file_behind" after 5,
     /// The quarantine has appends to a growing file that the cluster has gone on without.
     AppendsSetAside = "appends_set_aside" after 0,
