@@ -92,6 +92,18 @@ impl Remote {
         let shards = only.map_or_else(|| (0..first.shards).collect(), |shard| vec![shard]);
         Ok((shards, selection))
     }
+
+    /// Returns whether a trash that was not read may have more files of a selection: one by time, or of a folder.
+    fn may_lack(&self, restored: &ShardRestored, selection: &TrashSelection) -> bool {
+        let names_files = || {
+            let is_named = |file: &TrashedFile| selection.paths.contains(&file.name());
+            self.trashed(ShardId(restored.shard), selection)
+                .is_ok_and(|listed| listed.files.iter().all(is_named))
+        };
+        !restored.done.unasked.is_empty()
+            && selection.segment.is_none()
+            && (selection.paths.is_empty() || !names_files())
+    }
 }
 
 impl TrashSource for Remote {
@@ -189,6 +201,9 @@ fn restore(asked: &RestoreTrash, output: Output) -> Result<(), Failure> {
     }
     print(output, &all, |out| write_restored(out, &all))?;
     match (all.restored + all.present > 0, exit) {
+        (true, None) if all.failed == 0 && all.shards.iter().any(|one| remote.may_lack(one, &selection)) => {
+            Err(Failure::new(Exit::Incomplete, "the trashes that were not read may have more files"))
+        }
         (true, None) if all.failed == 0 => Ok(()),
         (true, _) => Err(Failure::new(Exit::Incomplete, "some files were not restored")),
         (false, None) if all.failed == 0 => {

@@ -35,6 +35,8 @@ pub struct DirectoryAdapter {
     root: PathBuf,
     rule: SealRule,
     known: BTreeMap<String, Known>,
+    /// Paths whose deletions were last taken out of a cut. The log has named them.
+    spared: BTreeSet<String>,
 }
 
 /// Path that the manifest has.
@@ -88,7 +90,7 @@ impl DirectoryAdapter {
             }));
             after = page.next;
             if after.is_none() {
-                return Ok(Self { root: shard.directory().to_owned(), rule, known });
+                return Ok(Self { root: shard.directory().to_owned(), rule, known, spared: BTreeSet::new() });
             }
         }
     }
@@ -101,7 +103,14 @@ impl DirectoryAdapter {
         registered: impl IntoIterator<Item = String>,
     ) -> Self {
         let known = registered.into_iter().map(|path| (path, Known::Here(None))).collect();
-        Self { root: root.into(), rule, known }
+        Self { root: root.into(), rule, known, spared: BTreeSet::new() }
+    }
+
+    /// Returns the paths whose deletions [`spare_awaited`](Self::spare_awaited) or `commit` has taken out of the last
+    /// cut. These files come back. If the engine has deleted one of them, remove it again when it is back.
+    #[must_use]
+    pub fn spared(&self) -> &BTreeSet<String> {
+        &self.spared
     }
 
     /// Returns the path of the directory.
@@ -167,6 +176,7 @@ impl DirectoryAdapter {
         };
         let paths: Vec<String> = cut.changes.iter().filter_map(deleted).collect();
         if paths.is_empty() {
+            self.spared.clear();
             return Ok(());
         }
         let registered = shard.are_registered(paths.clone(), timeout.into()).await?;
@@ -181,6 +191,11 @@ impl DirectoryAdapter {
             }
         }
         cut.changes.retain(|change| deleted(change).is_none_or(|path| !spared.contains(&path)));
+        if let Some(path) = spared.difference(&self.spared).next() {
+            let (shard, files) = (shard.id().0, spared.len());
+            tracing::warn!(shard, files, ?path, "missing files are fetched again, and are not deleted");
+        }
+        self.spared = spared;
         Ok(())
     }
 

@@ -11,7 +11,8 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use rustix::fs::{
-    AtFlags, Dir, Mode, OFlags, RenameFlags, mkdirat, openat, renameat, renameat_with, statat, unlinkat,
+    AtFlags, Dir, FileType, Mode, OFlags, RenameFlags, mkdirat, openat, renameat, renameat_with, statat,
+    unlinkat,
 };
 use rustix::io::Errno;
 
@@ -110,6 +111,15 @@ impl FilePlacer {
             Err(PlaceError::Occupied) => self.write_and_name(path, root, content, true),
             placed => placed,
         }
+    }
+
+    /// Returns whether `path` names something that `replace` can replace: no folder, and nothing below a file.
+    pub(super) fn has_file(&self, path: &str) -> bool {
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let found = self
+            .folder(above, false)
+            .and_then(|folder| Ok(statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW)?));
+        found.is_ok_and(|found| FileType::from_raw_mode(found.st_mode) != FileType::Directory)
     }
 
     fn write_and_name(

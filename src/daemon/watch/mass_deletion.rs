@@ -3,7 +3,7 @@
 //! Files are a mass deletion if they had more bytes than the registered files that remain, and files of less than half
 //! their size have come. Files that were deleted a short while ago count too, until as many new bytes are registered.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 
 /// Time in nanoseconds for which a deletion counts, and a registered file can be the result of a compaction.
 const WINDOW: i128 = 15 * 60 * 1_000_000_000;
@@ -32,7 +32,7 @@ pub(super) struct Observed {
     pub(super) gone: Vec<Weight>,
     /// Registered files that are there.
     pub(super) registered: Vec<Weight>,
-    /// Files that are not registered yet.
+    /// Files that are not registered yet. One that is still written has only the bytes that it has gained lately.
     pub(super) new: Vec<Weight>,
     /// Whether a folder that has lost a file has no registered file left.
     pub(super) has_emptied_folder: bool,
@@ -56,6 +56,29 @@ impl Observed {
 
 fn sum(files: &[Weight]) -> u128 {
     files.iter().map(|file| file.counted()).sum()
+}
+
+/// Earlier sizes of the files that are not registered, each with its time. A log that is never quiet is no result of
+/// a compaction, however large it is.
+#[derive(Debug, Default)]
+pub(super) struct EarlierSizes(Option<BTreeMap<String, (i128, u64)>>);
+
+impl EarlierSizes {
+    /// Notes the present sizes. A file that has come since the last call has grown from nothing.
+    pub(super) fn note<'a>(&mut self, files: impl Iterator<Item = (&'a String, u64)>, now: i128) {
+        let before = self.0.take();
+        let earlier = |path: &String, bytes: u64| match before.as_ref().map(|before| before.get(path)) {
+            Some(None) => (now, 0),
+            Some(Some(&(at, earlier))) if at >= now - WINDOW => (at, earlier.min(bytes)),
+            Some(Some(_)) | None => (now, bytes),
+        };
+        self.0 = Some(files.map(|(path, bytes)| (path.clone(), earlier(path, bytes))).collect());
+    }
+
+    /// Returns the bytes that a file of this size has gained lately.
+    pub(super) fn gained(&self, path: &str, bytes: u64) -> u64 {
+        self.0.as_ref().and_then(|all| all.get(path)).map_or(0, |(_, earlier)| bytes.saturating_sub(*earlier))
+    }
 }
 
 /// Recent deletions that no later registration has made up for, each with its time.

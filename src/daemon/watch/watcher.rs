@@ -16,7 +16,7 @@ use ringway::engine::{
 use ringway::ids::{LogIndex, Nanos, ShardId};
 
 use super::deletions::{Directory, Hold, each_segment, is_file};
-use super::mass_deletion::{Observed, RecentDeletions, Weight};
+use super::mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
 
 /// Interval between two checks of a directory.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -69,6 +69,7 @@ struct Watcher {
     /// Files that could not be registered, with the time of the attempt and the reason.
     refused: BTreeMap<String, (Instant, String)>,
     recent: RecentDeletions,
+    earlier: EarlierSizes,
     /// Time at which the manifest was last read.
     looked_up: Option<Instant>,
     /// File system on which the registered files were seen.
@@ -123,6 +124,7 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
             missing: BTreeMap::new(),
             refused: BTreeMap::new(),
             recent: RecentDeletions::default(),
+            earlier: EarlierSizes::default(),
             looked_up: None,
             device: None,
             inode: None,
@@ -227,10 +229,18 @@ impl Watcher {
         [&self.known, &self.received].iter().all(|files| files.get(path) != Some(&facts(found)))
     }
 
+    /// Returns the latest time of modification with which a file is sealed now.
+    fn quiet_since(&self) -> i128 {
+        wall_clock() - i128::try_from(self.quiet.as_nanos()).unwrap_or(i128::MAX)
+    }
+
     fn compare(&mut self, scan: &Scan) -> Result<(), ChangeError> {
         self.received.retain(|path, _| scan.files.contains_key(path));
         self.refused.retain(|path, _| scan.files.contains_key(path));
-        let quiet_since = wall_clock() - i128::try_from(self.quiet.as_nanos()).unwrap_or(i128::MAX);
+        let is_unknown = |path: &String| !self.known.contains_key(path) && !self.received.contains_key(path);
+        let unknown = scan.files.iter().filter(|(path, _)| is_unknown(path));
+        self.earlier.note(unknown.map(|(path, found)| (path, found.bytes)), wall_clock());
+        let quiet_since = self.quiet_since();
         let is_sealed = |(path, found): &(&String, &Facts)| {
             let rests = self.refused.get(*path).is_some_and(|(at, _)| at.elapsed() < RETRY);
             found.modified <= quiet_since && !rests && self.is_new(path, **found)
@@ -290,7 +300,7 @@ impl Watcher {
     /// Returns the paths to delete now, or holds them. A file has to be away for the quiet time. An engine writes a
     /// merged file before it removes the old ones, so by then the merged file is complete and goes into the same batch.
     fn judge(&mut self, scan: &Scan, manifest: &Manifest, is_registering: bool) -> Vec<String> {
-        let (now, mut hold) = (wall_clock(), self.directory.hold());
+        let (now, quiet_since, mut hold) = (wall_clock(), self.quiet_since(), self.directory.hold());
         let mut gone: BTreeMap<&String, Weight> = BTreeMap::new();
         for (path, since) in &mut self.missing {
             let Some(&(bytes, _, modified)) = self.known.get(path) else { continue };
@@ -311,8 +321,10 @@ impl Watcher {
             if manifest.contains_key(path) {
                 observed.registered.push(weight);
                 folders(path).chain([""]).for_each(|folder| _ = emptied.remove(folder));
-            } else {
-                observed.new.push(weight);
+            } else if !self.refused.contains_key(path) {
+                let is_quiet = found.modified <= quiet_since;
+                let bytes = if is_quiet { found.bytes } else { self.earlier.gained(path, found.bytes) };
+                observed.new.push(Weight { bytes, ..weight });
             }
         }
         observed.has_emptied_folder = !emptied.is_empty();

@@ -16,6 +16,8 @@ use crate::engine::types::error::OpenError;
 
 /// Interval between two looks. A disk does not fill a tenth of itself in this time.
 const LOOK: Nanos = Nanos::from_millis(500);
+/// Number of looks after which the first core checks again whether the trash has any room.
+const ROOM_LOOKS: u64 = 10;
 /// Pause between a failed write and the look. The writer gives back what it had allocated, and tells what it needs.
 const SETTLE: Nanos = Nanos::from_millis(50);
 /// Looks after failed writes that find no file system short of space, from which on the trash shrinks all the same.
@@ -39,7 +41,12 @@ pub(in crate::engine) async fn open_trash(parts: &CoreParts) -> Result<Option<Tr
 pub(in crate::engine) async fn keep_trash(node: Rc<CoreNode>, trash: Trash) {
     let (parts, disk_full) = (&node.parts, Core::current().disk_full());
     let (reporter, mut unexplained) = (parts.problems.reporter(), 0);
+    let (room, mut looks) = (parts.problems.reporter(), 0_u64);
     while !node.is_stopping() {
+        if parts.index == 0 && looks.is_multiple_of(ROOM_LOOKS) {
+            room.set(trash.without_room().await);
+        }
+        looks += 1;
         if timeout(LOOK, disk_full.wait()).await.is_ok() {
             sleep(SETTLE).await;
             disk_full.clear();

@@ -1,12 +1,13 @@
 //! Restores files from the trashes of the cluster into their shard: places each in the directory, and registers it.
 
+use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File};
 use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::time::{Duration, Instant};
 
 use crate::ids::{Nanos, ShardId};
-use crate::segment::{PRIVATE_FOLDER, TRASH_FOLDER, TrashCause};
+use crate::segment::{PRIVATE_FOLDER, SegmentVersion, TRASH_FOLDER, TrashCause};
 
 use super::selection::TrashSelection;
 use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place};
@@ -95,10 +96,12 @@ impl Restore<'_> {
     fn batch(&mut self, files: &[TrashedFile]) -> Result<(), TrashError> {
         let paths = files.iter().map(TrashedFile::name).collect();
         let are_registered = self.shard.are_registered(paths, WITHIN).wait()?;
+        let growing: BTreeSet<String> =
+            self.shard.tails().wait()?.tails.into_iter().map(|tail| tail.path).collect();
         let (engine, mut changes, mut returned) = (self.engine, Vec::new(), Vec::new());
         for (file, is_registered) in files.iter().zip(are_registered) {
             let now = if is_registered { registered(self.shard, &file.path)? } else { None };
-            let Some(way) = self.way(file, now) else { continue };
+            let Some(way) = self.way(file, now, growing.contains(&file.path)) else { continue };
             // No file is placed that this node may not register.
             if way != Way::Return
                 && let Err(lease) = engine.duties().admit(false)
@@ -142,7 +145,7 @@ impl Restore<'_> {
 
     /// Returns the way to bring a file back. `now` is the segment that has the path. Files that need no way, or have
     /// none, are counted.
-    fn way(&mut self, file: &TrashedFile, now: Option<SegmentInfo>) -> Option<Way> {
+    fn way(&mut self, file: &TrashedFile, now: Option<SegmentInfo>, grows: bool) -> Option<Way> {
         // The shard has gone on without the node that gave this copy up.
         let is_wanted = file.cause != TrashCause::GivenUp || self.selection.names(file);
         let refusal = match now {
@@ -155,16 +158,29 @@ impl Restore<'_> {
             _ if file.path.is_empty() => {
                 "no node knows its path any more; restore it to a directory".to_owned()
             }
+            // A registration would end the growing file on every node.
+            _ if grows => "a growing file has its path; restore it to a directory".to_owned(),
             None => return Some(Way::Register),
             Some(_) if !self.selection.overwrite => OCCUPIED.to_owned(),
             // A repeated restore would otherwise bring back the version that the first one has replaced.
             Some(_) if file.cause == TrashCause::Replaced && self.selection.segment.is_none() => {
                 format!("name the segment that is to replace it; the last one was {}", file.segment)
             }
+            Some(now) if now.here && !self.is_pinned(&now) => format!(
+                "this node cannot keep the version that it would replace; ask the node that has registered that one, \
+                 or delete the path and then restore the segment {}",
+                file.segment
+            ),
             Some(_) => return Some(Way::Update),
         };
         self.done.fail(file.name(), refusal);
         None
+    }
+
+    /// Returns whether the file of a segment has a second name on this node, so that it outlives the loss of its path.
+    fn is_pinned(&self, segment: &SegmentInfo) -> bool {
+        let version = SegmentVersion { id: segment.id, root: segment.root };
+        beside(self.shard.directory()).join(PRIVATE_FOLDER).join("pins").join(version.to_string()).exists()
     }
 
     /// Commits changes. The inner error is one that a single file may cause.

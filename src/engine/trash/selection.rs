@@ -8,8 +8,8 @@ use super::types::TrashedFile;
 
 /// Files of the trash to list or to restore. A file has to meet every condition that is set.
 ///
-/// A restore takes the version of each path that was deleted last. It takes a replaced version only if its very path or
-/// its segment is named.
+/// A restore takes the version of each path that was deleted last, or a later one that a node has given up. It takes a
+/// replaced version only if its very path or its segment is named.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize), serde(default))]
 #[non_exhaustive]
@@ -44,14 +44,15 @@ impl TrashSelection {
 
     /// Returns one version of each path. The result has the order in which a trash drops files, because the restore
     /// itself may take the space that the trash has to give up.
-    pub(super) fn choose(&self, files: Vec<TrashedFile>) -> Vec<TrashedFile> {
+    pub(super) fn choose(&self, mut files: Vec<TrashedFile>) -> Vec<TrashedFile> {
         let mut by_path: BTreeMap<String, TrashedFile> = BTreeMap::new();
+        // The copies of a growing file have one id, and the longest has the most.
+        files.sort_by_cached_key(|file| (file.version().map(|version| version.id), file.bytes));
         for file in files.into_iter().filter(|file| file.cause != TrashCause::Replaced || self.names(file)) {
-            // The copies of a growing file have one id, and the longest has the most.
-            let rank = |file: &TrashedFile| {
-                (file.cause == TrashCause::Deleted, file.version().map(|version| version.id), file.bytes)
+            let stays = |known: &TrashedFile| {
+                known.cause == TrashCause::Deleted && file.cause == TrashCause::Replaced
             };
-            if by_path.get(&file.name()).is_none_or(|known| rank(known) < rank(&file)) {
+            if !by_path.get(&file.name()).is_some_and(stays) {
                 by_path.insert(file.name(), file);
             }
         }

@@ -121,6 +121,7 @@ pub(super) fn place<'a>(
     open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
 ) -> Result<Placed, String> {
     let (root, name) = (file.version().ok_or("the listing is not valid")?.root, file.name());
+    let offers_overwrite = !overwrite && placer.has_file(&name);
     let mut attempt = |content: &mut dyn Read| match overwrite {
         true => placer.replace(&name, root, content),
         false => placer.place(&name, root, content),
@@ -131,7 +132,7 @@ pub(super) fn place<'a>(
             Err(error @ (PlaceError::Damaged | PlaceError::Read(_))) => {
                 refusals.push(format!("node {node}: {error}"))
             }
-            Err(PlaceError::Occupied) if !overwrite => return Err(OCCUPIED.to_owned()),
+            Err(PlaceError::Occupied) if offers_overwrite => return Err(OCCUPIED.to_owned()),
             placed => return placed.map_err(|error| error.to_string()),
         }
     }

@@ -4,6 +4,7 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::ids::ShardId;
 use crate::limits::{CHUNK_BYTES, STORE_OPERATIONS_MAX};
+use crate::problems::{Problem, ProblemKind};
 use crate::uring::{Core, Dir, Errno, Space, yield_now};
 
 use super::folder::Trash;
@@ -41,6 +42,33 @@ impl Trash {
             self.shrink_device(number, lack).await;
         }
         is_short
+    }
+
+    /// Returns a problem for each file system of a shard on which even an empty trash would leave too little free.
+    pub async fn without_room(&self) -> Vec<Problem> {
+        let mut problems = Vec::new();
+        for number in self.devices().into_iter().filter(|_| self.index().keeps_files()) {
+            let (percent, used) = {
+                let table = self.index().lock();
+                let device = table
+                    .devices
+                    .get(&number)
+                    .filter(|_| table.bins.values().any(|bin| bin.device == number));
+                (table.rules.free_percent, device.map(|device| (device.path.clone(), device.bytes)))
+            };
+            if let Some((path, bytes)) = used
+                && let Ok(dir) = Dir::open_root(&path).await
+                && let Ok(space) = dir.space().await
+                && lack_of(space, percent, bytes, None) > bytes
+            {
+                let message =
+                    format!("the trash keeps nothing here: less than {percent}% of the disk's space is free");
+                let remedy =
+                    "free some space, or lower trash.free_percent; until then no deletion can be undone here";
+                problems.push(Problem::new(ProblemKind::TrashFailing, message, remedy).at_path(&path));
+            }
+        }
+        problems
     }
 
     /// Drops a part of the trash on every file system, because writes fail for lack of space that no figure shows.

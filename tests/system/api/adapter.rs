@@ -190,9 +190,11 @@ fn a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() {
     let shard = nodes.shard(2);
     assert!(block_on(adapter.commit(&shard, ask)).expect("no error").is_none());
     assert_eq!(paths(&shard), listed(&[("a", 1)]));
+    assert_eq!(Vec::from_iter(adapter.spared()), ["a"]);
     fs::remove_dir_all(&file).expect("removed");
     shard.sync(PATIENCE).wait().expect("the file comes");
     fs::remove_file(&file).expect("the engine removes it");
     block_on(adapter.commit(&shard, ask)).expect("committed").expect("news");
+    assert!(adapter.spared().is_empty());
     assert!(paths(&shard).is_empty());
 }

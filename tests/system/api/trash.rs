@@ -95,3 +95,61 @@ fn the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {
     assert_eq!(engine.restore_trashed_to(SHARD, &all, to.path()).expect("it answers").restored, 1);
     assert!(fs::read(to.path().join("wal/1")).expect("there") == bytes);
 }
+
+/// Starts two nodes with a trash, which has the deleted file `a` with the content `old`.
+fn with_deleted_file() -> (Nodes, TrashSelection) {
+    let mut nodes = Nodes::unfounded(2, 1);
+    (1..=2).for_each(|node| _ = nodes.open_as(node, |builder| builder.trash(rules())));
+    nodes.found();
+    let shard = nodes.shard(1);
+    register(&shard, "a", b"old");
+    nodes.shard(2).sync(PATIENCE).wait().expect("nothing is missing");
+    shard
+        .apply([Change::delete("a", "done")], patient(Durability::Committed))
+        .wait()
+        .expect("it is committed");
+    fs::remove_file(shard.directory().join("a")).expect("removed");
+    until("the trash has it", || nodes.engine(2).trash_status().wait().is_ok_and(|trash| trash.files == 1));
+    let mut selection = TrashSelection::default();
+    selection.overwrite = true;
+    (nodes, selection)
+}
+
+/// A restore once registered the old file, which ended the growing one on every node.
+#[test]
+fn a_restore_leaves_a_path_alone_under_which_a_file_grows() {
+    let (nodes, selection) = with_deleted_file();
+    let shard = nodes.shard(1);
+    let tail =
+        until_some("it opens", || shard.open_tail("a", TailOptions::default().within(PATIENCE)).wait().ok());
+    fs::write(shard.directory().join("a"), b"new").expect("written");
+    tail.advance(3);
+    assert_eq!(tail.wait_durable(2, PATIENCE).wait().expect("they run"), 2);
+    for node in [2, 1] {
+        let done = nodes.engine(node).restore_trashed(SHARD, &selection).expect("it holds the shard");
+        assert!(done.restored == 0 && done.failures[0].why.contains("a growing file"), "{done:?}");
+    }
+    assert_eq!(fs::read(shard.directory().join("a")).expect("there"), b"new");
+}
+
+/// A fetched file has no second name, so a restore over it once destroyed it.
+#[test]
+fn a_restore_overwrites_only_a_version_that_the_node_can_keep() {
+    let (nodes, selection) = with_deleted_file();
+    register(&nodes.shard(1), "a", b"new");
+    (1..=2).for_each(|node| _ = nodes.shard(node).sync(PATIENCE).wait().expect("nothing is missing"));
+    let done = nodes.engine(2).restore_trashed(SHARD, &selection).expect("it holds the shard");
+    assert!(done.restored == 0 && done.failures[0].why.contains("cannot keep"), "{done:?}");
+    assert_eq!(fs::read(nodes.shard(2).directory().join("a")).expect("there"), b"new");
+    let done = nodes.engine(1).restore_trashed(SHARD, &selection).expect("it holds the shard");
+    assert_eq!((done.restored, done.failures), (1, Vec::new()));
+}
+
+#[test]
+fn a_trash_without_room_is_a_problem_before_anything_is_deleted() {
+    let mut nodes = Nodes::unfounded(1, 1);
+    let mut rules = rules();
+    rules.free_percent = 100;
+    let engine = nodes.open_as(1, |builder| builder.trash(rules));
+    until("it is told", || engine.problems().iter().any(|problem| problem.message.contains("keeps nothing")));
+}

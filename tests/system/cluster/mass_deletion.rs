@@ -3,6 +3,7 @@
 use std::fs;
 use std::os::unix::fs::symlink;
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use serde_json::Value;
 
@@ -105,6 +106,21 @@ fn a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
     until("a folder is held", || held(root) == 2);
     assert_eq!(steer(root, &["deletions", "confirm"])["files"], 2);
     assert_eq!(listed(root), [old(1)]);
+}
+
+/// A large log that was never quiet once let any removal pass as a compaction.
+#[test]
+fn a_standing_file_that_is_never_sealed_is_no_result_of_a_compaction() {
+    let Place { root, .. } = &Place::new();
+    let (mut nodes, ours) = (watched(root, 1, ""), segments(root, 1));
+    nodes[0].kill();
+    write(&ours, "wal", &content(9, 400_000));
+    let later = SystemTime::now() + Duration::from_secs(3600);
+    fs::File::open(ours.join("wal")).and_then(|file| file.set_modified(later)).expect("dated");
+    nodes[0] = start(root, 1);
+    until("the node has seen it", || problems(root, "not_registered").iter().any(|one| one["path"] == "wal"));
+    (0..6).for_each(|number| fs::remove_file(ours.join(old(number))).expect("removed"));
+    until("the deletions are held", || held(root) == 6);
 }
 
 #[test]

@@ -8,6 +8,17 @@ use crate::cluster::metrics::get;
 use crate::processes::{Place, admin, config};
 use support::binary::json;
 
+/// Founds a cluster whose trash has room even if the machine's disk is nearly full.
+fn founded(place: &Place, nodes: u8) -> Fleet {
+    let mut fleet = Fleet::new(&place.root, &loopback(nodes));
+    for file in fleet.numbers().map(|number| config(&place.root, number)) {
+        let text = fs::read_to_string(&file).expect("there");
+        fs::write(&file, text + "[trash]\nfree_percent = 0\n").expect("written");
+    }
+    fleet.found();
+    fleet
+}
+
 /// Returns the kind and the node of each problem in a list.
 fn kinds(problems: &serde_json::Value) -> Vec<String> {
     let one =
@@ -26,8 +37,7 @@ fn text(fleet: &Fleet, args: &[&str]) -> String {
 #[test]
 fn a_lost_member_is_one_problem_in_every_place_until_it_returns() {
     let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(3));
-    fleet.found();
+    let mut fleet = founded(&place, 3);
     let lost = ["member_lost 3"];
     let sample = |count: u32| format!("ringway_problems{{kind=\"member_lost\"}} {count}\n");
     let metrics = || get(&admin(&place.root, 1), "/metrics").1;
@@ -71,8 +81,7 @@ fn a_lost_member_is_one_problem_in_every_place_until_it_returns() {
 #[test]
 fn a_configuration_that_is_not_in_force_is_a_problem_until_it_is() {
     let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(1));
-    fleet.found();
+    let mut fleet = founded(&place, 1);
     let file = config(&place.root, 1);
     let sound = fs::read_to_string(&file).expect("there");
     fs::write(&file, format!("no such line\n{sound}")).expect("written");
@@ -90,8 +99,7 @@ fn a_configuration_that_is_not_in_force_is_a_problem_until_it_is() {
 #[test]
 fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
     let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(1));
-    fleet.found();
+    let fleet = founded(&place, 1);
     let target = place.root.join("precious");
     fs::write(&target, "precious").expect("written");
     let fetched = fleet.run(1, &["fetch", "unknown", "--to", target.to_str().expect("utf-8")]);

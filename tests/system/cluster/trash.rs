@@ -208,6 +208,10 @@ fn a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
 fn the_trash_stays_when_its_shard_leaves_and_returns_a_file_that_the_holder_has_lost() {
     let place = Place::new();
     let fleet = founded(&place, &["", "", ""]);
+    // An earlier version that was deleted does not hide the one that is lost.
+    put(&fleet, "a/kept", b"earlier");
+    delete(&fleet, &["a/kept"]);
+    fleet.wait("all have deleted", |fleet| fleet.numbers().all(|node| trashed(fleet, node).len() == 1));
     put(&fleet, "a/kept", &content(1, 200_000));
     done(&fleet, 1, &["cluster", "replicas", "1"]);
     let mut holder = 0;
@@ -216,7 +220,7 @@ fn the_trash_stays_when_its_shard_leaves_and_returns_a_file_that_the_holder_has_
         holder = nodes.first().copied().unwrap_or_default();
         let has_left = |node| !fleet.segments(node).with_file_name("raft").exists();
         nodes.len() == 1
-            && fleet.others(holder).all(|node| has_left(node) && trashed(fleet, node) == ["a/kept"])
+            && fleet.others(holder).all(|node| has_left(node) && trashed(fleet, node) == ["a/kept"; 2])
     });
     let other = fleet.others(holder).next().expect("there are three");
     ends(&fleet, other, &["trash", "restore", "a/kept"], 1, &[&holder.to_string()]);
@@ -308,4 +312,20 @@ fn the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_the_se
         problem(fleet, 2, "trash_failing").is_some_and(|text| text.contains("space"))
     });
     assert_eq!(trashed(&fleet, 1), paths);
+}
+
+#[test]
+fn a_restore_by_time_or_folder_is_incomplete_while_a_trash_is_not_read() {
+    let place = Place::new();
+    let mut fleet = founded(&place, &["", "", ""]);
+    put(&fleet, "d/a", b"a");
+    delete(&fleet, &["d/a"]);
+    fleet.wait("it is in the trash", |fleet| trashed(fleet, 1) == ["d/a"]);
+    fs::remove_dir_all(fleet.segments(1).join("d")).ok();
+    write(&fleet.segments(1), "d", b"in the way");
+    ends(&fleet, 1, &["trash", "restore", "d/a"], 1, &["move that away"]);
+    fs::remove_file(fleet.segments(1).join("d")).expect("removed");
+    fleet.stop(3);
+    ends(&fleet, 1, &["trash", "restore", "--since", "1h"], 9, &["restored 1", "may have more"]);
+    ends(&fleet, 1, &["trash", "restore", "d"], 9, &["may have more"]);
 }
