@@ -110,8 +110,7 @@ fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
 #[test]
 fn a_node_that_was_removed_while_it_was_down_says_so() {
     let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(3));
-    fleet.found();
+    let mut fleet = founded(&place, 3);
     fleet.stop(3);
     fleet.wait("node 3 is removed", |fleet| {
         fleet.run(1, &["members", "remove", "--node", "3", "--yes"]).status.success()
