@@ -154,6 +154,11 @@ impl RunningCluster<'_> {
             bar.set_position(view.bytes_fetched());
             Ok(view.is_synced())
         })?;
+        if self.plan.is_new {
+            // A new cluster that stops before its level has risen keeps the first level for a day.
+            let until = Instant::now() + FOUND_TIME;
+            self.wait(&watch, |_| Ok(watch.has_founding() || Instant::now() >= until))?;
+        }
         bar.finish_and_clear();
         Ok(view)
     }

@@ -6,6 +6,7 @@ use ringway::engine::NodeStatus;
 
 use super::plan::Plan;
 use crate::cli::ask::Endpoint;
+use crate::daemon::StatusReport;
 
 const ASK_TIME: Duration = Duration::from_secs(5);
 
@@ -26,6 +27,13 @@ impl Watch {
     pub(super) fn look(&self) -> View {
         let answers = self.0.iter().filter_map(|endpoint| endpoint.status().ok());
         View { nodes: self.0.len(), answers: answers.collect() }
+    }
+
+    /// Whether a node knows the id of the founding. The cluster has then reached its level.
+    pub(super) fn has_founding(&self) -> bool {
+        let mut reports =
+            self.0.iter().filter_map(|endpoint| endpoint.get::<StatusReport>("/v1/status").ok());
+        reports.any(|report| report.founding.is_some())
     }
 }
 
