@@ -28,7 +28,7 @@ pub(crate) enum TailRequest {
     Cut(WriterId, u64, Replier<Result<TailPlace, TailError>>),
     /// Waits until so many bytes are durable on so many replicas.
     WaitDurable(WriterId, u64, usize, Nanos, Replier<Result<usize, TailError>>),
-    /// Registers the file of the writer of this epoch. The request has a handle of the writer, so that the writer stays.
+    /// Registers the file of the writer of this epoch. The request holds the writer, so that the writer stays.
     Seal(u64, Arc<Advanced>, Box<NewSegment>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
     /// Ends the writer.
     Close(WriterId),

@@ -148,7 +148,7 @@ impl Tails {
         self.all.borrow().is_empty()
     }
 
-    /// Returns the places of the records that could not be read. While there is one, the node cannot tell what it lacks.
+    /// Returns the places of unreadable records. While there is one, the node cannot tell what it lacks.
     pub(super) fn unread(&self) -> Vec<String> {
         self.unread.borrow().iter().map(|name| place_of(name)).collect()
     }

@@ -1,7 +1,7 @@
 //! Nodes that return with an empty disk. Such a node is not the old voter, and votes again only when it has everything.
 
 use ringway::engine::{ChangeOptions, Durability, MemberRole};
-use ringway::ids::{GroupId, Incarnation, NodeId, ShardId};
+use ringway::ids::{GroupId, Incarnation, Nanos, NodeId, ShardId};
 use ringway::raft::{GroupRole, MemberState};
 use ringway::shard::Shard;
 use ringway::uring::Errno;
@@ -27,7 +27,12 @@ fn register(cluster: &mut Cluster, node: NodeId, name: &str, seed: u64) {
 
 /// Cuts a node's power and replaces its disk with an empty one.
 pub fn empty(cluster: &mut Cluster, lost: NodeId) {
-    cluster.power_cut(lost, millis(500));
+    empty_for(cluster, lost, millis(500));
+}
+
+/// Does the same as `empty`, with the time for which the node is down.
+pub fn empty_for(cluster: &mut Cluster, lost: NodeId, rest: Nanos) {
+    cluster.power_cut(lost, rest);
     cluster.sim.host(lost).disk = Disk::new(&SimOptions::default().disk);
     cluster.sim.host(lost).disk.plant_dir("/data");
     cluster.checks.borrow_mut().leaders.emptied(lost);

@@ -16,7 +16,7 @@ use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::Shape;
 use super::ledger::file;
-use super::returning::empty;
+use super::returning::{empty, empty_for};
 use super::workload::content;
 use super::{millis, secs, seeds};
 
@@ -121,12 +121,14 @@ fn a_learner_votes_when_it_has_all_that_any_voter_has_and_not_before() {
         let was = cluster.shard(OTHER, SHARD).expect("it runs").group().voters()[&ORIGIN];
         // The third node can land the second file of the batch from its own disk.
         seal(cluster, THIRD, "kept", LARGE);
-        lose(cluster, &[vec!["lost".to_owned(), "kept".to_owned()]])?;
+        let batch = vec!["lost".to_owned(), "kept".to_owned()];
+        strand(cluster, &[batch], |cluster| empty_for(cluster, ORIGIN, secs(100)))?;
+        assert!(cluster.until(secs(95), |cluster| has(cluster, OTHER, "kept"))?, "before the origin returns");
         cluster.sim.host(ORIGIN).disk.plant_dir(&file(SHARD, "kept"));
         seal(cluster, ORIGIN, "kept/stray", 10);
         let is_blocked =
             |cluster: &mut Cluster| problems(cluster, ORIGIN, ProblemKind::FileBlocked).0 == ["kept"];
-        assert!(cluster.until(secs(90), is_blocked)?);
+        assert!(cluster.until(secs(190), is_blocked)?);
         assert!(
             !cluster.until(secs(10), |cluster| votes_again(cluster, was))?,
             "voters have a file that it lacks"
