@@ -252,7 +252,7 @@ fn with_tls_a_client_that_is_turned_away_can_read_why() {
     let theirs = Arc::clone(&gate);
     let serve = move |request: Result<&mut Request<'_>, Refusal>| {
         if request.is_ok() {
-            *theirs.0.lock().expect("nobody panics") += 1;
+            *theirs.0.lock().expect("no handler panics") += 1;
             drop(theirs.1.lock());
         }
         echo(request)
@@ -260,10 +260,10 @@ fn with_tls_a_client_that_is_turned_away_can_read_why() {
     let server = Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), move || Some(Arc::clone(&tls)), serve);
     let server = server.expect("a port is free");
     thread::scope(|scope| {
-        let _held = gate.1.lock().expect("nobody panics");
+        let _held = gate.1.lock().expect("no handler panics");
         for count in 1..=CONNECTIONS_MAX {
             scope.spawn(|| asked_with_tls(server.address(), &client));
-            until("it is being answered", || *gate.0.lock().expect("nobody panics") == count);
+            until("the handler runs", || *gate.0.lock().expect("no handler panics") == count);
         }
         let _silent: Vec<_> = (0..2 * REFUSED_MAX).map(|_| TcpStream::connect(server.address())).collect();
         let answer = asked_with_tls(server.address(), &client);

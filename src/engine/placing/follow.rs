@@ -2,8 +2,8 @@
 //!
 //! The work is level-triggered: the core compares the placement with its open shards again and again. It closes a shard
 //! only after the cluster's leader has confirmed the placement, because a node that starts goes through earlier states.
-//! It deletes a shard only after the holders have said that they have its files (decision D32): the node may have been
-//! away for any time since the shard's leader let the copy go.
+//! The core deletes a shard only after the holders have said that they have its files (decision D32): the node may
+//! have been away for any time since the shard's leader let the copy go.
 
 use std::collections::BTreeMap;
 use std::rc::Rc;
