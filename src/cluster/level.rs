@@ -59,6 +59,8 @@ impl Level {
     pub const PROBLEMS: Self = Self(9);
     /// Level from which on the founding of a cluster has an id.
     pub const FOUNDING: Self = Self(9);
+    /// Level from which on a growing file is an entry of the manifest.
+    pub const GROWING: Self = Self(10);
 }
 
 impl Default for Level {

@@ -63,11 +63,15 @@ pub const SNAPSHOT_PIECE_BYTES_MAX: usize = 1024 * 1024;
 pub const SNAPSHOT_ENTRY_BYTES_MAX: usize = PATH_BYTES_MAX + LABELS_MAX * (2 * LABEL_BYTES_MAX + 32) + 1024;
 /// Bytes that one session takes in a snapshot, with a full window of outcomes.
 pub const SNAPSHOT_SESSION_BYTES_MAX: usize = SESSION_OUTCOMES_MAX * 64 + 1024;
+/// Bytes that the growing files take in the head of a snapshot, with the longest paths and the most voters.
+const SNAPSHOT_GROWING_BYTES_MAX: usize =
+    (super::TAILS_MAX + 1) * (PATH_BYTES_MAX + 24 * super::NODES_MAX + 128);
 /// Bytes of the largest possible snapshot, of a manifest that has reached all of its bounds. These are 226 GB, nearly
 /// all of them paths and labels. A snapshot that is announced as larger is invalid.
 pub const SNAPSHOT_BYTES_MAX: u64 = (ENTRIES_MAX * SNAPSHOT_ENTRY_BYTES_MAX
     + SESSIONS_MAX * SNAPSHOT_SESSION_BYTES_MAX
     + (SESSIONS_RETIRED_MAX + RECEIPTS_MAX) * 64
+    + SNAPSHOT_GROWING_BYTES_MAX
     + 2 * ENTRY_BYTES_MAX) as u64;
 /// Snapshot files of a group that are kept: the latest ones.
 pub const SNAPSHOT_FILES_KEPT: usize = 1;
@@ -81,6 +85,7 @@ const _: () = assert!((ENTRIES_MAX as u64).checked_mul(SEGMENT_BYTES_MAX).is_som
 const _: () = assert!(ENTRIES_MAX * LABELS_MAX < u32::MAX as usize);
 const _: () = assert!(SNAPSHOT_SLICE_BYTES + ENTRY_BYTES_MAX < SNAPSHOT_ARCHIVE_BYTES_MAX);
 const _: () = assert!((SESSIONS_RETIRED_MAX + RECEIPTS_MAX) * 64 < ENTRY_BYTES_MAX);
+const _: () = assert!(SNAPSHOT_GROWING_BYTES_MAX + ENTRY_BYTES_MAX < SNAPSHOT_ARCHIVE_BYTES_MAX);
 const _: () = assert!(PROPOSALS_IN_FLIGHT_MAX <= SESSION_OUTCOMES_MAX);
 const _: () =
     assert!(REGISTRAR_BATCH_MAX <= BATCH_OPERATIONS_MAX && REGISTRAR_BATCH_MAX <= QUEUE_CHANGES_MAX);

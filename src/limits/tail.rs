@@ -35,4 +35,4 @@ pub const TAIL_MARKS_MAX: usize = 1024;
 /// Bytes of a slot in the record of a tail.
 pub const TAIL_SLOT_BYTES: usize = 8192;
 
-const _: () = assert!(64 + 24 * TAIL_SPANS_MAX + PATH_BYTES_MAX <= TAIL_SLOT_BYTES);
+const _: () = assert!(96 + 24 * TAIL_SPANS_MAX + PATH_BYTES_MAX <= TAIL_SLOT_BYTES);

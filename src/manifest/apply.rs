@@ -14,6 +14,7 @@ use super::command::{
 };
 use super::conditional::ArchivedCondition;
 use super::entry::{Entry, Extras};
+use super::growing::Ticket;
 use super::outcome::{Outcome, Reason, Refusal};
 use super::path::SafePath;
 use super::session::Admission;
@@ -59,8 +60,18 @@ impl State {
         batch: &ArchivedBatch,
         decide: impl FnOnce(&mut Self) -> Effect,
     ) -> Effect {
-        let (session, number) = (batch.session.native(), batch.number.to_native());
-        match self.sessions.admit(session, index, number, batch.low_water.to_native()) {
+        let (number, low_water) = (batch.number.to_native(), batch.low_water.to_native());
+        self.admit(index, Ticket { session: batch.session.native(), number, low_water }, decide)
+    }
+
+    /// Answers any proposal of a session as `admit_batch` does.
+    pub(super) fn admit(
+        &mut self,
+        index: LogIndex,
+        Ticket { session, number, low_water }: Ticket,
+        decide: impl FnOnce(&mut Self) -> Effect,
+    ) -> Effect {
+        match self.sessions.admit(session, index, number, low_water) {
             Admission::Repeated(outcome) => return Effect { repeated: true, ..Effect::new(outcome) },
             Admission::Refused(refusal) => {
                 return Effect::new(Outcome::Refused(self.refusal_of(session, refusal)));
@@ -117,6 +128,7 @@ impl State {
         operation: &ArchivedOperation,
     ) -> Result<Change, Reason> {
         match operation {
+            _ if self.growing.has(operation.path()) => Err(Reason::Growing),
             ArchivedOperation::Register(registration) => self.register(id, proposed_at, registration),
             ArchivedOperation::Update(registration) => self.update(id, proposed_at, registration),
             ArchivedOperation::Delete { path, reason } => {
@@ -147,6 +159,9 @@ impl State {
         }
         if let Some(by) = self.obstacle(SafePath::known(&registration.path)) {
             return Err(Reason::Obstructed { by });
+        }
+        if self.growing.obstructs(&registration.path) {
+            return Err(Reason::Growing);
         }
         let entry =
             Rc::new(self.entry_of(id, proposed_at, registration, registration.path.as_str().into(), 1));

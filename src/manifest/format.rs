@@ -8,6 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::entry::Entry;
 use super::fence::FenceRecord;
+use super::growing::GrowingRecord;
 use super::outcome::Outcome;
 use super::receipt::Receipt;
 use super::session::Session;
@@ -26,6 +27,9 @@ pub const HEAD_VERSION_WITH_FENCE: u16 = 3;
 
 /// Version of the head of a snapshot whose state has receipts.
 pub const HEAD_VERSION_WITH_RECEIPTS: u16 = 4;
+
+/// Version of the head of a snapshot whose state has had a growing file.
+pub const HEAD_VERSION_WITH_GROWING: u16 = 5;
 
 /// Payload of one archive. A snapshot has a head, then sessions, then entries; the last archive's header is marked.
 #[derive(Debug, Archive, Serialize, Deserialize)]
@@ -69,6 +73,13 @@ pub(super) struct HeadWithReceipts {
     pub(super) fence: Option<FenceRecord>,
     /// Receipts in order of their log indexes.
     pub(super) receipts: Vec<Receipt>,
+}
+
+/// Payload of a head of version `HEAD_VERSION_WITH_GROWING`.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct HeadWithGrowing {
+    pub(super) rest: HeadWithReceipts,
+    pub(super) growing: GrowingRecord,
 }
 
 #[derive(Debug, Archive, Serialize, Deserialize)]

@@ -20,9 +20,11 @@ use super::format::{
     ArchivedEntryRecord, ArchivedHead, ArchivedLabelRecord, ArchivedPart, ArchivedSessionRecord,
 };
 use super::format::{
-    ArchivedHeadWithChange, ArchivedHeadWithFence, ArchivedHeadWithReceipts, HEAD_VERSION_WITH_CHANGE,
-    HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_RECEIPTS, SNAPSHOT_VERSION, SessionRecord,
+    ArchivedHeadWithChange, ArchivedHeadWithFence, ArchivedHeadWithGrowing, ArchivedHeadWithReceipts,
+    HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_GROWING, HEAD_VERSION_WITH_RECEIPTS,
+    SNAPSHOT_VERSION, SessionRecord,
 };
+use super::growing::Growing;
 use super::keys::{ById, ByPath};
 use super::labels::{Carriers, LabelIndex, LabelRef};
 use super::path::{PathError, SafePath};
@@ -103,6 +105,7 @@ pub struct Installer {
     found: Totals,
     sessions: Sessions,
     receipts: Receipts,
+    growing: Growing,
     labels: LabelIndex,
     carriers: Carriers,
     /// Entries in order of their paths.
@@ -174,6 +177,7 @@ impl Installer {
             found: Totals::default(),
             sessions: Sessions::default(),
             receipts: Receipts::default(),
+            growing: Growing::default(),
             labels: LabelIndex::default(),
             carriers: Carriers::default(),
             entries: Vec::new(),
@@ -191,7 +195,7 @@ impl Installer {
         let mut scratch = std::mem::take(&mut self.scratch);
         let (header, payload) = match open(SNAPSHOT_VERSION) {
             Err(ArchiveError::Version {
-                found: found @ HEAD_VERSION_WITH_CHANGE..=HEAD_VERSION_WITH_RECEIPTS,
+                found: found @ HEAD_VERSION_WITH_CHANGE..=HEAD_VERSION_WITH_GROWING,
                 ..
             }) => {
                 let (header, payload) = open(found).map_err(SnapshotError::Archive)?;
@@ -247,6 +251,7 @@ impl Installer {
             bytes_total: self.found.bytes,
             sessions: self.sessions,
             receipts: self.receipts,
+            growing: self.growing,
             sum: ManifestSum::without_entries_to(self.index),
             ..State::default()
         })
@@ -276,9 +281,16 @@ impl Installer {
                 let later = access::<ArchivedHeadWithFence>(header, payload)?;
                 (&later.head, later.last_change.as_ref(), Some(&later.fence), &[][..])
             }
-            _ => {
+            HEAD_VERSION_WITH_RECEIPTS => {
                 let later = access::<ArchivedHeadWithReceipts>(header, payload)?;
                 (&later.head, later.last_change.as_ref(), later.fence.as_ref(), &later.receipts[..])
+            }
+            _ => {
+                let ArchivedHeadWithGrowing { rest, growing } = access(header, payload)?;
+                let why = "its growing files break a rule".to_owned();
+                let growing = Growing::restore(growing, LogIndex(header.index));
+                self.growing = growing.ok_or(SnapshotError::Payload { part: header.ordinal, why })?;
+                (&rest.head, rest.last_change.as_ref(), rest.fence.as_ref(), &rest.receipts[..])
             }
         };
         self.check_sequence(header, PartKind::Head)?;
@@ -399,6 +411,7 @@ impl Installer {
         )?;
         check(record.sealed_at.native().0 > 0, "a segment has the time it was sealed at")?;
         check(record.version.to_native() > 0, "versions count from 1")?;
+        check(!self.growing.obstructs(path.as_str()), "no growing file needs the path of a segment")?;
         check(self.follows(path), "paths ascend, and no file is a directory")?;
         Ok(Entry {
             id,

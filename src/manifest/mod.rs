@@ -4,6 +4,7 @@
 //!
 //! - [`State`] holds the entries and the proposers' sessions. Read `state` first.
 //! - [`Command`] is one log entry. `validate` checks its form, and `apply` is the only way to change a state.
+//! - [`GrowingFile`] is the entry of a file that is still appended to.
 //! - [`SnapshotWriter`] writes a state as a snapshot. [`Installer`] reads a snapshot, which is the only way to replace
 //!   a state.
 //! - [`difference()`] compares a state with the segments that a node has.
@@ -19,6 +20,7 @@ mod difference;
 mod entry;
 mod fence;
 mod format;
+mod growing;
 mod inline;
 mod install;
 mod keys;
@@ -46,6 +48,7 @@ pub use difference::{Difference, difference};
 pub use entry::Entry;
 pub use fence::{CommandV5, Fence, Right};
 pub use format::SNAPSHOT_VERSION;
+pub use growing::{CommandV10, GrowingFile, Opener, Opening, Ticket, Voters};
 pub use inline::{CommandV7, InlineFile};
 pub use install::{Installer, SnapshotError};
 pub use outcome::{Outcome, Reason, Refusal};

@@ -11,7 +11,7 @@ use super::path::PathError;
 use crate::ids::{LogIndex, NodeId, SegmentId};
 use crate::limits::{
     BATCH_OPERATIONS_MAX, ENTRIES_MAX, ENTRY_BYTES_MAX, LABEL_BYTES_MAX, LABELS_MAX, REASON_BYTES_MAX,
-    SEGMENT_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX,
+    SEGMENT_BYTES_MAX, SESSION_OUTCOMES_MAX, SESSIONS_MAX, TAILS_MAX,
 };
 use crate::wire::{DecodeError, ValueBytes, decode_value, encode_value};
 
@@ -109,6 +109,10 @@ pub enum Refusal {
         /// Log index of that batch.
         at: LogIndex,
     },
+    /// The growing file was opened again, or has ended. Exists from level 10 on, like the refusal below.
+    Outdated,
+    /// The limit on growing files is reached.
+    GrowingFull,
 }
 
 /// Reason why an operation failed.
@@ -157,6 +161,8 @@ pub enum Reason {
     },
     /// The limit on entries is reached.
     ManifestFull,
+    /// A growing file has the path, is a directory of it, or needs it as a directory. Exists from level 10 on.
+    Growing,
 }
 
 impl Outcome {
@@ -219,6 +225,8 @@ impl fmt::Display for Refusal {
             Self::TokenUsed { at } => {
                 write!(f, "other changes were applied with this token, at log entry {at}; use a new token")
             }
+            Self::Outdated => write!(f, "the growing file was opened again, or has ended"),
+            Self::GrowingFull => write!(f, "the shard has {TAILS_MAX} growing files and takes no more"),
             Self::Fenced { epoch, holder: NodeId(0) } => {
                 write!(
                     f,
@@ -261,6 +269,7 @@ impl fmt::Display for Reason {
             Self::DeleteReasonTooLong { bytes } => {
                 write!(f, "the reason has {bytes} bytes, more than {REASON_BYTES_MAX}")
             }
+            Self::Growing => write!(f, "a growing file needs the path; seal or remove that file first"),
             Self::ManifestFull => write!(f, "the manifest has {ENTRIES_MAX} entries and takes no more"),
         }
     }
@@ -284,6 +293,8 @@ mod tests {
             Refusal::OtherSegment { condition: 2, id },
             Refusal::NotThere { condition: 3 },
             Refusal::TokenUsed { at: LogIndex(4) },
+            Refusal::Outdated,
+            Refusal::Operation { ordinal: 1, reason: Reason::Growing },
             Refusal::Fenced { epoch: u64::MAX, holder: NodeId(7) },
         ];
         let mut outcomes: Vec<Outcome> = refusals.map(Outcome::Refused).to_vec();

@@ -21,9 +21,11 @@ use rkyv::util::AlignedVec;
 use super::entry::Entry;
 use super::fence::{Fence, FenceRecord};
 use super::format::{
-    EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_RECEIPTS, Head,
-    HeadWithChange, HeadWithFence, HeadWithReceipts, LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
+    EntryRecord, HEAD_VERSION_WITH_CHANGE, HEAD_VERSION_WITH_FENCE, HEAD_VERSION_WITH_GROWING,
+    HEAD_VERSION_WITH_RECEIPTS, Head, HeadWithChange, HeadWithFence, HeadWithGrowing, HeadWithReceipts,
+    LabelRecord, Part, SNAPSHOT_VERSION, SessionRecord,
 };
+use super::growing::GrowingRecord;
 use super::labels::LabelRef;
 use super::receipt::Receipt;
 use super::session::Sessions;
@@ -71,6 +73,7 @@ pub struct SnapshotWriter {
     bytes_total: u64,
     sessions: Sessions,
     receipts: Vec<Receipt>,
+    growing: Option<GrowingRecord>,
     gone: Rc<RefCell<Gone>>,
     step: Step,
     ordinal: u32,
@@ -112,6 +115,7 @@ impl State {
             bytes_total: self.bytes_total,
             sessions: self.sessions.clone(),
             receipts: self.receipts.records(),
+            growing: self.growing.record(),
             gone,
             step: Step::Head,
             ordinal: 0,
@@ -206,7 +210,7 @@ impl SnapshotWriter {
     fn seal(&mut self, part: Part) -> AlignedVec<ARCHIVE_ALIGNMENT> {
         let buffer = archive_buffer(SNAPSHOT_SLICE_BYTES);
         let (version, bytes) = match (part, self.last_change, self.fence) {
-            (Part::Head(head), last_change, fence) if !self.receipts.is_empty() => {
+            (Part::Head(head), last_change, fence) if !self.receipts.is_empty() || self.growing.is_some() => {
                 let fence = fence.map(|(fence, at)| FenceRecord { fence, at });
                 let head = HeadWithReceipts {
                     head,
@@ -214,7 +218,13 @@ impl SnapshotWriter {
                     fence,
                     receipts: std::mem::take(&mut self.receipts),
                 };
-                (HEAD_VERSION_WITH_RECEIPTS, to_bytes_in::<_, rancor::Error>(&head, buffer))
+                match self.growing.take() {
+                    Some(growing) => {
+                        let head = HeadWithGrowing { rest: head, growing };
+                        (HEAD_VERSION_WITH_GROWING, to_bytes_in::<_, rancor::Error>(&head, buffer))
+                    }
+                    None => (HEAD_VERSION_WITH_RECEIPTS, to_bytes_in::<_, rancor::Error>(&head, buffer)),
+                }
             }
             (Part::Head(head), last_change, Some((fence, at))) => {
                 let head = HeadWithFence { head, last_change, fence: FenceRecord { fence, at } };

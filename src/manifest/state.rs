@@ -12,6 +12,7 @@ use std::rc::Rc;
 
 use super::entry::Entry;
 use super::fence::Fence;
+use super::growing::Growing;
 use super::keys::{ById, ByPath};
 use super::labels::LabelIndex;
 use super::path::SafePath;
@@ -37,6 +38,7 @@ pub struct State {
     pub(super) bytes_total: u64,
     pub(super) sessions: Sessions,
     pub(super) receipts: Receipts,
+    pub(super) growing: Growing,
     pub(super) watches: Watches,
     pub(super) sum: ManifestSum,
 }

@@ -114,12 +114,13 @@ impl Machine for State {
     fn apply(&mut self, index: LogIndex, command: &CommandBytes) -> manifest::Effect {
         match command.format() {
             CommandFormat::V1 => Self::apply(self, index, command),
-            // Levels 2, 6 and 9 have no command for a shard. No bytes are no command, which is refused.
+            // Levels 2 and 6 have no command for a shard. No bytes are no command, which is refused.
             CommandFormat::V2 | CommandFormat::V6 => Self::apply(self, index, &[]),
             CommandFormat::V3 => self.apply_v3(index, command),
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V7 => self.apply_v7(index, command),
             CommandFormat::V9 | CommandFormat::V9Inline => self.apply_v9(index, command),
+            CommandFormat::V10 => self.apply_v10(index, command),
         }
     }
 
@@ -202,8 +203,10 @@ impl Machine for ClusterState {
         match command.format() {
             CommandFormat::V1 => Self::apply(self, index, command),
             CommandFormat::V2 => self.apply_v2(index, command),
-            // Levels 3 and 7 have no command for the cluster. No bytes are no command, which is refused.
-            CommandFormat::V3 | CommandFormat::V7 | CommandFormat::V9Inline => self.apply_v2(index, &[]),
+            // Levels 3, 7 and 10 have no command for the cluster. No bytes are no command, which is refused.
+            CommandFormat::V3 | CommandFormat::V7 | CommandFormat::V9Inline | CommandFormat::V10 => {
+                self.apply_v2(index, &[])
+            }
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V6 => self.apply_v6(index, command),
             CommandFormat::V9 => self.apply_v9(index, command),

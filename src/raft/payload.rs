@@ -37,6 +37,8 @@ pub enum CommandFormat {
     V9,
     /// Command of level 9 with the content of small files.
     V9Inline,
+    /// Command that exists from level 10 of the cluster on.
+    V10,
 }
 
 #[derive(Clone)]

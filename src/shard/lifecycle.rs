@@ -100,12 +100,16 @@ impl Shard {
                 Applied::Command { index, effect, state } => {
                     inner.applied(index, &effect);
                     inner.fence_applied(state, false);
+                    if state.has_changed_growing() {
+                        inner.compare_tails(state);
+                    }
                 }
                 Applied::Passed { index } => {
                     inner.events.log.borrow_mut().begin(index);
                     inner.readers.borrow_mut().reach(index);
                     inner.replication.installed.borrow_mut().applied(index);
                     inner.advance_readable();
+                    inner.tails.wake();
                 }
                 Applied::Installed { state, previous } => {
                     inner.note_snapshot_for_trash(previous, state);
@@ -114,6 +118,7 @@ impl Shard {
                     inner.replication.deriving.replaced();
                     inner.replication.installed.borrow_mut().unknown();
                     inner.events.log.borrow_mut().installed_snapshot(state.applied());
+                    inner.compare_tails(state);
                     inner.tails_skipped(previous.applied(), state.applied());
                     inner.derive_soon();
                     inner.fence_applied(state, true);
@@ -208,6 +213,7 @@ impl Shard {
         self.0.changed.notify();
         self.0.replication.inline_due.notify();
         self.0.replication.problems.clear();
+        self.0.tails.wake();
         self.0.health.wake.notify();
         self.0.health.times_changed.notify();
         self.0.store.end_repairs();
@@ -238,6 +244,7 @@ impl Inner {
         drop(core.spawn(Priority::Bulk, Rc::clone(self).write_times_forever()));
         drop(core.spawn(Priority::Bulk, Rc::clone(self).heal_found()));
         drop(core.spawn(Priority::Bulk, Rc::clone(self).look_forever()));
+        drop(core.spawn(Priority::Urgent, Rc::clone(self).keep_tails()));
         if !self.store.knows_pins() {
             drop(core.spawn(Priority::Bulk, Rc::clone(self).remove_left_pins()));
         }

@@ -1,6 +1,6 @@
 //! Choice of the bytes that a new writer begins with.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::NodeId;
 
@@ -14,35 +14,57 @@ pub fn quorum(count: usize, durable: usize) -> usize {
     meets_all.max(count / 2 + 1)
 }
 
+/// Returns the number of promises that a writer needs if the log has given it its epoch. They have to meet every
+/// majority, and every set of `survives_on` replicas. Two such quorums need not meet each other.
+#[must_use]
+pub fn listed_quorum(count: usize, survives_on: Option<u32>) -> usize {
+    let durable = survives_on.map_or(usize::MAX, |replicas| replicas as usize).clamp(1, count / 2 + 1);
+    (count + 1 - durable).max(1)
+}
+
 /// Promises of the replicas to a new writer.
 #[derive(Clone, Debug)]
 pub struct Election {
     needed: usize,
     copies: BTreeMap<NodeId, History>,
+    /// Voters that remember everything that they have promised and acknowledged.
+    witnesses: BTreeSet<NodeId>,
 }
 
 impl Election {
     /// Begins an election that needs this many promises.
     #[must_use]
     pub fn new(needed: usize) -> Self {
-        Self { needed, copies: BTreeMap::new() }
+        Self { needed, copies: BTreeMap::new(), witnesses: BTreeSet::new() }
     }
 
-    /// Notes the promise of a replica, with its copy.
+    /// Notes the promise of a voter, with its copy.
     pub fn promised(&mut self, node: NodeId, copy: History) {
+        self.witnesses.insert(node);
+        self.offered(node, copy);
+    }
+
+    /// Notes the copy of a node whose promise does not count: it is no voter, or it may have lost bytes.
+    pub fn offered(&mut self, node: NodeId, copy: History) {
         self.copies.insert(node, copy);
     }
 
     /// Returns whether enough replicas have promised.
     #[must_use]
     pub fn is_won(&self) -> bool {
-        self.copies.len() >= self.needed
+        self.promises() >= self.needed
     }
 
-    /// Returns the number of replicas that have promised.
+    /// Returns whether a node has answered, whether or not its promise counts.
+    #[must_use]
+    pub fn has_answer_of(&self, node: NodeId) -> bool {
+        self.copies.contains_key(&node)
+    }
+
+    /// Returns the number of promises that count.
     #[must_use]
     pub fn promises(&self) -> usize {
-        self.copies.len()
+        self.witnesses.len()
     }
 
     /// Returns the copy that the tail goes on with. This node's own copy is preferred to an equal one.

@@ -3,7 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
-use crate::limits::TAIL_SPANS_MAX;
+use crate::limits::{LABEL_BYTES_MAX, TAIL_SPANS_MAX};
 use crate::wire::{CodecError, Reader, Writer};
 
 /// Period in which one writer appended, without cutting the file in between.
@@ -225,18 +225,21 @@ impl History {
     }
 
     /// Returns the terms that have bytes and the last term, as a text for a segment's label: `epoch.generation@start`,
-    /// with commas.
+    /// with commas. The oldest terms are left out if the text would be too long for a label.
     #[must_use]
     pub fn to_label(&self) -> String {
-        let mut text = String::new();
-        for (at, (term, start)) in self.spans.iter().enumerate() {
-            let end = self.spans.get(at + 1).map_or(self.len, |(_, start)| *start);
-            if end > *start || at + 1 == self.spans.len() {
-                let comma = if text.is_empty() { "" } else { "," };
-                text.push_str(&format!("{comma}{}.{}@{start}", term.epoch, term.generation));
+        let (mut label, mut later, mut end) = (String::new(), String::new(), u64::MAX);
+        for (Term { epoch, generation }, start) in self.spans.iter().rev() {
+            if *start >= end {
+                continue;
             }
+            let longer = format!("{epoch}.{generation}@0{later}");
+            if longer.len() > LABEL_BYTES_MAX {
+                break;
+            }
+            (label, later, end) = (longer, format!(",{epoch}.{generation}@{start}{later}"), *start);
         }
-        text
+        label
     }
 
     /// Reads the text of `to_label` for a segment of this length.

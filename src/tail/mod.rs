@@ -25,9 +25,9 @@ mod tests;
 mod unflushed;
 
 pub use copy::{Ballot, Copy};
-pub use election::{Election, quorum};
+pub use election::{Election, listed_quorum, quorum};
 pub use history::{History, HistoryError, ParsePlaceError, Resumed, TailPlace, Term};
-pub use progress::Progress;
-pub use record::TailRecord;
+pub use progress::{Progress, VoterSet};
+pub use record::{Listing, TailRecord};
 pub use spread::{Reach, Spread};
 pub use unflushed::Unflushed;

@@ -12,8 +12,17 @@ pub struct Progress {
     /// Present term of the writer.
     term: Term,
     replicas: BTreeMap<NodeId, Replica>,
-    /// Replicas that promise epochs. Only what they have counts as durable.
-    voters: BTreeSet<NodeId>,
+    /// Voters of the file, and after them those to which it moves. Only what voters have counts as durable.
+    sets: Vec<VoterSet>,
+}
+
+/// Replicas that promise epochs.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct VoterSet {
+    /// Number of the voters.
+    pub size: usize,
+    /// Voters that the writer has met in the incarnation that votes.
+    pub met: BTreeSet<NodeId>,
 }
 
 /// Progress of one replica. Both lengths are those that the writer has heard of.
@@ -24,9 +33,9 @@ struct Replica {
 }
 
 impl Progress {
-    /// Sets the replicas that promise epochs.
-    pub fn set_voters(&mut self, voters: BTreeSet<NodeId>) {
-        self.voters = voters;
+    /// Sets the voters of the file, and after them those to which it moves.
+    pub fn set_voters(&mut self, sets: Vec<VoterSet>) {
+        self.sets = sets;
     }
 
     /// Keeps only the replicas that are members.
@@ -54,18 +63,55 @@ impl Progress {
         self.replicas.clear();
     }
 
+    /// Returns the present term of the writer.
+    #[must_use]
+    pub fn term(&self) -> Term {
+        self.term
+    }
+
     /// Returns what a replica has received and made durable.
     #[must_use]
     pub fn of(&self, node: NodeId) -> (u64, u64) {
         self.replicas.get(&node).map_or((0, 0), |replica| (replica.received, replica.durable))
     }
 
-    /// Returns the number of replicas that have made the first `len` bytes durable. A replica counts only if it has
-    /// come to the writer's present term: a later writer could otherwise prefer a copy that lacks the bytes.
+    /// Returns the number of the file's voters that have made the first `len` bytes durable.
     #[must_use]
     pub fn durable(&self, writer: &History, len: u64) -> usize {
-        let due = len.max(writer.last().1);
-        let voters = self.replicas.iter().filter(|(node, _)| self.voters.contains(node));
-        voters.filter(|(_, replica)| replica.durable >= due).count()
+        self.sets.first().map_or(0, |set| self.count(set, writer, len))
+    }
+
+    /// Returns whether the first `len` bytes are durable on this many voters, or on a majority for `None`. While the
+    /// file moves, they have to be so on the future voters too.
+    ///
+    /// Half of the voters count as a majority. A move passes through four voters, which a caller that waits for two of
+    /// three cannot know.
+    #[must_use]
+    pub fn is_durable(&self, writer: &History, len: u64, replicas: Option<usize>) -> bool {
+        let has_enough = |(at, set): (usize, &VoterSet)| {
+            let wanted = match replicas {
+                Some(replicas) if replicas < 2 || replicas * 2 != set.size => replicas,
+                Some(_) | None => set.size / 2 + 1,
+            };
+            self.count(set, writer, len) >= if at == 0 { wanted } else { wanted.min(set.size) }
+        };
+        !self.sets.is_empty() && self.sets.iter().enumerate().all(has_enough)
+    }
+
+    /// Returns whether a majority of the voters to which the file moves has made the first `len` bytes durable.
+    #[must_use]
+    pub fn may_move(&self, writer: &History, len: u64) -> bool {
+        self.sets.get(1).is_some_and(|set| self.count(set, writer, len) * 2 > set.size)
+    }
+
+    /// Returns whether a replica has made the first `len` bytes durable. A replica counts only if it has come to the
+    /// writer's present term: a later writer could otherwise prefer a copy that lacks the bytes.
+    #[must_use]
+    pub fn has_durable(&self, node: NodeId, writer: &History, len: u64) -> bool {
+        self.replicas.get(&node).is_some_and(|replica| replica.durable >= len.max(writer.last().1))
+    }
+
+    fn count(&self, set: &VoterSet, writer: &History, len: u64) -> usize {
+        set.met.iter().filter(|node| self.has_durable(**node, writer, len)).count()
     }
 }

@@ -5,7 +5,8 @@ use crate::ids::NodeId;
 use crate::wire::{Reader, Writer};
 
 use super::{
-    Ballot, Copy, Election, History, Progress, Resumed, TailPlace, TailRecord, Term, Unflushed, quorum,
+    Ballot, Copy, Election, History, Progress, Resumed, TailPlace, TailRecord, Term, Unflushed, VoterSet,
+    quorum,
 };
 
 /// Numbers that follow from a seed.
@@ -95,7 +96,8 @@ impl World {
         self.writers.retain(|writer| writer.ballot.node != ballot.node);
         let mut progress = Progress::default();
         progress.begin(history.last().0);
-        progress.set_voters((0..self.nodes.len() as u64).map(NodeId).collect());
+        let size = self.nodes.len();
+        progress.set_voters(vec![VoterSet { size, met: (0..size as u64).map(NodeId).collect() }]);
         self.writers.push(Writing { ballot, history, bytes, progress });
         self.openings += 1;
         self.own(self.writers.len() - 1);
@@ -320,6 +322,7 @@ fn a_quorum_meets_every_set_that_makes_appends_durable_and_every_other_quorum() 
 fn a_torn_record_leaves_the_one_before() {
     let copy = Copy { promised: Ballot { epoch: 9, node: NodeId(2) }, history: history(&[(7, 0, 0)], 80) };
     let first = TailRecord {
+        listing: None,
         number: 4,
         copy,
         is_writer: true,

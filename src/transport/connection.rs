@@ -452,6 +452,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::ProposeV3
         | Kind::ProposeV7
         | Kind::ProposeV9
+        | Kind::ProposeV10
         | Kind::ListPage
         | Kind::ListReply
         | Kind::Fetch

@@ -215,6 +215,14 @@ bodies! {
         bytes: &'a [u8],
     }
 
+    /// Proposal of a command that exists from level 10 on. The answer is a `ProposeReply`.
+    ProposeV10<'a> {
+        /// Number that the reply repeats.
+        id: u64; pad 4,
+        /// Encoded proposal.
+        bytes: &'a [u8],
+    }
+
     /// Outcome of a forwarded proposal.
     ProposeReply<'a> {
         /// Number of the proposal.
@@ -384,6 +392,7 @@ mod tests {
             Body::ProposeV3(ProposeV3 { id: 1, bytes }),
             Body::ProposeV7(ProposeV7 { id: 1, bytes }),
             Body::ProposeV9(ProposeV9 { id: 1, bytes }),
+            Body::ProposeV10(ProposeV10 { id: 1, bytes }),
             Body::ProposeReply(ProposeReply { id: 1, status: 2, bytes }),
             Body::ListReply(ListReply { request: 1, end: true, entries: bytes, next: Cursor(b"") }),
         ];

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::limits::{FRAME_BODY_BYTES_MAX, FRAME_PAYLOAD_BYTES_MAX};
 use crate::wire::body::{
     Announce, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage, ListReply,
-    Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, RaftRequest,
+    Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, ProposeV10, RaftRequest,
     RaftResponse, Ready, Refused, Reset, Suspect, Tail, TailReply, Welcome,
 };
 use crate::wire::codec::{CodecError, Reader, Writer};
@@ -203,6 +203,8 @@ kinds! {
     ProposeV7(ProposeV7<'a>) = 51, "propose_v7", 0;
     /// Proposal of a command that exists from level 9 on.
     ProposeV9(ProposeV9<'a>) = 52, "propose_v9", 0;
+    /// Proposal of a command that exists from level 10 on.
+    ProposeV10(ProposeV10<'a>) = 53, "propose_v10", 0;
 
     /// Requests one page of the list of a source's files.
     ListPage(ListPage<'a>) = 64, "list_page", 0;

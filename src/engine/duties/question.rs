@@ -190,7 +190,8 @@ async fn ask_leader(
         | CommandFormat::V5
         | CommandFormat::V7
         | CommandFormat::V9
-        | CommandFormat::V9Inline => Question::Propose(command.to_vec()),
+        | CommandFormat::V9Inline
+        | CommandFormat::V10 => Question::Propose(command.to_vec()),
     };
     let question = question.encode();
     match group.ask((leader, &member), question, ANSWER_TIMEOUT).await {

@@ -9,7 +9,7 @@ use crate::broken::{self, Broken};
 use crate::cluster::Lineage;
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, LogIndex, ShardId};
-use crate::manifest::{Command, CommandV3, CommandV7, CommandV9};
+use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10};
 use crate::raft::{CommandBytes, CommandFormat, LogPosition, commands_after};
 use crate::uring::Dir;
 
@@ -99,6 +99,7 @@ fn changed_paths(command: &CommandBytes) -> Option<Vec<String>> {
         CommandFormat::V3 => CommandV3::changed_paths(command),
         CommandFormat::V7 => CommandV7::changed_paths(command),
         CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::changed_paths(command),
+        CommandFormat::V10 => CommandV10::changed_paths(command),
     }
 }
 

@@ -9,6 +9,7 @@ use crate::shard::{
     TailOptions,
 };
 use crate::tail::TailPlace;
+use crate::uring::Core;
 
 use crate::engine::duties::DutyBoard;
 use crate::engine::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
@@ -26,12 +27,18 @@ pub(crate) enum TailRequest {
     Advanced(WriterId),
     /// The engine has cut the file to this length.
     Cut(WriterId, u64, Replier<Result<TailPlace, TailError>>),
-    /// Waits until so many bytes are durable on so many replicas.
-    WaitDurable(WriterId, u64, usize, Nanos, Replier<Result<usize, TailError>>),
+    /// Waits until so many bytes are durable on so many replicas, or on a majority.
+    WaitDurable(WriterId, u64, Option<usize>, Nanos, Replier<Result<usize, TailError>>),
     /// Registers the file of the writer of this epoch. The request holds the writer, so that the writer stays.
     Seal(u64, Arc<Advanced>, Box<NewSegment>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
     /// Ends the writer.
     Close(WriterId),
+    /// Ends a file without a segment.
+    Remove(String, Nanos, Replier<Result<bool, TailError>>),
+    /// Returns the paths of the manifest's growing files.
+    List(Nanos, Replier<Result<Vec<String>, TailError>>),
+    /// Waits until this node's copy has every acknowledged append.
+    CatchUp(String, Nanos, Replier<Result<TailPlace, TailError>>),
     /// Accepts that changes of the voters lose the file.
     AcceptLoss(String, Replier<Result<bool, NoAnswer>>),
     /// Returns the next bytes for a reader.
@@ -45,7 +52,7 @@ pub(in crate::engine) async fn answer_tail(
     shard: Shard,
     duties: Arc<DutyBoard>,
     request: TailRequest,
-    dispatch: impl FnOnce(ShardRequest),
+    dispatch: impl Fn(ShardRequest),
 ) {
     match request {
         TailRequest::Open(path, options, replier) => {
@@ -62,8 +69,15 @@ pub(in crate::engine) async fn answer_tail(
             replier.answer(shard.wait_tail_durable((&path, epoch), len, replicas, within).await);
         }
         TailRequest::Seal(epoch, handle, new, ask, replier) => {
-            replier.answer(Box::pin(seal(&shard, (epoch, *new), ask, dispatch)).await);
-            drop(handle);
+            replier.answer(Box::pin(seal(&shard, (epoch, &handle), *new, ask, dispatch)).await);
+        }
+        TailRequest::Remove(path, within, replier) => match may_write(duties, shard.group().node())() {
+            Ok(()) => replier.answer(Box::pin(shard.remove_tail(&path, within)).await),
+            Err(refusal) => replier.answer(Err(refusal)),
+        },
+        TailRequest::List(within, replier) => replier.answer(Box::pin(shard.growing_files(within)).await),
+        TailRequest::CatchUp(path, within, replier) => {
+            replier.answer(Box::pin(shard.catch_up_tail(&path, within)).await);
         }
         TailRequest::Close((path, epoch)) => shard.close_tail(&path, epoch),
         TailRequest::AcceptLoss(path, replier) => {
@@ -79,9 +93,10 @@ pub(in crate::engine) async fn answer_tail(
 /// Seals a growing file. Its registration needs the same leases and placement as every other change.
 async fn seal(
     shard: &Shard,
-    (epoch, new): (u64, NewSegment),
+    writer: (u64, &Advanced),
+    new: NewSegment,
     ask: ChangeOptions,
-    dispatch: impl FnOnce(ShardRequest),
+    dispatch: impl Fn(ShardRequest),
 ) -> Result<Committed, ChangeError> {
     let path = new.path.clone();
     let refused = |error: TailError| {
@@ -93,10 +108,17 @@ async fn seal(
             false => ChangeError::File { path: path.clone(), why: error.to_string() },
         }
     };
-    let sealing = shard.prepare_seal(new, epoch).await.map_err(refused)?;
-    let (replier, registered) = reply();
-    dispatch(ShardRequest::Change(Preconditions::default(), vec![sealing.change()], ask, replier));
-    registered.await.map_err(|error| sealing.refusal().map_or(error, refused))
+    let until = Core::current().now().plus(ask.timeout);
+    loop {
+        let sealing = shard.prepare_seal(new.clone(), writer, ask.timeout).await.map_err(refused)?;
+        let (replier, registered) = reply();
+        dispatch(ShardRequest::Change(Preconditions::default(), vec![sealing.change()], ask, replier));
+        match registered.await {
+            // If the later opening has added nothing, the writer opens the file again.
+            Err(ChangeError::Refused { .. }) if sealing.is_outdated(until).await => {}
+            done => return done.map_err(|error| sealing.refusal().map_or(error, refused)),
+        }
+    }
 }
 
 /// Returns the callback that tells whether this node may append: its duty includes writing, and it holds the writer

@@ -41,7 +41,7 @@ impl Shard {
     /// let mut file = std::fs::File::options().append(true).open(shard.directory().join(tail.path()))?;
     /// file.write_all(b"record")?;
     /// tail.advance(file.metadata()?.len());
-    /// tail.wait_durable(2, Duration::from_secs(1)).wait()?;
+    /// tail.wait_majority(Duration::from_secs(1)).wait()?;
     /// tail.seal(NewSegment::at(tail.path()), ChangeOptions::default()).wait()?;
     /// # Ok(())
     /// # }
@@ -56,9 +56,30 @@ impl Shard {
         })
     }
 
-    /// Lets the shard's voters change although the new ones lack a growing file that has no writer. Its acknowledged
-    /// appends may then be lost. This ends the problem `growing_file_behind`; call it on the node that reports it.
-    /// Opening the file ends the problem too, and loses nothing.
+    /// Ends a growing file without a segment, with or without a writer. Every node gives its copy up. If this node's
+    /// engine has the file, it deletes that by itself. Returns false if the shard has no such file. Needs level 10.
+    pub fn remove_tail(&self, path: impl Into<String>, timeout: impl Into<Nanos>) -> Reply<bool, TailError> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::Remove(path.into(), timeout.into(), replier)))
+    }
+
+    /// Returns the paths of the shard's growing files, as the leader knows them. Needs level 10.
+    pub fn growing_files(&self, timeout: impl Into<Nanos>) -> Reply<Vec<String>, TailError> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::List(timeout.into(), replier)))
+    }
+
+    /// Waits until this node's copy of a growing file has every append that was acknowledged before the call. Returns
+    /// the end of the copy, up to which a follower then reads without waiting. Needs level 10.
+    pub fn catch_up_tail(
+        &self,
+        path: impl Into<String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<TailPlace, TailError> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::CatchUp(path.into(), timeout.into(), replier)))
+    }
+
+    /// Lets a growing file go on with the copies that answer, although too many voters are gone. Its acknowledged
+    /// appends may then be lost. This ends the problem `growing_file_behind`. Below level 10, it lets the voters change
+    /// although the new ones lack a file that has no writer.
     ///
     /// The acceptance counts for ten minutes, or until the file is opened again. It removes no copy. Returns false if
     /// no member that answers has such a file.
@@ -109,14 +130,24 @@ impl Tail {
         }
     }
 
+    /// Waits until all bytes that were given before this call are durable on a majority of the voters, however these
+    /// change. Every later writer then has the bytes. Returns the number of voters that have them.
+    pub fn wait_majority(&self, timeout: impl Into<Nanos>) -> Reply<usize, TailError> {
+        self.wait(None, timeout.into())
+    }
+
     /// Waits until all bytes that were given before this call are durable on so many replicas, this node included.
-    /// Returns the number of replicas that have them.
+    /// Returns the number of replicas that have them. If the number is half of the voters and at least 2, the call waits
+    /// for one more, because a move of the shard passes through four voters.
     pub fn wait_durable(&self, replicas: u32, timeout: impl Into<Nanos>) -> Reply<usize, TailError> {
-        let (len, timeout) = (self.advanced.get(), timeout.into());
-        self.shard.ask(|replier| {
-            let request = TailRequest::WaitDurable(self.id(), len, replicas as usize, timeout, replier);
-            ShardRequest::Tail(request)
-        })
+        self.wait(Some(replicas as usize), timeout.into())
+    }
+
+    /// Returns the epoch in which this writer has begun.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.epoch
     }
 
     /// Tells that the engine has cut its file to `len` bytes, which may be 0 if it uses the file again. Call this
@@ -125,16 +156,23 @@ impl Tail {
         self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Cut(self.id(), len, replier)))
     }
 
-    /// Registers the file as a segment, once every replica that makes progress has all of it. No bytes move: the
+    /// Registers the file as a segment, once a majority has all of it. No bytes move: the
     /// replicas have the file and its digests. The engine has given all of the file, and does not write to it any more.
     /// A repeated call is safe. The seal goes on if its reply or this value is dropped.
     ///
     /// The seal fails if a later writer has opened the file. It fails with [`ChangeError::NoLeader`] if no majority of
-    /// the voters confirms in time that it has every byte.
+    /// the voters gets every byte in time.
     pub fn seal(&self, mut new: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
         new.path.clone_from(&self.path);
         let (handle, new) = (Arc::clone(&self.advanced), Box::new(new));
         self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Seal(self.epoch, handle, new, ask, replier)))
+    }
+
+    fn wait(&self, replicas: Option<usize>, timeout: Nanos) -> Reply<usize, TailError> {
+        let len = self.advanced.get();
+        self.shard.ask(|replier| {
+            ShardRequest::Tail(TailRequest::WaitDurable(self.id(), len, replicas, timeout, replier))
+        })
     }
 
     fn id(&self) -> (String, u64) {

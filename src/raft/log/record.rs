@@ -80,10 +80,12 @@ pub(in crate::raft) enum Kind {
     CommandV9,
     /// Entry with a command of level 9 and small files.
     CommandV9Inline,
+    /// Entry with a command that exists from level 10 of the cluster on.
+    CommandV10,
 }
 
 impl Kind {
-    const ALL: [Self; 19] = [
+    const ALL: [Self; 20] = [
         Self::Head,
         Self::Batch,
         Self::Blank,
@@ -103,6 +105,7 @@ impl Kind {
         Self::CommandV7,
         Self::CommandV9,
         Self::CommandV9Inline,
+        Self::CommandV10,
     ];
 
     fn number(self) -> u8 {
@@ -126,6 +129,7 @@ impl Kind {
             Self::CommandV7 => 17,
             Self::CommandV9 => 18,
             Self::CommandV9Inline => 19,
+            Self::CommandV10 => 20,
         }
     }
 

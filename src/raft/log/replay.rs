@@ -143,6 +143,7 @@ impl Replay {
             | Kind::CommandV7
             | Kind::CommandV9
             | Kind::CommandV9Inline
+            | Kind::CommandV10
             | Kind::Members => self.entry(file, offset, record, point)?,
             Kind::Vote => {
                 let granted = match record.payload {

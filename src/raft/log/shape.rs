@@ -37,6 +37,7 @@ impl Shape {
                     CommandFormat::V7 => Kind::CommandV7,
                     CommandFormat::V9 => Kind::CommandV9,
                     CommandFormat::V9Inline => Kind::CommandV9Inline,
+                    CommandFormat::V10 => Kind::CommandV10,
                 };
                 Self { kind, content: Content::Command(bytes.clone()) }
             }
@@ -77,6 +78,7 @@ pub(in crate::raft) fn entry_of(
         Kind::CommandV9Inline => {
             EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V9Inline))
         }
+        Kind::CommandV10 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V10)),
         Kind::Members => {
             let members = read_members_payload(record.payload, own, record.index);
             EntryPayload::Membership(members.map_err(|_| Fault::Content)?)

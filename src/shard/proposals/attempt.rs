@@ -36,6 +36,11 @@ impl<'a> Encoded<'a> {
         }
     }
 
+    /// Returns the bytes of a `CommandV10`.
+    pub(in crate::shard) fn v10(bytes: &'a [u8]) -> Self {
+        Self { bytes, format: CommandFormat::V10 }
+    }
+
     /// Copies the bytes into a buffer with the alignment that the log needs.
     pub(in crate::shard) fn to_command(self) -> CommandBytes {
         CommandBytes::copy_of(self.bytes).in_format(self.format)

@@ -90,6 +90,7 @@ impl Shard {
     pub fn has_level(&self, level: Level) {
         let before = self.0.proposals.level.replace(level);
         self.0.changed.notify();
+        self.0.tails.wake();
         if before < CONDITIONS_LEVEL && level >= CONDITIONS_LEVEL {
             drop(Core::current().spawn(Priority::Urgent, Rc::clone(&self.0).begin_conditions()));
         }
@@ -99,7 +100,7 @@ impl Shard {
 impl Inner {
     /// Returns whether the cluster has this level. The level of a cluster that was just founded is raised within a
     /// moment, which is waited for.
-    pub(super) async fn reaches_level(&self, level: Level) -> bool {
+    pub(in crate::shard) async fn reaches_level(&self, level: Level) -> bool {
         let is_high = || (self.proposals.level.get() >= level).then_some(());
         timeout(FOUNDED_WITHIN, self.changed.until(is_high)).await.is_ok()
     }

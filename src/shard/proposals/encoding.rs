@@ -1,18 +1,23 @@
 //! Bytes of a batch, in the oldest format that can express it.
 
-use crate::manifest::{Batch, BatchName, Command, CommandV3, CommandV7, CommandV9, InlineFile};
+use crate::manifest::{Batch, BatchName, Command, CommandV3, CommandV7, CommandV9, CommandV10, InlineFile};
 use crate::raft::CommandFormat;
 use crate::wire::ValueBytes;
 
 use crate::shard::proposals::condition::Condition;
 
-/// Returns the bytes and the format of a batch, and gives the batch and its files back.
+/// Returns the bytes and the format of a batch, and gives the batch and its files back. `seal` is the epoch
+/// of the writer whose growing file the batch registers.
 pub(super) fn encode(
     batch: Batch,
     conditions: &[Condition],
     files: Vec<InlineFile>,
     name: Option<BatchName>,
+    seal: Option<u64>,
 ) -> (ValueBytes, CommandFormat, Batch, Vec<InlineFile>) {
+    if let Some(epoch) = seal {
+        return (CommandV10::Seal { epoch, batch: batch.clone() }.encode(), CommandFormat::V10, batch, files);
+    }
     let conditions: Vec<_> = conditions.iter().cloned().map(Into::into).collect();
     if let Some(name) = name {
         let format = if files.is_empty() { CommandFormat::V9 } else { CommandFormat::V9Inline };

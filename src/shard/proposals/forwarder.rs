@@ -10,7 +10,7 @@ use crate::ids::NodeId;
 use crate::raft::CommandFormat;
 use crate::transport::{StreamError, StreamSender};
 use crate::uring::{Notify, OneshotSender, oneshot};
-use crate::wire::{Propose, ProposeV3, ProposeV7, ProposeV9};
+use crate::wire::{Propose, ProposeV3, ProposeV7, ProposeV9, ProposeV10};
 
 use crate::shard::proposals::attempt::{Attempt, Encoded};
 
@@ -61,6 +61,7 @@ impl Forwarder {
             CommandFormat::V3 => self.sender.send(ProposeV3 { id, bytes }).await,
             CommandFormat::V7 => self.sender.send(ProposeV7 { id, bytes }).await,
             CommandFormat::V9 | CommandFormat::V9Inline => self.sender.send(ProposeV9 { id, bytes }).await,
+            CommandFormat::V10 => self.sender.send(ProposeV10 { id, bytes }).await,
             CommandFormat::V1 | CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 => {
                 self.sender.send(Propose { id, bytes }).await
             }

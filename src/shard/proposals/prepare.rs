@@ -32,6 +32,8 @@ pub(super) struct Prepared {
     pub(super) files: Vec<InlineFile>,
     /// Identity of each file that the operations register.
     pub(super) identities: Vec<FileIdentity>,
+    /// Epoch of the writer, if the batch seals a growing file of the manifest.
+    pub(super) seal: Option<u64>,
 }
 
 /// Inode of a file, and the time of its last change.
@@ -52,7 +54,9 @@ impl Inner {
         }
         let (mut operations, mut files) = (Vec::with_capacity(asked.len()), Vec::new());
         let mut identities = Vec::new();
-        let is_inline = is_short && self.proposals.level.get() >= Level::INLINE;
+        // The replicas have the bytes of a growing file already.
+        let seal = self.epoch_of_seal(asked);
+        let is_inline = is_short && seal.is_none() && self.proposals.level.get() >= Level::INLINE;
         for (ordinal, change) in (0..).zip(asked) {
             let content = match captured.get(operations.len()) {
                 Some(name) => Content::Captured(name),
@@ -63,7 +67,7 @@ impl Inner {
             operations.push(operation);
             identities.extend(identity);
         }
-        Ok(Prepared { operations, files, identities })
+        Ok(Prepared { operations, files, identities, seal })
     }
 
     /// Digests many files at the same time, so that they share the flushes of the disk. Each digest runs to its end,
@@ -86,7 +90,7 @@ impl Inner {
                 identities.extend(identity);
             }
         }
-        Ok(Prepared { operations, files: Vec::new(), identities })
+        Ok(Prepared { operations, files: Vec::new(), identities, seal: None })
     }
 
     /// Digests and pins the file of one change, if it has one, and returns the change's operation with that file.

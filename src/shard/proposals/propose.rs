@@ -13,7 +13,7 @@ use crate::cluster::Level;
 use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::journal::Change;
 use crate::limits::ENTRY_BYTES_MAX;
-use crate::manifest::{Batch, Outcome, Refusal};
+use crate::manifest::{Batch, CommandV10, Outcome, Refusal, Ticket};
 use crate::segment::RelativePath;
 use crate::uring::{Core, deadline, sleep};
 
@@ -136,10 +136,10 @@ pub(in crate::shard) struct Answered {
 }
 
 /// Batch that was applied.
-pub(super) struct Performed {
-    pub(super) index: LogIndex,
+pub(in crate::shard) struct Performed {
+    pub(in crate::shard) index: LogIndex,
     /// Number of operations that changed nothing, because the manifest had their result already.
-    pub(super) unchanged: u32,
+    pub(in crate::shard) unchanged: u32,
 }
 
 impl Inner {
@@ -151,64 +151,79 @@ impl Inner {
         until: Nanos,
     ) -> Result<Performed, ProposalError> {
         let (begun, mut name) = (Core::current().now(), self.name_of(recognition, conditions, &prepared));
-        let Prepared { mut operations, mut files, .. } = prepared;
+        let Prepared { mut operations, mut files, seal, .. } = prepared;
         loop {
-            let ProposalId { session, number, low_water } = self.ticket(until).await?;
+            let id @ ProposalId { session, number, low_water } = self.ticket(until).await?;
             let proposed_at = Core::current().wall();
             let batch = Batch { session, number, low_water, proposed_at, operations };
-            let (bytes, format, batch, kept) = encode(batch, conditions, files, name);
-            let answered = if bytes.len() > ENTRY_BYTES_MAX {
-                Err(ProposalError::Refused(Refusal::EntryTooLong { bytes: bytes.len() as u64 }))
-            } else {
-                self.propose_until_answered(Encoded { bytes: &bytes, format }, until).await
-            };
-            // No task sends this number again from here on. A batch of unknown outcome was either applied, or is
-            // refused once the low-water mark has passed it.
-            if let Some(open) =
-                self.proposals.session.borrow_mut().as_mut().filter(|open| open.id() == session)
-            {
-                open.finish(number);
-            }
+            let (bytes, format, batch, kept) = encode(batch, conditions, files, name, seal);
             let is_taken = |index| match recognition {
                 Recognition::Files(caller) => !self.proposals.winners.claim(index, caller),
                 Recognition::Results | Recognition::Token(_) => false,
             };
-            match answered? {
+            match self.propose_numbered(id, Encoded { bytes: &bytes, format }, until).await? {
                 // Another caller has this success, so this one is no repetition.
-                Answered { outcome: Outcome::Applied { index, .. }, .. }
-                    if name.is_some() && is_taken(index) =>
-                {
-                    name = None
-                }
-                Answered { outcome: Outcome::Applied { index, unchanged, .. }, .. } => {
+                Some(performed) if name.is_some() && is_taken(performed.index) => name = None,
+                Some(performed) => {
                     self.proposals.stats.committed.count();
                     self.proposals.stats.commit.count(Core::current().now().since(begun));
-                    return Ok(Performed { index, unchanged });
+                    return Ok(performed);
                 }
-                Answered {
-                    outcome: Outcome::Refused(Refusal::SessionUnknown | Refusal::SessionRetired),
-                    is_first,
-                    ..
-                } => {
-                    self.forget_session(session);
-                    if !is_first {
-                        // An earlier attempt may have been applied before the session was retired.
-                        return Err(ProposalError::OutcomeUnknown);
-                    }
-                }
-                Answered { outcome: Outcome::Refused(refusal), index, is_first } => {
-                    if matches!(refusal, Refusal::Fenced { .. }) {
-                        return Err(self.leave_fenced(session, (refusal, index, is_first), until).await);
-                    }
-                    return Err(ProposalError::Refused(refusal));
-                }
-                // Only a faulty member, or one of another build, answers this.
-                Answered { outcome: Outcome::SessionOpened | Outcome::SessionRetired, index, .. } => {
-                    tracing::error!(shard = %self.id, %index, "a member gave a batch the answer of a session");
-                    return Err(ProposalError::OutcomeUnknown);
-                }
+                None => {}
             }
             (operations, files) = (batch.operations, kept);
+        }
+    }
+
+    /// Proposes a command of this node's session, as `propose_once` proposes a batch.
+    pub(in crate::shard) async fn propose_with_ticket(
+        self: &Rc<Self>,
+        command: &dyn Fn(Ticket) -> CommandV10,
+        until: Nanos,
+    ) -> Result<Performed, ProposalError> {
+        loop {
+            let id @ ProposalId { session, number, low_water } = self.ticket(until).await?;
+            let bytes = command(Ticket { session, number, low_water }).encode();
+            if let Some(performed) = self.propose_numbered(id, Encoded::v10(&bytes), until).await? {
+                return Ok(performed);
+            }
+        }
+    }
+
+    /// Proposes a command that has this number. Returns `None` if it was not applied, and needs a new session.
+    async fn propose_numbered(
+        &self,
+        ProposalId { session, number, .. }: ProposalId,
+        command: Encoded<'_>,
+        until: Nanos,
+    ) -> Result<Option<Performed>, ProposalError> {
+        let answered = if command.bytes.len() > ENTRY_BYTES_MAX {
+            Err(ProposalError::Refused(Refusal::EntryTooLong { bytes: command.bytes.len() as u64 }))
+        } else {
+            self.propose_until_answered(command, until).await
+        };
+        // No task sends this number again from here on. A batch of unknown outcome was either applied, or is refused
+        // once the low-water mark has passed it.
+        if let Some(open) = self.proposals.session.borrow_mut().as_mut().filter(|open| open.id() == session) {
+            open.finish(number);
+        }
+        let Answered { outcome, index, is_first } = answered?;
+        match outcome {
+            Outcome::Applied { index, unchanged, .. } => Ok(Some(Performed { index, unchanged })),
+            Outcome::Refused(Refusal::SessionUnknown | Refusal::SessionRetired) => {
+                self.forget_session(session);
+                // An earlier attempt may have been applied before the session was retired.
+                if is_first { Ok(None) } else { Err(ProposalError::OutcomeUnknown) }
+            }
+            Outcome::Refused(refusal @ Refusal::Fenced { .. }) => {
+                Err(self.leave_fenced(session, (refusal, index, is_first), until).await)
+            }
+            Outcome::Refused(refusal) => Err(ProposalError::Refused(refusal)),
+            // Only a faulty member, or one of another build, answers this.
+            Outcome::SessionOpened | Outcome::SessionRetired => {
+                tracing::error!(shard = %self.id, %index, "a member gave a batch the answer of a session");
+                Err(ProposalError::OutcomeUnknown)
+            }
         }
     }
 

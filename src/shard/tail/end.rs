@@ -1,23 +1,14 @@
-//! Ends the copy of a growing file when the file is sealed or deleted.
+//! Ends the copy of a growing file when the file is sealed, deleted or removed.
 //!
-//! The log names paths, and a path may be used again. A copy can be ahead of the log: a start applies entries again.
-//! So an entry ends a copy only if the copy is known to precede it. Any other copy is doubted, as are all copies after
-//! a start or a snapshot, which tells no deletions. The other voters then decide: each opening leaves a record on a
-//! majority, so a file that a majority lacks has ended. The voters may also have changed without the file, so an
-//! engine's own file ends only with an entry that this node has seen.
-//!
-//! Bytes that the registered file lacks are never dropped. They go to the quarantine, and are a problem while they are
-//! there.
+//! The seal of a listed file has every acknowledged append. Below level 10 it may lack some. These are never dropped:
+//! they go to the quarantine, and are a problem while they are there.
 
-use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::config::Work;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
-use crate::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::problems::{Problem, ProblemKind};
 use crate::tail::History;
 use crate::uring::{Core, Priority, sleep};
 
@@ -26,41 +17,15 @@ use crate::shard::tail::TAIL_LABEL;
 use crate::shard::tail::state::{Tail, disk};
 use crate::shard::tail::types::TailError;
 
-/// Longest time for the leader's word on the end of the log.
-const BARRIER: Nanos = Nanos::from_secs(2);
 /// Interval between two looks at the appends in the quarantine.
 const LOOK: Nanos = Nanos::from_secs(5);
-
-/// State of the shard about files that have ended.
-#[derive(Default)]
-pub(super) struct Ends {
-    /// Index after which this node has seen every deletion of a file that grew. A writer that has applied less may not
-    /// know that its file has ended.
-    pub(super) last: Cell<LogIndex>,
-    is_loaded: Cell<bool>,
-    /// Deletions that were applied before the copies were loaded, by path.
-    early: RefCell<BTreeMap<String, (Rc<Entry>, LogIndex)>>,
-    /// Number of times that a copy was doubted.
-    doubts: Cell<u64>,
-    is_settling: Cell<bool>,
-    /// Number of the task that reports the appends in the quarantine.
-    reporting: Cell<u64>,
-}
-
-/// Doubt whether the file of a copy still grows.
-pub(super) struct Doubt {
-    /// Index up to which the file is known not to be sealed.
-    unsealed_to: LogIndex,
-    /// Deleted segment that may have been this file.
-    deleted: Option<Rc<Entry>>,
-    /// Reports an engine's file that stays although most voters lack it.
-    problems: ProblemReporter,
-}
 
 /// Reason why a copy ends.
 pub(super) enum End {
     Registered(Rc<Entry>),
     Deleted(Rc<Entry>),
+    /// The manifest has neither the listed file nor a segment at its path.
+    Removed,
     /// A majority of the voters has no record of the file.
     Forgotten,
 }
@@ -69,18 +34,23 @@ impl Tail {
     /// Returns whether the copy is known to be older than the entry at this index. An epoch is above the index at which
     /// its writer has opened the file.
     pub(super) fn precedes(&self, index: LogIndex) -> bool {
-        self.is_dated.get() || self.state.borrow().copy.promised.epoch <= index.0
+        let is_earlier = || self.is_dated.get() || self.state.borrow().copy.promised.epoch <= index.0;
+        self.id().map_or_else(is_earlier, |id| id < index)
     }
 
     /// Returns whether the copy has bytes that a writer may have acknowledged, and that the segment lacks.
     pub(super) fn exceeds(&self, entry: &Entry) -> bool {
         let history = &self.state.borrow().copy.history;
-        sealed_history(entry).map_or(history.len() > entry.bytes, |sealed| history.exceeds(&sealed))
+        self.id().is_none()
+            && sealed_history(entry).map_or(history.len() > entry.bytes, |sealed| history.exceeds(&sealed))
     }
 
-    /// Ends the writer on this node, if there is one.
-    pub(super) fn stop_writer(&self) {
-        self.writing.borrow().iter().for_each(|writing| writing.end(TailError::Stopped));
+    /// Ends the writer on this node, if there is one. After its own seal, it still sends the last bytes.
+    pub(super) fn stop_writer(&self, is_origin: bool) {
+        if let Some(writing) = self.live_writer() {
+            writing.is_sealed.set(is_origin);
+            writing.end(TailError::Stopped);
+        }
         self.changed.notify();
     }
 }
@@ -99,7 +69,7 @@ impl Inner {
 
     /// Reacts to the deletion of a segment at this index.
     pub(in crate::shard) fn tail_deleted(self: &Rc<Self>, entry: &Rc<Entry>, index: LogIndex) {
-        let (ends, path) = (&self.tails.ends, entry.path().as_str());
+        let (ends, path) = (&self.tails.doubts, entry.path().as_str());
         let (tail, has_grown) = (self.tails.get(path), entry.label(TAIL_LABEL).is_some());
         if has_grown || tail.is_some() {
             ends.last.set(ends.last.get().max(index));
@@ -114,18 +84,9 @@ impl Inner {
         }
     }
 
-    /// Reacts to entries that this node has not seen, after the first index and up to the second one.
-    pub(in crate::shard) fn tails_skipped(self: &Rc<Self>, from: LogIndex, to: LogIndex) {
-        let ends = &self.tails.ends;
-        ends.last.set(ends.last.get().max(to));
-        if ends.is_loaded.get() {
-            self.tails.all().iter().for_each(|tail| self.doubt_tail(tail, from, None));
-        }
-    }
-
     /// Compares the copies of an earlier start with the log.
     pub(super) fn tails_loaded(self: &Rc<Self>) {
-        let ends = &self.tails.ends;
+        let ends = &self.tails.doubts;
         ends.is_loaded.set(true);
         ends.early.take().values().for_each(|(entry, index)| self.tail_deleted(entry, *index));
         for tail in self.tails.all() {
@@ -134,6 +95,7 @@ impl Inner {
                 self.tail_landed(&entry);
             }
         }
+        self.compare_tails(&self.group().machine().borrow());
         self.tails_skipped(LogIndex(1), self.applied_to());
     }
 
@@ -142,78 +104,24 @@ impl Inner {
         self.group().watermarks().applied.max(self.group().machine().borrow().applied())
     }
 
-    /// Returns the index up to which a writer on this node knows that its file has not ended.
-    pub(super) fn unsealed_to(&self, tail: &Tail) -> LogIndex {
-        tail.doubt.borrow().as_ref().map_or_else(|| self.applied_to(), |doubt| doubt.unsealed_to)
-    }
-
-    /// Lets the other voters decide whether the file of a copy still grows.
-    pub(super) fn doubt_tail(self: &Rc<Self>, tail: &Tail, from: LogIndex, deleted: Option<&Rc<Entry>>) {
-        let mut doubt = tail.doubt.borrow_mut();
-        let doubt = doubt.get_or_insert_with(|| Doubt {
-            unsealed_to: from.max(LogIndex(1)),
-            deleted: None,
-            problems: self.problems.reporter(),
-        });
-        doubt.deleted = deleted.cloned().or(doubt.deleted.take());
-        let ends = &self.tails.ends;
-        ends.doubts.set(ends.doubts.get() + 1);
-        if !ends.is_settling.replace(true) {
-            drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).settle_all_doubts()));
-        }
-    }
-
-    /// Ends the doubted copies whose files have ended, and the doubts about files that still grow.
-    pub(super) async fn settle_doubts(self: &Rc<Self>) {
-        let ballot = |tail: &Tail| tail.state.borrow().copy.promised;
-        let doubted: Vec<_> = self.doubted().into_iter().map(|tail| (ballot(&tail), tail)).collect();
-        let (voters, doubts) = (self.group().voters(), self.tails.ends.doubts.get());
-        let survey = self.survey_tails(&voters.keys().copied().collect()).await;
-        // The barrier comes last, because the others may have ended their copies for an entry that is yet to come.
-        let is_current = self.group().read_barrier(BARRIER).await.is_ok();
-        if !is_current || self.group().voters() != voters || self.tails.ends.doubts.get() != doubts {
-            return;
-        }
-        let unknown = survey.unknown(&voters);
-        for (_, tail) in doubted.into_iter().filter(|(was, tail)| ballot(tail) == *was && !tail.is_gone.get())
-        {
-            tail.is_dated.set(true);
-            let copies = survey.files.get(tail.path.as_str());
-            let has = |node| copies.is_some_and(|copies| copies.reach.contains_key(node));
-            let lacking = voters.keys().filter(|node| !has(*node) && !unknown.contains(*node)).count();
-            let entry = self.group().machine().borrow().by_path(tail.path.as_str()).cloned();
-            // A mere promise stays. Its writer may still be collecting the others.
-            let is_promise = tail.state.borrow().copy.history == History::default();
-            let has_ended = lacking * 2 > voters.len() && !is_promise;
-            let is_open = (lacking + unknown.len()) * 2 > voters.len() && !is_promise;
-            if entry.is_none() && if has_ended { self.keep_for_engine(&tail) } else { is_open } {
-                continue;
-            }
-            let Some(doubt) = tail.doubt.take() else { continue };
-            match entry {
-                Some(entry) if self.store.is_held(entry.id, entry.root) => self.tail_landed(&entry),
-                Some(entry) => self.obtain(&entry, Work::CatchUp),
-                None if has_ended => self.end_tail(&tail, doubt.deleted.map_or(End::Forgotten, End::Deleted)),
-                None => {}
-            }
-        }
-    }
-
     /// Forgets a tail, and removes its files soon.
     pub(super) fn end_tail(self: &Rc<Self>, tail: &Rc<Tail>, end: End) {
         if self.tails.take_out(tail) {
-            tail.stop_writer();
+            match (&end, tail.live_writer()) {
+                (End::Removed, Some(writing)) => tail.end(&writing, TailError::Removed),
+                _ => tail.stop_writer(matches!(&end, End::Registered(entry) if entry.origin == self.node)),
+            }
             drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).clear_tail(Rc::clone(tail), end)));
         }
     }
 
     /// Reports the appends in the quarantine, until a person has removed them.
     pub(super) fn report_appends_set_aside(self: &Rc<Self>) {
-        let (shard, number) = (Rc::clone(self), self.tails.ends.reporting.get() + 1);
-        self.tails.ends.reporting.set(number);
+        let (shard, number) = (Rc::clone(self), self.tails.reporting.get() + 1);
+        self.tails.reporting.set(number);
         drop(Core::current().spawn(Priority::Bulk, async move {
             let reporter = shard.problems.reporter();
-            while !shard.stopped.get() && shard.tails.ends.reporting.get() == number {
+            while !shard.stopped.get() && shard.tails.reporting.get() == number {
                 match shard.store.appends_set_aside().await {
                     Ok(kept) if kept.is_empty() => return,
                     Ok(kept) => reporter.set(kept.into_iter().map(|(name, path, why)| {
@@ -228,41 +136,6 @@ impl Inner {
                 sleep(LOOK).await;
             }
         }));
-    }
-
-    /// Keeps a file that most voters lack, if it is the engine's and no deletion was seen. Returns whether it stays.
-    /// So does the doubt, until the file is opened again.
-    fn keep_for_engine(&self, tail: &Tail) -> bool {
-        let is_engines = tail.state.borrow().is_writer && tail.state.borrow().file.is_some();
-        let doubt = tail.doubt.borrow();
-        let Some(doubt) = doubt.as_ref().filter(|doubt| is_engines && doubt.deleted.is_none()) else {
-            return false;
-        };
-        tail.stop_writer();
-        let problem = Problem::new(
-            ProblemKind::GrowingFileBehind,
-            "most voters lack this growing file of the node's engine; they never got it, or it was deleted \
-             without this node",
-            "let the engine open the file, which copies it to them; if it was deleted, remove it and restart the node",
-        );
-        doubt.problems.set([problem.in_shard(self.id).at_path(tail.path.as_str())]);
-        true
-    }
-
-    fn doubted(&self) -> Vec<Rc<Tail>> {
-        self.tails.all().into_iter().filter(|tail| tail.doubt.borrow().is_some()).collect()
-    }
-
-    async fn settle_all_doubts(self: Rc<Self>) {
-        let mut rest = BACKOFF_FIRST;
-        while !self.stopped.get() && !self.doubted().is_empty() {
-            if self.group().leader().is_some() {
-                self.settle_doubts().await;
-                rest = Nanos(rest.0 * 2).min(LOOK);
-            }
-            sleep(rest).await;
-        }
-        self.tails.ends.is_settling.set(false);
     }
 
     async fn clear_tail(self: Rc<Self>, tail: Rc<Tail>, end: End) {
@@ -288,6 +161,7 @@ impl Inner {
                     "the path was registered without appends that this node had, which may be acknowledged";
                 (tail.exceeds(entry).then_some(why), entry.origin == self.node)
             }
+            End::Removed => (None, tail.stays_with_engine.get()),
             End::Forgotten => {
                 let why = "most voters no longer have this growing file; it was deleted or given up without this node";
                 ((!tail.state.borrow().copy.history.is_empty()).then_some(why), false)
@@ -298,7 +172,7 @@ impl Inner {
         }
         let (is_writer, file) = (tail.state.borrow().is_writer, tail.state.borrow().file.clone());
         // The file of a former writer would begin the next file of that name. The origin's file is its engine's.
-        let is_stale = matches!(end, End::Deleted(_));
+        let is_stale = matches!(end, End::Deleted(_) | End::Removed);
         match (file, why) {
             (Some(file), Some(why)) if !is_writer => {
                 let from = (&tail.folder, tail.data());
@@ -310,6 +184,7 @@ impl Inner {
             (Some(file), _) if is_writer && !is_origin && (is_stale || why.is_some()) => {
                 self.store.set_growing_aside(&file, &tail.path, why).await.map_err(disk)?;
             }
+            (Some(_), None) if matches!(end, End::Removed) => self.move_copy_to_trash(tail).await,
             _ => {}
         }
         if why.is_some() {

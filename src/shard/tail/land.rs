@@ -13,17 +13,22 @@ use crate::shard::context::Inner;
 use crate::shard::tail::end::End;
 use crate::shard::tail::state::{AGAIN, Tail};
 
-/// Time for which the last bytes may still arrive from the writer.
+/// Time for which the next of the last bytes may still arrive from the writer.
 const LAST_BYTES: Nanos = Nanos::from_secs(1);
 
 impl Inner {
     /// Moves the copies of growing files to the trash, because this node gives the shard up.
     pub(in crate::shard) async fn move_tails_to_trash(&self) {
         for tail in self.tails.all() {
-            let (is_writer, len) = (tail.state.borrow().is_writer, tail.state.borrow().durable);
-            if !is_writer && len > 0 {
-                self.store.move_grown_to_trash(&tail.path, len, (&tail.folder, &tail.data())).await;
-            }
+            self.move_copy_to_trash(&tail).await;
+        }
+    }
+
+    /// Moves a private copy to the trash, if the node has one.
+    pub(super) async fn move_copy_to_trash(&self, tail: &Tail) {
+        let (is_writer, len) = (tail.state.borrow().is_writer, tail.state.borrow().durable);
+        if !is_writer && len > 0 {
+            self.store.move_grown_to_trash(&tail.path, len, (&tail.folder, &tail.data())).await;
         }
     }
 
@@ -34,7 +39,7 @@ impl Inner {
             self.doubt_tail(&tail, entry.id.index, None);
             return true;
         }
-        tail.stop_writer();
+        tail.stop_writer(false);
         let is_engines = tail.state.borrow().is_writer && !tail.exceeds(entry);
         if is_engines || !self.replication.pinning.borrow_mut().insert(entry.id) {
             return false;
@@ -46,7 +51,10 @@ impl Inner {
 
     async fn land_tail(self: Rc<Self>, tail: Rc<Tail>, entry: Rc<Entry>, want: Want) {
         let has_all = || (tail.state.borrow().copy.history.len() >= want.len).then_some(());
-        let _either = timeout(LAST_BYTES, tail.changed.until(has_all)).await;
+        let mut before = None;
+        while before.replace(tail.state.borrow().coming) != Some(tail.state.borrow().coming)
+            && timeout(LAST_BYTES, tail.changed.until(has_all)).await.is_err()
+        {}
         let turn = tail.turn().await;
         let is_usable = !tail.is_gone.get() && !tail.state.borrow().is_writer && !tail.exceeds(&entry);
         let is_landed = is_usable && self.land_copy(&tail, &want).await;

@@ -1,23 +1,38 @@
-//! Growing files: this node's engine appends to them, or this node has copies of another node's.
+//! Growing files: this node's engine appends to them, or this node has copies of another node's. The rules are in the
+//! room `tail/`, and decision D25 explains them.
 //!
-//! - `state` has the shard's tails, with the files and durable records of each. The rules are in the room `tail/`.
-//! - `open` makes this node the writer of a tail: it asks the replicas for their promises and takes the longest copy.
-//! - `write` sends the writer's bytes to each replica over a stream of its own. Its backlog is the file itself.
-//! - `receive` is the replica's side of these streams.
-//! - `follow` reads tails, and the segments that they have become.
-//! - `survey` asks the members for their copies.
-//! - `voters` keeps acknowledged bytes while the voters of the shard's group change.
-//! - `seal` registers the file while its writer is the latest one.
-//! - `land` turns a copy into a segment when the file is registered, without moving bytes.
-//! - `end` removes a copy whose file is sealed or deleted, and keeps the bytes that the segment lacks.
+//! A file is *listed* if the manifest has an entry for it, as it has from level 10 on.
+//!
+//! | module | job |
+//! |---|---|
+//! | `state`, `load`, `flush` | the copies on this node, with their files and durable records |
+//! | `folder` | notices that this node has lost copies |
+//! | `listed` | the manifest's entries: proposes openings and removals, and compares the copies with them |
+//! | `elect`, `open` | make this node the writer: ask for promises, and take the furthest copy |
+//! | `write`, `send`, `receive` | the writer, its stream to each replica, and the replica's side |
+//! | `entry` | the writer moves its file to other voters, and goes on after an opening that added nothing |
+//! | `keeper` | completes the copies of files without a writer |
+//! | `survey`, `voters` | ask the members for their copies; let the group's voters change after the files' |
+//! | `follow` | reads growing files, and the segments that they have become |
+//! | `seal`, `land`, `end` | register a file, turn its copy into the segment, and remove the copy |
+//! | `doubt` | decides whether a file that is not listed has ended |
 
+mod doubt;
+mod elect;
 mod end;
+mod entry;
+mod flush;
+mod folder;
 mod follow;
+mod keeper;
 mod land;
+mod listed;
+mod load;
 mod open;
 mod receive;
 mod requests;
 mod seal;
+mod send;
 mod state;
 mod survey;
 mod types;

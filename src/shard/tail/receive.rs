@@ -16,6 +16,7 @@ use crate::uring::{Buffer, Core, Errno, timeout};
 use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailReply, TailStep, Writer};
 
 use crate::shard::context::{Inner, Shard};
+use crate::shard::tail::elect::Claim;
 use crate::shard::tail::state::{Arriving, Tail};
 
 /// Longest time for which a new writer's step waits until this node has applied what the writer has.
@@ -38,6 +39,8 @@ struct Following {
     writer: History,
     /// End of the bytes that have come on this stream.
     at: u64,
+    /// Length of the writer's file when the stream began. A copy with as many bytes is no longer partial.
+    whole_at: u64,
     /// Value of `State::cuts` when the stream began. A later stream ends this one.
     number: u64,
 }
@@ -138,32 +141,12 @@ impl Answer {
 
 impl Inner {
     async fn take_step(&self, node: NodeId, step: &Step<'_>, following: &mut Option<Following>) -> Answer {
-        let ballot = Ballot { epoch: step.epoch, node };
         match step.step {
             TailStep::Promise | TailStep::Follow => {
-                let Some((path, history)) = decode_begin(step.bytes) else { return Answer::refused() };
-                let unsealed_to = LogIndex(step.at);
-                let Some(tail) = self.tail_for(&path, ballot, unsealed_to).await else {
+                let Some((answer, begun)) = self.begin_steps(node, step).await else {
                     return Answer::refused();
                 };
-                let _turn = tail.turn().await;
-                if tail.state.borrow().has_failed || tail.is_gone.get() {
-                    return Answer::refused();
-                }
-                // A writer of an earlier build names no index.
-                let is_dated = step.at > 0 && self.applied_to() >= unsealed_to;
-                let promised = tail.state.borrow().copy.promised;
-                if ballot.epoch > promised.epoch || (ballot == promised && is_dated) {
-                    tail.is_dated.set(is_dated);
-                }
-                let done = match step.step == TailStep::Promise {
-                    true => self.promise(&tail, ballot).await,
-                    false => self.follow(&tail, ballot, &history).await,
-                };
-                let Ok(answer) = done else { return Answer::refused() };
-                let at = answer.received;
-                let number = tail.state.borrow().cuts;
-                *following = Some(Following { tail: Rc::clone(&tail), ballot, writer: history, at, number });
+                *following = Some(begun).filter(|_| answer.answer == TailAnswer::Done);
                 answer
             }
             TailStep::Append => match following {
@@ -187,14 +170,77 @@ impl Inner {
         }
     }
 
+    /// Takes the first step of a writer. Returns `None` if the step is refused.
+    async fn begin_steps(&self, node: NodeId, step: &Step<'_>) -> Option<(Answer, Following)> {
+        let (claim, (path, writer)) = (Claim::of(node, step), decode_begin(step.bytes)?);
+        let Claim { ballot, known, .. } = claim;
+        let tail = match claim.id {
+            Some(id) => self.listed_for(&path, &claim, id).await?,
+            None => self.tail_for(&path, ballot, known).await?,
+        };
+        let turn = tail.turn().await;
+        if tail.state.borrow().has_failed || tail.is_gone.get() || tail.keeps_engine_from(&claim).is_some() {
+            return None;
+        }
+        // A writer of an earlier build names no index.
+        let (is_dated, promised) =
+            (known.0 > 0 && self.applied_to() >= known, tail.state.borrow().copy.promised);
+        if ballot.epoch > promised.epoch || (ballot == promised && is_dated) {
+            tail.is_dated.set(is_dated);
+        }
+        let done = match step.step == TailStep::Promise {
+            true => self.promise(&tail, ballot).await,
+            false => self.follow(&tail, &claim, &writer).await,
+        };
+        let (answer, number) = (done.ok()?, tail.state.borrow().cuts);
+        let (at, whole_at) = (answer.received, writer.len());
+        drop(turn);
+        Some((answer, Following { tail, ballot, writer, at, whole_at, number }))
+    }
+
+    /// Returns the copy for a writer of a listed file. Returns `None` if the file has ended.
+    async fn listed_for(&self, path: &RelativePath, claim: &Claim, id: LogIndex) -> Option<Rc<Tail>> {
+        let is_known =
+            |tail: &Rc<Tail>| tail.id() == Some(id) && tail.state.borrow().copy.promised == claim.ballot;
+        if let Some(tail) = self.tails.get(path.as_str()).filter(is_known) {
+            return Some(tail);
+        }
+        let is_applied = || (self.applied_to() >= claim.known).then_some(());
+        timeout(APPLIED_WITHIN, self.group().changed().until(is_applied)).await.ok()?;
+        let file = self.entry_at(path.as_str()).filter(|file| file.id == id)?;
+        self.listed_copy(&file).await.ok()?
+    }
+
+    /// Returns whether this copy is the file of the last engine that wrote, and a beginning of these bytes. A completion
+    /// leaves such a file with its engine, which finds there what it has appended and not given.
+    pub(super) fn is_last_engines(&self, tail: &Tail, bytes: &History) -> bool {
+        let state = tail.state.borrow();
+        let own = &state.copy.history;
+        let is_last = self.entry_at(tail.path.as_str()).is_some_and(|file| {
+            // Before level 10, only the terms tell of engines.
+            let last = if file.engine_epoch > 0 { file.engine_epoch } else { bytes.place(bytes.len()).epoch };
+            last <= own.last().0.epoch
+        });
+        state.is_writer && state.file.is_some() && is_last && own.common(bytes) == own.len()
+    }
+
     /// Returns the tail for a writer that knows the log up to `unsealed_to`. Returns `None` if its file may have ended.
     async fn tail_for(&self, path: &RelativePath, ballot: Ballot, unsealed_to: LogIndex) -> Option<Rc<Tail>> {
         let is_known =
             self.tails.get(path.as_str()).is_some_and(|tail| tail.state.borrow().copy.promised == ballot);
         let is_checked = !is_known && unsealed_to.0 > 0;
         let may_grow = || {
-            let is_behind = is_checked && unsealed_to < self.tails.ends.last.get();
-            !is_behind && self.group().machine().borrow().by_path(path.as_str()).is_none()
+            let is_behind = is_checked && unsealed_to < self.tails.doubts.last.get();
+            let is_listed = self.entry_at(path.as_str()).is_some()
+                || self.tails.get(path.as_str()).is_some_and(|tail| tail.id().is_some());
+            // The copy of a listed file still tells an earlier writer that it is outbid.
+            let is_earlier = self
+                .tails
+                .get(path.as_str())
+                .is_some_and(|tail| ballot.epoch <= tail.state.borrow().copy.promised.epoch);
+            !is_behind
+                && (!is_listed || is_earlier)
+                && self.group().machine().borrow().by_path(path.as_str()).is_none()
         };
         if is_checked {
             // The entries before the opening may end the copy of an earlier file of this name.
@@ -220,11 +266,17 @@ impl Inner {
         let mut answer = Answer::of(tail, TailAnswer::Done);
         let history = tail.state.borrow().copy.history.clone();
         history.write(&mut Writer::new(&mut answer.bytes)).map_err(|_| Errno::INVALID)?;
+        answer.bytes.extend(tail.state.borrow().is_partial().then_some(1));
         Ok(answer)
     }
 
     /// Begins to follow a writer, with the bytes that both have. The caller has the turn.
-    async fn follow(&self, tail: &Tail, ballot: Ballot, writer: &History) -> Result<Answer, Errno> {
+    async fn follow(&self, tail: &Tail, claim: &Claim, writer: &History) -> Result<Answer, Errno> {
+        let ballot = claim.ballot;
+        if tail.state.borrow().copy.clone().promise(ballot).is_err() {
+            return Ok(Answer::of(tail, TailAnswer::Superseded));
+        }
+        tail.end_writer(ballot.epoch);
         tail.restore().await?;
         tail.claim_only_what_is_there().await?;
         let before = tail.state.borrow().copy.clone();
@@ -232,8 +284,9 @@ impl Inner {
         let Ok(common) = copy.follow(ballot, writer) else {
             return Ok(Answer::of(tail, TailAnswer::Superseded));
         };
-        tail.end_writer(ballot.epoch);
-        self.have_copy(tail, common).await?;
+        if !(claim.is_completion && self.is_last_engines(tail, writer)) {
+            self.have_copy(tail, common).await?;
+        }
         // After a broken connection, the writer goes on where it was, also within a long backlog.
         let (term, _) = writer.last();
         let coming = tail.state.borrow().coming.filter(|(from, of, _)| (*from, *of) == (ballot, term));
@@ -244,13 +297,17 @@ impl Inner {
             state.copy = copy;
             state.durable = state.durable.min(common);
             state.cuts += 1;
+            if common == writer.len() {
+                state.set_partial(false);
+            }
             if is_cut {
                 state.is_cut(common);
             }
             state.heard = Some(Core::current().now());
         }
         tail.flush().await?;
-        if tail.state.borrow().hasher.as_ref().is_none_or(|hasher| hasher.len() != received) {
+        let is_hashed = tail.state.borrow().hasher.as_ref().is_some_and(|hasher| hasher.len() == received);
+        if !is_hashed && !claim.is_completion {
             tail.hash_again(self.store.kernel(), received).await?;
         }
         Ok(Answer { received, ..Answer::of(tail, TailAnswer::Done) })
@@ -322,6 +379,9 @@ impl Following {
                     .copy
                     .take(self.ballot, &self.writer.prefix(step.mark))
                     .expect("the promise was checked");
+                if step.mark >= self.whole_at {
+                    state.set_partial(false);
+                }
                 state.marked(step.mark, Nanos(now.0.saturating_sub(step.age)));
             }
             let is_behind = state.durable < state.copy.history.len();

@@ -1,5 +1,6 @@
 //! Requests of a tail's writer, and the status of all tails.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::ids::{Nanos, NodeId};
@@ -29,8 +30,8 @@ impl Shard {
         tail.take_advance(&writing);
         {
             let mut state = tail.state.borrow_mut();
-            if state.copy.promised != writing.ballot {
-                return Err(TailError::Superseded { epoch: state.copy.promised.epoch });
+            if let Some(why) = writing.ended.borrow().clone() {
+                return Err(why);
             }
             let (Term { epoch, generation }, _) = state.copy.history.last();
             state.copy.history = state.copy.history.prefix(len);
@@ -48,7 +49,8 @@ impl Shard {
         Ok(tail.place())
     }
 
-    /// Waits until the first `len` bytes are durable on this many replicas, this node included. Returns their number.
+    /// Waits until the first `len` bytes are durable on this many replicas, this node included, or on a majority for
+    /// `None`. Returns their number.
     ///
     /// # Errors
     /// The time is over, or this node no longer writes.
@@ -56,17 +58,27 @@ impl Shard {
         &self,
         (path, epoch): (&str, u64),
         len: u64,
-        replicas: usize,
+        replicas: Option<usize>,
         within: Nanos,
     ) -> Result<usize, TailError> {
         let (tail, writing) = self.written(path, epoch)?;
+        if let Some(asked) = replicas.filter(|asked| *asked > self.0.voters_of(&writing).len()) {
+            // Any node of the cluster may yet get a copy.
+            let mut nodes: BTreeSet<NodeId> = self.0.members().into_iter().collect();
+            nodes.extend(self.0.addresses.borrow().keys());
+            let count = |count| u32::try_from(count).unwrap_or(u32::MAX);
+            if asked > nodes.len() {
+                return Err(TailError::TooFewReplicas { asked: count(asked), nodes: count(nodes.len()) });
+            }
+        }
         tail.take_advance(&writing);
         writing.wanted.set(writing.wanted.get().max(len));
         tail.changed.notify();
         let count = || writing.progress.borrow().durable(&tail.state.borrow().copy.history, len);
-        let reached = tail.changed.until(|| match count() {
-            count if count >= replicas => Some(Ok(count)),
-            _ => writing.ended.borrow().clone().map(Err),
+        let reached = tail.changed.until(|| {
+            let is_durable =
+                writing.progress.borrow().is_durable(&tail.state.borrow().copy.history, len, replicas);
+            if is_durable { Some(Ok(count())) } else { writing.ended.borrow().clone().map(Err) }
         });
         match timeout(within, reached).await {
             Ok(reached) => reached,
@@ -81,8 +93,7 @@ impl Shard {
             && writing.seals.get() == 0
         {
             tail.take_advance(&writing);
-            writing.end(TailError::Stopped);
-            tail.changed.notify();
+            tail.end(&writing, TailError::Stopped);
         }
     }
 
@@ -96,7 +107,7 @@ impl Shard {
 
     fn status_of(&self, tail: &Tail) -> TailStatus {
         let state = tail.state.borrow();
-        let writing = tail.writing.borrow().clone().filter(|writing| !writing.is_over());
+        let writing = tail.live_writer().filter(|writing| !writing.claim.get().is_completion);
         let heard = state.heard.filter(|_| writing.is_none());
         let heard = heard.map(|at| Core::current().now().since(at).0 / Nanos::MILLISECOND.0);
         let replica = |writing: &Writing, node: NodeId| {

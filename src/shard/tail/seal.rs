@@ -1,35 +1,30 @@
-//! Seals a growing file: registers it while its writer is still the latest one.
+//! Seals a growing file: registers it while its writer is still the latest one, and a majority has every byte.
 //!
-//! The registration is an ordinary change. After its file is hashed and right before it is proposed, a majority of the
-//! voters confirms that it has every byte and has promised no later writer. The log knows no ballots, so a writer that
-//! opens the file between that confirmation and the commit is not seen. `end` keeps the appends of such a writer.
+//! The registration of a listed file names the writer's epoch, and the manifest refuses it after a later opening. Below
+//! level 10 the log knows no epochs. A majority then confirms the writer right before the proposal, and `end` keeps the
+//! appends of a writer that opens the file between that confirmation and the commit.
 
 use std::cell::RefCell;
 use std::rc::Rc;
 
-use futures_util::stream::{FuturesUnordered, StreamExt};
-
-use crate::ids::{Nanos, NodeId};
+use crate::ids::Nanos;
 use crate::journal::{Change, NewSegment};
-use crate::limits::LABEL_BYTES_MAX;
 use crate::tail::History;
-use crate::uring::{Core, deadline, sleep, timeout};
+use crate::uring::{Core, sleep, timeout};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::error::ProposalError;
 use crate::shard::tail::TAIL_LABEL;
+use crate::shard::tail::elect::no_quorum;
 use crate::shard::tail::end::sealed_history;
-use crate::shard::tail::open::Promise;
 use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::TailError;
+use crate::shard::tail::types::{Advanced, TailError};
 use crate::shard::tail::write::Writing;
 
-/// Time for which sealing waits for a replica that makes no progress.
-const STALLED: Nanos = Nanos::from_secs(1);
 /// Pause before the voters are asked again.
 const RETRY: Nanos = Nanos::from_millis(100);
 
-/// Seal that is under way. While the value lives, the registration of its file needs the confirmation of the voters.
+/// Seal that is under way. While the value lives, the registration of its file is proposed as a seal.
 pub struct Sealing {
     shard: Shard,
     /// `None` if an earlier seal of the same writer is registered already.
@@ -40,11 +35,22 @@ pub struct Sealing {
 /// State of a seal.
 pub(super) struct Seal {
     tail: Rc<Tail>,
-    writing: Rc<Writing>,
-    /// History of the file that is sealed.
+    writing: Held,
+    /// History of the file that is sealed, and its text for the label.
     history: History,
-    label: Option<String>,
+    label: String,
+    /// Epoch of the writer, if the file is listed.
+    epoch: Option<u64>,
     refusal: RefCell<Option<TailError>>,
+}
+
+/// Writer that stays for a seal, also after its engine has dropped it.
+struct Held(Rc<Writing>);
+
+impl Drop for Held {
+    fn drop(&mut self) {
+        self.0.seals.set(self.0.seals.get() - 1);
+    }
 }
 
 impl Sealing {
@@ -54,128 +60,155 @@ impl Sealing {
         Change::Register(self.new.clone())
     }
 
-    /// Returns the reason why the change was not proposed, if the voters have not confirmed it.
+    /// Returns the reason why the change was not proposed, if the writer has ended first.
     #[must_use]
     pub fn refusal(&self) -> Option<TailError> {
         self.seal.as_ref()?.refusal.borrow().clone()
+    }
+
+    /// Returns whether the file was opened again or has ended. A new seal then goes on, or tells the reason.
+    pub async fn is_outdated(&self, until: Nanos) -> bool {
+        let (inner, Some(seal)) = (&self.shard.0, &self.seal) else { return false };
+        inner.be_current(until).await.is_ok()
+            && inner.entry_at(&self.new.path).map(|file| file.epoch) != seal.epoch
     }
 }
 
 impl Drop for Sealing {
     fn drop(&mut self) {
         let Some(seal) = &self.seal else { return };
-        seal.writing.seals.set(seal.writing.seals.get() - 1);
         self.shard.0.tails.seals.borrow_mut().retain(|other| !Rc::ptr_eq(other, seal));
     }
 }
 
 impl Shard {
-    /// Begins to seal the file `new.path`. Waits until every replica that makes progress has all of it, so that the
-    /// registration moves no bytes.
+    /// Begins to seal the file `new.path`. Waits until a majority has all of it, for as long as replicas make progress.
+    /// The other replicas get their last bytes meanwhile or afterwards.
     ///
     /// # Errors
-    /// This node no longer writes, or the file has bytes that the engine has not given.
-    pub async fn prepare_seal(&self, mut new: NewSegment, epoch: u64) -> Result<Sealing, TailError> {
-        if let Some(label) = self.0.own_seal(&new.path, epoch) {
-            new.labels.push((TAIL_LABEL.to_owned(), label));
-            return Ok(Sealing { shard: self.clone(), seal: None, new });
-        }
-        let (tail, writing) = self.written(&new.path, epoch)?;
-        tail.take_advance(&writing);
-        let (history, file) = {
-            let state = tail.state.borrow();
-            (state.copy.history.clone(), state.file.clone().ok_or(TailError::Stopped)?)
+    /// This node no longer writes, the file has bytes that the engine has not given, or no majority answers.
+    pub async fn prepare_seal(
+        &self,
+        mut new: NewSegment,
+        (epoch, handle): (u64, &Advanced),
+        within: Nanos,
+    ) -> Result<Sealing, TailError> {
+        let begun = match self.0.own_seal(&new.path, handle.epoch()) {
+            Some(_) => Err(TailError::Registered),
+            None => self.begin_seal(&new.path, epoch, within).await.map(Rc::new),
         };
-        let label = Some(history.to_label()).filter(|label| label.len() <= LABEL_BYTES_MAX);
-        new.labels.extend(label.clone().map(|label| (TAIL_LABEL.to_owned(), label)));
+        let (label, seal) = match (self.0.own_seal(&new.path, handle.epoch()), begun) {
+            (Some(label), _) => (label, None),
+            (None, begun) => begun.map(|seal| (seal.label.clone(), Some(seal)))?,
+        };
+        new.labels.push((TAIL_LABEL.to_owned(), label));
+        self.0.tails.seals.borrow_mut().extend(seal.clone());
+        Ok(Sealing { shard: self.clone(), seal, new })
+    }
+
+    async fn begin_seal(&self, path: &str, epoch: u64, within: Nanos) -> Result<Seal, TailError> {
+        let (inner, (tail, writing)) = (&self.0, self.written(path, epoch)?);
         writing.seals.set(writing.seals.get() + 1);
-        let seal = Rc::new(Seal { tail, writing, history, label, refusal: RefCell::default() });
-        self.0.tails.seals.borrow_mut().push(Rc::clone(&seal));
-        let sealing = Sealing { shard: self.clone(), seal: Some(Rc::clone(&seal)), new };
-        let (expected, found) = (seal.history.len(), file.stat().await.map_err(disk)?.bytes);
+        let held = Held(Rc::clone(&writing));
+        writing.nudged.notify();
+        let (file, expected) =
+            (tail.state.borrow().file.clone().ok_or(TailError::Stopped)?, writing.advanced.get());
+        let found = file.stat().await.map_err(disk)?.bytes;
         if found != expected {
             return Err(TailError::Short { expected, found });
         }
-        self.0.await_replicas(&seal).await;
-        self.0.is_sealed(&seal).map(|_| sealing)
+        tail.take_advance(&writing);
+        writing.wanted.set(expected);
+        tail.changed.notify();
+        let is_ready = || {
+            let history = &tail.state.borrow().copy.history;
+            let has_all =
+                history.len() >= expected && writing.progress.borrow().is_durable(history, expected, None);
+            match writing.ended.borrow().clone() {
+                Some(why) => Some(Err(why)),
+                None => (has_all && (!inner.lists_tails() || inner.has_last_opening(&tail, &writing)))
+                    .then_some(Ok(())),
+            }
+        };
+        let received =
+            || inner.members().into_iter().map(|node| writing.progress.borrow().of(node).0).sum::<u64>();
+        let mut before = received();
+        loop {
+            match timeout(within, tail.changed.until(is_ready)).await {
+                Ok(ready) => break ready?,
+                Err(_) if received() > before => before = received(),
+                Err(_) => {
+                    let found =
+                        writing.progress.borrow().durable(&tail.state.borrow().copy.history, expected);
+                    return Err(no_quorum(found, inner.voters_of(&writing).len() / 2 + 1));
+                }
+            }
+        }
+        let (history, claim) = (tail.state.borrow().copy.history.clone(), writing.claim.get());
+        if history.len() != expected {
+            return Err(TailError::Short { expected, found: history.len() });
+        }
+        let (label, epoch) = (history.to_label(), claim.id.map(|_| claim.ballot.epoch));
+        Ok(Seal { tail, writing: held, history, label, epoch, refusal: RefCell::default() })
     }
 }
 
 impl Inner {
-    /// Lets the voters confirm the seals among these changes.
+    /// Returns the epoch of the writer if these changes are the seal of a listed file.
+    pub(in crate::shard) fn epoch_of_seal(&self, asked: &[Change]) -> Option<u64> {
+        self.seals_of(asked).first()?.epoch
+    }
+
+    /// Checks a seal among these changes, after its file is hashed.
     ///
     /// # Errors
-    /// A seal must not be proposed. Its `Sealing` has the reason.
+    /// The seal must not be proposed. Its `Sealing` has the reason.
     pub(in crate::shard) async fn confirm_seals(
         &self,
         asked: &[Change],
         within: Nanos,
     ) -> Result<(), ProposalError> {
-        let [Change::Register(new)] = asked else { return Ok(()) };
-        let label = new.labels.iter().find(|(name, _)| name == TAIL_LABEL).map(|(_, label)| label);
-        let is_asked = |seal: &&Rc<Seal>| seal.tail.path.as_str() == new.path && seal.label.as_ref() == label;
-        let seals: Vec<Rc<Seal>> = self.tails.seals.borrow().iter().filter(is_asked).cloned().collect();
+        let seals = self.seals_of(asked);
         let Some(seal) = seals.first() else { return Ok(()) };
         // Boxed, to keep the future of every other change small.
         let Err(refusal) = Box::pin(self.confirm_seal(seal, within)).await else { return Ok(()) };
         seals.iter().for_each(|seal| *seal.refusal.borrow_mut() = Some(refusal.clone()));
-        Err(ProposalError::Changed { path: new.path.clone() })
+        Err(ProposalError::Changed { path: seal.tail.path.as_str().to_owned() })
     }
 
-    async fn await_replicas(&self, Seal { tail, writing, history, .. }: &Seal) {
-        let (len, others): (_, Vec<NodeId>) =
-            (history.len(), self.members().into_iter().filter(|node| *node != self.node).collect());
-        let sum = || others.iter().map(|node| writing.progress.borrow().of(*node).0.min(len)).sum::<u64>();
-        while sum() != len * others.len() as u64 && !writing.is_over() {
-            let before = sum();
-            let moved = tail.changed.until(|| (sum() != before || writing.is_over()).then_some(()));
-            if timeout(STALLED, moved).await.is_err() {
-                tracing::info!(path = %tail.path, "a growing file is sealed before every replica has all of it");
-                break;
-            }
-        }
+    fn seals_of(&self, asked: &[Change]) -> Vec<Rc<Seal>> {
+        let [Change::Register(new)] = asked else { return Vec::new() };
+        let is_asked = |seal: &&Rc<Seal>| {
+            let is_label = |(name, label): &(String, String)| name == TAIL_LABEL && *label == seal.label;
+            seal.tail.path.as_str() == new.path && new.labels.iter().any(is_label)
+        };
+        self.tails.seals.borrow().iter().filter(is_asked).cloned().collect()
     }
 
-    /// Asks the voters for their promises once more. Earlier answers cannot tell of a later writer.
     async fn confirm_seal(&self, seal: &Seal, within: Nanos) -> Result<(), TailError> {
-        let (until, ballot) = (Core::current().now().plus(within), seal.writing.ballot);
-        while !self.is_sealed(seal)? {
-            let (voters, unsealed_to) = (self.group().voters(), self.unsealed_to(&seal.tail));
-            let others = voters.keys().filter(|node| **node != self.node);
-            let mut asked: FuturesUnordered<_> =
-                others.map(|node| self.ask_promise(*node, &seal.tail.path, ballot, unsealed_to)).collect();
-            let mut found = usize::from(voters.get(&self.node) == Some(&self.incarnation));
-            let needed = voters.len() / 2 + 1;
-            while found < needed && !seal.writing.is_over() {
-                match deadline(until, asked.next()).await {
-                    Ok(Some(Promise::Given(node, history, stream))) => {
-                        let is_voter = stream.peer().incarnation == voters[&node];
-                        found += usize::from(is_voter && history.rank() == seal.history.rank());
-                    }
-                    Ok(Some(Promise::Refused(epoch))) if epoch > ballot.epoch => {
-                        seal.writing.end(TailError::Superseded { epoch });
-                        seal.tail.changed.notify();
-                    }
-                    Ok(Some(Promise::Refused(_) | Promise::None)) => {}
-                    Ok(None) | Err(_) => break,
+        let (until, writing) = (Core::current().now().plus(within), &seal.writing.0);
+        while !self.is_decided(seal)? && seal.epoch.is_none() {
+            let confirmed = timeout(within, self.is_latest(&seal.tail, writing)).await;
+            let needed = self.voters_of(writing).len() / 2 + 1;
+            match confirmed.unwrap_or_else(|_| Err(no_quorum(0, needed))) {
+                Ok(()) if writing.outbid.get() <= seal.history.last().0.epoch => {
+                    return self.is_decided(seal).map(drop);
                 }
+                Err(error) if Core::current().now() >= until => return Err(error),
+                Ok(()) | Err(_) => sleep(RETRY).await,
             }
-            drop(asked);
-            if self.is_sealed(seal)? || found >= needed {
-                break;
-            }
-            if Core::current().now() >= until {
-                let count = |count| u32::try_from(count).expect("few nodes");
-                return Err(TailError::NoQuorum { found: count(found), needed: count(needed) });
-            }
-            sleep(RETRY).await;
         }
         Ok(())
     }
 
-    /// Returns whether this writer has registered the file already, or the reason why it may no longer do so.
-    fn is_sealed(&self, Seal { tail, writing, history, .. }: &Seal) -> Result<bool, TailError> {
-        if self.own_seal(tail.path.as_str(), writing.ballot.epoch).is_some() {
+    /// Returns whether the manifest decides the seal by itself, or the reason why the seal may not be proposed. It does
+    /// so if this writer has registered the file already, or has opened it again.
+    fn is_decided(
+        &self,
+        Seal { tail, writing: Held(writing), history, .. }: &Seal,
+    ) -> Result<bool, TailError> {
+        let epoch = writing.claim.get().ballot.epoch;
+        if self.own_seal(tail.path.as_str(), epoch).is_some() {
             return Ok(true);
         }
         if let Some(why) = writing.ended.borrow().clone() {
@@ -184,6 +217,7 @@ impl Inner {
         let now = tail.state.borrow().copy.history.rank();
         match self.group().machine().borrow().by_path(tail.path.as_str()) {
             Some(_) => Err(TailError::Registered),
+            None if now.0.epoch != history.last().0.epoch => Ok(true),
             None if now != history.rank() => Err(TailError::Short { expected: history.len(), found: now.1 }),
             None => Ok(false),
         }

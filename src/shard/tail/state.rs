@@ -1,22 +1,23 @@
-//! The shard's tails, with the files and the durable record of each.
+//! The shard's growing files on this node, and the state of each copy in memory.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
-use crate::digest::{Kernel, TreeHasher, chunk_digest};
+use crate::digest::{TreeHasher, chunk_digest};
 use crate::ids::{LogIndex, Nanos, ShardId};
-use crate::limits::{CHUNK_BYTES, TAIL_MARKS_MAX, TAIL_SILENCE, TAIL_SLOT_BYTES, TAILS_MAX};
+use crate::limits::{TAIL_MARKS_MAX, TAIL_SILENCE, TAILS_MAX};
+use crate::manifest::SafePath;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
-use crate::segment::{DiskError, RelativePath};
-use crate::tail::{Ballot, Copy, History, TailPlace, TailRecord, Term, Unflushed};
-use crate::uring::{
-    Buffer, Core, Dir, Errno, File, Notify, OpenOptions, Permit, Priority, Semaphore, timeout, yield_now,
-};
+use crate::segment::RelativePath;
+use crate::tail::{Ballot, Copy, Listing, TailPlace, Term, Unflushed};
+use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore, timeout};
 
 use crate::shard::context::Inner;
-use crate::shard::tail::end::{Doubt, Ends};
+use crate::shard::tail::doubt::{Doubt, Doubts};
+use crate::shard::tail::elect::Claim;
+use crate::shard::tail::folder::Folder;
+use crate::shard::tail::keeper::Keeping;
 use crate::shard::tail::seal::Seal;
 use crate::shard::tail::types::{TailError, TailReader};
 use crate::shard::tail::voters::Changes;
@@ -28,16 +29,20 @@ pub(super) const AGAIN: Nanos = Nanos::from_secs(5);
 /// Owner of the shard's tails.
 #[derive(Default)]
 pub(in crate::shard) struct Tails {
-    all: RefCell<BTreeMap<String, Rc<Tail>>>,
-    folder: RefCell<Option<Dir>>,
+    pub(super) all: RefCell<BTreeMap<String, Rc<Tail>>>,
+    pub(super) folder: RefCell<Option<Dir>>,
+    pub(super) folder_state: Cell<Folder>,
     /// Names of the copies that could not be read yet. The empty name stands for all, until the folder is listed.
-    unread: RefCell<BTreeSet<String>>,
+    pub(super) unread: RefCell<BTreeSet<String>>,
     /// Readers by their names, with the time of their last request.
     pub(super) readers: RefCell<BTreeMap<String, (TailReader, Nanos)>>,
     pub(super) changes: RefCell<Changes>,
     /// Seals that are under way.
     pub(super) seals: RefCell<Vec<Rc<Seal>>>,
-    pub(super) ends: Ends,
+    pub(super) keeping: Keeping,
+    pub(super) doubts: Doubts,
+    /// Number of the task that reports the appends in the quarantine.
+    pub(super) reporting: Cell<u64>,
     /// Paths of the tails that have ended and still have files. The next tail of such a path needs the same names.
     ending: RefCell<BTreeSet<String>>,
     /// Notified when the files of a tail are gone.
@@ -48,7 +53,7 @@ pub(in crate::shard) struct Tails {
 pub(super) struct Tail {
     pub(super) path: RelativePath,
     /// Beginning of the names of its files in the private folder.
-    name: String,
+    pub(super) name: String,
     pub(super) folder: Dir,
     /// Semaphore that allows one change of the copy at a time.
     turn: Semaphore,
@@ -57,6 +62,12 @@ pub(super) struct Tail {
     /// Notified when the copy has changed, and when the tail has ended.
     pub(super) changed: Notify,
     pub(super) is_gone: Cell<bool>,
+    /// Number of this node's attempts to become the writer that are under way.
+    pub(super) candidates: Cell<u32>,
+    /// Epoch for which a replica has refused the last completion by this node.
+    pub(super) refused_for: Cell<u64>,
+    /// Whether this node's engine has asked for the removal. It then deletes its file by itself.
+    pub(super) stays_with_engine: Cell<bool>,
     /// Whether this process has applied the log as far as the writer of the promised ballot had. Every later entry
     /// with this path then speaks of this file, and not of an earlier one of the same name.
     pub(super) is_dated: Cell<bool>,
@@ -73,6 +84,8 @@ pub(super) struct Tail {
 pub(super) struct State {
     /// Promise of this node, and the bytes that readers may see.
     pub(super) copy: Copy,
+    /// Entry of the file in the manifest, if it has one.
+    pub(super) listing: Option<Listing>,
     /// Number of bytes that are durable here.
     pub(super) durable: u64,
     /// Whether the copy is the file of this node's engine.
@@ -81,10 +94,10 @@ pub(super) struct State {
     /// Bytes of a replica's file that are not known to be durable there.
     pub(super) unflushed: Unflushed,
     /// File of a copy after a start, and the record's bytes that are yet to be written to it.
-    unrestored: Option<(File, Vec<u8>)>,
-    record: Option<File>,
+    pub(super) unrestored: Option<(File, Vec<u8>)>,
+    pub(super) record: Option<File>,
     /// Number of the last record.
-    number: u64,
+    pub(super) number: u64,
     /// Bytes that have come from this writer in this term, although readers may not see all of them yet.
     pub(super) coming: Option<(Ballot, Term, u64)>,
     pub(super) arriving: Option<Arriving>,
@@ -113,6 +126,21 @@ pub(super) struct Arriving {
 }
 
 impl State {
+    /// Returns whether this node may have lost bytes that it had acknowledged.
+    pub(super) fn is_partial(&self) -> bool {
+        self.listing.is_some_and(|listing| listing.is_partial)
+    }
+
+    /// Notes whether the copy of a listed file is partial. The next record says so.
+    pub(super) fn set_partial(&mut self, is_partial: bool) {
+        self.listing.iter_mut().for_each(|listing| listing.is_partial = is_partial);
+    }
+
+    /// Returns whether the copy has a durable record.
+    pub(super) fn has_record(&self) -> bool {
+        self.number > 0
+    }
+
     /// Notes that readers may see bytes up to here, which the engine appended at `at`.
     pub(super) fn marked(&mut self, len: u64, at: Nanos) {
         if self.marks.len() == TAIL_MARKS_MAX {
@@ -148,9 +176,17 @@ impl Tails {
         self.all.borrow().is_empty()
     }
 
-    /// Returns the places of unreadable records. While there is one, the node cannot tell what it lacks.
-    pub(super) fn unread(&self) -> Vec<String> {
-        self.unread.borrow().iter().map(|name| place_of(name)).collect()
+    /// Lets the keeper look at the files.
+    pub(in crate::shard) fn wake(&self) {
+        self.keeping.woken.notify();
+    }
+
+    /// Forgets a copy that was created for a step that is not taken after all.
+    pub(super) fn forget_unused(&self, tail: &Tail) {
+        let is_unused = tail.id().is_none() && tail.state.borrow().copy == Copy::default();
+        if is_unused && !tail.is_gone.replace(true) {
+            self.all.borrow_mut().remove(tail.path.as_str());
+        }
     }
 
     pub(super) fn get(&self, path: &str) -> Option<Rc<Tail>> {
@@ -186,112 +222,15 @@ impl Tails {
 }
 
 impl Inner {
-    /// Reads the records of an earlier start.
-    pub(in crate::shard) async fn load_tails(self: &Rc<Self>) -> Result<(), DiskError> {
-        let Some(folder) = self.store.tails().await? else {
-            self.tails_loaded();
-            return Ok(());
+    /// Returns the folder of the copies, and creates it if there is none.
+    pub(super) async fn tails_folder(&self) -> Result<Dir, TailError> {
+        let known = self.tails.folder.borrow().clone();
+        let folder = match known {
+            Some(folder) => folder,
+            None => self.store.make_tails().await.map_err(disk)?,
         };
-        self.tails.unread.borrow_mut().insert(String::new());
-        let problems = self.load_unread(&folder, |_| ()).await;
         *self.tails.folder.borrow_mut() = Some(folder.clone());
-        self.tails_loaded();
-        self.report_appends_set_aside();
-        if !problems.is_empty() {
-            drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).load_later(folder, problems)));
-        }
-        Ok(())
-    }
-
-    /// Reports the copies that could not be read, and tries them again.
-    async fn load_later(self: Rc<Self>, folder: Dir, mut problems: Vec<Problem>) {
-        let reporter = self.problems.reporter();
-        while !problems.is_empty() {
-            reporter.set(problems);
-            let is_stopped = self.changed.until(|| self.stopped.get().then_some(()));
-            if timeout(AGAIN, is_stopped).await.is_ok() {
-                return;
-            }
-            problems = self.load_unread(&folder, |tail| self.doubt_tail(tail, LogIndex(1), None)).await;
-        }
-    }
-
-    /// Loads the copies that are not read yet. Returns the problems of those that fail.
-    async fn load_unread(&self, folder: &Dir, loaded: impl Fn(&Tail)) -> Vec<Problem> {
-        let problem = |name: &str, errno: Errno| {
-            let message = format!("this node cannot read what it has of growing files: {errno}");
-            let remedy = "check the disk and the limit on open files; removing a record gives its copy up";
-            Problem::new(ProblemKind::FileUnchecked, message, remedy)
-                .in_shard(self.id)
-                .at_path(place_of(name))
-        };
-        if self.tails.unread.borrow().contains("") {
-            let names = match folder.list().await {
-                Ok(names) => names,
-                Err(errno) => return vec![problem("", errno)],
-            };
-            let names = names
-                .iter()
-                .filter_map(|name| std::str::from_utf8(&name.bytes).ok()?.strip_suffix(".record"));
-            *self.tails.unread.borrow_mut() =
-                names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
-        }
-        let (names, mut problems) = (self.tails.unread.borrow().clone(), Vec::new());
-        for name in names {
-            match self.load_tail(folder, &name).await {
-                Ok(tail) => {
-                    self.tails.unread.borrow_mut().remove(&name);
-                    tail.as_deref().into_iter().for_each(&loaded);
-                }
-                Err(errno) => problems.push(problem(&name, errno)),
-            }
-        }
-        problems
-    }
-
-    async fn load_tail(&self, folder: &Dir, name: &str) -> Result<Option<Rc<Tail>>, Errno> {
-        let options = OpenOptions { write: true, ..OpenOptions::default() };
-        let file = match folder.open(&format!("{name}.record"), options).await {
-            Err(Errno::NOT_FOUND) => return Ok(None),
-            file => file?,
-        };
-        let (count, buffer) =
-            file.read_at(Buffer::heap(2 * TAIL_SLOT_BYTES), 0..2 * TAIL_SLOT_BYTES, 0).await;
-        let Some(record) = TailRecord::latest(&buffer.memory()[..count?]) else {
-            // The first record was torn, so nobody has an answer that depends on it.
-            return folder.remove(&format!("{name}.record")).await.map(|()| None);
-        };
-        let Ok(path) = RelativePath::parse(&record.path) else { return Err(Errno::INVALID) };
-        let tail = Tail::new(self, path, name.to_owned(), folder.clone());
-        {
-            let mut state = tail.state.borrow_mut();
-            state.durable = record.copy.history.len();
-            state.end = state.durable;
-            (state.copy, state.is_writer, state.number) = (record.copy, record.is_writer, record.number);
-            state.record = Some(file);
-        }
-        if !record.is_writer {
-            match folder.open(&tail.data(), options).await {
-                Ok(data) => {
-                    tail.state.borrow_mut().unrestored = Some((data, record.last_bytes));
-                    // The next writer's first step tries again.
-                    let _logged = tail.restore().await;
-                }
-                // The copy had got the engine's name when the process ended, and its record has not followed.
-                Err(Errno::NOT_FOUND) => tail.state.borrow_mut().is_writer = true,
-                Err(errno) => return Err(errno),
-            }
-        }
-        if tail.state.borrow().is_writer {
-            let file = self.store.open_growing(&tail.path, false).await;
-            let is_registered = self.group().machine().borrow().by_path(&record.path).is_some();
-            match file {
-                Err(error) if error.errno != Errno::NOT_FOUND && !is_registered => return Err(error.errno),
-                file => tail.state.borrow_mut().file = file.ok(),
-            }
-        }
-        self.tails.all.borrow_mut().insert(record.path, Rc::clone(&tail));
-        Ok(Some(tail))
+        Ok(folder)
     }
 
     /// Returns the tail of a path, and creates it if there is none.
@@ -302,15 +241,11 @@ impl Inner {
         if let Some(tail) = self.tails.get(path.as_str()) {
             return Ok(tail);
         }
-        if self.tails.all.borrow().len() >= TAILS_MAX {
+        // The manifest limits the listed files. Copies of those that have ended may still be here.
+        if self.tails.all.borrow().len() >= TAILS_MAX && self.entry_at(path.as_str()).is_none() {
             return Err(TailError::TooMany);
         }
-        let known = self.tails.folder.borrow().clone();
-        let folder = match known {
-            Some(folder) => folder,
-            None => self.store.make_tails().await.map_err(disk)?,
-        };
-        *self.tails.folder.borrow_mut() = Some(folder.clone());
+        let folder = self.tails_folder().await?;
         let name = chunk_digest(self.store.kernel(), path.as_str().as_bytes()).to_string();
         if ["", name.as_str()].into_iter().any(|name| self.tails.unread.borrow().contains(name)) {
             return Err(disk("the copy that this node may have cannot be read"));
@@ -323,7 +258,7 @@ impl Inner {
 }
 
 impl Tail {
-    fn new(shard: &Inner, path: RelativePath, name: String, folder: Dir) -> Rc<Self> {
+    pub(super) fn new(shard: &Inner, path: RelativePath, name: String, folder: Dir) -> Rc<Self> {
         Rc::new(Self {
             path,
             name,
@@ -333,6 +268,9 @@ impl Tail {
             writing: RefCell::default(),
             changed: Notify::default(),
             is_gone: Cell::new(false),
+            candidates: Cell::new(0),
+            refused_for: Cell::new(0),
+            stays_with_engine: Cell::new(false),
             is_dated: Cell::new(false),
             doubt: RefCell::default(),
             shard: shard.id,
@@ -378,156 +316,68 @@ impl Tail {
         state.copy.history.place(state.copy.history.len())
     }
 
-    /// Writes the bytes to the copy's file that a start has found in the record. The copy has no file until this has
-    /// succeeded. The next flush makes the bytes durable there. The caller has the turn.
-    pub(super) async fn restore(&self) -> Result<(), Errno> {
-        let Some((file, bytes)) = self.state.borrow().unrestored.clone() else { return Ok(()) };
-        let at = self.state.borrow().durable - bytes.len() as u64;
-        if !broken::is(Broken::TailBytesForgotten) {
-            let written = file.write_at(Buffer::from_bytes(&bytes), 0..bytes.len(), at).await.0;
-            self.note("restored", &written);
-            written?;
-        }
-        let mut state = self.state.borrow_mut();
-        (state.file, state.unrestored) = (Some(file), None);
-        Ok(())
+    /// Returns the id of the file, if it is listed.
+    pub(super) fn id(&self) -> Option<LogIndex> {
+        self.state.borrow().listing.map(|listing| listing.id)
     }
 
-    /// Makes the copy and its record durable. The caller has the turn.
-    pub(super) async fn flush(&self) -> Result<(), Errno> {
-        self.flush_with(false).await
-    }
-
-    /// Makes the copy durable. With `may_carry`, the record may carry a few unflushed bytes instead of a flush of the
-    /// copy's file. The caller has the turn.
-    pub(super) async fn flush_with(&self, may_carry: bool) -> Result<(), Errno> {
-        if self.state.borrow().has_failed {
-            return Err(Errno::IO); // A second flush would report success for bytes that are lost.
-        }
-        let flushed = self.flush_all(may_carry).await;
-        self.note("made durable", &flushed);
-        flushed
-    }
-
-    async fn flush_all(&self, may_carry: bool) -> Result<(), Errno> {
-        let (file, record_file, record, carrying) = {
-            let state = self.state.borrow();
-            let (path, last_bytes) = (self.path.as_str().to_owned(), Vec::new());
-            let (copy, is_writer, number) = (state.copy.clone(), state.is_writer, state.number + 1);
-            let record = TailRecord { number, copy, is_writer, path, last_bytes };
-            let carried = state.unflushed.up_to(record.copy.history.len()).filter(|_| may_carry);
-            let carrying = carried.map(|bytes| TailRecord { last_bytes: bytes.to_vec(), ..record.clone() });
-            (state.file.clone(), state.record.clone(), record, carrying)
-        };
-        // After a failed flush, the page cache may have bytes that the disk lacks. A failed write may be repeated.
-        let distrust = |errno| {
-            self.state.borrow_mut().has_failed = true;
-            errno
-        };
-        let carrying = carrying.map(|record| record.encode()).filter(|bytes| bytes.len() <= TAIL_SLOT_BYTES);
-        if let Some(file) = file.filter(|_| carrying.is_none()) {
-            file.sync_data().await.map_err(distrust)?;
-            self.state.borrow_mut().unflushed = Unflushed::None;
-        }
-        let record_file = match record_file {
-            Some(file) => file,
-            None => self.folder.create(&format!("{}.record", self.name), false, 0).await?,
-        };
-        self.state.borrow_mut().record = Some(record_file.clone());
-        let bytes = carrying.unwrap_or_else(|| record.encode());
-        let mut slot = vec![0; TAIL_SLOT_BYTES];
-        slot[..bytes.len()].copy_from_slice(&bytes);
-        let written = record_file.write_at(Buffer::from_bytes(&slot), 0..slot.len(), record.offset()).await;
-        written.0?;
-        record_file.sync_data().await.map_err(distrust)?;
-        if record.number == 1 {
-            self.folder.sync().await.map_err(distrust)?;
-        }
-        let mut state = self.state.borrow_mut();
-        state.number = record.number;
-        (state.durable, state.flushed_at) = (record.copy.history.len(), Core::current().now());
-        drop(state);
-        self.changed.notify();
-        Ok(())
-    }
-
-    /// Gives up bytes that the engine has cut off its file without a word. Other replicas may still have them.
-    pub(super) async fn claim_only_what_is_there(&self) -> Result<(), Errno> {
-        let file = Some(self.state.borrow().file.clone()).filter(|_| self.state.borrow().is_writer);
-        let found = match file {
-            Some(Some(file)) => file.stat().await?.bytes,
-            Some(None) => 0,
-            None => return Ok(()),
-        };
-        let mut state = self.state.borrow_mut();
-        if found < state.copy.history.len() {
-            let known = state.copy.history.len();
-            tracing::warn!(path = %self.path, found, known, "the engine's file is shorter than the tail");
-            state.copy.history = state.copy.history.prefix(found);
-            state.cuts += 1;
-        }
-        Ok(())
-    }
-
-    /// Gives up the bytes after those of `kept`, durably. The caller may then overwrite them. After a crash, the record
-    /// would otherwise claim the new bytes as those of the earlier writer.
-    pub(super) async fn give_up_after(&self, kept: History) -> Result<(), Errno> {
-        {
-            let mut state = self.state.borrow_mut();
-            state.is_cut(kept.len());
-            state.durable = state.durable.min(kept.len());
-            (state.copy.history, state.coming) = (kept, None);
-            state.cuts += 1;
-        }
-        self.flush().await
-    }
-
-    /// Hashes the first `len` bytes of the copy again, after bytes were cut off or after a restart.
-    pub(super) async fn hash_again(&self, kernel: Kernel, len: u64) -> Result<(), Errno> {
-        let file = self.state.borrow().file.clone();
-        let (mut hasher, mut buffer) = (TreeHasher::new(kernel), Buffer::heap(CHUNK_BYTES));
-        while let Some(file) = file.as_ref().filter(|_| hasher.len() < len) {
-            let bytes = usize::try_from(len - hasher.len()).unwrap_or(CHUNK_BYTES).min(CHUNK_BYTES);
-            let (count, back) = file.read_at(buffer, 0..bytes, hasher.len()).await;
-            if count? < bytes {
-                return Err(Errno::IO);
-            }
-            hasher.update(&back.memory()[..bytes]);
-            buffer = back;
-            yield_now().await;
-        }
-        self.state.borrow_mut().hasher = Some(hasher);
-        Ok(())
-    }
-
-    /// Removes the files of a tail that has ended. The caller has the turn.
-    pub(super) async fn remove_files(&self) -> Result<(), Errno> {
-        self.folder.remove(&self.data()).await?;
-        self.folder.remove(&format!("{}.record", self.name)).await?;
-        self.folder.sync().await
-    }
-
-    /// Returns the writer on this node, if it still may write.
+    /// Returns the writer on this node that began in this epoch, if it still may write.
     pub(super) fn writer(&self, epoch: u64) -> Result<Rc<Writing>, TailError> {
-        let writing = self.writing.borrow().clone();
-        let writing = writing.filter(|writing| writing.ballot.epoch == epoch).ok_or(TailError::Stopped)?;
+        let writing = self.writing.borrow().clone().ok_or(TailError::Stopped)?;
         let ended = writing.ended.borrow().clone();
-        ended.map_or(Ok(writing), Err)
+        match writing.engine_epoch == epoch {
+            true => ended.map_or(Ok(writing), Err),
+            false => Err(TailError::Stopped),
+        }
     }
 
-    /// Ends the writer on this node, if there is one of another epoch than this.
+    /// Returns the writer on this node, unless it has ended.
+    pub(super) fn live_writer(&self) -> Option<Rc<Writing>> {
+        self.writing.borrow().clone().filter(|writing| !writing.is_over())
+    }
+
+    /// Returns whether this node writes the file, or is about to.
+    pub(super) fn writes(&self) -> bool {
+        self.live_writer().is_some() || self.candidates.get() > 0
+    }
+
+    /// Returns whether a writer on another node was heard lately.
+    pub(super) fn is_heard(&self) -> bool {
+        self.state.borrow().heard.is_some_and(|at| Core::current().now().since(at) < TAIL_SILENCE)
+    }
+
+    /// Returns the epoch of this node's engine if the claim is that of a completion. The engine then keeps its file, and
+    /// opens it again by itself.
+    pub(super) fn keeps_engine_from(&self, claim: &Claim) -> Option<u64> {
+        let writing =
+            self.live_writer().filter(|writing| claim.is_completion && !writing.claim.get().is_completion)?;
+        writing.is_outbid_by(claim.ballot.epoch);
+        Some(writing.claim.get().ballot.epoch)
+    }
+
+    /// Ends the writer on this node, unless this epoch is its own.
     pub(super) fn end_writer(&self, epoch: u64) {
-        let writing = self.writing.borrow().clone();
-        if let Some(writing) = writing.filter(|writing| writing.ballot.epoch != epoch) {
+        let is_other = |writing: &Rc<Writing>| {
+            writing.claim.get().ballot.epoch != epoch && writing.next_epoch.get() != epoch
+        };
+        if let Some(writing) = self.live_writer().filter(is_other) {
             writing.end(TailError::Superseded { epoch });
         }
         self.changed.notify();
     }
+
+    /// Ends a writer, and tells the tasks that wait for it.
+    pub(super) fn end(&self, writing: &Writing, why: TailError) {
+        writing.end(why);
+        self.changed.notify();
+    }
 }
 
-/// Returns the place of a copy's record, or of the folder for the empty name.
-fn place_of(name: &str) -> String {
-    if name.is_empty() { ".ringway/tails".to_owned() } else { format!(".ringway/tails/{name}.record") }
+/// Returns the path that a caller has named.
+pub(super) fn parse_path(path: &str) -> Result<RelativePath, TailError> {
+    let refused = |why: String| TailError::Path { why };
+    SafePath::parse(path).map_err(|error| refused(error.to_string()))?;
+    RelativePath::parse(path).map_err(|error| refused(error.to_string()))
 }
 
 /// Returns the error of a disk operation.

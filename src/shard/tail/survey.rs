@@ -5,14 +5,18 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 
 use crate::ids::{Incarnation, Nanos, NodeId};
-use crate::limits::{PATH_BYTES_MAX, TAIL_SILENCE, TAILS_LISTED_MAX};
-use crate::tail::{Reach, Term};
+use crate::limits::{PATH_BYTES_MAX, TAILS_LISTED_MAX};
+use crate::manifest::GrowingFile;
+use crate::tail::{Reach, Term, listed_quorum};
 use crate::transport::{Peer, Stream};
-use crate::uring::{Core, timeout};
+use crate::uring::timeout;
 use crate::wire::{Body, Class, Purpose, Reader, Tail as Step, TailAnswer, TailStep, Writer};
 
 use crate::shard::context::Inner;
+use crate::shard::tail::elect::no_quorum;
+use crate::shard::tail::folder::Folder;
 use crate::shard::tail::state::Tail;
+use crate::shard::tail::types::TailError;
 
 /// Longest time for the lists of one member.
 pub(super) const ANSWER: Nanos = Nanos::from_millis(500);
@@ -31,13 +35,22 @@ pub(super) struct Copies {
     pub(super) reach: BTreeMap<NodeId, Reach>,
     /// Whether some member is the writer or has heard from it lately.
     pub(super) is_written: bool,
+    /// Members that write a listed file, or are about to.
+    writers: BTreeSet<NodeId>,
+    /// Members that may have lost bytes that they had acknowledged.
+    partial: BTreeSet<NodeId>,
 }
+
+/// Flags of a copy in a list. The last two exist for listed files only.
+const IS_WRITTEN: u8 = 1;
+const WRITES: u8 = 2;
+const IS_PARTIAL: u8 = 4;
 
 /// Copy of a growing file, as a member lists it.
 struct Listed {
     path: String,
     reach: Reach,
-    is_written: bool,
+    flags: u8,
 }
 
 impl Survey {
@@ -46,12 +59,67 @@ impl Survey {
         let unknown = voters.iter().filter(|(node, voter)| self.answered.get(node) != Some(voter));
         unknown.map(|(node, _)| *node).collect()
     }
-}
 
-impl Copies {
-    /// Returns the epoch of the latest writer that any copy has followed.
-    pub(super) fn epoch(&self) -> u64 {
-        self.reach.values().map(|(term, _)| term.epoch).max().unwrap_or_default()
+    /// Returns the members that have answered.
+    pub(super) fn members(&self) -> BTreeSet<NodeId> {
+        self.answered.keys().copied().collect()
+    }
+
+    /// Returns the epoch of the latest writer that any copy of a file has followed.
+    pub(super) fn epoch_of(&self, path: &str) -> u64 {
+        self.furthest(path).0.epoch
+    }
+
+    /// Returns the reach of a member's copy.
+    pub(super) fn reach(&self, path: &str, node: NodeId) -> Reach {
+        self.files.get(path).and_then(|copies| copies.reach.get(&node)).copied().unwrap_or_default()
+    }
+
+    /// Returns the greatest reach of a file's copies.
+    pub(super) fn furthest(&self, path: &str) -> Reach {
+        self.files.get(path).and_then(|copies| copies.reach.values().max()).copied().unwrap_or_default()
+    }
+
+    /// Returns whether a file has a writer. The node of the last opening knows best, if it answers.
+    pub(super) fn has_writer(&self, path: &str, file: Option<&GrowingFile>) -> bool {
+        let is_known = file.is_some_and(|file| self.answered.contains_key(&file.writer));
+        self.files
+            .get(path)
+            .is_some_and(|copies| !copies.writers.is_empty() || (copies.is_written && !is_known))
+    }
+
+    /// Returns whether every member that has answered has all bytes of a file.
+    pub(super) fn is_complete(&self, path: &str) -> bool {
+        let (Some(copies), furthest) = (self.files.get(path), self.furthest(path)) else { return true };
+        let has_all = |node: &NodeId| self.reach(path, *node) == furthest;
+        let is_empty = copies.reach.values().all(|(_, len)| *len == 0);
+        copies.partial.is_empty() && (is_empty || self.answered.keys().all(has_all))
+    }
+
+    /// Returns the reach that has every acknowledged append of a listed file, by the rules of an election.
+    pub(super) fn furthest_of(&self, file: &GrowingFile) -> Result<Reach, TailError> {
+        let is_partial =
+            |node| self.files.get(&file.path).is_some_and(|copies| copies.partial.contains(node));
+        let whole = file
+            .voters
+            .iter()
+            .filter(|(node, voter)| self.answered.get(node) == Some(voter) && !is_partial(node));
+        let (found, needed) = (whole.count(), listed_quorum(file.voters.len(), file.survives_on));
+        match self.furthest(&file.path) {
+            furthest if found >= needed => Ok(furthest),
+            _ if !file.voters.iter().all(|(node, _)| self.answered.contains_key(node)) => {
+                Err(no_quorum(found, needed))
+            }
+            furthest if furthest == Reach::default() => Err(TailError::Lost),
+            furthest => Ok(furthest),
+        }
+    }
+
+    /// Returns the member that gives an entry to a file from before level 10: the first one with the furthest copy. A
+    /// majority of the voters has to answer.
+    pub(super) fn adopter(&self, path: &str, voters: &BTreeMap<NodeId, Incarnation>) -> Option<NodeId> {
+        (self.unknown(voters).len() * 2 < voters.len()).then_some(())?;
+        self.answered.keys().copied().find(|node| self.reach(path, *node) == self.furthest(path))
     }
 }
 
@@ -62,10 +130,12 @@ impl Inner {
         let mut survey = Survey::default();
         for (node, (incarnation, list)) in join_all(asked).await.into_iter().flatten() {
             survey.answered.insert(node, incarnation);
-            for Listed { path, reach, is_written } in list {
+            for Listed { path, reach, flags } in list {
                 let copies = survey.files.entry(path).or_default();
                 copies.reach.insert(node, reach);
-                copies.is_written |= is_written;
+                copies.is_written |= flags & IS_WRITTEN != 0;
+                copies.writers.extend((flags & WRITES != 0).then_some(node));
+                copies.partial.extend((flags & IS_PARTIAL != 0).then_some(node));
             }
         }
         let machine = self.group().machine();
@@ -88,7 +158,7 @@ impl Inner {
             writer.bytes(copy.path.as_bytes(), PATH_BYTES_MAX).ok()?;
             let (Term { epoch, generation }, len) = copy.reach;
             [epoch, generation, len].into_iter().for_each(|value| writer.u64(value));
-            writer.u8(u8::from(copy.is_written));
+            writer.u8(copy.flags);
         }
         Some(out)
     }
@@ -115,13 +185,22 @@ impl Inner {
     /// Returns the growing files of this node whose paths follow `after`, as far as they are durable. Returns `None`
     /// if the list may lack one.
     async fn list_tails(&self, after: &str, count: usize) -> Option<Vec<Listed>> {
-        if !self.tails.unread().is_empty() {
+        let may_have_forgotten = self.tails.folder_state.get() == Folder::Lost && self.lists_tails();
+        if !self.tails.unread().is_empty() || may_have_forgotten {
             return None;
         }
         let mut list = Vec::new();
         let tails = self.tails.all().into_iter().filter(|tail| tail.path.as_str() > after);
         for tail in tails.take(count) {
+            // A writer's copy may be busy for long, and its acknowledged bytes are durable.
+            if tail.writes() && tail.id().is_some() {
+                list.push(listed(&tail));
+                continue;
+            }
             let _turn = tail.turn().await;
+            if !tail.writes() && tail.claim_only_what_is_there().await.is_err() {
+                return None;
+            }
             let is_behind = {
                 let state = tail.state.borrow();
                 state.durable < state.copy.history.len() && !state.has_failed
@@ -146,10 +225,12 @@ pub(super) async fn ask(stream: &mut Stream, step: TailStep, epoch: u64, path: &
 
 fn listed(tail: &Tail) -> Listed {
     let state = tail.state.borrow();
-    let writes = tail.writing.borrow().as_ref().is_some_and(|writing| !writing.is_over());
-    let is_heard = state.heard.is_some_and(|at| Core::current().now().since(at) < TAIL_SILENCE);
+    let flag = |flag, is_set: bool| if is_set { flag } else { 0 };
+    let flags = flag(IS_WRITTEN, tail.live_writer().is_some() || tail.is_heard())
+        | flag(WRITES, state.listing.is_some() && tail.writes())
+        | flag(IS_PARTIAL, state.is_partial());
     let path = tail.path.as_str().to_owned();
-    Listed { path, reach: (state.copy.history.last().0, state.durable), is_written: writes || is_heard }
+    Listed { path, reach: state.copy.history.prefix(state.durable).rank(), flags }
 }
 
 fn decode_page(bytes: &[u8]) -> Option<Vec<Listed>> {
@@ -157,8 +238,8 @@ fn decode_page(bytes: &[u8]) -> Option<Vec<Listed>> {
     while reader.left() > 0 {
         let path = std::str::from_utf8(reader.bytes(PATH_BYTES_MAX).ok()?).ok()?.to_owned();
         let term = Term { epoch: reader.u64().ok()?, generation: reader.u64().ok()? };
-        let (len, is_written) = (reader.u64().ok()?, reader.u8().ok()? != 0);
-        page.push(Listed { path, reach: (term, len), is_written });
+        let (len, flags) = (reader.u64().ok()?, reader.u8().ok()?);
+        page.push(Listed { path, reach: (term, len), flags });
     }
     Some(page)
 }

@@ -16,13 +16,18 @@ pub struct TailOptions {
     /// Number of replicas on which an append has to be durable to be in the tail of every later writer, this node's
     /// included. `None` is a majority. A smaller number needs more replicas at each opening.
     pub survives_on: Option<u32>,
-    /// Longest time to wait: for the writer lease if it is on, for a leader, and for the replicas.
+    /// Longest time to wait: for the writer lease if it is on, for a leader, and for the replicas. Fetching the bytes
+    /// that this node lacks does not count while it makes progress.
     pub timeout: Nanos,
+    /// Whether Ringway owns the file, so that no engine reads or writes it.
+    pub(crate) is_owned: bool,
+    /// Epoch of a writer that has to be the latest one of its file. The path must then be new.
+    pub(crate) next_to: Option<u64>,
 }
 
 impl Default for TailOptions {
     fn default() -> Self {
-        Self { survives_on: None, timeout: PROPOSE_TIMEOUT }
+        Self { survives_on: None, timeout: PROPOSE_TIMEOUT, is_owned: false, next_to: None }
     }
 }
 
@@ -37,6 +42,13 @@ impl TailOptions {
     #[must_use]
     pub fn surviving_on(self, replicas: u32) -> Self {
         Self { survives_on: Some(replicas), ..self }
+    }
+
+    /// Returns options that create a new file only while the writer of this epoch is the latest one of its own file.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn next_to(self, epoch: u64) -> Self {
+        Self { next_to: Some(epoch), ..self }
     }
 }
 
@@ -100,6 +112,22 @@ pub enum TailError {
     Stopped,
     /// Too many requests wait for the node.
     Busy,
+    /// The shard has no such growing file, or it was removed.
+    Removed,
+    /// No voter has kept its copy of the file. Remove the file, or accept the loss to go on with an empty one.
+    Lost,
+    /// The call waits for more replicas than the cluster has nodes.
+    TooFewReplicas {
+        /// Number of replicas that the call asks for.
+        asked: u32,
+        /// Number of nodes.
+        nodes: u32,
+    },
+    /// An argument of the call is not valid.
+    Invalid {
+        /// Reason.
+        why: String,
+    },
 }
 
 impl fmt::Display for TailError {
@@ -125,7 +153,17 @@ impl fmt::Display for TailError {
                 write!(f, "the file has {found} bytes, and its engine has given {expected}")
             }
             Self::TimedOut { durable } => write!(f, "the bytes are durable on {durable} replicas so far"),
-            Self::Disk { why } => f.write_str(why),
+            Self::Removed => f.write_str("the shard has no such growing file, or it was removed"),
+            Self::Lost => {
+                f.write_str("no voter has kept its copy of the file; remove it, or accept the loss")
+            }
+            Self::TooFewReplicas { asked, nodes } => {
+                write!(
+                    f,
+                    "{asked} replicas are asked for, and the cluster has {nodes} nodes; wait for a majority"
+                )
+            }
+            Self::Disk { why } | Self::Invalid { why } => f.write_str(why),
             Self::Stopped => f.write_str("the node has stopped, or the file was closed"),
             Self::Busy => f.write_str("the node is busy and has not taken the request; try again"),
         }
@@ -255,13 +293,23 @@ pub struct ShardTails {
 pub struct Advanced {
     len: AtomicU64,
     is_told: AtomicBool,
+    /// Epoch of the writer's last election. A repeated seal needs it after the writer has ended.
+    epoch: AtomicU64,
 }
 
 impl Advanced {
     /// Returns a length that begins here.
     #[must_use]
     pub fn at(len: u64) -> Arc<Self> {
-        Arc::new(Self { len: AtomicU64::new(len), is_told: AtomicBool::new(false) })
+        Arc::new(Self { len: AtomicU64::new(len), ..Self::default() })
+    }
+
+    pub(super) fn set_epoch(&self, epoch: u64) {
+        self.epoch.store(epoch, Ordering::SeqCst);
+    }
+
+    pub(super) fn epoch(&self) -> u64 {
+        self.epoch.load(Ordering::SeqCst)
     }
 
     /// Raises the length. Returns whether the core has to be told: it looks once for many calls.

@@ -1,8 +1,9 @@
 //! Keeps the bytes of growing files while the voters of the shard's group change.
 //!
 //! An append counts as durable once some of the voters have it. If these left one after the other, a later writer could
-//! ask only voters that lack it. So the group's leader changes the voters only if the future ones have enough copies of
-//! each growing file. Only a writer makes copies. Without one, the change waits until an operator accepts the loss.
+//! ask only voters that lack it. So the group's leader first makes the future voters the aim, and waits until every
+//! listed file has moved there. Below level 10 it waits until the future voters have enough copies. Only an engine's
+//! writer makes those, so the change may wait until an operator accepts the loss.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
@@ -13,6 +14,7 @@ use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{PATH_BYTES_MAX, TAILS_MAX};
+use crate::manifest::{GrowingFile, Voters};
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::raft::VotersGuard;
 use crate::tail::{Reach, Spread};
@@ -21,9 +23,12 @@ use crate::wire::TailStep;
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::tail::survey::{ANSWER, Copies, Survey, ask};
+use crate::shard::tail::types::TailError;
 
 /// Time after which a change that the leader no longer asks for is forgotten.
-const FORGOTTEN: Nanos = Nanos::from_secs(5);
+pub(super) const FORGOTTEN: Nanos = Nanos::from_secs(5);
+/// Time for which one question of the leader waits for the files to move.
+const MOVED_WITHIN: Nanos = Nanos::from_secs(1);
 /// Time for which an accepted loss counts. A later change of the voters needs the operator's word again.
 const ACCEPTED_FOR: Nanos = Nanos::from_secs(600);
 
@@ -62,7 +67,10 @@ impl Shard {
         }
         let members: BTreeSet<NodeId> = inner.members().into_iter().chain([inner.node]).collect();
         let survey = inner.survey_tails(&members).await;
-        let known = paths.iter().filter_map(|path| Some((path, survey.files.get(path)?.epoch())));
+        let known = paths
+            .iter()
+            .filter(|path| survey.files.contains_key(*path))
+            .map(|path| (path, survey.epoch_of(path)));
         let accepted: Vec<_> = known.filter(|(path, epoch)| inner.note_accepted_loss(path, *epoch)).collect();
         let tell = async |node: NodeId| {
             let mut stream = inner.tail_stream(node).await?;
@@ -86,7 +94,14 @@ impl Shard {
         }
         let asked = self.0.ask_voters(future).await?;
         let at_risk = asked.survey.files.iter().filter(|(path, copies)| {
-            !copies.is_written && !asked.spread(copies).is_safe() && !self.0.is_accepted(path, copies)
+            let (survey, file) = (&asked.survey, self.0.entry_at(path));
+            let is_safe = match &file {
+                Some(file) => !matches!(survey.furthest_of(file), Err(TailError::NoQuorum { .. })),
+                None => asked.spread(copies).is_safe(),
+            };
+            !survey.has_writer(path, file.as_deref())
+                && !is_safe
+                && !self.0.is_loss_accepted(path, survey.epoch_of(path))
         });
         Some(at_risk.map(|(path, _)| path.clone()).collect())
     }
@@ -107,7 +122,9 @@ impl Shard {
         let only_here = here.files.iter().filter(|(path, copies)| {
             let own = copies.reach[&inner.node];
             let furthest = there.files.get(*path).and_then(|copies| copies.reach.values().max());
-            own.1 > 0 && furthest.is_none_or(|reach| *reach < own) && !inner.is_accepted(path, copies)
+            own.1 > 0
+                && furthest.is_none_or(|reach| *reach < own)
+                && !inner.is_loss_accepted(path, own.0.epoch)
         });
         only_here.map(|(path, _)| path.clone()).collect()
     }
@@ -137,6 +154,7 @@ impl Inner {
         let has_room = accepted.len() < TAILS_MAX && path.len() <= PATH_BYTES_MAX;
         if has_room {
             accepted.insert(path.to_owned(), (epoch, now));
+            self.tails.wake();
         }
         has_room
     }
@@ -149,7 +167,8 @@ impl Inner {
         let Some(asked) = self.ask_voters(future).await else { return false };
         let before = self.tails.changes.borrow_mut().waiting.remove(future);
         let (mut targets, mut problems, mut lost) = (BTreeMap::new(), Vec::new(), Vec::new());
-        for (path, copies) in &asked.survey.files {
+        let is_unlisted = |(path, _): &(&String, &Copies)| self.entry_at(path).is_none();
+        for (path, copies) in asked.survey.files.iter().filter(is_unlisted) {
             let spread = asked.spread(copies);
             let first = before.as_ref().and_then(|before| before.targets.get(path));
             let target = first.map_or(spread.furthest(), |first| spread.furthest().min(*first));
@@ -157,9 +176,13 @@ impl Inner {
             match copies.is_written {
                 true if spread.has_majority(target) => {}
                 false if spread.is_safe() => {}
-                false if self.is_accepted(path, copies) => lost.push(path),
+                false if self.is_loss_accepted(path, asked.survey.epoch_of(path)) => lost.push(path),
                 true | false => problems.push(self.behind(path, copies.is_written)),
             }
+        }
+        if problems.is_empty() {
+            let first = before.as_ref().map(|before| &before.targets);
+            problems = self.move_listed(&asked, first, &mut targets).await;
         }
         if problems.is_empty() {
             for path in lost {
@@ -175,6 +198,47 @@ impl Inner {
         let waiting = Waiting { targets, looked: Core::current().now(), problems: reporter };
         self.tails.changes.borrow_mut().waiting.insert(future.clone(), waiting);
         false
+    }
+
+    /// Lets the listed files move to the future voters. Returns the problems of those that are not there yet. A node that
+    /// gets a vote has the files first, as it has the segments. A lost file keeps no change waiting.
+    async fn move_listed(
+        &self,
+        Asked { survey, present, future, .. }: &Asked<'_>,
+        first: Option<&BTreeMap<String, Reach>>,
+        targets: &mut BTreeMap<String, Reach>,
+    ) -> Vec<Problem> {
+        let files = || -> Vec<Rc<GrowingFile>> {
+            let is_kept = |file: &&Rc<GrowingFile>| survey.furthest_of(file) != Err(TailError::Lost);
+            self.group().machine().borrow().all_growing().filter(is_kept).cloned().collect()
+        };
+        let (new, mut behind) = (&(*future - present) & &survey.members(), files());
+        behind.retain(|file| {
+            let (path, furthest) = (&file.path, survey.furthest(&file.path));
+            let target =
+                first.and_then(|first| first.get(path)).map_or(furthest, |first| furthest.min(*first));
+            targets.insert(path.clone(), target);
+            target.1 > 0 && new.iter().any(|node| survey.reach(path, *node) < target)
+        });
+        if behind.is_empty() && !files().is_empty() {
+            let members = self.group().members().into_iter().filter(|member| future.contains(&member.node));
+            let aim: Voters = members.map(|member| (member.node, member.member.incarnation)).collect();
+            self.tails.keeping.aimed_at.set(Some(Core::current().now()));
+            self.set_aim(aim.clone()).await;
+            let elsewhere = || files().into_iter().filter(|file| file.voters != aim).collect::<Vec<_>>();
+            let _either =
+                timeout(MOVED_WITHIN, self.changed.until(|| elsewhere().is_empty().then_some(()))).await;
+            behind = elsewhere();
+        }
+        self.tails.wake();
+        let message = "a change of the voters waits until the future ones have this growing file";
+        let remedy = "check the connections, disks and rate limits of the file's writer and of the voters";
+        let problem = |file: &Rc<GrowingFile>| {
+            Problem::new(ProblemKind::GrowingFileBehind, message, remedy)
+                .in_shard(self.id)
+                .at_path(file.path.as_str())
+        };
+        behind.iter().map(problem).collect()
     }
 
     /// Ends the problems of a change once this node no longer asks for it.
@@ -199,10 +263,14 @@ impl Inner {
         (unknown.len() * 2 < present.len()).then_some(Asked { survey, present, unknown, future })
     }
 
-    fn is_accepted(&self, path: &str, copies: &Copies) -> bool {
-        self.tails.changes.borrow().accepted.get(path).is_some_and(|(epoch, at)| {
-            copies.epoch() <= *epoch && Core::current().now().since(*at) < ACCEPTED_FOR
-        })
+    /// Returns whether an operator accepts the loss of a file whose latest copy has this epoch.
+    pub(super) fn is_loss_accepted(&self, path: &str, latest: u64) -> bool {
+        self.tails
+            .changes
+            .borrow()
+            .accepted
+            .get(path)
+            .is_some_and(|(epoch, at)| latest <= *epoch && Core::current().now().since(*at) < ACCEPTED_FOR)
     }
 
     fn behind(&self, path: &str, is_written: bool) -> Problem {

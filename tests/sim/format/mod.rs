@@ -331,8 +331,14 @@ fn the_record_of_a_growing_file_is_written_and_read_as_its_vector() {
     history.begin(Term { epoch: 12, generation: 1 });
     history.extend(4102);
     let copy = Copy { promised: Ballot { epoch: 12, node: NodeId(3) }, history };
-    let record =
-        TailRecord { number: 5, copy, is_writer: false, path: "wal/1.l".to_owned(), last_bytes: Vec::new() };
+    let record = TailRecord {
+        number: 5,
+        copy,
+        is_writer: false,
+        path: "wal/1.l".to_owned(),
+        last_bytes: Vec::new(),
+        listing: None,
+    };
     assert_eq!(record.encode(), vector.bytes());
     assert_eq!(TailRecord::decode(&vector.bytes()), Some(record.clone()));
     let record = TailRecord { last_bytes: b"record".to_vec(), ..record };

@@ -1,0 +1,234 @@
+//! Asks the replicas to refuse all earlier writers, and finds the copy with which a new writer goes on.
+
+use std::collections::BTreeSet;
+use std::rc::Rc;
+
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
+use crate::broken::{self, Broken};
+use crate::ids::{LogIndex, Nanos, NodeId};
+use crate::manifest::{GrowingFile, Voters};
+use crate::segment::RelativePath;
+use crate::tail::{Ballot, Election, History, listed_quorum};
+use crate::transport::Stream;
+use crate::uring::{Core, deadline, timeout};
+use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailStep};
+
+use crate::shard::context::Inner;
+use crate::shard::tail::receive::encode_begin;
+use crate::shard::tail::state::{Tail, disk};
+use crate::shard::tail::types::TailError;
+use crate::shard::tail::write::Writing;
+
+/// Time for which replicas beyond the quorum may answer. They may have bytes that were never made durable.
+const LINGER: Nanos = Nanos::from_millis(50);
+/// Longest time for one answer of a replica.
+pub(super) const ANSWER: Nanos = Nanos::from_secs(2);
+
+/// Claim of a writer to a file, as the first step of each stream names it.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Claim {
+    pub(super) ballot: Ballot,
+    /// Index up to which a replica has to apply the log first.
+    pub(super) known: LogIndex,
+    /// Id of the file, if it is listed.
+    pub(super) id: Option<LogIndex>,
+    /// Whether the writer only completes the copies, without an engine.
+    pub(super) is_completion: bool,
+}
+
+/// Claim, with the promises that it needs.
+pub(super) struct Candidacy {
+    pub(super) claim: Claim,
+    pub(super) voters: Voters,
+    pub(super) needed: usize,
+}
+
+/// Copy with which a new writer goes on, and the stream to the node that has it.
+pub(super) struct Best {
+    pub(super) history: History,
+    pub(super) stream: Option<Box<Stream>>,
+}
+
+/// Reason why an election was not won.
+pub(super) struct Defeat {
+    /// Highest epoch for which a replica has refused the claim, or 0.
+    pub(super) promised: u64,
+    pub(super) error: TailError,
+}
+
+/// Answer of a replica that was asked for its promise.
+enum Promise {
+    Given {
+        history: History,
+        is_partial: bool,
+        stream: Box<Stream>,
+    },
+    /// The replica has promised this epoch, or a later one.
+    Refused(u64),
+    None,
+}
+
+impl Claim {
+    /// Returns the first step of a stream.
+    pub(super) fn step<'a>(&self, step: TailStep, end: u64, bytes: &'a [u8]) -> Step<'a> {
+        let (epoch, mark) = (self.ballot.epoch, self.id.unwrap_or_default().0);
+        Step { step, sync: self.is_completion, epoch, at: self.known.0, mark, end, age: 0, bytes }
+    }
+
+    /// Reads the first step of a node's stream.
+    pub(super) fn of(node: NodeId, step: &Step<'_>) -> Self {
+        let (ballot, id) =
+            (Ballot { epoch: step.epoch, node }, (step.mark > 0).then_some(LogIndex(step.mark)));
+        Self { ballot, known: LogIndex(step.at), id, is_completion: step.sync }
+    }
+}
+
+impl Candidacy {
+    /// Returns the candidacy of the node that has just opened a listed file.
+    pub(super) fn of(file: &GrowingFile, is_completion: bool) -> Self {
+        let ballot = Ballot { epoch: file.epoch, node: file.writer };
+        let claim = Claim { ballot, known: file.changed_at, id: Some(file.id), is_completion };
+        Self {
+            claim,
+            voters: file.voters.clone(),
+            needed: listed_quorum(file.voters.len(), file.survives_on),
+        }
+    }
+}
+
+impl Inner {
+    /// Collects promises, and returns the copy to go on with.
+    pub(super) async fn elect(&self, tail: &Rc<Tail>, candidacy: &Candidacy) -> Result<Best, Defeat> {
+        let Candidacy { claim, voters, needed } = candidacy;
+        let is_unpromised = broken::is(Broken::TailUnpromised);
+        let mut election = Election::new(if is_unpromised { 1 } else { *needed });
+        let note = |election: &mut Election, voter, history, is_partial: bool| match voters.contains(&voter) {
+            true if !is_partial => election.promised(voter.0, history),
+            // A voter that has lost its disk has also lost the bytes that its promise should speak for.
+            true | false => election.offered(voter.0, history),
+        };
+        let (history, is_partial) = self.promise_own(tail, claim).await?;
+        note(&mut election, (self.node, self.incarnation), history, is_partial);
+        let mut others: BTreeSet<NodeId> = voters.iter().map(|(node, _)| *node).collect();
+        others.extend(self.members().into_iter().filter(|_| claim.id.is_some()));
+        others.retain(|node| *node != self.node && !is_unpromised);
+        let ask = async |node| (node, self.ask_promise(node, &tail.path, claim).await);
+        let mut asked: FuturesUnordered<_> = others.into_iter().map(&ask).collect();
+        let (mut streams, mut promised) = (Vec::new(), 0);
+        let mut until = Core::current().now().plus(ANSWER);
+        loop {
+            if election.is_won() {
+                until = until.min(Core::current().now().plus(LINGER));
+            }
+            match deadline(until, asked.next()).await {
+                Ok(Some((node, Promise::Given { history, is_partial, stream }))) => {
+                    note(&mut election, (node, stream.peer().incarnation), history, is_partial);
+                    streams.push((node, stream));
+                }
+                Ok(Some((_, Promise::Refused(epoch)))) => promised = promised.max(epoch),
+                Ok(Some((_, Promise::None))) => {}
+                Ok(None) | Err(_) => break,
+            }
+        }
+        drop(asked);
+        let (node, history) = election.best(self.node).expect("this node has promised");
+        if !election.is_won() {
+            self.go_on_without_quorum(tail, candidacy, &election)
+                .map_err(|error| Defeat { promised, error })?;
+        }
+        let stream = streams.into_iter().find(|(of, _)| *of == node).map(|(_, stream)| stream);
+        Ok(Best { history: history.clone(), stream })
+    }
+
+    /// Returns whether a majority of the voters has promised no later writer. A refusal is noted in `writing`.
+    pub(super) async fn is_latest(&self, tail: &Tail, writing: &Writing) -> Result<(), TailError> {
+        let (claim, voters) = (self.claim_of(tail, writing), self.voters_of(writing));
+        let others = voters.iter().filter(|(node, _)| *node != self.node);
+        let ask = async |voter: &(NodeId, _)| (*voter, self.ask_promise(voter.0, &tail.path, &claim).await);
+        let mut asked: FuturesUnordered<_> = others.map(&ask).collect();
+        let (mut found, needed) =
+            (usize::from(voters.contains(&(self.node, self.incarnation))), voters.len() / 2 + 1);
+        while found < needed {
+            match asked.next().await {
+                Some((voter, Promise::Given { stream, .. })) => {
+                    found += usize::from(stream.peer().incarnation == voter.1);
+                }
+                Some((_, Promise::Refused(epoch))) => writing.is_outbid_by(epoch),
+                Some((_, Promise::None)) => {}
+                None => return Err(no_quorum(found, needed)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Decides whether an election goes on although too few voters have a whole copy. It does if every voter has
+    /// answered, because no wait brings more bytes. It also does if an operator accepts the loss.
+    fn go_on_without_quorum(
+        &self,
+        tail: &Tail,
+        candidacy: &Candidacy,
+        election: &Election,
+    ) -> Result<(), TailError> {
+        let (_, best) = election.best(self.node).expect("this node has promised");
+        let has_all = candidacy.voters.iter().all(|(node, _)| election.has_answer_of(*node));
+        let is_accepted = self.is_loss_accepted(tail.path.as_str(), best.last().0.epoch);
+        if candidacy.claim.id.is_none() || !(has_all || is_accepted) {
+            return Err(no_quorum(election.promises(), candidacy.needed));
+        }
+        if *best == History::default() && !is_accepted {
+            return Err(TailError::Lost);
+        }
+        let (shard, path, len) = (self.id, &tail.path, best.len());
+        tracing::warn!(%shard, %path, len, "too few voters have kept a growing file; it goes on with the furthest copy");
+        Ok(())
+    }
+
+    /// Gives this node's promise. Returns its copy, and whether that is partial.
+    async fn promise_own(&self, tail: &Tail, claim: &Claim) -> Result<(History, bool), Defeat> {
+        let defeat = |error| Defeat { promised: 0, error };
+        let _turn = tail.turn().await;
+        if tail.is_gone.get() {
+            return Err(defeat(self.why_ended(tail.path.as_str())));
+        }
+        if let Some(epoch) = tail.keeps_engine_from(claim) {
+            return Err(defeat(TailError::Superseded { epoch }));
+        }
+        tail.is_dated.set(true);
+        let answer = self.promise(tail, claim.ballot).await.map_err(|errno| defeat(disk(errno)))?;
+        if answer.answer != TailAnswer::Done {
+            return Err(Defeat {
+                promised: answer.epoch,
+                error: TailError::Superseded { epoch: answer.epoch },
+            });
+        }
+        let state = tail.state.borrow();
+        Ok((state.copy.history.clone(), state.is_partial()))
+    }
+
+    async fn ask_promise(&self, node: NodeId, path: &RelativePath, claim: &Claim) -> Promise {
+        let ask = async {
+            let mut stream = self.tail_stream(node).await?;
+            let begin = encode_begin(path, &History::default());
+            stream.send(claim.step(TailStep::Promise, 0, &begin)).await.ok()?;
+            let message = stream.receive().await.ok()?;
+            let Body::TailReply(reply) = message.decode().ok()? else { return None };
+            match reply.answer {
+                TailAnswer::Done => {
+                    let mut reader = Reader::new(reply.bytes);
+                    let history = History::read(&mut reader).ok()?;
+                    Some(Promise::Given { history, is_partial: reader.left() > 0, stream: Box::new(stream) })
+                }
+                TailAnswer::Superseded => Some(Promise::Refused(reply.epoch)),
+                TailAnswer::Refused => None,
+            }
+        };
+        timeout(ANSWER, ask).await.ok().flatten().unwrap_or(Promise::None)
+    }
+}
+
+/// Returns the error for too few answers.
+pub(super) fn no_quorum(found: usize, needed: usize) -> TailError {
+    let count = |count| u32::try_from(count).expect("few nodes");
+    TailError::NoQuorum { found: count(found), needed: count(needed) }
+}

@@ -1,0 +1,144 @@
+//! Notices that this node has lost copies of listed files while it kept its incarnation.
+//!
+//! A voter without a record of a file says that it has promised and acknowledged nothing. That is false after its
+//! folder was lost. So the folder has an id, which the data root has too. While the two differ, the node takes no step
+//! for a file without a record. It then gives each such file a record that says that the copy is partial.
+
+use std::cell::Cell;
+
+use crate::ids::Nanos;
+use crate::journal::replace;
+use crate::problems::{Problem, ProblemKind};
+use crate::tail::Ballot;
+use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
+
+use crate::shard::context::Inner;
+use crate::shard::tail::state::disk;
+use crate::shard::tail::types::TailError;
+
+/// Name of the id, in the folder of the copies and in the shard's folder of the data root.
+const NAME: &str = "tails-id";
+/// Longest time for the leader's word on the end of the log.
+const BARRIER: Nanos = Nanos::from_secs(2);
+
+/// Result of comparing the ids.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(super) enum Folder {
+    /// The node has never taken a step for a listed file, so there is no id.
+    #[default]
+    Unnamed,
+    /// The ids are being written.
+    Naming,
+    Named,
+    /// Records may be missing.
+    Lost,
+}
+
+/// Sets the state back if the ids were not written after all.
+struct Naming<'a>(&'a Inner);
+
+impl Drop for Naming<'_> {
+    fn drop(&mut self) {
+        let state: &Cell<Folder> = &self.0.tails.folder_state;
+        if state.get() == Folder::Naming {
+            state.set(Folder::Unnamed);
+        }
+        self.0.changed.notify();
+    }
+}
+
+impl Inner {
+    /// Compares the ids at a start.
+    pub(super) async fn check_folder(&self, folder: Option<&Dir>) {
+        let own = match folder {
+            Some(folder) => read_id(folder).await,
+            None => Ok(None),
+        };
+        match (read_id(&self.journal).await, own) {
+            (Ok(None), Ok(None)) if !self.group().is_log_lost() => {}
+            (Ok(Some(root)), Ok(Some(own))) if root == own => self.tails.folder_state.set(Folder::Named),
+            // A start that cannot write this finds the same reason again.
+            _ => _ = self.distrust_folder().await,
+        }
+    }
+
+    /// Notes durably that records may be missing.
+    pub(super) async fn distrust_folder(&self) -> Result<(), Errno> {
+        self.tails.folder_state.set(Folder::Lost);
+        self.tails.wake();
+        write_id(&self.journal, Core::current().random()).await
+    }
+
+    /// Sees to it that a later start notices the loss of the folder.
+    pub(super) async fn name_folder(&self) -> Result<(), TailError> {
+        let state = &self.tails.folder_state;
+        self.changed.until(|| (state.get() != Folder::Naming).then_some(())).await;
+        if state.get() == Folder::Unnamed {
+            state.set(Folder::Naming);
+            let _naming = Naming(self);
+            self.write_ids().await?;
+            if state.get() == Folder::Naming {
+                state.set(Folder::Named);
+            }
+        }
+        match state.get() == Folder::Named {
+            true => Ok(()),
+            false => Err(disk("this node has lost copies of growing files, and has yet to learn which")),
+        }
+    }
+
+    /// Gives a record to each file whose record may be lost. Returns the problem if the disk refuses.
+    pub(super) async fn recall_lost(&self) -> Option<Problem> {
+        // The node had applied the opening of every file that it has forgotten.
+        self.group().read_barrier(BARRIER).await.ok()?;
+        let message =
+            format!("the loss of copies of growing files cannot be noted: {}", self.mark_lost().await.err()?);
+        Some(Problem::new(ProblemKind::FileBlocked, message, "check the disk").in_shard(self.id))
+    }
+
+    async fn mark_lost(&self) -> Result<(), TailError> {
+        let files: Vec<_> = self.group().machine().borrow().all_growing().cloned().collect();
+        for file in &files {
+            let Some(tail) = self.copy_of(file).await? else { continue };
+            let _turn = tail.turn().await;
+            if tail.is_gone.get() || tail.state.borrow().has_record() {
+                continue;
+            }
+            {
+                let mut state = tail.state.borrow_mut();
+                // The node may have promised any epoch up to the last one.
+                state.copy.promised = Ballot { epoch: file.epoch, node: file.writer };
+                state.set_partial(true);
+            }
+            tail.flush().await.map_err(disk)?;
+            tracing::info!(shard = %self.id, path = %tail.path, "this node may have lost its copy of a growing file");
+        }
+        if self.tails.folder.borrow().is_none() {
+            self.journal.remove(NAME).await.map_err(disk)?;
+            self.tails.folder_state.set(Folder::Unnamed);
+            return Ok(());
+        }
+        self.write_ids().await?;
+        self.tails.folder_state.set(Folder::Named);
+        Ok(())
+    }
+
+    async fn write_ids(&self) -> Result<(), TailError> {
+        let id = Core::current().random();
+        write_id(&self.tails_folder().await?, id).await.map_err(disk)?;
+        write_id(&self.journal, id).await.map_err(disk)
+    }
+}
+
+async fn read_id(dir: &Dir) -> Result<Option<Vec<u8>>, Errno> {
+    let file = match dir.open(NAME, OpenOptions::default()).await {
+        Err(Errno::NOT_FOUND) => return Ok(None),
+        file => file?,
+    };
+    let (count, buffer) = file.read_at(Buffer::heap(16), 0..16, 0).await;
+    Ok(Some(buffer.memory()[..count?].to_vec()))
+}
+
+async fn write_id(dir: &Dir, id: [u8; 16]) -> Result<(), Errno> {
+    replace(dir, NAME, async |_: &File| Ok(id)).await
+}

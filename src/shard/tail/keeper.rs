@@ -1,0 +1,278 @@
+//! Keeps the copies of growing files that have no writer.
+//!
+//! The shard's leader *completes* such a file if a member lacks bytes, or if the file has to move. It opens the file
+//! without a lease, wins an election, and is the writer until every member has the bytes. A file from before level 10
+//! gets its entry in the same way, from the first member that has a copy.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::ids::{Nanos, NodeId};
+use crate::limits::TAIL_SILENCE;
+use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
+use crate::problems::{Problem, ProblemKind};
+use crate::raft::GroupRole;
+use crate::tail::History;
+use crate::uring::{Core, Notify, Priority, sleep, timeout};
+
+use crate::shard::context::Inner;
+use crate::shard::tail::elect::{ANSWER, Candidacy};
+use crate::shard::tail::folder::Folder;
+use crate::shard::tail::open::Standing;
+use crate::shard::tail::state::{Tail, parse_path};
+use crate::shard::tail::survey::Survey;
+use crate::shard::tail::types::{TailError, TailOptions};
+use crate::shard::tail::voters::FORGOTTEN;
+use crate::shard::tail::write::Writing;
+
+/// Shortest and longest interval between two looks.
+const LOOK_FIRST: Nanos = Nanos::from_millis(100);
+const LOOK_MAX: Nanos = Nanos::from_secs(4);
+/// Longest pause between two completions of one file. Each costs entries of the log.
+const PAUSE_MAX: Nanos = Nanos::from_secs(16);
+/// Completions that run at the same time.
+const COMPLETIONS_MAX: usize = 16;
+
+/// State of the keeper that other tasks touch.
+#[derive(Default)]
+pub(super) struct Keeping {
+    pub(super) woken: Notify,
+    /// Time at which a change of the voters has last asked for its aim.
+    pub(super) aimed_at: Cell<Option<Nanos>>,
+    /// Files that this node has begun to complete, by their paths.
+    completions: RefCell<BTreeMap<String, Completion>>,
+}
+
+#[derive(Default)]
+struct Completion {
+    is_running: bool,
+    /// Aim at the last attempt, the earliest time for the next one, and the pause before that.
+    aim: Voters,
+    next: Nanos,
+    pause: Nanos,
+    error: Option<TailError>,
+}
+
+/// Files that seem to have no writer, with the epochs of their entries. The epoch of a file without an entry is 0.
+type Quiet = BTreeMap<String, u64>;
+
+impl Inner {
+    /// Looks after the growing files until the shard stops.
+    pub(in crate::shard) async fn keep_tails(self: Rc<Self>) {
+        let (reporter, mut quiet, mut rest) = (self.problems.reporter(), Quiet::new(), LOOK_FIRST);
+        while !self.stopped.get() {
+            let (woken, mut problems) = (self.tails.keeping.woken.notified(), Vec::new());
+            if self.tails.folder_state.get() == Folder::Lost {
+                problems.extend(self.recall_lost().await);
+            }
+            let is_leader = self.group().watermarks().role == GroupRole::Leader;
+            if is_leader {
+                self.aim_at_voters().await;
+            }
+            let now = self.quiet_files(is_leader);
+            let before = std::mem::replace(&mut quiet, now);
+            // A file that was just opened has a writer in a moment.
+            let due: Quiet =
+                before.iter().filter(|(path, epoch)| quiet.get(*path) == Some(epoch)).map(own).collect();
+            let is_busy = self.complete_all(&due, &mut problems).await;
+            reporter.set(problems);
+            let is_lost = self.tails.folder_state.get() == Folder::Lost;
+            rest = if is_busy || is_lost || quiet != before {
+                LOOK_FIRST
+            } else {
+                Nanos(rest.0 * 2).min(LOOK_MAX)
+            };
+            let has_files = !self.tails.is_empty() || !self.group().machine().borrow().aim().is_empty();
+            if is_lost || (has_files && self.lists_tails()) {
+                sleep(LOOK_FIRST).await;
+                let _either = timeout(rest.since(LOOK_FIRST), woken).await;
+            } else {
+                woken.await;
+            }
+        }
+    }
+
+    /// Makes the group's voters the aim, unless a change of them asks for another one.
+    async fn aim_at_voters(&self) {
+        let (now, voters) = (Core::current().now(), self.group().voters().into_iter().collect::<Voters>());
+        let is_asked = self.tails.keeping.aimed_at.get().is_some_and(|at| now.since(at) < FORGOTTEN);
+        if !is_asked && !self.group().is_changing() {
+            self.set_aim(voters).await;
+        }
+    }
+
+    /// Commits an aim, if the manifest has files and another one. The caller looks at the manifest for the outcome.
+    pub(super) async fn set_aim(&self, voters: Voters) {
+        let aim = self.group().machine().borrow().aim().clone();
+        if !aim.is_empty() && aim != voters {
+            let _outcome =
+                self.propose_plain(&CommandV10::Aim(voters), Core::current().now().plus(ANSWER)).await;
+        }
+    }
+
+    fn quiet_files(&self, is_leader: bool) -> Quiet {
+        if !self.lists_tails() {
+            return Quiet::new();
+        }
+        let machine = self.group().machine();
+        let state = machine.borrow();
+        // A writer that has just ended was heard lately. A move does not wait for that time to pass.
+        let is_written = |file: &GrowingFile| {
+            self.tails
+                .get(&file.path)
+                .is_some_and(|tail| tail.writes() || (tail.is_heard() && file.voters == *state.aim()))
+        };
+        let listed = state.all_growing().filter(|file| is_leader && !is_written(file));
+        let is_unlisted = |tail: &Rc<Tail>| {
+            let is_open = tail.doubt.borrow().is_none() && state.by_path(tail.path.as_str()).is_none();
+            is_open && tail.id().is_none() && tail.state.borrow().copy.history != History::default()
+        };
+        let unlisted = self.tails.all().into_iter().filter(is_unlisted);
+        let unlisted = unlisted.map(|tail| (tail.path.as_str().to_owned(), 0));
+        listed.map(|file| (file.path.clone(), file.epoch)).chain(unlisted).collect()
+    }
+
+    /// Begins the completions that are due. Returns whether some file waits for its turn.
+    async fn complete_all(self: &Rc<Self>, due: &Quiet, problems: &mut Vec<Problem>) -> bool {
+        let completions = &self.tails.keeping.completions;
+        completions
+            .borrow_mut()
+            .retain(|path, _| self.entry_at(path).is_some() || self.tails.get(path).is_some());
+        if due.is_empty() {
+            return false;
+        }
+        let survey = self.survey_tails(&self.members().into_iter().collect()).await;
+        let (aim, mut is_busy) = (self.group().machine().borrow().aim().clone(), false);
+        for (path, epoch) in due {
+            let file = self.entry_at(path);
+            if file.as_ref().map_or(0, |file| file.epoch) != *epoch
+                || survey.has_writer(path, file.as_deref())
+            {
+                continue;
+            }
+            let found = match &file {
+                Some(file) if file.voters == aim && survey.is_complete(path) && !survey.is_lost(file) => {
+                    completions.borrow_mut().remove(path);
+                    continue;
+                }
+                Some(file) => survey.furthest_of(file).map(drop),
+                None if survey.adopter(path, &self.group().voters()) == Some(self.node) => Ok(()),
+                None => continue,
+            };
+            let mut all = completions.borrow_mut();
+            let has_room = all.values().filter(|one| one.is_running).count() < COMPLETIONS_MAX;
+            let completion = all.entry(path.clone()).or_default();
+            let error = found.err().filter(|_| !self.is_loss_accepted(path, survey.epoch_of(path)));
+            problems.extend(
+                error.as_ref().or(completion.error.as_ref()).map(|error| self.incomplete(path, error)),
+            );
+            let is_due = completion.aim != aim || Core::current().now() >= completion.next;
+            if error.is_none() && !completion.is_running && is_due {
+                is_busy = true;
+                if has_room {
+                    (completion.is_running, completion.aim) = (true, aim.clone());
+                    let work = Rc::clone(self).complete_once(path.clone(), *epoch, survey.members());
+                    drop(Core::current().spawn(Priority::Urgent, work));
+                }
+            }
+        }
+        is_busy
+    }
+
+    async fn complete_once(self: Rc<Self>, path: String, seen: u64, members: BTreeSet<NodeId>) {
+        let done = self.complete(&path, seen, &members).await;
+        if let Some(completion) = self.tails.keeping.completions.borrow_mut().get_mut(&path) {
+            completion.pause = Nanos(completion.pause.0 * 2).clamp(LOOK_FIRST, PAUSE_MAX);
+            (completion.is_running, completion.next) = (false, Core::current().now().plus(completion.pause));
+            completion.error = done.err();
+        }
+        self.tails.wake();
+    }
+
+    /// Copies a file to these members, and moves it to the aim.
+    async fn complete(
+        self: &Rc<Self>,
+        path: &str,
+        seen: u64,
+        members: &BTreeSet<NodeId>,
+    ) -> Result<(), TailError> {
+        let (opener, until) = (Opener::Completion { seen }, Core::current().now().plus(ANSWER));
+        let above = self.tails.get(path).map_or(0, |tail| tail.refused_for.get());
+        let opened =
+            self.list_opening(&parse_path(path)?, (opener, above), &TailOptions::default(), until).await?;
+        let Some(file) = opened else { return Ok(()) };
+        let Some(tail) = self.listed_copy(&file).await? else { return Ok(()) };
+        let (_standing, candidacy) = (Standing::for_copy(&tail), Candidacy::of(&file, true));
+        let best = self.elect(&tail, &candidacy).await.map_err(|defeat| {
+            tail.refused_for.set(defeat.promised);
+            defeat.error
+        })?;
+        let taken = self.take_over(&tail, &candidacy, best, (Arc::new(|| Ok(())), None)).await?;
+        let Some(writing) = taken else { return Ok(()) };
+        // A writer lives as long as a handle has its length.
+        let _handle = Arc::clone(&writing.advanced);
+        writing.wanted.set(writing.start.offset);
+        let copied = self.until_copied(&tail, &writing, members).await;
+        tail.end(&writing, TailError::Stopped);
+        copied
+    }
+
+    /// Waits until the file is on the aim and on these members, for as long as any of them makes progress.
+    async fn until_copied(
+        &self,
+        tail: &Tail,
+        writing: &Writing,
+        members: &BTreeSet<NodeId>,
+    ) -> Result<(), TailError> {
+        let (history, path) = (tail.state.borrow().copy.history.clone(), tail.path.as_str());
+        let received = || members.iter().map(|node| writing.progress.borrow().of(*node).0).sum::<u64>();
+        let copies = || {
+            let progress = writing.progress.borrow();
+            members.iter().filter(|node| progress.has_durable(**node, &history, history.len())).count()
+        };
+        let is_moved =
+            || self.entry_at(path).is_none_or(|file| file.voters == *self.group().machine().borrow().aim());
+        let is_done = || (writing.is_over() || (copies() == members.len() && is_moved())).then_some(());
+        loop {
+            let before = received();
+            match timeout(TAIL_SILENCE, tail.changed.until(is_done)).await {
+                Ok(()) => return Ok(()),
+                Err(_) if received() > before => {}
+                Err(_) => {
+                    return Err(TailError::TimedOut { durable: u32::try_from(copies()).expect("few nodes") });
+                }
+            }
+        }
+    }
+
+    fn incomplete(&self, path: &str, error: &TailError) -> Problem {
+        let accept = format!("`ringway cluster accept-loss --shard {} PATH`", self.id.0);
+        let problem = match *error == TailError::Lost {
+            true => Problem::new(
+                ProblemKind::FileLost,
+                "no voter has kept its copy of this growing file",
+                format!("remove the file, or let it go on empty with {accept}"),
+            ),
+            false => Problem::new(
+                ProblemKind::GrowingFileBehind,
+                format!("the copies of this growing file without a writer cannot be completed: {error}"),
+                format!(
+                    "check the members and their disks; if voters are gone for good, give their bytes up with {accept}"
+                ),
+            ),
+        };
+        problem.in_shard(self.id).at_path(path)
+    }
+}
+
+impl Survey {
+    fn is_lost(&self, file: &GrowingFile) -> bool {
+        self.furthest_of(file) == Err(TailError::Lost)
+    }
+}
+
+fn own((path, epoch): (&String, &u64)) -> (String, u64) {
+    (path.clone(), *epoch)
+}
