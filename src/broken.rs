@@ -101,6 +101,10 @@ pub enum Broken {
     TailVotersUnasked,
     /// A start does not write the bytes to the copy of a growing file that only its record has.
     TailBytesForgotten,
+    /// A record empties the journal of a growing file before the file is flushed.
+    TailJournalDropped,
+    /// The writer of a growing file tells its readers that a majority has all that it has itself.
+    TailMajorityAssumed,
 }
 
 #[cfg(feature = "sim")]

@@ -13,6 +13,7 @@ use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
 use super::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
 use super::file::bytes::{read_all, write_file};
 use super::file::hash::identity_of;
+use super::file::identity::Identity;
 use super::file::stat::{absent, look_at};
 use super::landing::error::LandError;
 use super::landing::land::Landed;
@@ -103,15 +104,7 @@ impl Store {
         why: Option<&str>,
     ) -> Result<(), DiskError> {
         let _name = self.0.names.lock(path.clone()).await;
-        let folder = match self.0.folder_of(path).await {
-            Ok(folder) => folder,
-            Err(errno) => return absent::<()>(errno, Doing::Open, path.as_str()).map(drop),
-        };
-        let own = identity_of(file, path.as_str()).await?;
-        let found = look_at(&folder, path.name(), path.as_str()).await?;
-        if found.is_none_or(|found| found.inode != own.inode) || self.id_at(path).is_some() {
-            return Ok(());
-        }
+        let Some((folder, own)) = self.named_growing(file, path).await? else { return Ok(()) };
         match why {
             Some(why) => self.set_appends_aside(file, (&folder, path.name()), path, why).await,
             None => {
@@ -119,6 +112,33 @@ impl Store {
                 folder.sync().await.map_err(failed(Doing::SyncFolder, path))
             }
         }
+    }
+
+    /// Removes the name of a growing file that Ringway owns, if the file still has it and is no segment.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn remove_growing(&self, file: &File, path: &RelativePath) -> Result<(), DiskError> {
+        let _name = self.0.names.lock(path.clone()).await;
+        let Some((folder, _)) = self.named_growing(file, path).await? else { return Ok(()) };
+        folder.remove(path.name()).await.map_err(failed(Doing::Unlink, path))?;
+        folder.sync().await.map_err(failed(Doing::SyncFolder, path))
+    }
+
+    /// Returns the folder and the identity of a file that has this path and is no segment.
+    async fn named_growing(
+        &self,
+        file: &File,
+        path: &RelativePath,
+    ) -> Result<Option<(Dir, Identity)>, DiskError> {
+        let folder = match self.0.folder_of(path).await {
+            Ok(folder) => folder,
+            Err(errno) => return absent(errno, Doing::Open, path.as_str()),
+        };
+        let own = identity_of(file, path.as_str()).await?;
+        let found = look_at(&folder, path.name(), path.as_str()).await?;
+        let is_named = found.is_some_and(|found| found.inode == own.inode) && self.id_at(path).is_none();
+        Ok(is_named.then_some((folder, own)))
     }
 
     /// Moves the copy of a growing file to quarantine, where `appends_set_aside` lists it. A repeated call is no error.

@@ -9,7 +9,7 @@
 //! - [`Election`] finds the bytes that a new writer has to begin with.
 //! - [`Progress`] is the writer's view of its replicas. It tells what is durable, and on how many.
 //! - [`Spread`] tells whether the copies are safe after a change of the voters.
-//! - [`TailRecord`] is what a replica stores beside its copy. It may include the [`Unflushed`] bytes.
+//! - [`TailRecord`] is what a replica stores beside its copy. Its [`Journal`] takes the [`Unflushed`] bytes.
 //!
 //! The rules are those of Raft's log, with bytes for entries: an append that a quorum has made durable is in the tail
 //! of every later writer.
@@ -17,6 +17,7 @@
 mod copy;
 mod election;
 mod history;
+mod journal;
 mod progress;
 mod record;
 mod spread;
@@ -27,6 +28,7 @@ mod unflushed;
 pub use copy::{Ballot, Copy};
 pub use election::{Election, listed_quorum, quorum};
 pub use history::{History, HistoryError, ParsePlaceError, Resumed, TailPlace, Term};
+pub use journal::{JOURNAL_START, Journal, JournalEntry};
 pub use progress::{Progress, VoterSet};
 pub use record::{Listing, TailRecord};
 pub use spread::{Reach, Spread};

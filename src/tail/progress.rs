@@ -98,6 +98,13 @@ impl Progress {
         !self.sets.is_empty() && self.sets.iter().enumerate().all(has_enough)
     }
 
+    /// Returns the number of bytes that a majority has made durable. Returns `None` until one has come to the term.
+    #[must_use]
+    pub fn majority(&self, writer: &History) -> Option<u64> {
+        let lengths = self.replicas.values().map(|replica| replica.durable.min(writer.len()));
+        lengths.filter(|len| self.is_durable(writer, *len, None)).max()
+    }
+
     /// Returns whether a majority of the voters to which the file moves has made the first `len` bytes durable.
     #[must_use]
     pub fn may_move(&self, writer: &History, len: u64) -> bool {

@@ -7,6 +7,7 @@ use crate::wire::{Reader, Writer};
 
 use super::copy::{Ballot, Copy};
 use super::history::History;
+use super::journal::JOURNAL_START;
 
 const MAGIC: [u8; 8] = *b"RWYTAIL\0";
 const VERSION: u32 = 1;
@@ -24,6 +25,10 @@ pub struct Listing {
     pub is_partial: bool,
     /// Whether Ringway owns the file, so that no engine reads or writes it.
     pub is_owned: bool,
+    /// Number of the copy's bytes that a majority is known to have durably.
+    pub majority: u64,
+    /// Random number that the entries of the record's journal repeat, or 0 if there are none.
+    pub salt: u64,
 }
 
 /// Record of a copy in one slot (docs/formats.md).
@@ -37,7 +42,7 @@ pub struct TailRecord {
     pub is_writer: bool,
     /// Path of the file in the shard's directory.
     pub path: String,
-    /// Last bytes of the copy, which its file may lack.
+    /// Last bytes of the copy, which its file may lack. A listed file has them in its journal, and not in a slot.
     pub last_bytes: Vec<u8>,
     /// Entry of the file in the manifest. `None` for a file from before level 10.
     pub listing: Option<Listing>,
@@ -65,12 +70,14 @@ impl TailRecord {
         writer.u64(self.copy.promised.node.0);
         self.copy.history.write(&mut writer).expect("a history has a bounded number of terms");
         writer.bytes(self.path.as_bytes(), PATH_BYTES_MAX).expect("a path has a bounded length");
-        if let Some(Listing { id, is_partial, is_owned }) = self.listing {
+        if let Some(Listing { id, is_partial, is_owned, majority, salt }) = self.listing {
             writer.u64(id.0);
             writer.u8(u8::from(is_partial));
             writer.u8(u8::from(is_owned));
+            writer.u64(majority);
+            writer.u64(salt);
         }
-        if version != VERSION {
+        if version == VERSION_WITH_BYTES {
             writer.bytes(&self.last_bytes, TAIL_SLOT_BYTES).expect("only few bytes are kept");
         }
         let checksum = crc32fast::hash(&out);
@@ -95,11 +102,10 @@ impl TailRecord {
         let path = std::str::from_utf8(reader.bytes(PATH_BYTES_MAX).ok()?).ok()?.to_owned();
         let listing = if version == VERSION_LISTED { Some(Listing::read(&mut reader)?) } else { None };
         let last_bytes = match version {
-            VERSION => Vec::new(),
             VERSION_WITH_BYTES => {
                 reader.bytes(TAIL_SLOT_BYTES).ok().filter(|bytes| !bytes.is_empty())?.to_vec()
             }
-            _ => reader.bytes(TAIL_SLOT_BYTES).ok()?.to_vec(),
+            _ => Vec::new(),
         };
         let is_within = last_bytes.len() as u64 <= history.len();
         let covered = slot.len() - reader.left();
@@ -122,10 +128,13 @@ impl TailRecord {
         (self.number % 2) * TAIL_SLOT_BYTES as u64
     }
 
-    /// Returns the latest record in a file of two slots.
+    /// Returns the latest record in a file of two slots, with the entries of the journal after them.
     #[must_use]
     pub fn latest(file: &[u8]) -> Option<Self> {
-        file.chunks(TAIL_SLOT_BYTES).filter_map(Self::decode).max_by_key(|record| record.number)
+        let slots = file.chunks(TAIL_SLOT_BYTES).take(2);
+        let mut record = slots.filter_map(Self::decode).max_by_key(|record| record.number)?;
+        record.replay(file.get(JOURNAL_START..).unwrap_or_default());
+        Some(record)
     }
 }
 
@@ -133,6 +142,7 @@ impl Listing {
     fn read(reader: &mut Reader<'_>) -> Option<Self> {
         let id = LogIndex(reader.u64().ok().filter(|id| *id > 0)?);
         let mut flag = || reader.u8().ok().filter(|flag| *flag <= 1).map(|flag| flag == 1);
-        Some(Self { id, is_partial: flag()?, is_owned: flag()? })
+        let (is_partial, is_owned) = (flag()?, flag()?);
+        Some(Self { id, is_partial, is_owned, majority: reader.u64().ok()?, salt: reader.u64().ok()? })
     }
 }

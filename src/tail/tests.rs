@@ -362,7 +362,7 @@ fn the_flushed_file_and_the_unflushed_bytes_are_the_whole_copy() {
                 (flushed, unflushed) = (file.clone(), Unflushed::None);
                 continue;
             };
-            assert!(last.len() < crate::limits::TAIL_SLOT_BYTES, "seed {seed}");
+            assert!(last.len() <= crate::limits::TAIL_ENTRY_BYTES_MAX, "seed {seed}");
             let restored = [&flushed[..len as usize - last.len()], last].concat();
             assert!(restored == file[..len as usize], "seed {seed}");
             carried += 1;

@@ -1,17 +1,17 @@
-//! Last bytes of a replica's copy, which the copy's file may not have durably. If they are few, the record stores them.
-//! One flush of the record then makes an append durable.
+//! Last bytes of a copy, which are not durable yet. If they are few, the record or its journal stores them. One flush
+//! then makes an append durable.
 
-use crate::limits::TAIL_SLOT_BYTES;
+use crate::limits::TAIL_ENTRY_BYTES_MAX;
 
-/// Bytes that were written to a copy's file since the file's last flush.
+/// Bytes that were written to a copy's file since the file's last flush, or since the journal's last entry.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub enum Unflushed {
     /// The bytes are too many for a record, or they are not known.
     #[default]
     Unknown,
-    /// The whole file is durable.
+    /// All bytes are durable.
     None,
-    /// The file is durable up to `at`, and these bytes follow.
+    /// The copy is durable up to `at`, and these bytes follow.
     Kept {
         /// Offset of the first byte.
         at: u64,
@@ -25,11 +25,11 @@ impl Unflushed {
     pub fn written(&mut self, offset: u64, more: &[u8]) {
         match self {
             _ if more.is_empty() => {}
-            Self::None if more.len() < TAIL_SLOT_BYTES => {
+            Self::None if more.len() <= TAIL_ENTRY_BYTES_MAX => {
                 *self = Self::Kept { at: offset, bytes: more.to_vec() };
             }
             Self::Kept { at, bytes }
-                if *at + bytes.len() as u64 == offset && bytes.len() + more.len() < TAIL_SLOT_BYTES =>
+                if *at + bytes.len() as u64 == offset && bytes.len() + more.len() <= TAIL_ENTRY_BYTES_MAX =>
             {
                 bytes.extend_from_slice(more);
             }

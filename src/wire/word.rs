@@ -117,6 +117,8 @@ words! {
         List = 5, "list";
         /// Tells that an operator accepts the loss of a growing file.
         AcceptLoss = 6, "accept_loss";
+        /// Tells how many bytes a majority has durably. From level 10 on.
+        Majority = 7, "majority";
     }
 }
 

@@ -25,6 +25,8 @@ pub(crate) enum TailRequest {
     Open(String, TailOptions, Replier<Result<OpenedTail, TailError>>),
     /// The engine has raised the length.
     Advanced(WriterId),
+    /// Appends bytes to an owned file, and waits for a majority.
+    Append(WriterId, Vec<u8>, Nanos, Replier<Result<u64, TailError>>),
     /// The engine has cut the file to this length.
     Cut(WriterId, u64, Replier<Result<TailPlace, TailError>>),
     /// Waits until so many bytes are durable on so many replicas, or on a majority.
@@ -62,6 +64,9 @@ pub(in crate::engine) async fn answer_tail(
             replier.answer(opened);
         }
         TailRequest::Advanced((path, epoch)) => shard.tail_advanced(&path, epoch),
+        TailRequest::Append((path, epoch), bytes, within, replier) => {
+            shard.append_tail((&path, epoch), bytes, within, Box::new(|end| replier.answer(end)));
+        }
         TailRequest::Cut((path, epoch), len, replier) => {
             replier.answer(Box::pin(shard.cut_tail(&path, epoch, len)).await);
         }

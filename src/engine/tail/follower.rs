@@ -28,6 +28,7 @@ impl Shard {
             place: TailPlace::default(),
             reader: String::new(),
             wait: Nanos::default(),
+            is_durable: false,
         };
         Follower { shard: self.clone(), request }
     }
@@ -38,6 +39,15 @@ impl Follower {
     #[must_use]
     pub fn from(mut self, place: TailPlace) -> Self {
         self.request.place = place;
+        self
+    }
+
+    /// Reads only bytes that a majority of the voters has durably. No failure takes such bytes back, so the reader gets
+    /// [`FollowError::Gap`] only after the engine has cut them off or an operator has accepted their loss. Needs
+    /// level 10.
+    #[must_use]
+    pub fn durable(mut self) -> Self {
+        self.request.is_durable = true;
         self
     }
 

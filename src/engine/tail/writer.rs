@@ -150,6 +150,14 @@ impl Tail {
         self.epoch
     }
 
+    /// Appends bytes to an owned file, in the order of the calls. Returns the offset after them once a majority has them
+    /// durably. An append that is answered with `Busy` is not in the file. One whose time is over stays in it.
+    #[doc(hidden)]
+    pub fn append(&self, bytes: Vec<u8>, timeout: impl Into<Nanos>) -> Reply<u64, TailError> {
+        let timeout = timeout.into();
+        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Append(self.id(), bytes, timeout, replier)))
+    }
+
     /// Tells that the engine has cut its file to `len` bytes, which may be 0 if it uses the file again. Call this
     /// before the next append. Readers that had read more are told.
     pub fn cut(&self, len: u64) -> Reply<TailPlace, TailError> {

@@ -181,6 +181,9 @@ impl Inner {
                     .await
                     .map_err(disk)?;
             }
+            (Some(file), None) if is_writer && tail.is_owned() && is_stale => {
+                self.store.remove_growing(&file, &tail.path).await.map_err(disk)?;
+            }
             (Some(file), _) if is_writer && !is_origin && (is_stale || why.is_some()) => {
                 self.store.set_growing_aside(&file, &tail.path, why).await.map_err(disk)?;
             }

@@ -99,6 +99,7 @@ impl Inner {
         let is_moving = future.is_some();
         writing.placing.replace(Some(Placing { voters: file.voters.clone(), future }));
         self.count_voters(writing);
+        tail.count_majority(writing);
         if is_moving {
             writing.wanted.set(writing.wanted.get().max(due));
         }

@@ -1,11 +1,13 @@
 //! Files of a copy: makes the copy and its record durable, and notices bytes that the copy has lost.
 
+use futures_util::future::join;
+
 use crate::broken::{self, Broken};
 use crate::digest::{Kernel, TreeHasher};
 use crate::journal::replace;
-use crate::limits::{CHUNK_BYTES, TAIL_SLOT_BYTES};
-use crate::tail::{History, TailRecord, Unflushed};
-use crate::uring::{Buffer, Core, Errno, File, yield_now};
+use crate::limits::{CHUNK_BYTES, TAIL_JOURNAL_IDLE, TAIL_SLOT_BYTES};
+use crate::tail::{History, JOURNAL_START, JournalEntry, TailRecord, Term, Unflushed};
+use crate::uring::{Buffer, Core, Errno, File, OpenOptions, yield_now};
 
 use crate::shard::tail::state::Tail;
 
@@ -25,41 +27,160 @@ impl Tail {
         Ok(())
     }
 
-    /// Makes the copy and its record durable. The caller has the turn.
+    /// Writes bytes to the copy's file. With `durable_in`, the copy ends after them in this term, and the journal gets an
+    /// entry at the same time. Returns whether that has made the copy durable. The caller has the turn.
+    pub(super) async fn write(&self, at: u64, bytes: &[u8], durable_in: Option<Term>) -> Result<bool, Errno> {
+        let file =
+            self.state.borrow().file.clone().filter(|_| !self.state.borrow().has_failed).ok_or(Errno::IO)?;
+        self.state.borrow_mut().unflushed.written(at, bytes);
+        let entry = async {
+            let Some(term) = durable_in else { return Ok(false) };
+            self.add_entry(term, at + bytes.len() as u64).await
+        };
+        let write = async {
+            match bytes.is_empty() {
+                true => Ok(()),
+                false => file.write_at(Buffer::from_bytes(bytes), 0..bytes.len(), at).await.0,
+            }
+        };
+        let (is_durable, written) = join(entry, write).await;
+        let done = written.and(is_durable);
+        if done.is_err() {
+            let mut state = self.state.borrow_mut();
+            state.unflushed = Unflushed::Unknown;
+            state.journal.close();
+        }
+        if done.is_err() || !bytes.is_empty() {
+            self.note("written", &done);
+        }
+        done
+    }
+
+    /// Reads bytes of the copy without the turn. The last batch of an owned file may be in memory only.
+    pub(super) async fn read_at(
+        &self,
+        file: &File,
+        mut buffer: Buffer,
+        bytes: usize,
+        at: u64,
+    ) -> (Result<usize, Errno>, Buffer) {
+        let mut stored = bytes;
+        if let Some(arriving) = &self.state.borrow().arriving {
+            let (from, end) = (arriving.from.offset.max(at), at + bytes as u64);
+            if from < end && end <= arriving.to.offset {
+                let index = |offset: u64| usize::try_from(offset).expect("the bytes are in memory");
+                stored = index(from - at);
+                let kept = &arriving.bytes[index(from - arriving.from.offset)..];
+                buffer.memory_mut()[stored..bytes].copy_from_slice(&kept[..bytes - stored]);
+            }
+        }
+        let (count, buffer) = file.read_at(buffer, 0..stored, at).await;
+        (count.map(|count| if count == stored { bytes } else { count }), buffer)
+    }
+
+    /// Returns whether a flush would free the journal's blocks or record news, and no append has come for a while.
+    /// `is_over` tells that none will come.
+    pub(super) fn may_rest(&self, is_over: bool) -> bool {
+        let state = self.state.borrow();
+        let has_work = state.journal.has_blocks() || state.recorded_majority < state.majority();
+        let is_idle = || is_over || Core::current().now().since(state.flushed_at) >= TAIL_JOURNAL_IDLE;
+        has_work && !state.has_failed && !self.is_gone.get() && is_idle()
+    }
+
+    /// Makes the copy and its record durable, and frees the journal's blocks. The caller has the turn.
     pub(super) async fn flush(&self) -> Result<(), Errno> {
         self.flush_with(false).await
     }
 
-    /// Makes the copy durable. With `may_carry`, the record may carry a few unflushed bytes instead of a flush of the
-    /// copy's file. The caller has the turn.
-    pub(super) async fn flush_with(&self, may_carry: bool) -> Result<(), Errno> {
+    /// Makes the copy durable by a new record. With `is_busy`, more appends follow: the journal keeps its blocks, and
+    /// the record of a file that is not listed may carry a few bytes. The caller has the turn.
+    pub(super) async fn flush_with(&self, is_busy: bool) -> Result<(), Errno> {
         if self.state.borrow().has_failed {
             return Err(Errno::IO); // A second flush would report success for bytes that are lost.
         }
-        let flushed = self.flush_all(may_carry).await;
+        let flushed = self.flush_all(is_busy).await;
         self.note("made durable", &flushed);
         flushed
     }
 
-    async fn flush_all(&self, may_carry: bool) -> Result<(), Errno> {
-        let (file, record_file, record, carrying) = {
+    /// Adds the unflushed bytes up to `end` to the journal. Returns false if the journal cannot take them.
+    async fn add_entry(&self, term: Term, end: u64) -> Result<bool, Errno> {
+        let (range, place, buffer, majority) = {
             let state = self.state.borrow();
-            let (path, last_bytes) = (self.path.as_str().to_owned(), Vec::new());
-            let (copy, is_writer, number) = (state.copy.clone(), state.is_writer, state.number + 1);
-            let record = TailRecord { number, copy, is_writer, path, last_bytes, listing: state.listing };
-            let carried =
-                state.unflushed.up_to(record.copy.history.len()).filter(|_| may_carry && !is_writer);
-            let carrying = carried.map(|bytes| TailRecord { last_bytes: bytes.to_vec(), ..record.clone() });
-            (state.file.clone(), state.record.clone(), record, carrying)
+            let (Some(bytes), Some(listing)) = (state.unflushed.up_to(end), state.listing) else {
+                return Ok(false);
+            };
+            let range = end - bytes.len() as u64..end;
+            let place = state.journal.place(state.copy.promised, term, &range);
+            let Some(place) = place.filter(|_| !state.is_writer) else { return Ok(false) };
+            let (majority, mut buffer) = (state.majority().min(range.start), Buffer::heap(place.len()));
+            let (salt, number) = (listing.salt, state.number);
+            buffer.append(&JournalEntry { salt, number, at: range.start, majority, bytes }.encode());
+            (range, place, buffer, majority)
         };
+        let Some(file) = self.journal_file().await else { return Ok(false) };
+        let written = file.write_durably(buffer, 0..place.len(), place.start as u64).await.0;
+        let mut state = self.state.borrow_mut();
+        match written {
+            // The slots have their blocks, so a record needs no space.
+            Err(errno) if errno.is_disk_full() => return Ok(false),
+            Err(errno) => {
+                state.has_failed = true;
+                return Err(errno);
+            }
+            Ok(()) => state.journal.add(&range, &place),
+        }
+        (state.unflushed, state.recorded_majority) = (Unflushed::None, majority);
+        state.flushed_at = Core::current().now();
+        Ok(true)
+    }
+
+    /// Returns the record's file. The first entry opens it for direct I/O, with which a durable write needs no worker.
+    async fn journal_file(&self) -> Option<File> {
+        let file = self.state.borrow().record.clone()?;
+        if file.is_direct() || self.state.borrow().journal.has_blocks() {
+            return Some(file);
+        }
+        let options = OpenOptions { write: true, direct: true, ..OpenOptions::default() };
+        let file = self.folder.open(&format!("{}.record", self.name), options).await.unwrap_or(file);
+        self.state.borrow_mut().record = Some(file.clone());
+        Some(file)
+    }
+
+    /// Returns the next record, and its bytes if they carry the unflushed ones. No entry follows until it is durable.
+    fn next_record(&self, may_carry: bool) -> (TailRecord, Option<Vec<u8>>) {
+        let mut state = self.state.borrow_mut();
+        state.journal.close();
+        let majority = state.majority();
+        if let Some(listing) = &mut state.listing {
+            listing.majority = majority;
+            if listing.salt == 0 {
+                listing.salt = u64::from_le_bytes(Core::current().random()).max(1);
+            }
+        }
+        let (path, last_bytes) = (self.path.as_str().to_owned(), Vec::new());
+        let (copy, is_writer, number) = (state.copy.clone(), state.is_writer, state.number + 1);
+        let record = TailRecord { number, copy, is_writer, path, last_bytes, listing: state.listing };
+        let may_carry = may_carry && !is_writer && state.listing.is_none();
+        let carried = state.unflushed.up_to(record.copy.history.len());
+        let carried = carried.filter(|bytes| may_carry && bytes.len() < TAIL_SLOT_BYTES);
+        let carrying =
+            carried.map(|bytes| TailRecord { last_bytes: bytes.to_vec(), ..record.clone() }.encode());
+        (record, carrying.filter(|bytes| bytes.len() <= TAIL_SLOT_BYTES))
+    }
+
+    async fn flush_all(&self, is_busy: bool) -> Result<(), Errno> {
+        let (record, carrying) = self.next_record(is_busy);
+        let (file, record_file) = (self.state.borrow().file.clone(), self.state.borrow().record.clone());
         // After a failed flush, the page cache may have bytes that the disk lacks. A failed write may be repeated.
         let distrust = |errno| {
             self.state.borrow_mut().has_failed = true;
             errno
         };
-        let carrying = carrying.map(|record| record.encode()).filter(|bytes| bytes.len() <= TAIL_SLOT_BYTES);
         if let Some(file) = file.filter(|_| carrying.is_none()) {
-            file.sync_data().await.map_err(distrust)?;
+            if !(broken::is(Broken::TailJournalDropped) && self.state.borrow().journal.has_blocks()) {
+                file.sync_data().await.map_err(distrust)?;
+            }
             self.state.borrow_mut().unflushed = Unflushed::None;
         }
         let mut slot = carrying.unwrap_or_else(|| record.encode());
@@ -68,10 +189,20 @@ impl Tail {
             Some(file) => {
                 file.write_at(Buffer::from_bytes(&slot), 0..slot.len(), record.offset()).await.0?;
                 file.sync_data().await.map_err(distrust)?;
+                if !is_busy && self.state.borrow().journal.has_blocks() {
+                    // Blocks that stay have entries of earlier records, which no start takes.
+                    let _harmless = file.truncate(JOURNAL_START as u64).await;
+                    self.state.borrow_mut().journal.release();
+                }
             }
             None => self.create_record(&slot).await?,
         }
         let mut state = self.state.borrow_mut();
+        // An entry cannot tell that a copy is whole again.
+        if record.listing.is_some_and(|listing| !listing.is_partial) {
+            state.journal.begin(&record.copy);
+        }
+        state.recorded_majority = record.listing.map_or(0, |listing| listing.majority);
         state.number = record.number;
         (state.durable, state.flushed_at) = (record.copy.history.len(), Core::current().now());
         drop(state);
@@ -113,6 +244,7 @@ impl Tail {
         tracing::warn!(path = %self.path, found, known, "the copy of a growing file is shorter than its record says");
         state.copy.history = state.copy.history.prefix(found);
         state.durable = state.durable.min(found);
+        state.is_cut(found);
         state.set_partial(true);
         state.cuts += 1;
     }

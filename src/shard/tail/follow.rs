@@ -29,6 +29,8 @@ pub struct FollowRequest {
     pub reader: String,
     /// Longest time to wait for bytes.
     pub wait: Nanos,
+    /// Whether the reader gets only bytes that a majority has durably. A place of epoch 0 then counts by its offset.
+    pub is_durable: bool,
 }
 
 impl Shard {
@@ -46,7 +48,7 @@ impl Shard {
             let found = match &tail {
                 Some(tail) => {
                     let grown = tail.changed.notified();
-                    match read_tail(tail, place).await? {
+                    match read_tail(tail, place, request.is_durable).await? {
                         Some(found) => Some(found),
                         None => {
                             let is_late = deadline(until, grown).await.is_err();
@@ -57,7 +59,7 @@ impl Shard {
                         }
                     }
                 }
-                None => match self.read_sealed(&request.path, place).await? {
+                None => match self.read_sealed(&request).await? {
                     Some(found) => Some(found),
                     None if deadline(until, changed).await.is_ok() => continue,
                     None => None,
@@ -65,6 +67,10 @@ impl Shard {
             };
             if self.0.stopped.get() {
                 return Err(FollowError::Stopped);
+            }
+            let is_unlisted = tail.as_ref().is_some_and(|tail| tail.id().is_none()) && !self.0.lists_tails();
+            if request.is_durable && is_unlisted {
+                return Err(FollowError::LevelTooLow);
             }
             let mut found = found.unwrap_or_else(|| TailBytes { place, ..TailBytes::default() });
             if let Some(tail) = &tail {
@@ -103,7 +109,8 @@ impl Shard {
     }
 
     /// Reads from the segment of a path, if this node has it.
-    async fn read_sealed(&self, path: &str, place: TailPlace) -> Result<Option<TailBytes>, FollowError> {
+    async fn read_sealed(&self, request: &FollowRequest) -> Result<Option<TailBytes>, FollowError> {
+        let (path, place) = (request.path.as_str(), request.place);
         let entry: Option<Rc<Entry>> = {
             let machine = self.0.group().machine();
             let state = machine.borrow();
@@ -114,7 +121,8 @@ impl Shard {
         };
         let history = sealed_history(&entry).unwrap_or_else(|| History::unknown(entry.bytes));
         let at = place.offset;
-        if at > 0 && history.resume(place) != Resumed::Here {
+        let is_offset = request.is_durable && place.epoch == 0 && at <= entry.bytes;
+        if !is_offset && history.resume(place) != Resumed::Here {
             let from = match history.resume(place) {
                 Resumed::Gap(from) => from,
                 Resumed::Here | Resumed::Behind => TailPlace::default(),
@@ -141,25 +149,35 @@ impl Shard {
 }
 
 /// Reads from a copy. Returns `None` if it has no bytes after the place yet.
-async fn read_tail(tail: &Tail, place: TailPlace) -> Result<Option<TailBytes>, FollowError> {
+async fn read_tail(
+    tail: &Tail,
+    place: TailPlace,
+    is_durable: bool,
+) -> Result<Option<TailBytes>, FollowError> {
     loop {
         let (file, len, cuts) = {
             let state = tail.state.borrow();
-            let arriving = state.arriving.as_ref();
-            if let Some(arriving) = arriving.filter(|next| (next.from, next.cuts) == (place, state.cuts)) {
-                let (bytes, place) = (arriving.bytes.clone(), arriving.to);
+            let arriving = state.arriving.as_ref().filter(|next| next.bytes.len() <= TAIL_READ_BYTES_MAX);
+            let arriving = arriving.filter(|next| (next.from, next.cuts) == (place, state.cuts));
+            if let Some(arriving) = arriving.filter(|_| !is_durable) {
+                let (bytes, place) = (arriving.bytes.to_vec(), arriving.to);
                 return Ok(Some(TailBytes { bytes, place, ..TailBytes::default() }));
             }
-            match state.copy.history.resume(place) {
+            let history = &state.copy.history;
+            // The place may come from another node, while this copy ends in a term that no majority has reached.
+            let is_confirmed = state.confirmed == history.last().0 || state.majority() > history.last().1;
+            match history.resume(place) {
+                _ if is_durable && place.epoch == 0 => {}
                 Resumed::Here => {}
-                Resumed::Behind => return Ok(None),
-                Resumed::Gap(from) => return Err(FollowError::Gap { from }),
+                Resumed::Gap(from) if is_confirmed || !is_durable => return Err(FollowError::Gap { from }),
+                Resumed::Behind | Resumed::Gap(_) => return Ok(None),
             }
-            (state.file.clone(), state.copy.history.len(), state.cuts)
+            let len = if is_durable { state.majority() } else { history.len() };
+            (state.file.clone(), len.max(place.offset), state.cuts)
         };
         let bytes = usize::try_from(len - place.offset).unwrap_or(usize::MAX).min(TAIL_READ_BYTES_MAX);
         let Some(file) = file.filter(|_| bytes > 0) else { return Ok(None) };
-        let (count, buffer) = file.read_at(Buffer::heap(bytes), 0..bytes, place.offset).await;
+        let (count, buffer) = tail.read_at(&file, Buffer::heap(bytes), bytes, place.offset).await;
         let state = tail.state.borrow();
         if state.cuts != cuts {
             continue; // The bytes may have been replaced while they were read.

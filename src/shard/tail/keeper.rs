@@ -1,8 +1,8 @@
 //! Keeps the copies of growing files that have no writer.
 //!
-//! The shard's leader *completes* such a file if a member lacks bytes, or if the file has to move. It opens the file
-//! without a lease, wins an election, and is the writer until every member has the bytes. A file from before level 10
-//! gets its entry in the same way, from the first member that has a copy.
+//! The shard's leader *completes* such a file if the file has to move, or if a member lacks bytes or does not know that
+//! a majority has them. It opens the file without a lease, wins an election, and is the writer until every member has
+//! the bytes. A file from before level 10 gets its entry in the same way, from the first member that has a copy.
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};

@@ -40,7 +40,7 @@ impl Inner {
             return true;
         }
         tail.stop_writer(false);
-        let is_engines = tail.state.borrow().is_writer && !tail.exceeds(entry);
+        let is_engines = tail.state.borrow().is_writer && !tail.exceeds(entry) && !tail.is_owned();
         if is_engines || !self.replication.pinning.borrow_mut().insert(entry.id) {
             return false;
         }
@@ -56,6 +56,10 @@ impl Inner {
             && timeout(LAST_BYTES, tail.changed.until(has_all)).await.is_err()
         {}
         let turn = tail.turn().await;
+        if tail.is_owned() && tail.state.borrow().is_writer && !tail.is_gone.get() {
+            // This node has named the file for a seal that did not win. If the disk refuses, the landing moves it.
+            let _fetched = self.have_copy(&tail, 0).await;
+        }
         let is_usable = !tail.is_gone.get() && !tail.state.borrow().is_writer && !tail.exceeds(&entry);
         let is_landed = is_usable && self.land_copy(&tail, &want).await;
         // A copy that has not become staged data may be the last one. It ends when the segment is here.

@@ -4,10 +4,10 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::ids::LogIndex;
-use crate::limits::TAIL_SLOT_BYTES;
+use crate::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::{DiskError, RelativePath};
-use crate::tail::TailRecord;
+use crate::tail::{JOURNAL_START, Journal, Listing, TailRecord};
 use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions, Priority, timeout};
 
 use crate::shard::context::Inner;
@@ -92,8 +92,9 @@ impl Inner {
             Err(Errno::NOT_FOUND) => return self.give_up_unrecorded(folder, name).await.map(|()| None),
             file => file?,
         };
-        let (count, buffer) =
-            file.read_at(Buffer::heap(2 * TAIL_SLOT_BYTES), 0..2 * TAIL_SLOT_BYTES, 0).await;
+        let bytes = usize::try_from(file.stat().await?.bytes).unwrap_or(usize::MAX);
+        let bytes = bytes.min(JOURNAL_START + TAIL_JOURNAL_BYTES_MAX);
+        let (count, buffer) = file.read_at(Buffer::heap(bytes), 0..bytes, 0).await;
         let Some(record) = TailRecord::latest(&buffer.memory()[..count?]) else {
             return self.give_up_unrecorded(folder, name).await.map(|()| None);
         };
@@ -104,7 +105,10 @@ impl Inner {
             state.durable = record.copy.history.len();
             state.end = state.durable;
             (state.copy, state.is_writer, state.number) = (record.copy, record.is_writer, record.number);
-            (state.record, state.listing) = (Some(file), record.listing);
+            // After damage, the next record may get the number of a lost one. A new salt keeps their entries apart.
+            state.listing = record.listing.map(|listing| Listing { salt: 0, ..listing });
+            (state.record, state.journal) = (Some(file), Journal::found(bytes));
+            state.recorded_majority = state.majority();
         }
         if !record.is_writer {
             match folder.open(&tail.data(), options).await {

@@ -10,6 +10,7 @@
 //! | `listed` | the manifest's entries: proposes openings and removals, and compares the copies with them |
 //! | `elect`, `open` | make this node the writer: ask for promises, and take the furthest copy |
 //! | `write`, `send`, `receive` | the writer, its stream to each replica, and the replica's side |
+//! | `append` | writes the appends to a file that Ringway owns |
 //! | `entry` | the writer moves its file to other voters, and goes on after an opening that added nothing |
 //! | `keeper` | completes the copies of files without a writer |
 //! | `survey`, `voters` | ask the members for their copies; let the group's voters change after the files' |
@@ -17,6 +18,7 @@
 //! | `seal`, `land`, `end` | register a file, turn its copy into the segment, and remove the copy |
 //! | `doubt` | decides whether a file that is not listed has ended |
 
+mod append;
 mod doubt;
 mod elect;
 mod end;

@@ -221,7 +221,7 @@ impl Inner {
             return Ok(None);
         }
         // No attempt begins anew from here on: the next one would look for the private copy.
-        if !tail.state.borrow().is_writer && !claim.is_completion {
+        if !tail.state.borrow().is_writer && !claim.is_completion && !tail.is_owned() {
             self.store.give_growing(&tail.folder, &tail.data(), &tail.path).await.map_err(disk)?;
             tail.state.borrow_mut().is_writer = true;
         }
@@ -262,7 +262,8 @@ impl Inner {
             false => is_writer && own.last().0 == best.history.last().0,
         };
         let is_fresh = own.is_empty() && best.history.is_empty() && !claim.is_completion;
-        if (best.stream.is_some() && !stays && !is_fresh) || (claim.is_completion && !(stays && has_file)) {
+        let is_private = tail.is_owned() || (claim.is_completion && !(stays && has_file));
+        if (best.stream.is_some() && !stays && !is_fresh) || is_private {
             // Another writer's bytes go to a private copy. After an interruption, no engine finds a part of them.
             self.have_copy(tail, at).await.map_err(disk)?;
             tail.give_up_after(best.history.prefix(at)).await.map_err(disk)?;

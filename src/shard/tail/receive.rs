@@ -43,6 +43,8 @@ struct Following {
     whole_at: u64,
     /// Value of `State::cuts` when the stream began. A later stream ends this one.
     number: u64,
+    /// Number of bytes that a majority has, as the writer has told.
+    majority: Option<u64>,
 }
 
 /// Answers of one stream. Small appends in quick succession share an answer, unless the writer waits for a flush.
@@ -86,7 +88,7 @@ impl Shard {
                                 break;
                             }
                         }
-                        None => flush_idle(following.as_ref()).await,
+                        None => flush_idle(following.as_ref(), false).await,
                     }
                     continue;
                 }
@@ -98,13 +100,18 @@ impl Shard {
                 pacer.of(work(step.end.saturating_sub(step.at))).pass(step.bytes.len()).await;
             }
             let answer = self.0.take_step(node, &step, &mut following).await;
+            match step.step == TailStep::Majority {
+                true if step.sync => break,
+                true => continue,
+                false => {}
+            }
             if answers.may_hold(&step, &answer, heard) {
                 answers.held = Some(answer);
             } else if answers.send(&stream, answer).await.is_none() {
                 break;
             }
         }
-        flush_idle(following.as_ref()).await;
+        flush_idle(following.as_ref(), !self.0.stopped.get()).await;
     }
 }
 
@@ -114,15 +121,15 @@ pub(super) fn work(lacking: u64) -> Work {
     if lacking > TAIL_WINDOW_BYTES { Work::CatchUp } else { Work::Live }
 }
 
-/// Makes received bytes durable that no writer has waited for.
-async fn flush_idle(following: Option<&Following>) {
-    let Some(Following { tail, .. }) = following else { return };
+/// Makes received bytes durable that no writer has waited for, and lets the copy rest.
+async fn flush_idle(following: Option<&Following>, has_ended: bool) {
+    let Some(following @ Following { tail, .. }) = following else { return };
     let _turn = tail.turn().await;
     let is_due = {
         let state = tail.state.borrow();
         state.durable != state.copy.history.len() && !state.is_writer && !state.has_failed
     };
-    if is_due && !tail.is_gone.get() {
+    if (is_due && !tail.is_gone.get()) || (!following.is_over() && tail.may_rest(has_ended)) {
         let _logged = tail.flush().await;
     }
 }
@@ -153,6 +160,16 @@ impl Inner {
                 Some(following) => following.append(step, self.proposals.level.get()).await,
                 None => Answer::refused(),
             },
+            // The step has no answer.
+            TailStep::Majority => {
+                if let Some(following) = following {
+                    following.majority = Some(step.at);
+                    if following.confirm() {
+                        following.tail.changed.notify();
+                    }
+                }
+                Answer::refused()
+            }
             TailStep::Read => match following {
                 Some(following) => following.read(step.at).await,
                 None => Answer::refused(),
@@ -195,7 +212,7 @@ impl Inner {
         let (answer, number) = (done.ok()?, tail.state.borrow().cuts);
         let (at, whole_at) = (answer.received, writer.len());
         drop(turn);
-        Some((answer, Following { tail, ballot, writer, at, whole_at, number }))
+        Some((answer, Following { tail, ballot, writer, at, whole_at, number, majority: None }))
     }
 
     /// Returns the copy for a writer of a listed file. Returns `None` if the file has ended.
@@ -322,16 +339,26 @@ impl Inner {
         if !is_writer && old.is_some() {
             return Ok(());
         }
+        // An owned file has its name only for a seal. It loses the name when the record no longer needs it.
+        let named = old.clone().filter(|_| tail.is_owned());
+        if named.is_some() {
+            tail.flush().await?; // The record may not know of the name yet.
+        }
         tail.folder.remove(&tail.data()).await?;
         let new = tail.folder.create(&tail.data(), false, 0).await?;
+        let common = if named.is_some() { tail.place().offset } else { common };
         if let Some(old) = old.filter(|_| common > 0) {
             copy_start(&old, &new, common).await.map_err(|error| error.errno)?;
         }
         new.sync_data().await?;
         tail.folder.sync().await?;
-        let mut state = tail.state.borrow_mut();
-        (state.file, state.is_writer, state.hasher, state.coming) = (Some(new), false, None, None);
-        Ok(())
+        {
+            let mut state = tail.state.borrow_mut();
+            (state.file, state.is_writer, state.hasher, state.coming) = (Some(new), false, None, None);
+        }
+        let Some(named) = named else { return Ok(()) };
+        tail.flush().await?;
+        self.store.remove_growing(&named, &tail.path).await.map_err(|error| error.errno)
     }
 }
 
@@ -347,19 +374,16 @@ impl Following {
         if self.is_over() {
             return Answer::of(&self.tail, TailAnswer::Superseded);
         }
-        let file = self.tail.state.borrow().file.clone();
-        let (Some(file), true) = (file, step.at == self.at && !self.tail.state.borrow().has_failed) else {
+        if step.at != self.at {
             return Answer::refused();
-        };
-        if !step.bytes.is_empty() {
-            self.show_early(step);
-            let written = file.write_at(Buffer::from_bytes(step.bytes), 0..step.bytes.len(), step.at).await.0;
-            self.tail.state.borrow_mut().arriving = None;
-            self.tail.note("written", &written);
-            if written.is_err() {
-                return Answer::refused();
-            }
         }
+        let (end, len) = (step.at + step.bytes.len() as u64, self.tail.place().offset);
+        let (term, start) = self.writer.last();
+        let is_whole = end >= start && (end == len || (end > len && end == step.mark));
+        self.show_early(step);
+        let written = self.tail.write(step.at, step.bytes, (step.sync && is_whole).then_some(term)).await;
+        self.tail.state.borrow_mut().arriving = None;
+        let Ok(is_durable) = written else { return Answer::refused() };
         self.at += step.bytes.len() as u64;
         let now = Core::current().now();
         let is_flush_due = {
@@ -367,7 +391,6 @@ impl Following {
             if let Some(hasher) = state.hasher.as_mut().filter(|hasher| hasher.len() == step.at) {
                 hasher.update(step.bytes);
             }
-            state.unflushed.written(step.at, step.bytes);
             state.coming = Some((self.ballot, self.writer.last().0, self.at));
             state.heard = Some(now);
             state.end = state.end.max(step.end);
@@ -384,11 +407,15 @@ impl Following {
                 }
                 state.marked(step.mark, Nanos(now.0.saturating_sub(step.age)));
             }
+            if is_durable {
+                state.durable = end;
+            }
             let is_behind = state.durable < state.copy.history.len();
             is_behind && (step.sync || now.since(state.flushed_at) >= TAIL_SYNC_INTERVAL)
         };
-        let may_carry = step.sync && level >= Level::TAIL_BYTES;
-        if is_flush_due && self.tail.flush_with(may_carry).await.is_err() {
+        self.confirm();
+        let is_busy = step.sync && level >= Level::TAIL_BYTES;
+        if (is_flush_due || self.tail.may_rest(false)) && self.tail.flush_with(is_busy).await.is_err() {
             return Answer::refused();
         }
         self.tail.changed.notify();
@@ -397,17 +424,23 @@ impl Following {
         answer
     }
 
+    /// Passes on to the copy how much of it a majority has. Returns whether that is news.
+    fn confirm(&self) -> bool {
+        let majority = self.majority.filter(|_| !self.is_over());
+        majority.is_some_and(|len| self.tail.state.borrow_mut().confirm(self.writer.last().0, len))
+    }
+
     /// Offers a small, whole append to the readers while a worker writes it to the file.
     fn show_early(&self, step: &Step<'_>) {
         let mut state = self.tail.state.borrow_mut();
         let is_whole = step.at == state.copy.history.len() && step.mark == step.at + step.bytes.len() as u64;
-        if !is_whole || step.bytes.len() > TAIL_EARLY_BYTES_MAX {
+        if !is_whole || !(1..=TAIL_EARLY_BYTES_MAX).contains(&step.bytes.len()) {
             return;
         }
         let mut history = self.writer.clone();
         history.extend(history.len().max(step.mark));
         let (from, to) = (history.place(step.at), history.place(step.mark));
-        state.arriving = Some(Arriving { from, to, bytes: step.bytes.to_vec(), cuts: self.number });
+        state.arriving = Some(Arriving { from, to, bytes: step.bytes.into(), cuts: self.number });
         drop(state);
         self.tail.changed.notify();
     }

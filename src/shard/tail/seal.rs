@@ -111,6 +111,9 @@ impl Shard {
         writing.seals.set(writing.seals.get() + 1);
         let held = Held(Rc::clone(&writing));
         writing.nudged.notify();
+        if tail.is_owned() {
+            inner.name_owned(&tail, &writing).await?;
+        }
         let (file, expected) =
             (tail.state.borrow().file.clone().ok_or(TailError::Stopped)?, writing.advanced.get());
         let found = file.stat().await.map_err(disk)?.bytes;

@@ -7,10 +7,12 @@ use std::cell::Cell;
 use std::pin::pin;
 use std::rc::Rc;
 
-use futures_util::future::{Either, select};
+use futures_util::future::select;
 
 use crate::ids::{Nanos, NodeId};
-use crate::limits::{TAIL_BEAT, TAIL_PIECE_BYTES, TAIL_REST, TAIL_SILENCE, TAIL_WINDOW_BYTES};
+use crate::limits::{
+    TAIL_BEAT, TAIL_MAJORITY_DELAY, TAIL_PIECE_BYTES, TAIL_REST, TAIL_SILENCE, TAIL_WINDOW_BYTES,
+};
 use crate::tail::Term;
 use crate::transfer::Pacer;
 use crate::transport::{Stream, StreamReceiver, StreamSender};
@@ -46,6 +48,12 @@ struct Sending {
     /// Length for which a flush was requested last.
     synced: Cell<u64>,
     heard: Cell<Nanos>,
+    /// Whether the file is listed, so that the replica learns how much a majority has.
+    is_listed: bool,
+    /// Number of bytes that a majority has, as the replica was told last.
+    told: Cell<Option<u64>>,
+    /// Whether every append waits for a flush, as in an owned file.
+    is_awaited: bool,
 }
 
 impl Inner {
@@ -91,14 +99,42 @@ async fn send_all(
         target: Cell::new(received),
         synced: Cell::new(0),
         heard: Cell::new(Core::current().now()),
+        is_listed: claim.id.is_some(),
+        told: Cell::new(None),
+        is_awaited: tail.is_owned(),
     };
     writing.progress.borrow_mut().has(node, term, received, durable);
+    tail.count_majority(writing);
     tail.changed.notify();
     let (sender, mut receiver) = stream.split();
-    let sent = pin!(send_pieces(tail, writing, node, (&sending, &file, pacer), &sender));
-    let heard = pin!(take_answers(tail, writing, node, &sending, &mut receiver));
-    match select(sent, heard).await {
-        Either::Left((done, _)) | Either::Right((done, _)) => done,
+    {
+        let sent = pin!(send_pieces(tail, writing, node, (&sending, &file, pacer), &sender));
+        let heard = pin!(take_answers(tail, writing, node, &sending, &mut receiver));
+        select(sent, heard).await;
+    }
+    let majority = sending.majority(writing).filter(|_| writing.is_over() && !writing.is_sealed.get())?;
+    sender.send(sending.tell(majority, true)).await.ok()?;
+    // The replica ends the stream. A stream that ended here first could lose the step.
+    while receiver.receive().await.is_ok() {}
+    Some(())
+}
+
+impl Sending {
+    /// Returns the number of bytes that a majority has in this stream's term.
+    fn majority(&self, writing: &Writing) -> Option<u64> {
+        let (term, len) = writing.majority.get();
+        (self.is_listed && term == self.term).then_some(len)
+    }
+
+    /// Returns the step that tells the replica how much a majority has.
+    fn tell(&self, majority: u64, is_last: bool) -> Step<'static> {
+        self.told.set(Some(majority));
+        let (step, epoch) = (TailStep::Majority, self.term.epoch);
+        Step { step, sync: is_last, epoch, at: majority, mark: 0, end: 0, age: 0, bytes: b"" }
+    }
+
+    fn untold(&self, writing: &Writing) -> Option<u64> {
+        self.majority(writing).filter(|majority| self.told.get() != Some(*majority))
     }
 }
 
@@ -128,6 +164,7 @@ async fn take_answers(
         sending.heard.set(Core::current().now());
         tail.history(writing)?;
         writing.progress.borrow_mut().has(node, sending.term, received, durable);
+        tail.count_majority(writing);
         tail.changed.notify();
     }
 }
@@ -140,7 +177,7 @@ async fn send_pieces(
     sender: &StreamSender,
 ) -> Option<()> {
     let mut buffer = Buffer::heap(TAIL_PIECE_BYTES);
-    let mut beat = Core::current().now();
+    let (mut beat, mut untold_since) = (Core::current().now(), None);
     loop {
         let changed = tail.changed.notified();
         let history = tail.history(writing)?;
@@ -154,13 +191,21 @@ async fn send_pieces(
             if now.since(sending.heard.get()) > TAIL_SILENCE {
                 return None;
             }
-            let _either = timeout(TAIL_BEAT, changed).await;
+            // News of the majority travels with the next piece if one comes soon, which spares the replica a wake.
+            match sending.untold(writing) {
+                Some(majority) if now.since(*untold_since.get_or_insert(now)) >= TAIL_MAJORITY_DELAY => {
+                    sender.send(sending.tell(majority, false)).await.ok()?;
+                    untold_since = None;
+                }
+                Some(_) => drop(timeout(TAIL_MAJORITY_DELAY, changed).await),
+                None => drop(timeout(TAIL_BEAT, changed).await),
+            }
             continue;
         };
         if piece.bytes > 0 {
             pacer.of(work(history.len() - piece.at)).pass(piece.bytes).await;
         }
-        let (count, back) = file.read_at(buffer, 0..piece.bytes, piece.at).await;
+        let (count, back) = tail.read_at(file, buffer, piece.bytes, piece.at).await;
         buffer = back;
         let count = count.map_err(|errno| writing.end(disk(errno))).ok()?;
         // The engine may have cut its file. Until it has told that, the bytes may be missing.
@@ -183,26 +228,30 @@ async fn send_pieces(
             age: age.0,
             bytes: &buffer.memory()[..piece.bytes],
         };
+        if let Some(majority) = sending.untold(writing) {
+            sender.send(sending.tell(majority, false)).await.ok()?;
+        }
         sender.send(step).await.ok()?;
-        beat = now;
+        (beat, untold_since) = (now, None);
     }
 }
 
 /// Returns the next part to send, if one is due. Pieces end where the engine's appends end, so that a later writer
 /// never begins with half of one.
 fn next_piece(writing: &Writing, node: NodeId, sending: &Sending, len: u64, is_idle: bool) -> Option<Piece> {
-    let at = sending.at.get();
-    if at == sending.target.get() {
+    let (at, (_, durable)) = (sending.at.get(), writing.progress.borrow().of(node));
+    // One flush is under way at a time. Appends that come meanwhile share the next one, and its step if they wait.
+    let is_flushing = sending.synced.get() > durable;
+    let is_held = is_flushing && sending.is_awaited && len < at + TAIL_PIECE_BYTES as u64;
+    if at == sending.target.get() && !is_held {
         sending.target.set(len);
     }
     let target = sending.target.get();
     let has_room = at.saturating_sub(sending.received.get()) < TAIL_WINDOW_BYTES;
     let bytes = if has_room { (target - at).min(TAIL_PIECE_BYTES as u64) } else { 0 };
     let to = at + bytes;
-    // One flush is under way at a time. Appends that come meanwhile share the next one.
-    let (_, durable) = writing.progress.borrow().of(node);
     let is_wanted = durable < writing.wanted.get().min(to);
-    let sync = is_wanted && to == target && sending.synced.get() <= durable;
+    let sync = is_wanted && to == target && !is_flushing;
     if bytes == 0 && !sync && !is_idle {
         return None;
     }

@@ -10,7 +10,7 @@ use crate::limits::{TAIL_MARKS_MAX, TAIL_SILENCE, TAILS_MAX};
 use crate::manifest::SafePath;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::segment::RelativePath;
-use crate::tail::{Ballot, Copy, Listing, TailPlace, Term, Unflushed};
+use crate::tail::{Ballot, Copy, Journal, Listing, TailPlace, Term, Unflushed};
 use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore, timeout};
 
 use crate::shard::context::Inner;
@@ -96,6 +96,11 @@ pub(super) struct State {
     /// File of a copy after a start, and the record's bytes that are yet to be written to it.
     pub(super) unrestored: Option<(File, Vec<u8>)>,
     pub(super) record: Option<File>,
+    pub(super) journal: Journal,
+    /// Value of `majority` that a start would find.
+    pub(super) recorded_majority: u64,
+    /// Latest term to which a majority is known to have come.
+    pub(super) confirmed: Term,
     /// Number of the last record.
     pub(super) number: u64,
     /// Bytes that have come from this writer in this term, although readers may not see all of them yet.
@@ -116,11 +121,11 @@ pub(super) struct State {
     pub(super) flushed_at: Nanos,
 }
 
-/// Append that a replica is writing to its copy. Readers may have it already.
+/// Append that this node is writing to its copy. Readers and streams may have it already.
 pub(super) struct Arriving {
     pub(super) from: TailPlace,
     pub(super) to: TailPlace,
-    pub(super) bytes: Vec<u8>,
+    pub(super) bytes: Rc<[u8]>,
     /// Value of `State::cuts` when the append came.
     pub(super) cuts: u64,
 }
@@ -134,6 +139,19 @@ impl State {
     /// Notes whether the copy of a listed file is partial. The next record says so.
     pub(super) fn set_partial(&mut self, is_partial: bool) {
         self.listing.iter_mut().for_each(|listing| listing.is_partial = is_partial);
+    }
+
+    /// Returns the number of the copy's bytes that a majority is known to have durably.
+    pub(super) fn majority(&self) -> u64 {
+        self.listing.map_or(0, |listing| listing.majority.min(self.copy.history.len()))
+    }
+
+    /// Notes that a majority has come to a term, with so many bytes of this copy. Returns whether that is news.
+    pub(super) fn confirm(&mut self, term: Term, len: u64) -> bool {
+        let (before, len) = ((self.confirmed, self.majority()), len.min(self.copy.history.len()));
+        self.listing.iter_mut().for_each(|listing| listing.majority = before.1.max(len));
+        self.confirmed = term;
+        before != (term, self.majority())
     }
 
     /// Returns whether the copy has a durable record.
@@ -159,6 +177,7 @@ impl State {
     pub(super) fn is_cut(&mut self, len: u64) {
         self.marks.retain(|(mark, _)| *mark <= len);
         self.end = len;
+        self.listing.iter_mut().for_each(|listing| listing.majority = listing.majority.min(len));
     }
 
     /// Returns the bytes that a reader at this offset lacks, and for how long it has lacked the first of them.
@@ -319,6 +338,11 @@ impl Tail {
     /// Returns the id of the file, if it is listed.
     pub(super) fn id(&self) -> Option<LogIndex> {
         self.state.borrow().listing.map(|listing| listing.id)
+    }
+
+    /// Returns whether Ringway owns the file, so that no engine reads or writes it.
+    pub(super) fn is_owned(&self) -> bool {
+        self.state.borrow().listing.is_some_and(|listing| listing.is_owned)
     }
 
     /// Returns the writer on this node that began in this epoch, if it still may write.

@@ -39,12 +39,15 @@ pub(super) struct Copies {
     writers: BTreeSet<NodeId>,
     /// Members that may have lost bytes that they had acknowledged.
     partial: BTreeSet<NodeId>,
+    /// Whether some member has bytes of which it does not know that a majority has them.
+    is_unconfirmed: bool,
 }
 
-/// Flags of a copy in a list. The last two exist for listed files only.
+/// Flags of a copy in a list. The last three exist for listed files only.
 const IS_WRITTEN: u8 = 1;
 const WRITES: u8 = 2;
 const IS_PARTIAL: u8 = 4;
+const IS_UNCONFIRMED: u8 = 8;
 
 /// Copy of a growing file, as a member lists it.
 struct Listed {
@@ -88,12 +91,12 @@ impl Survey {
             .is_some_and(|copies| !copies.writers.is_empty() || (copies.is_written && !is_known))
     }
 
-    /// Returns whether every member that has answered has all bytes of a file.
+    /// Returns whether every member that has answered has all bytes of a file, and knows that a majority has them.
     pub(super) fn is_complete(&self, path: &str) -> bool {
         let (Some(copies), furthest) = (self.files.get(path), self.furthest(path)) else { return true };
         let has_all = |node: &NodeId| self.reach(path, *node) == furthest;
         let is_empty = copies.reach.values().all(|(_, len)| *len == 0);
-        copies.partial.is_empty() && (is_empty || self.answered.keys().all(has_all))
+        copies.partial.is_empty() && !copies.is_unconfirmed && (is_empty || self.answered.keys().all(has_all))
     }
 
     /// Returns the reach that has every acknowledged append of a listed file, by the rules of an election.
@@ -135,6 +138,7 @@ impl Inner {
                 copies.reach.insert(node, reach);
                 copies.is_written |= flags & IS_WRITTEN != 0;
                 copies.writers.extend((flags & WRITES != 0).then_some(node));
+                copies.is_unconfirmed |= flags & IS_UNCONFIRMED != 0;
                 copies.partial.extend((flags & IS_PARTIAL != 0).then_some(node));
             }
         }
@@ -228,6 +232,7 @@ fn listed(tail: &Tail) -> Listed {
     let flag = |flag, is_set: bool| if is_set { flag } else { 0 };
     let flags = flag(IS_WRITTEN, tail.live_writer().is_some() || tail.is_heard())
         | flag(WRITES, state.listing.is_some() && tail.writes())
+        | flag(IS_UNCONFIRMED, state.listing.is_some() && state.majority() < state.durable)
         | flag(IS_PARTIAL, state.is_partial());
     let path = tail.path.as_str().to_owned();
     Listed { path, reach: state.copy.history.prefix(state.durable).rank(), flags }

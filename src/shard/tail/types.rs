@@ -44,6 +44,13 @@ impl TailOptions {
         Self { survives_on: Some(replicas), ..self }
     }
 
+    /// Returns options for a file that Ringway owns. Its bytes come by `Tail::append`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn owned(self) -> Self {
+        Self { is_owned: true, ..self }
+    }
+
     /// Returns options that create a new file only while the writer of this epoch is the latest one of its own file.
     #[doc(hidden)]
     #[must_use]
@@ -182,6 +189,8 @@ pub enum FollowError {
         /// Place up to which the reader's bytes are still part of the tail.
         from: TailPlace,
     },
+    /// A durable reader needs level 10 of the cluster.
+    LevelTooLow,
     /// The file cannot be read.
     Disk {
         /// Reason.
@@ -197,6 +206,9 @@ impl fmt::Display for FollowError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Gap { from } => write!(f, "the bytes after place {from} were replaced; go on from there"),
+            Self::LevelTooLow => f.write_str(
+                "the cluster's level is too low for durable readers; upgrade all members, then raise the level",
+            ),
             Self::Disk { why } => f.write_str(why),
             Self::Stopped => f.write_str("the node has stopped"),
             Self::Busy => f.write_str("the node is busy and has not taken the request; try again"),

@@ -5,17 +5,22 @@ use std::collections::{BTreeMap, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::broken::{self, Broken};
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{TAIL_BEAT, TAIL_MARKS_MAX};
 use crate::manifest::Voters;
-use crate::tail::{History, Progress, TailPlace, VoterSet};
-use crate::uring::{Core, Notify, Priority, Task, timeout};
+use crate::tail::{History, Progress, TailPlace, Term, VoterSet};
+use crate::uring::{Core, Notify, Priority, Task, sleep, timeout};
 
 use crate::shard::context::Inner;
+use crate::shard::tail::append::Appends;
 use crate::shard::tail::elect::Claim;
 use crate::shard::tail::entry::Placing;
 use crate::shard::tail::state::{Tail, disk};
 use crate::shard::tail::types::{Advanced, MayWrite, TailError};
+
+/// Time after which the writer asks for a flush of bytes that no majority has flushed by itself.
+const UNAWAITED: Nanos = Nanos::from_secs(1);
 
 /// Writer of a tail on this node.
 pub(super) struct Writing {
@@ -38,6 +43,9 @@ pub(super) struct Writing {
     pub(super) is_sealed: Cell<bool>,
     pub(super) advanced: Arc<Advanced>,
     pub(super) progress: RefCell<Progress>,
+    /// Latest term to which a majority has come, and the number of bytes that it has durably.
+    pub(super) majority: Cell<(Term, u64)>,
+    pub(super) appends: Appends,
     /// Number of bytes that a caller wants to be durable.
     pub(super) wanted: Cell<u64>,
     /// Reason why this node no longer writes.
@@ -70,6 +78,8 @@ impl Writing {
             is_sealed: Cell::default(),
             advanced: Advanced::at(start.offset),
             progress: RefCell::default(),
+            majority: Cell::default(),
+            appends: Appends::default(),
             wanted: Cell::default(),
             ended: RefCell::default(),
             seals: Cell::default(),
@@ -82,6 +92,7 @@ impl Writing {
     /// Ends the writer. The first reason stays.
     pub(super) fn end(&self, why: TailError) {
         self.ended.borrow_mut().get_or_insert(why);
+        self.appends.wake();
         self.nudged.notify();
     }
 
@@ -120,8 +131,25 @@ impl Tail {
         if let Err(refusal) = (writing.may_write)() {
             writing.end(refusal);
         }
-        let (len, now) = (writing.advanced.take(), Core::current().now());
-        let mut state = self.state.borrow_mut();
+        self.extend(writing, writing.advanced.take());
+    }
+
+    /// Counts how much a majority has, and answers the appends within that.
+    pub(super) fn count_majority(&self, writing: &Writing) {
+        let (mut state, progress) = (self.state.borrow_mut(), writing.progress.borrow());
+        let (history, term) = (&state.copy.history, progress.term());
+        let is_ours = history.last().0 == term;
+        let Some(len) = progress.majority(history).filter(|_| is_ours) else { return };
+        let told = if broken::is(Broken::TailMajorityAssumed) { history.len() } else { len };
+        writing.majority.set(writing.majority.get().max((term, told)));
+        state.confirm(term, told);
+        drop((state, progress));
+        writing.appends.acknowledge(len);
+    }
+
+    /// Lets the streams and the readers have the bytes up to a length.
+    pub(super) fn extend(&self, writing: &Writing, len: u64) {
+        let (mut state, now) = (self.state.borrow_mut(), Core::current().now());
         if writing.is_over()
             || state.copy.promised != writing.claim.get().ballot
             || len <= state.copy.history.len()
@@ -161,7 +189,14 @@ impl Inner {
                 Rc::clone(&self).follow_entry(Rc::clone(&tail), Rc::clone(&writing)),
             ),
         );
+        if tail.is_owned() {
+            drop(core.spawn(
+                Priority::Urgent,
+                Rc::clone(&self).take_appends(Rc::clone(&tail), Rc::clone(&writing)),
+            ));
+        }
         let mut senders: BTreeMap<NodeId, Task<()>> = BTreeMap::new();
+        let mut earlier = (core.now(), 0);
         while !self.stopped.get() && !writing.is_over() && !tail.is_gone.get() {
             let nudged = writing.nudged.notified();
             tail.take_advance(&writing);
@@ -186,13 +221,26 @@ impl Inner {
             writing.progress.borrow_mut().keep(|node| members.contains(&node));
             writing.met.borrow_mut().retain(|node, _| members.contains(node));
             self.count_voters(&writing);
+            tail.count_majority(&writing);
+            if core.now().since(earlier.0) >= UNAWAITED && tail.id().is_some() {
+                // Durable readers wait for these bytes, although the engine does not.
+                let (majority, len) = (tail.state.borrow().majority(), tail.place().offset);
+                if majority < earlier.1.min(len) {
+                    writing.wanted.set(writing.wanted.get().max(earlier.1.min(len)));
+                }
+                earlier = (core.now(), len);
+            }
             tail.changed.notify();
             let _either = timeout(TAIL_BEAT, nudged).await;
         }
+        tail.end(&writing, TailError::Stopped);
         if !writing.is_sealed.get() {
+            if !self.stopped.get() && tail.id().is_some() {
+                // The streams tell their replicas how much a majority has at the end.
+                sleep(TAIL_BEAT).await;
+            }
             senders.values().for_each(Task::abort);
         }
-        tail.end(&writing, TailError::Stopped);
     }
 
     /// Tells the writer whose copies count. A voter that has lost its disk has also forgotten which writers it refuses,
@@ -241,20 +289,31 @@ impl Inner {
             state.durable,
             state.durable,
         );
+        drop(state);
+        tail.count_majority(writing);
     }
 
-    /// Makes the engine's file durable when a caller waits for that.
+    /// Makes the engine's file durable when a caller waits for that. Lets an idle copy rest.
     async fn sync_own(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
-        while !writing.is_over() {
-            let due = || {
-                let state = tail.state.borrow();
-                let is_due = state.durable < writing.wanted.get().min(state.copy.history.len());
-                (is_due || writing.is_over()).then_some(())
-            };
-            tail.changed.until(due).await;
+        let is_due = || {
+            let state = tail.state.borrow();
+            // A batch of appends makes itself durable.
+            let is_wanted = state.durable < writing.wanted.get().min(state.copy.history.len());
+            state.arriving.is_none() && (is_wanted || tail.may_rest(false))
+        };
+        loop {
+            tail.changed.until(|| (is_due() || writing.is_over()).then_some(())).await;
             let _turn = tail.turn().await;
             if writing.is_over() {
+                // A seal makes the file durable by itself, and a later writer has written a record of its own.
+                let is_last = tail.state.borrow().copy.promised == writing.claim.get().ballot;
+                if is_last && tail.may_rest(true) && !writing.is_sealed.get() && !self.stopped.get() {
+                    let _logged = tail.flush().await;
+                }
                 return;
+            }
+            if !is_due() {
+                continue;
             }
             if let Err(errno) = tail.flush().await {
                 return tail.end(&writing, disk(errno));

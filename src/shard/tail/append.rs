@@ -1,0 +1,208 @@
+//! Appends to a file that Ringway owns. The copy on the writer is a private one, as on every replica.
+//!
+//! The appends that wait form a batch. The writer sends the batch from memory while it writes it, and one durable write
+//! on each node serves all of its appends.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use futures_util::future::join;
+
+use crate::ids::Nanos;
+use crate::limits::{TAIL_APPENDS_MAX, TAIL_BEAT, TAIL_PIECE_BYTES, TAIL_QUEUED_BYTES_MAX};
+use crate::uring::{Core, Errno, Notify, deadline, yield_now};
+
+use crate::shard::context::{Inner, Shard};
+use crate::shard::tail::state::{Arriving, Tail, disk};
+use crate::shard::tail::types::TailError;
+use crate::shard::tail::write::Writing;
+
+/// Shortest interval between two searches for appends whose time is over.
+const EXPIRY_STEP: Nanos = Nanos::from_millis(10);
+
+/// Callback that takes the offset after an append once a majority has the append.
+type Acknowledge = Box<dyn FnOnce(Result<u64, TailError>)>;
+
+/// Appends of one writer.
+#[derive(Default)]
+pub(super) struct Appends {
+    /// Appends that are in no batch yet, and the number of their bytes.
+    queued: RefCell<VecDeque<Vec<u8>>>,
+    queued_bytes: Cell<usize>,
+    /// Appends without an answer, in the order of the file.
+    waiting: RefCell<VecDeque<Waiting>>,
+    /// Time of the next search for appends whose time is over.
+    expiry: Cell<Nanos>,
+    /// Notified when an append is queued, and when the writer has ended.
+    has_queued: Notify,
+    /// Notified when `expiry` is earlier, and when the writer has ended.
+    has_expiry: Notify,
+}
+
+struct Waiting {
+    end: u64,
+    until: Nanos,
+    acknowledge: Acknowledge,
+}
+
+impl Shard {
+    /// Appends bytes to an owned file. An append that is answered with `Busy` or `Invalid` is not in the file. One whose
+    /// time is over stays in it.
+    pub fn append_tail(&self, writer: (&str, u64), bytes: Vec<u8>, within: Nanos, acknowledge: Acknowledge) {
+        let (tail, writing) = match self.written(writer.0, writer.1) {
+            Ok(found) => found,
+            Err(error) => return acknowledge(Err(error)),
+        };
+        if !tail.is_owned() || bytes.is_empty() {
+            let why = "an append needs bytes, and a file that Ringway owns".to_owned();
+            return acknowledge(Err(TailError::Invalid { why }));
+        }
+        let appends = &writing.appends;
+        let queued_bytes = appends.queued_bytes.get() + bytes.len();
+        let count = appends.queued.borrow().len().max(appends.waiting.borrow().len());
+        if queued_bytes > TAIL_QUEUED_BYTES_MAX || count >= TAIL_APPENDS_MAX {
+            return acknowledge(Err(TailError::Busy));
+        }
+        let (end, until) = (writing.advanced.get() + queued_bytes as u64, Core::current().now().plus(within));
+        appends.queued_bytes.set(queued_bytes);
+        appends.queued.borrow_mut().push_back(bytes);
+        appends.waiting.borrow_mut().push_back(Waiting { end, until, acknowledge });
+        appends.has_queued.notify();
+        if until < appends.expiry.get() {
+            appends.expiry.set(until);
+            appends.has_expiry.notify();
+        }
+    }
+}
+
+impl Appends {
+    /// Answers the appends that end within these bytes.
+    pub(super) fn acknowledge(&self, majority: u64) {
+        let next = || self.waiting.borrow_mut().pop_front_if(|append| append.end <= majority);
+        std::iter::from_fn(next).for_each(|append| (append.acknowledge)(Ok(append.end)));
+    }
+
+    /// Lets the tasks see that the writer has ended.
+    pub(super) fn wake(&self) {
+        self.has_queued.notify();
+        self.has_expiry.notify();
+    }
+
+    /// Takes the next appends that fit one piece of a stream, and at least one.
+    fn take_batch(&self) -> Vec<u8> {
+        let mut queued = self.queued.borrow_mut();
+        let mut batch = queued.pop_front().unwrap_or_default();
+        while let Some(next) = queued.pop_front_if(|next| batch.len() + next.len() <= TAIL_PIECE_BYTES) {
+            batch.extend_from_slice(&next);
+        }
+        self.queued_bytes.set(self.queued_bytes.get() - batch.len());
+        batch
+    }
+}
+
+impl Inner {
+    /// Writes and answers the appends of a writer until it ends.
+    pub(super) async fn take_appends(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>) {
+        join(self.write_batches(&tail, &writing), expire(&tail, &writing)).await;
+    }
+
+    /// Gives an owned file its name in the shard's directory, with every append, so that it can be registered.
+    pub(super) async fn name_owned(&self, tail: &Tail, writing: &Writing) -> Result<(), TailError> {
+        let is_written = || (writing.appends.queued_bytes.get() == 0 || writing.is_over()).then_some(());
+        tail.changed.until(is_written).await;
+        let _turn = tail.turn().await;
+        if let Some(why) = writing.ended.borrow().clone() {
+            return Err(why);
+        }
+        if tail.state.borrow().is_writer {
+            return Ok(());
+        }
+        // A start writes the journal's bytes only to a private copy.
+        tail.flush().await.map_err(disk)?;
+        self.count_own(tail, writing);
+        let named = self.store.give_growing(&tail.folder, &tail.data(), &tail.path).await;
+        let is_private = tail.folder.stat_name(&tail.data()).await != Err(Errno::NOT_FOUND);
+        tail.state.borrow_mut().is_writer = !is_private;
+        named.map_err(disk)
+    }
+
+    async fn write_batches(&self, tail: &Tail, writing: &Writing) {
+        let appends = &writing.appends;
+        loop {
+            appends
+                .has_queued
+                .until(|| (appends.queued_bytes.get() > 0 || writing.is_over()).then_some(()))
+                .await;
+            // Requests that have come already join the batch, and tasks that wait for the turn get it.
+            yield_now().await;
+            // While the writer opens its file again, the copy has promised the next epoch.
+            let has_file = || tail.state.borrow().copy.promised == writing.claim.get().ballot;
+            tail.changed.until(|| (has_file() || writing.is_over()).then_some(())).await;
+            let _turn = tail.turn().await;
+            tail.take_advance(writing);
+            if writing.is_over() || self.stopped.get() {
+                return tail.end(writing, TailError::Stopped);
+            }
+            if has_file() {
+                match tail.write_batch(writing, appends.take_batch()).await {
+                    Ok(()) => self.count_own(tail, writing),
+                    Err(errno) => return tail.end(writing, disk(errno)),
+                }
+                tail.changed.notify();
+            }
+        }
+    }
+}
+
+impl Tail {
+    /// Offers a batch to the streams, and makes it durable here. The caller has the turn.
+    async fn write_batch(&self, writing: &Writing, batch: Vec<u8>) -> Result<(), Errno> {
+        let (from, bytes) = (self.place(), Rc::<[u8]>::from(batch));
+        let end = from.offset + bytes.len() as u64;
+        writing.advanced.set(end);
+        writing.wanted.set(end);
+        self.extend(writing, end);
+        let term = writing.progress.borrow().term();
+        let (to, cuts) = (self.place(), self.state.borrow().cuts);
+        self.state.borrow_mut().arriving = Some(Arriving { from, to, bytes: Rc::clone(&bytes), cuts });
+        let written = self.write(from.offset, &bytes, Some(term)).await;
+        self.state.borrow_mut().arriving = None;
+        match written {
+            Ok(true) => self.state.borrow_mut().durable = end,
+            Ok(false) => self.flush_with(true).await?,
+            Err(errno) => {
+                let mut state = self.state.borrow_mut();
+                state.copy.history = state.copy.history.prefix(from.offset);
+                state.is_cut(from.offset);
+                state.cuts += 1;
+                return Err(errno);
+            }
+        }
+        Ok(())
+    }
+}
+
+/// Answers the appends whose time is over, and all others when the writer has ended.
+async fn expire(tail: &Tail, writing: &Writing) {
+    let appends = &writing.appends;
+    loop {
+        let (now, ended) = (Core::current().now(), writing.ended.borrow().clone());
+        let is_over = |append: &Waiting| append.until <= now || ended.is_some();
+        let (over, left): (VecDeque<_>, VecDeque<_>) = appends.waiting.take().into_iter().partition(is_over);
+        let first = left.iter().map(|append| append.until).min().unwrap_or(Nanos(u64::MAX));
+        appends.waiting.replace(left);
+        for Waiting { end, acknowledge, .. } in over {
+            let durable = writing.progress.borrow().durable(&tail.state.borrow().copy.history, end);
+            let late = TailError::TimedOut { durable: u32::try_from(durable).expect("few nodes") };
+            acknowledge(Err(ended.clone().unwrap_or(late)));
+        }
+        if ended.is_some() {
+            return;
+        }
+        appends.expiry.set(first.clamp(now.plus(EXPIRY_STEP), now.plus(TAIL_BEAT)));
+        while !writing.is_over()
+            && deadline(appends.expiry.get(), appends.has_expiry.notified()).await.is_ok()
+        {}
+    }
+}
