@@ -75,7 +75,12 @@ pub struct Checks {
     pub versions_read: u64,
     /// Bytes that each process may fetch.
     pub budgets: BTreeMap<(NodeId, GroupId), Budget>,
+    /// Checker of a scene that uses names again. `applied_once` then allows several deletions of a path.
+    pub observer: Option<Observer>,
 }
+
+/// Checker that sees a manifest after each command that some node applies.
+pub type Observer = Box<dyn FnMut(LogIndex, &State) -> Result<(), Found>>;
 
 pub type SharedChecks = Rc<RefCell<Checks>>;
 
@@ -105,6 +110,7 @@ impl Default for Checks {
             reads_versions: false,
             versions_read: 0,
             budgets: BTreeMap::new(),
+            observer: None,
         }
     }
 }
@@ -124,9 +130,10 @@ impl Checks {
         let own = self.applied.entry((node, group)).or_default();
         own.1.insert(index, entry);
         let facts: Vec<Fact> = changes.iter().filter_map(fact).collect();
-        for fact in
-            facts.iter().filter(|fact| fact.content.is_none_or(|(_, _, bytes)| bytes >= TELLING_BYTES))
-        {
+        let deletes_once = self.observer.is_none();
+        let is_unique =
+            |fact: &&Fact| fact.content.map_or(deletes_once, |(_, _, bytes)| bytes >= TELLING_BYTES);
+        for fact in facts.iter().filter(is_unique) {
             let verdict = self.once.changed(group, index, &fact.path, fact.content.map(|(_, root, _)| root));
             self.hold("applied_once", verdict);
         }
@@ -186,6 +193,9 @@ pub fn digest_of(state: &State) -> u64 {
     for session in state.sessions() {
         write!(all, "{session:?}").expect("it is memory");
     }
+    for file in state.all_growing() {
+        write!(all, "{file:?}").expect("it is memory");
+    }
     hash(&all)
 }
 
@@ -200,6 +210,8 @@ pub struct Watcher {
     pub log: (u64, usize),
     /// Whether the process is a build of level 1.
     pub is_old: bool,
+    /// Level of the process's build, if it is between the first and the newest.
+    pub held_at: Option<Level>,
     /// Whether the process takes part at the level of duties and leases.
     pub has_duties: bool,
     /// Whether the process takes part at the level of placement.
@@ -215,6 +227,9 @@ impl Watch for Watcher {
                 let entry = hash(format!("{:?} {:?}", effect.outcome, effect.changes).as_bytes());
                 checks.command(self.node, shard, *index, &effect.changes.0, entry);
                 checks.state(self.node, shard, state);
+                if let Some(Err(found)) = checks.observer.as_mut().map(|observer| observer(*index, state)) {
+                    checks.found.get_or_insert(found);
+                }
                 let seats = self.seats.borrow();
                 let here = seats.iter().flat_map(Seat::shards).find(|here| here.id() == shard);
                 let is_here = |entry: &Entry| {
@@ -265,11 +280,11 @@ impl Watch for Watcher {
     }
 
     fn supported_level(&self) -> Level {
-        match self.is_old {
+        self.held_at.unwrap_or(match self.is_old {
             true => Level::FIRST,
             false if self.has_placement || self.has_duties => Level::READ,
             false => Level::BUILD,
-        }
+        })
     }
 
     /// Conditions and the record of the readable version need a raised level.

@@ -6,6 +6,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use ringway::cluster::Level;
 use ringway::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TransferConfig};
 use ringway::engine::{Engine, NoAnswer, OpenError, Opened, Opening, Reply, Seat};
 use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
@@ -68,6 +69,8 @@ pub struct Host {
     pub life: u32,
     /// Whether the next process is a build of level 1.
     pub is_old: bool,
+    /// Level of the next process's build, if it is between the first and the newest.
+    pub held_at: Option<Level>,
     /// Ports in the node's configuration that differ from `PORT`.
     pub ports: BTreeMap<NodeId, u16>,
 }
@@ -115,6 +118,7 @@ impl Host {
             refused: None,
             life: 0,
             is_old: false,
+            held_at: None,
             ports: BTreeMap::new(),
         }
     }
@@ -194,6 +198,7 @@ impl Host {
             sabotage: shape.sabotage,
             log: (shape.log_file_bytes, shape.append_entries),
             is_old: self.is_old,
+            held_at: self.held_at,
             has_duties: shape.has_duties,
             has_placement: shape.has_placement,
         };

@@ -1,12 +1,13 @@
-//! A growing file in simulation. Engines append records to it while nodes are killed, lose their power or their
-//! connections, and another node's engine takes the file over. Each record that was acknowledged as durable on a
-//! majority has to be on every node once and in order, also after the file is sealed. Readers on every node get the
-//! same bytes.
+//! Growing files in simulation. `campaign` draws files, engines and faults from its seed. The other modules are fixed
+//! scenes with one file, for which this file has an engine, readers and checkers. Scenes of files that the manifest
+//! does not list hold their cluster at level 9.
 
+mod campaign;
 mod copies;
 mod deleted;
+mod fenced;
 mod kept;
-mod turns;
+mod listed;
 mod voters;
 mod writers;
 
@@ -15,6 +16,7 @@ use std::pin::Pin;
 use std::task::{Context, Poll, Waker};
 
 use ringway::broken::Broken;
+use ringway::cluster::Level;
 use ringway::engine::{
     ChangeOptions, Durability, FollowError, Follower, NewSegment, Reply, Shard, Tail, TailBytes, TailError,
     TailOptions, TailPlace,
@@ -32,14 +34,34 @@ use super::host::{ROOT, Shape, poll};
 use super::returning::empty;
 use super::{millis, secs, seeds};
 
-/// Number of seeds in the long tier.
-const SEEDS: u64 = 24;
+/// Last level at which the manifest does not list growing files.
+const UNLISTED: Level = Level(9);
+/// Size of the largest record in bytes.
+const RECORD_BYTES_MAX: usize = 3012;
 const PATH: &str = "wal/1.log";
 /// Time in which some engine can open the file after the last fault.
 const OPENS_WITHIN: Nanos = secs(30);
 
 fn file() -> String {
-    format!("{ROOT}/shard-0000/segments/{PATH}")
+    file_at(PATH)
+}
+
+fn file_at(path: &str) -> String {
+    format!("{ROOT}/shard-0000/segments/{path}")
+}
+
+/// Returns the folder of the copies and their records.
+fn tails_folder() -> String {
+    format!("{ROOT}/shard-0000/.ringway/tails")
+}
+
+/// Founds a cluster whose builds have this level, or the newest.
+fn founded(shape: Shape, level: Option<Level>, seed: u64) -> Result<Cluster, Found> {
+    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..shape });
+    cluster.working = false;
+    cluster.hosts.iter_mut().for_each(|host| host.held_at = level);
+    cluster.until(secs(20), |cluster| cluster.is_founded())?;
+    Ok(cluster)
 }
 
 /// Returns a record: its number, its length, its content and a checksum.
@@ -84,9 +106,8 @@ struct Appender {
     node: NodeId,
     tail: Tail,
     len: u64,
-    /// Acknowledgements that are waited for, with the last record that each covers and its end.
-    waiting: Vec<(u32, u64, Reply<usize, TailError>)>,
-    acknowledged_to: u64,
+    /// Acknowledgements that are waited for, with the last record that each covers.
+    waiting: Vec<(u32, Reply<usize, TailError>)>,
 }
 
 struct Tails {
@@ -109,19 +130,16 @@ fn found(checker: &'static str, what: String) -> Found {
 }
 
 impl Tails {
-    fn begin(seed: u64) -> Result<Self, Found> {
-        Self::with_nodes(if seed.is_multiple_of(3) { 5 } else { 3 }, seed)
-    }
-
     fn with_nodes(nodes: u64, seed: u64) -> Result<Self, Found> {
         Self::of_shape(Shape { nodes, ..three() }, seed)
     }
 
     fn of_shape(shape: Shape, seed: u64) -> Result<Self, Found> {
-        let shape = Shape { has_duties: true, ..shape };
-        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
-        cluster.working = false;
-        cluster.until(secs(20), |cluster| cluster.is_founded())?;
+        Self::at_level(None, shape, seed)
+    }
+
+    fn at_level(level: Option<Level>, shape: Shape, seed: u64) -> Result<Self, Found> {
+        let cluster = founded(shape, level, seed)?;
         let readers = cluster.nodes().into_iter().map(|node| (node, Reader::default())).collect();
         Ok(Self {
             cluster,
@@ -213,7 +231,7 @@ impl Tails {
         }
         tail.advance(end as u64);
         let (len, waiting) = (end as u64, Vec::new());
-        self.appender = Some(Appender { node, tail, len, waiting, acknowledged_to: start as u64 });
+        self.appender = Some(Appender { node, tail, len, waiting });
         self.openings += 1;
         Ok(())
     }
@@ -245,7 +263,7 @@ impl Tails {
         appender.tail.advance(appender.len);
         if draw < 5 && appender.waiting.len() < 4 {
             let reply = appender.tail.wait_durable(majority, secs(2));
-            appender.waiting.push((self.next, appender.len, reply));
+            appender.waiting.push((self.next, reply));
         }
         self.next += 1;
     }
@@ -254,15 +272,14 @@ impl Tails {
     fn hear(&mut self) {
         let Some(appender) = &mut self.appender else { return };
         let mut latest = None;
-        for (number, end, mut reply) in std::mem::take(&mut appender.waiting) {
+        for (number, mut reply) in std::mem::take(&mut appender.waiting) {
             match poll(&mut reply) {
-                None => appender.waiting.push((number, end, reply)),
-                Some(Ok(_)) => latest = latest.max(Some((end, number))),
+                None => appender.waiting.push((number, reply)),
+                Some(Ok(_)) => latest = latest.max(Some(number)),
                 Some(Err(_)) => {}
             }
         }
-        let Some((end, last)) = latest else { return };
-        appender.acknowledged_to = appender.acknowledged_to.max(end);
+        let Some(last) = latest else { return };
         let log = self.cluster.sim.host(appender.node).disk.file(&file()).expect("the tail's file");
         let (numbers, _) = whole(&log);
         let numbers: Vec<u32> = numbers.into_iter().filter(|number| *number <= last).collect();
@@ -296,52 +313,6 @@ impl Tails {
             }
         }
         Ok(())
-    }
-
-    fn event(&mut self) -> Result<(), Found> {
-        let nodes = self.cluster.nodes();
-        let any = nodes[self.cluster.sim.draw(nodes.len() as u64) as usize];
-        let writer = self.appender.as_ref().map_or(any, |appender| appender.node);
-        let length = millis(100 + self.cluster.sim.draw(2500));
-        match self.cluster.sim.draw(8) {
-            0 => self.cluster.kill(writer, length),
-            1 => self.cluster.power_cut(writer, length),
-            2 => self.cluster.kill(any, length),
-            3 => self.cluster.power_cut(any, length),
-            4 => self.cluster.sim.pause(any, length),
-            5 => {
-                let others: Vec<NodeId> = nodes.into_iter().filter(|node| *node != writer).collect();
-                self.cluster.sim.partition(&[writer], &others);
-                self.work(length)?;
-                self.cluster.sim.heal();
-            }
-            // Another engine takes the file over while this one goes on.
-            6 => self.open(any),
-            _ => self.cut(),
-        }
-        let rest = millis(self.cluster.sim.draw(2000));
-        self.work(rest)
-    }
-
-    /// Lets the engine cut off records that nobody has acknowledged.
-    fn cut(&mut self) {
-        let Some(appender) = &mut self.appender else { return };
-        let log = self.cluster.sim.host(appender.node).disk.file(&file()).expect("the tail's file");
-        let to = whole(&log[..appender.acknowledged_to as usize]).1 as u64;
-        if !appender.waiting.is_empty() || to == appender.len {
-            return;
-        }
-        self.cluster.sim.host(appender.node).disk.cut(&file(), to);
-        appender.len = to;
-        let mut reply = appender.tail.cut(to);
-        let mut answer = None;
-        let ended = self.cluster.until(secs(1), |_| {
-            answer = poll(&mut reply);
-            answer.is_some()
-        });
-        if ended.is_err() || !matches!(answer, Some(Ok(_))) {
-            self.appender = None;
-        }
     }
 
     /// Seals the file once all nodes are back, and compares what every node and every reader has.
@@ -405,31 +376,12 @@ impl Tails {
     }
 }
 
-fn scene(seed: u64) -> Result<(), Found> {
-    let mut tails = Tails::begin(seed)?;
-    tails.work(secs(1))?;
-    for _ in 0..6 {
-        tails.event()?;
-    }
-    tails.end(seed)
-}
-
-#[test]
-fn w1_every_acknowledged_record_is_on_every_node_once_and_in_order() {
-    seeds::campaign(Seeds::one_of(1..=SEEDS), scene);
-}
-
-#[test]
-fn the_checker_finds_a_writer_that_begins_without_promises() {
-    found_by("acknowledged_records", Broken::TailUnpromised, 7, scene);
-}
-
 /// Lets the writer and one replica have acknowledged records that the third node lacks. Then the replica loses its
 /// disk, and nobody writes. If that node voted again without the records, the third one could begin without them.
 ///
 /// The promise of the emptied node once counted, because its former incarnation was still a voter.
 fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
-    let mut tails = Tails::with_nodes(3, seed)?;
+    let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;
     while tails.acknowledged.is_empty() {
         tails.work(millis(100))?;
     }
@@ -464,7 +416,7 @@ fn the_checker_finds_voters_that_lack_acknowledged_records() {
 #[test]
 fn w1_a_replica_that_does_not_answer_slows_no_append() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
-        let mut tails = Tails::begin(seed)?;
+        let mut tails = Tails::with_nodes(if seed.is_multiple_of(3) { 5 } else { 3 }, seed)?;
         while tails.acknowledged.is_empty() {
             tails.work(millis(100))?;
         }

@@ -1,11 +1,13 @@
 //! Copies of a growing file after a failure at a chosen moment.
 
 use ringway::broken::Broken;
+use ringway::cluster::Level;
 use ringway::engine::Tail;
 use ringway::ids::{Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
+use crate::nodes::campaign::three;
 use crate::nodes::checks::Found;
 use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
@@ -19,7 +21,12 @@ const GLANCE: Nanos = Nanos(20_000);
 impl Tails {
     /// Founds three nodes. Returns the writer and the replicas once a record is acknowledged.
     pub(super) fn written(seed: u64) -> Result<(Self, [NodeId; 3]), Found> {
-        let mut tails = Self::with_nodes(3, seed)?;
+        Self::written_at(None, seed)
+    }
+
+    /// Does the same as `written`, with builds of this level.
+    pub(super) fn written_at(level: Option<Level>, seed: u64) -> Result<(Self, [NodeId; 3]), Found> {
+        let mut tails = Self::at_level(level, three(), seed)?;
         while tails.acknowledged.is_empty() {
             tails.work(millis(100))?;
         }

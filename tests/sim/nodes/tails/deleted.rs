@@ -9,7 +9,7 @@ use crate::nodes::checks::Found;
 use crate::nodes::host::Shape;
 use crate::nodes::{millis, secs, seeds};
 
-use super::{PATH, Tails, file, found};
+use super::{PATH, Tails, UNLISTED, file, found};
 
 impl Tails {
     /// Deletes the sealed file, and removes it at its origin as an engine does. The name then begins a new file.
@@ -27,14 +27,14 @@ impl Tails {
         Err(found("deletes", format!("{origin} cannot delete the file")))
     }
 
-    fn sealed_and_deleted_by(&mut self, node: NodeId) -> Result<(), Found> {
+    pub(super) fn sealed_and_deleted_by(&mut self, node: NodeId) -> Result<(), Found> {
         self.taken_over_by(node)?;
         let tail = self.appender.take().expect("it appends").tail;
         self.cluster.answer_of(tail.seal(NewSegment::at(PATH), ChangeOptions::default()))?.expect("it seals");
         self.delete(node)
     }
 
-    fn fill_log(&mut self, node: NodeId) -> Result<(), Found> {
+    pub(super) fn fill_log(&mut self, node: NodeId) -> Result<(), Found> {
         for _ in 0..40 {
             let filling = self.shard(node).delete("none", "fills the log", ChangeOptions::default());
             self.cluster.answer_of(filling)?.expect("a majority runs");
@@ -42,7 +42,7 @@ impl Tails {
         self.cluster.go_on(secs(3))
     }
 
-    fn has_no_copy(&mut self) -> Result<(), Found> {
+    pub(super) fn has_no_copy(&mut self) -> Result<(), Found> {
         for node in self.cluster.nodes() {
             let listed = self.shard(node).tails();
             let listed = self.cluster.answer_of(listed)?.expect("it runs").tails;
@@ -59,7 +59,7 @@ impl Tails {
 #[test]
 fn w2_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
     seeds::campaign(Seeds::two_of(1..=8), |seed| {
-        let (mut tails, [first, second, third]) = Tails::written(seed)?;
+        let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
         // Each opening raises the epoch, also beyond the index of the deletion.
         for _ in 0..seed / 4 * 8 {
             tails.taken_over_by(first)?;
@@ -84,7 +84,7 @@ fn w2_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
 #[test]
 fn w2_a_replica_that_missed_the_seal_and_the_deletion_sets_its_copy_aside() {
     seeds::campaign(Seeds::two_of(1..=2), |seed| {
-        let mut tails = Tails::of_shape(Shape { snapshot_entries: 16, ..three() }, seed)?;
+        let mut tails = Tails::at_level(Some(UNLISTED), Shape { snapshot_entries: 16, ..three() }, seed)?;
         let (writer, away) = (NodeId(1), NodeId(3));
         tails.may_open = false;
         tails.taken_over_by(writer)?;
@@ -129,7 +129,8 @@ fn w2_an_opening_right_after_a_deletion_begins_an_empty_file() {
 #[test]
 fn w1_a_start_keeps_the_copy_of_a_file_whose_name_was_used_before() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let (mut tails, [writer, one, other]) = Tails::written(seed)?;
+        let (mut tails, [writer, one, other]) =
+            Tails::written_at(seed.is_multiple_of(2).then_some(UNLISTED), seed)?;
         tails.sealed_and_deleted_by(writer)?;
         let log = tails.taken_over_by(writer)?;
         let tail = tails.appender.take().expect("it appends").tail;

@@ -5,11 +5,12 @@ use ringway::ids::NodeId;
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
+use crate::nodes::campaign::three;
 use crate::nodes::returning::empty;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, OpKind, Rule};
 
-use super::{PATH, Tails, file};
+use super::{PATH, Tails, UNLISTED, file};
 
 fn failing(kind: OpKind, path: &str) -> Rule {
     Rule::new(Fault::Fail(Errno::IO)).on(kind).path(path).times(u64::MAX)
@@ -19,7 +20,7 @@ fn failing(kind: OpKind, path: &str) -> Rule {
 #[test]
 fn w1_the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let (mut tails, [writer, one, other]) = Tails::written(seed)?;
+        let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         tails.closed()?;
         let log = tails.cluster.sim.host(writer).disk.file(&file()).expect("the tail's file");
         for node in [one, other] {
@@ -46,7 +47,7 @@ fn w1_the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
 fn w1_a_node_that_cannot_read_its_copy_does_not_count_as_lacking_it() {
     for (kind, path) in [(OpKind::List, "/tails"), (OpKind::Open, ".record"), (OpKind::Open, "1.log")] {
         seeds::campaign(Seeds::one_of(1..=2), |seed| {
-            let mut tails = Tails::with_nodes(3, seed)?;
+            let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;
             let (writer, replica, away) = (NodeId(1), NodeId(2), NodeId(3));
             tails.may_open = false;
             // The level of the cluster rises only with all nodes.

@@ -1,4 +1,4 @@
-//! Changes of the voters while a growing file has no writer.
+//! Changes of the voters while a growing file has no writer, and the manifest does not list it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,12 +14,12 @@ use crate::nodes::returning::empty;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::Rng;
 
-use super::{PATH, Tails};
+use super::{PATH, Tails, UNLISTED};
 
 const BEHIND: &str = "growing_file_behind";
 
 impl Tails {
-    fn leader(&self) -> NodeId {
+    pub(super) fn leader(&self) -> NodeId {
         self.cluster.leader_of(ShardId(0).group()).expect("a majority runs")
     }
 
@@ -44,7 +44,7 @@ impl Tails {
 #[test]
 fn w1_an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_given_up() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let (mut tails, [writer, one, other]) = Tails::written(seed)?;
+        let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         let second = tails.shard(writer).open_tail("second", TailOptions::default());
         let second = tails.cluster.answer_of(second)?.expect("it opens");
         tails.cluster.sim.host(writer).disk.append(&format!("{ROOT}/shard-0000/segments/second"), b"bytes");
@@ -82,9 +82,10 @@ fn w1_an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_gi
 
 /// Two moves of the shard left a file without a writer on one of three holders.
 #[test]
-fn w1_a_move_waits_for_a_file_without_a_writer() {
+#[ignore = "CI tier"]
+fn slow_w1_a_move_waits_for_a_file_without_a_writer() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut tails = Tails::of_shape(Shape { nodes: 5, has_placement: true, ..three() }, seed)?;
+        let mut tails = Tails::at_level(Some(UNLISTED), Shape { nodes: 5, ..three() }, seed)?;
         tails.may_open = false;
         tails.readers.clear();
         tails.cluster.go_on(secs(3))?;
@@ -127,7 +128,7 @@ fn w1_a_move_waits_for_a_file_without_a_writer() {
 #[test]
 fn w1_a_change_of_the_voters_does_not_wait_for_bytes_that_were_never_acknowledged() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let (mut tails, [writer, one, other]) = Tails::written(seed)?;
+        let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         tails.cluster.go_on(millis(100))?;
         tails.cluster.sim.partition(&[writer], &[one, other]);
         tails.append();

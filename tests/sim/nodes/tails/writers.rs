@@ -9,7 +9,7 @@ use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, OpKind, Rule};
 
-use super::{PATH, Tails, file};
+use super::{PATH, Tails, UNLISTED, file};
 
 impl Tails {
     /// Lets a node take the file over, and append until more records are acknowledged. Returns its file.
@@ -65,7 +65,7 @@ fn w1_an_append_after_a_cut_is_acknowledged_only_when_the_replicas_have_it() {
 #[test]
 fn w2_the_seal_of_a_superseded_writer_fails() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let (mut tails, [first, second, third]) = Tails::written(seed)?;
+        let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
         let old = tails.appender.take().expect("somebody appends").tail;
         assert_eq!(tails.cluster.answer_of(old.wait_durable(3, secs(2)))?, Ok(3));
         if seed.is_multiple_of(2) {
@@ -93,7 +93,7 @@ fn w2_the_seal_of_a_superseded_writer_fails() {
 #[test]
 fn w2_appends_that_a_registered_file_lacks_are_kept_and_reported() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let (mut tails, [first, second, third]) = Tails::written(seed)?;
+        let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
         let old = tails.appender.take().expect("somebody appends").tail;
         assert_eq!(tails.cluster.answer_of(old.wait_durable(3, secs(2)))?, Ok(3));
         // The first proposal of a node waits for the record of its session.
@@ -197,7 +197,7 @@ fn w1_an_opening_succeeds_although_the_voters_change_meanwhile() {
 #[test]
 fn w1_a_writer_that_has_lost_its_record_opens_in_a_later_epoch() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let (mut tails, [first, ..]) = Tails::written(seed)?;
+        let (mut tails, [first, ..]) = Tails::written_at(Some(UNLISTED), seed)?;
         // The log must not move, so the writer is a follower.
         let leader = tails.cluster.leader_of(ShardId(0).group());
         let writer = tails.cluster.nodes().into_iter().find(|node| *node != first && Some(*node) != leader);

@@ -1,0 +1,139 @@
+//! Listed files without a writer, while their shard moves and nodes lose their copies.
+
+use ringway::engine::{PlacementChange, PlanChange, TailError, TailOptions};
+use ringway::ids::{NodeId, ShardId};
+use support::seeds::Seeds;
+
+use crate::nodes::campaign::three;
+use crate::nodes::checks::Found;
+use crate::nodes::cluster::Cluster;
+use crate::nodes::host::Shape;
+use crate::nodes::{millis, secs, seeds};
+
+use super::{PATH, Tails, file, record, tails_folder};
+
+fn holders(cluster: &Cluster) -> Vec<NodeId> {
+    cluster.nodes().into_iter().filter(|node| cluster.shard(*node, ShardId(0)).is_some()).collect()
+}
+
+impl Tails {
+    /// Founds five nodes, three of which hold the shard. Returns these once the first has appended.
+    pub(super) fn placed(seed: u64) -> Result<(Self, [NodeId; 3]), Found> {
+        let mut tails = Self::with_nodes(5, seed)?;
+        tails.may_open = false;
+        tails.readers.clear();
+        tails.cluster.go_on(secs(1))?;
+        let mut change = PlacementChange::default();
+        (change.copies, change.replace_after_seconds) = (Some(3), Some(4));
+        let placing =
+            tails.cluster.host(NodeId(1)).engine().expect("it runs").set_placement(change, secs(10));
+        tails.cluster.answer_of(placing)?.expect("a majority runs");
+        tails.cluster.until(secs(30), |cluster| holders(cluster).len() == 3)?;
+        let nodes: [NodeId; 3] = holders(&tails.cluster).try_into().expect("three holders");
+        tails.taken_over_by(nodes[0])?;
+        Ok((tails, nodes))
+    }
+
+    /// Returns whether a node has a private copy with all acknowledged records.
+    pub(super) fn has_acknowledged_copy(&self, node: NodeId) -> bool {
+        let bytes: Vec<u8> = self.acknowledged.iter().flat_map(|number| record(*number)).collect();
+        self.has_in(node, "/tails/", &bytes)
+    }
+
+    /// Removes all that a node has of growing files. Its root stays.
+    fn loses_folder(&mut self, node: NodeId) {
+        self.cluster.power_cut(node, millis(100));
+        let mut host = self.cluster.sim.host(node);
+        host.disk.remove(&tails_folder());
+        if host.disk.file(&file()).is_some() {
+            host.disk.remove(&file());
+        }
+    }
+}
+
+/// Only a writer copied a file. After two moves and one kill, an opening gave an empty file.
+#[test]
+fn w1_a_file_without_a_writer_moves_with_its_shard() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let (mut tails, [first, second, third]) = Tails::placed(seed)?;
+        drop(tails.durable_on_three()?);
+        let engine = tails.cluster.host(third).engine().expect("it runs").clone();
+        for node in [first, second] {
+            for vacated in [PlanChange::Drained(true), PlanChange::Priority(0)] {
+                tails
+                    .cluster
+                    .answer_of(engine.plan_member(node, vacated, secs(10)))?
+                    .expect("a majority runs");
+            }
+            assert!(tails.cluster.until(secs(40), |cluster| !holders(cluster).contains(&node))?, "it moves");
+        }
+        tails.cluster.power_cut(third, secs(60));
+        let next = holders(&tails.cluster)[0];
+        let tail = tails.opened_by(next)?;
+        tails.opened(next, tail)
+    });
+}
+
+/// A node that had lost the folder kept its vote. With a node that lagged, it elected a writer without the
+/// acknowledged appends.
+#[test]
+fn w1_a_node_that_has_lost_its_folder_does_not_count_in_an_opening() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, [writer, lost, late]) = Tails::written(seed)?;
+        tails.cluster.kill(late, secs(3));
+        tails.work(millis(2900))?;
+        tails.cluster.kill(writer, secs(8));
+        tails.appender = None;
+        tails.loses_folder(lost);
+        tails.cluster.go_on(secs(3))?;
+        let opening = tails.shard(late).open_tail(PATH, TailOptions::default().within(secs(3)));
+        let refused = tails.cluster.answer_of(opening)?;
+        assert!(matches!(refused, Err(TailError::NoQuorum { .. })), "{refused:?}");
+        let tail = tails.opened_by(late)?;
+        tails.opened(late, tail)
+    });
+}
+
+/// An opening gave an empty file, without an error, when no node had a copy any more.
+#[test]
+fn w1_a_file_whose_copies_are_all_lost_does_not_open_until_it_is_removed() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, nodes) = Tails::written(seed)?;
+        drop(tails.durable_on_three()?);
+        nodes.into_iter().for_each(|node| tails.loses_folder(node));
+        tails.cluster.go_on(secs(3))?;
+        for node in nodes {
+            let opening = tails.shard(node).open_tail(PATH, TailOptions::default());
+            let refused = tails.cluster.answer_of(opening)?;
+            assert!(matches!(refused, Err(TailError::Lost { .. })), "{refused:?}");
+        }
+        let removing = tails.shard(nodes[1]).remove_tail(PATH, secs(5));
+        assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
+        assert_eq!(tails.opened_by(nodes[2])?.start().offset, 0);
+        Ok(())
+    });
+}
+
+/// A node that was away while a file was sealed and deleted kept its copy, and gave it to the next file of that name.
+#[test]
+fn w2_a_copy_ends_without_a_problem_on_a_node_that_missed_the_end_of_its_file() {
+    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+        let mut tails = Tails::of_shape(Shape { snapshot_entries: 16, ..three() }, seed)?;
+        let (first, second) = (NodeId(1), NodeId(2));
+        tails.may_open = false;
+        tails.taken_over_by(first)?;
+        let away = if seed <= 2 { first } else { NodeId(3) };
+        tails.cluster.kill(away, secs(8));
+        tails.sealed_and_deleted_by(second)?;
+        if seed.is_multiple_of(2) {
+            tails.fill_log(second)?;
+        }
+        tails.cluster.until(secs(10), |cluster| cluster.host(away).engine().is_some())?;
+        tails.cluster.go_on(secs(3))?;
+        tails.has_no_copy()?;
+        assert_eq!(tails.cluster.host(away).engine().expect("it runs").problems(), []);
+        assert_eq!(tails.opened_by(away)?.start().offset, 0);
+        assert_eq!(tails.cluster.sim.host(away).disk.file(&file()), Some(Vec::new()));
+        Ok(())
+    });
+}
