@@ -61,7 +61,8 @@ impl Inner {
     pub(super) async fn send_to(self: Rc<Self>, tail: Rc<Tail>, writing: Rc<Writing>, node: NodeId) {
         while !self.stopped.get() && !writing.is_over() {
             let term = writing.progress.borrow().term();
-            if let Some(stream) = self.tail_stream(node).await {
+            // A stream that begins after the seal could bring a copy back that has ended.
+            if let Some(stream) = self.tail_stream(node).await.filter(|_| !writing.is_over()) {
                 let incarnation = stream.peer().incarnation;
                 if writing.met.borrow_mut().insert(node, incarnation) != Some(incarnation) {
                     // The bytes of an earlier incarnation went with its disk.

@@ -128,7 +128,9 @@ impl Run {
             }
             let machine = group.machine();
             let state = machine.borrow();
-            if let Some(file) = state.all_growing().find(|file| !file.voters.iter().copied().eq(voters.clone())) {
+            if let Some(file) =
+                state.all_growing().find(|file| !file.voters.iter().copied().eq(voters.clone()))
+            {
                 return unsettled(format!("node {node} has {file:?}, and the voters {voters:?}"));
             }
         }
