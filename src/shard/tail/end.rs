@@ -10,7 +10,7 @@ use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
 use crate::problems::{Problem, ProblemKind};
 use crate::tail::History;
-use crate::uring::{Core, Priority, sleep};
+use crate::uring::{Core, Errno, Priority, sleep};
 
 use crate::shard::context::Inner;
 use crate::shard::tail::TAIL_LABEL;
@@ -189,6 +189,16 @@ impl Inner {
             }
             (Some(_), None) if matches!(end, End::Removed) => self.move_copy_to_trash(tail).await,
             _ => {}
+        }
+        // A writer that has become a replica has left its engine's file at the path.
+        if is_stale && !is_writer && !is_origin && tail.id().is_some() {
+            match self.store.open_growing(&tail.path, false).await {
+                Ok(file) => self.store.set_growing_aside(&file, &tail.path, None).await.map_err(disk)?,
+                Err(error)
+                    if [Errno::NOT_FOUND, Errno::IS_A_DIRECTORY, Errno::NOT_A_DIRECTORY]
+                        .contains(&error.errno) => {}
+                Err(error) => return Err(disk(error)),
+            }
         }
         if why.is_some() {
             self.report_appends_set_aside();

@@ -7,7 +7,7 @@ use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
 use crate::segment::RelativePath;
 use crate::tail::{Listing, Reach, TailPlace};
-use crate::uring::{Core, deadline, sleep, timeout};
+use crate::uring::{Core, Priority, deadline, sleep, timeout};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::attempt::Encoded;
@@ -199,7 +199,11 @@ impl Inner {
     pub(in crate::shard) fn compare_tails(self: &Rc<Self>, state: &State) {
         for tail in self.tails.all() {
             let file = state.growing(tail.path.as_str());
+            let was_listed = tail.id().is_some();
             file.iter().for_each(|file| tail.list_as(file));
+            if !was_listed && tail.id().is_some() {
+                drop(Core::current().spawn(Priority::Urgent, Rc::clone(&tail).record_adoption()));
+            }
             tail.writing.borrow().iter().for_each(|writing| writing.nudged.notify());
             let Some(id) = tail.id().filter(|id| *id <= state.applied()) else { continue };
             if file.is_some_and(|file| file.id == id) {
@@ -255,6 +259,14 @@ impl Inner {
 }
 
 impl Tail {
+    /// Writes the id to the record of an adopted copy. A later start could otherwise not tell that its file has ended.
+    async fn record_adoption(self: Rc<Self>) {
+        let _turn = self.turn().await;
+        if !self.is_gone.get() && self.state.borrow().has_record() && self.restore().await.is_ok() {
+            let _reported = self.flush().await;
+        }
+    }
+
     /// Makes this the copy of a listed file, unless it is that of another one. A copy from before level 10 is adopted.
     fn list_as(&self, file: &GrowingFile) {
         let mut state = self.state.borrow_mut();

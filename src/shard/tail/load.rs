@@ -124,7 +124,12 @@ impl Inner {
                     let _logged = tail.restore().await;
                 }
                 // The copy had got the engine's name when the process ended, and its record has not followed.
-                Err(Errno::NOT_FOUND) => tail.state.borrow_mut().is_writer = true,
+                Err(Errno::NOT_FOUND) if tail.state.borrow().copy.promised.node == self.node => {
+                    tail.state.borrow_mut().is_writer = true;
+                }
+                // A file at the path is that of a former engine, and has other bytes.
+                Err(Errno::NOT_FOUND) if tail.state.borrow().durable > 0 => tail.is_short(0),
+                Err(Errno::NOT_FOUND) => {}
                 Err(errno) => return Err(errno),
             }
         }
