@@ -9,6 +9,7 @@ use crate::limits::{CHUNK_BYTES, TAIL_JOURNAL_IDLE, TAIL_SLOT_BYTES};
 use crate::tail::{History, JOURNAL_START, JournalEntry, TailRecord, Term, Unflushed};
 use crate::uring::{Buffer, Core, Errno, File, OpenOptions, yield_now};
 
+use crate::shard::tail::folder::MARKER;
 use crate::shard::tail::state::Tail;
 
 impl Tail {
@@ -282,6 +283,7 @@ impl Tail {
 
     /// Removes the files of a tail that has ended. The caller has the turn.
     pub(super) async fn remove_files(&self) -> Result<(), Errno> {
+        self.folder.remove(&format!("{}{MARKER}", self.name)).await?;
         self.folder.remove(&self.data()).await?;
         self.folder.remove(&format!("{}.record", self.name)).await?;
         self.folder.sync().await

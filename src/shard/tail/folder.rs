@@ -3,6 +3,8 @@
 //! A voter without a record of a file says that it has promised and acknowledged nothing. That is false after its
 //! folder was lost. So the folder has an id, which the data root has too. While the two differ, the node takes no step
 //! for a file without a record. It then gives each such file a record that says that the copy is partial.
+//!
+//! The loss of a single record shows by the private copy that stays. An engine's file has a marker for that purpose.
 
 use std::cell::Cell;
 
@@ -13,11 +15,13 @@ use crate::tail::Ballot;
 use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
 use crate::shard::context::Inner;
-use crate::shard::tail::state::disk;
+use crate::shard::tail::state::{Tail, disk};
 use crate::shard::tail::types::TailError;
 
 /// Name of the id, in the folder of the copies and in the shard's folder of the data root.
 const NAME: &str = "tails-id";
+/// Ending of the marker's name.
+pub(super) const MARKER: &str = ".engine";
 /// Longest time for the leader's word on the end of the log.
 const BARRIER: Nanos = Nanos::from_secs(2);
 
@@ -127,6 +131,18 @@ impl Inner {
         let id = Core::current().random();
         write_id(&self.tails_folder().await?, id).await.map_err(disk)?;
         write_id(&self.journal, id).await.map_err(disk)
+    }
+}
+
+impl Tail {
+    /// Creates the marker if the copy is an engine's listed file. The caller has the turn, and has flushed the record.
+    pub(super) async fn mark_engine(&self) -> Result<(), Errno> {
+        if !self.state.borrow().is_writer || self.id().is_none() {
+            return Ok(());
+        }
+        let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
+        self.folder.open(&format!("{}{MARKER}", self.name), options).await?;
+        self.folder.sync().await
     }
 }
 

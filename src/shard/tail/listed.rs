@@ -262,8 +262,9 @@ impl Tail {
     /// Writes the id to the record of an adopted copy. A later start could otherwise not tell that its file has ended.
     async fn record_adoption(self: Rc<Self>) {
         let _turn = self.turn().await;
-        if !self.is_gone.get() && self.state.borrow().has_record() && self.restore().await.is_ok() {
-            let _reported = self.flush().await;
+        let is_recorded = !self.is_gone.get() && self.state.borrow().has_record();
+        if is_recorded && self.restore().await.is_ok() && self.flush().await.is_ok() {
+            self.note("marked", &self.mark_engine().await);
         }
     }
 

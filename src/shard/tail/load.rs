@@ -11,6 +11,7 @@ use crate::tail::{JOURNAL_START, Journal, Listing, TailRecord};
 use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions, Priority, timeout};
 
 use crate::shard::context::Inner;
+use crate::shard::tail::folder::MARKER;
 use crate::shard::tail::state::{AGAIN, Tail, Tails};
 
 impl Tails {
@@ -69,7 +70,9 @@ impl Inner {
                 Err(errno) => return vec![problem("", errno)],
             };
             let names = names.iter().filter_map(|name| std::str::from_utf8(&name.bytes).ok());
-            let names = names.filter_map(|name| name.strip_suffix(".record").or(name.strip_suffix(".data")));
+            let names = names.filter_map(|name| {
+                [".record", ".data", MARKER].iter().find_map(|end| name.strip_suffix(end))
+            });
             let names: BTreeSet<String> = names.filter(|name| !name.is_empty()).map(str::to_owned).collect();
             *self.tails.unread.borrow_mut() = names;
         }
@@ -159,6 +162,7 @@ impl Inner {
             (Err(Errno::NOT_FOUND), _) => {}
             (Err(errno), _) => return Err(errno),
         }
+        folder.remove(&format!("{name}{MARKER}")).await?;
         folder.remove(&format!("{name}.record")).await
     }
 }
