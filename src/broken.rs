@@ -105,6 +105,16 @@ pub enum Broken {
     TailJournalDropped,
     /// The writer of a growing file tells its readers that a majority has all that it has itself.
     TailMajorityAssumed,
+    /// The writer of a growing file acknowledges an append that only its own node has.
+    TailAcknowledgedAlone,
+    /// A manifest takes the seal of a growing file that was opened again.
+    TailSealUnfenced,
+    /// The copy of a removed growing file stays.
+    TailEndIgnored,
+    /// The engine's file stays at its path when another node removes the growing file.
+    TailFileLeft,
+    /// A leader does not complete growing files without a writer.
+    TailUncompleted,
 }
 
 #[cfg(feature = "sim")]

@@ -15,6 +15,7 @@ use super::command::{self, ArchivedBatch, ArchivedOperation, Batch};
 use super::outcome::{Outcome, Reason, Refusal};
 use super::path::SafePath;
 use super::state::State;
+use crate::broken::{self, Broken};
 use crate::ids::{Incarnation, LogIndex, NodeId, SessionId};
 use crate::limits::{NODES_MAX, TAILS_MAX};
 use crate::wire::{DecodeError, ValueBytes, access_value, encode_value};
@@ -328,7 +329,8 @@ impl State {
         let [ArchivedOperation::Register(new)] = &batch.operations[..] else {
             return effect(index, Err(Refusal::Undecodable));
         };
-        let Some(file) = self.growing(&new.path).filter(|file| file.epoch == epoch).cloned() else {
+        let is_latest = |file: &&Rc<GrowingFile>| file.epoch == epoch || broken::is(Broken::TailSealUnfenced);
+        let Some(file) = self.growing(&new.path).filter(is_latest).cloned() else {
             return effect(index, Err(Refusal::Outdated));
         };
         self.growing.files.remove(&file.path);

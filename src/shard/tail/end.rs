@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
@@ -161,7 +162,7 @@ impl Inner {
                     "the path was registered without appends that this node had, which may be acknowledged";
                 (tail.exceeds(entry).then_some(why), entry.origin == self.node)
             }
-            End::Removed => (None, tail.stays_with_engine.get()),
+            End::Removed => (None, tail.stays_with_engine.get() || broken::is(Broken::TailFileLeft)),
             End::Forgotten => {
                 let why = "most voters no longer have this growing file; it was deleted or given up without this node";
                 ((!tail.state.borrow().copy.history.is_empty()).then_some(why), false)

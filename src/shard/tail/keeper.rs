@@ -9,6 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::TAIL_SILENCE;
 use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
@@ -140,7 +141,7 @@ impl Inner {
         completions
             .borrow_mut()
             .retain(|path, _| self.entry_at(path).is_some() || self.tails.get(path).is_some());
-        if due.is_empty() {
+        if due.is_empty() || broken::is(Broken::TailUncompleted) {
             return false;
         }
         let survey = self.survey_tails(&self.members().into_iter().collect()).await;

@@ -2,6 +2,7 @@
 
 use std::rc::Rc;
 
+use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
@@ -213,6 +214,7 @@ impl Inner {
                 Some(entry) if self.store.is_held(entry.id, entry.root) => self.tail_landed(entry),
                 // The copy ends when it has become the segment.
                 Some(entry) => tail.stop_writer(entry.origin == self.node),
+                None if broken::is(Broken::TailEndIgnored) => {}
                 None => self.end_tail(&tail, End::Removed),
             }
         }

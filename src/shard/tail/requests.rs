@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
 use crate::tail::{TailPlace, Term};
 use crate::uring::{Core, timeout};
@@ -71,6 +72,7 @@ impl Shard {
                 return Err(TailError::TooFewReplicas { asked: count(asked), nodes: count(nodes.len()) });
             }
         }
+        let replicas = if broken::is(Broken::TailAcknowledgedAlone) { Some(1) } else { replicas };
         tail.take_advance(&writing);
         writing.wanted.set(writing.wanted.get().max(len));
         tail.changed.notify();

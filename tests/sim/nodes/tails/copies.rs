@@ -13,7 +13,7 @@ use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::Loss;
 
-use super::{PATH, Tails, file, found};
+use super::{PATH, Tails, UNLISTED, file, found};
 
 /// Time between two looks at a disk. It is shorter than a flush.
 const GLANCE: Nanos = Nanos(20_000);
@@ -156,7 +156,7 @@ fn w3_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoc
 #[test]
 fn w1_a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let mut tails = Tails::with_nodes(3, seed)?;
+        let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;
         let (writer, next) = (NodeId(1), NodeId(2));
         // The level of the cluster rises only with all nodes.
         tails.cluster.go_on(secs(2))?;

@@ -25,26 +25,6 @@ impl Tails {
     }
 }
 
-/// Without the writer lease, a seal that was on its way to the log won against a later opening. The acknowledged
-/// appends of that opening were then no part of the segment.
-#[test]
-fn w2_a_seal_that_is_on_its_way_loses_against_a_later_writer() {
-    seeds::campaign(Seeds::one_of(1..=4), |seed| {
-        let (mut tails, [first, second, third]) = Tails::written(seed)?;
-        let old = tails.durable_on_three()?;
-        let sealing = old.seal(NewSegment::at(PATH), ChangeOptions::default().within(secs(20)));
-        // The node is stopped at the last moment at which its log lacks the seal.
-        tails.cluster.sim.fault(first, Rule::new(Fault::Slow(secs(3))).on_durable_steps().path("session"));
-        tails.cluster.sim.run_for(ringway::ids::Nanos(seed * 100_000));
-        tails.cluster.sim.partition(&[first], &[second, third]);
-        tails.taken_over_by(second)?;
-        tails.cluster.sim.heal();
-        assert!(tails.cluster.answer_of(sealing)?.is_err());
-        tails.may_open = true;
-        tails.end(seed)
-    });
-}
-
 /// An opening that is committed and fails afterwards must not keep the writer from sealing.
 #[test]
 fn w2_a_writer_seals_after_an_opening_that_never_won() {

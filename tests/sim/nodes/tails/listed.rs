@@ -74,23 +74,56 @@ fn w1_a_file_without_a_writer_moves_with_its_shard() {
     });
 }
 
-/// A node that had lost the folder kept its vote. With a node that lagged, it elected a writer without the
-/// acknowledged appends.
+/// A node that had lost the folder, or the record of its engine's file, kept its vote. With a node that lagged, it
+/// elected a writer without the acknowledged appends.
 #[test]
-fn w1_a_node_that_has_lost_its_folder_does_not_count_in_an_opening() {
-    seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let (mut tails, [writer, lost, late]) = Tails::written(seed)?;
+fn w1_a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening() {
+    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+        let (mut tails, [writer, replica, late]) = Tails::written(seed)?;
         tails.cluster.kill(late, secs(3));
         tails.work(millis(2900))?;
-        tails.cluster.kill(writer, secs(8));
         tails.appender = None;
-        tails.loses_folder(lost);
+        if seed.is_multiple_of(2) {
+            tails.cluster.kill(replica, secs(8));
+            tails.cluster.kill(writer, millis(100));
+            let mut host = tails.cluster.sim.host(writer);
+            let names = host.disk.paths(&tails_folder());
+            host.disk
+                .remove(names.iter().find(|name| name.ends_with(".record")).expect("the node has a record"));
+        } else {
+            tails.cluster.kill(writer, secs(8));
+            tails.loses_folder(replica);
+        }
         tails.cluster.go_on(secs(3))?;
         let opening = tails.shard(late).open_tail(PATH, TailOptions::default().within(secs(3)));
         let refused = tails.cluster.answer_of(opening)?;
         assert!(matches!(refused, Err(TailError::NoQuorum { .. })), "{refused:?}");
         let tail = tails.opened_by(late)?;
         tails.opened(late, tail)
+    });
+}
+
+/// A former writer left its engine's file at the path. A start took that for the private copy when this was missing,
+/// and the next file of that name began with it.
+#[test]
+fn w1_the_file_of_a_former_writer_is_no_part_of_a_copy_or_of_the_next_file() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, [first, second, _]) = Tails::written(seed)?;
+        drop(tails.durable_on_three()?);
+        tails.cluster.sim.host(first).disk.append(&file(), &vec![7; 1 << 20]);
+        tails.taken_over_by(second)?;
+        drop(tails.durable_on_three()?);
+        tails.cluster.kill(first, millis(100));
+        let names = tails.cluster.sim.host(first).disk.paths(&tails_folder());
+        let copy = names.iter().find(|name| name.ends_with(".data")).expect("the node has a copy");
+        tails.cluster.sim.host(first).disk.remove(copy);
+        tails.cluster.go_on(secs(10))?;
+        assert!(tails.has_acknowledged_copy(first));
+        let removing = tails.shard(second).remove_tail(PATH, secs(5));
+        assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
+        tails.opened_by(first)?;
+        assert_eq!(tails.cluster.sim.host(first).disk.file(&file()).map(|log| log.len()), Some(0));
+        Ok(())
     });
 }
 
@@ -105,7 +138,7 @@ fn w1_a_file_whose_copies_are_all_lost_does_not_open_until_it_is_removed() {
         for node in nodes {
             let opening = tails.shard(node).open_tail(PATH, TailOptions::default());
             let refused = tails.cluster.answer_of(opening)?;
-            assert!(matches!(refused, Err(TailError::Lost { .. })), "{refused:?}");
+            assert!(matches!(refused, Err(TailError::Lost)), "{refused:?}");
         }
         let removing = tails.shard(nodes[1]).remove_tail(PATH, secs(5));
         assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));

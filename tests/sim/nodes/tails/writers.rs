@@ -26,7 +26,7 @@ impl Tails {
     pub(super) fn has_in(&self, node: NodeId, folder: &str, bytes: &[u8]) -> bool {
         let host = self.cluster.sim.host(node);
         let paths = host.disk.paths(&format!("{ROOT}/shard-0000"));
-        let mut inside = paths.iter().filter(|path| path.contains(folder));
+        let mut inside = paths.iter().filter(|path| path.contains(folder) && !path.ends_with("tails-id"));
         inside.any(|path| host.disk.file(path).is_some_and(|content| content.starts_with(bytes)))
     }
 

@@ -119,12 +119,8 @@ impl Run {
                 format!("{id:?} has records to {end}, and begins at {start}"),
             ));
         }
-        let is_own_segment = |first: &u32| {
-            let ledger = self.ledger.borrow();
-            ledger.sealed_by(ledger.file_of(*first)) == Some(id.node)
-        };
-        // The file of a deleted segment stays with the engine that has sealed it.
-        if start == 0 && records.first().is_some_and(is_own_segment) {
+        // An engine deletes the file that it has sealed or removed by itself.
+        if start == 0 && records.first().is_some_and(|first| self.ledger.borrow().is_left(*first, id.node)) {
             (records, end) = (Vec::new(), 0);
         }
         self.ledger.borrow_mut().opened(id, &records)?;
@@ -228,7 +224,7 @@ impl Run {
         if matches!(writer.stage, Stage::Appending) {
             self.tell(format_args!("{:?} seals {}", writer.id, writer.len));
             self.ledger.borrow_mut().seals(writer.id, &writer.records);
-            let options = ChangeOptions::default().within(secs(1 + self.draw(8)));
+            let options = ChangeOptions::default().within(secs(1 + self.draw(12)));
             writer.stage = Stage::Sealing(writer.tail.seal(NewSegment::at(writer.tail.path()), options));
         }
     }
@@ -236,7 +232,7 @@ impl Run {
     pub fn remove(&mut self, path: &'static str) {
         let Some((process, shard)) = self.handle(self.any_writing_node()) else { return };
         self.tell(format_args!("{process:?} removes {path}"));
-        self.ledger.borrow_mut().removes(path);
+        self.ledger.borrow_mut().removes(path, process.node);
         self.keep(shard.remove_tail(path, secs(3)));
     }
 

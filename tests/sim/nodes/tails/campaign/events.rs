@@ -90,7 +90,7 @@ impl Run {
         self.faults_end = self.faults_end.max(self.now().plus(length));
     }
 
-    fn call(&mut self, call: Call, path: &'static str) {
+    pub fn call(&mut self, call: Call, path: &'static str) {
         let later = self.now().plus(secs(3 + self.draw(20)));
         match call {
             Call::Race => (0..=self.draw(2)).for_each(|_| self.open(path, self.any_writing_node(), false)),
@@ -126,9 +126,30 @@ impl Run {
         Ok(())
     }
 
-    fn lose(&mut self, loss: Loss, node: NodeId, path: &str) -> Result<(), Found> {
+    /// Lets a bare majority with this node get appends, and then stops the rest of that majority.
+    fn leave_few_copies(&mut self, node: NodeId) -> Result<(), Found> {
+        let mut others: Vec<NodeId> = self.holders().into_iter().filter(|other| *other != node).collect();
+        others.sort_by_key(|other| self.writers.iter().all(|writer| writer.id.node != *other));
+        let (ahead, lagging) = others.split_at(others.len().div_ceil(2));
+        let length = millis(200 + self.draw(1500));
+        lagging.iter().for_each(|other| self.cluster.kill(*other, length));
+        self.work(length)?;
+        let length = secs(3 + self.draw(5));
+        ahead.iter().for_each(|other| self.cluster.kill(*other, length));
+        self.faults_end = self.faults_end.max(self.now().plus(length));
+        Ok(())
+    }
+
+    pub fn lose(&mut self, loss: Loss, node: NodeId, path: &str) -> Result<(), Found> {
         self.recover()?;
         self.is_weakened = true;
+        if self.draw(2) == 0 {
+            self.leave_few_copies(node)?;
+        }
+        if matches!(loss, Loss::Folder | Loss::Record | Loss::DamagedRecord) {
+            self.ledger.borrow_mut().forgets(node);
+            self.without_records.push(node);
+        }
         self.tell(format_args!("node {node} loses: {loss:?}"));
         let (length, chance) = (millis(50 + self.draw(2000)), self.draw(1 << 20));
         self.faults_end = self.faults_end.max(self.now().plus(length));

@@ -3,7 +3,7 @@
 //! The shard's log tells when a file ends and which file an opening belongs to. All other facts come from the answers
 //! that engines get. Writers are compared in the order of their epochs, whenever their answers came.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use ringway::ids::{LogIndex, NodeId};
 use ringway::manifest::State;
@@ -64,6 +64,8 @@ pub struct Ledger {
     epochs: BTreeMap<(&'static str, u64), FileId>,
     tenures: BTreeMap<WriterId, Tenure>,
     sealed: BTreeMap<FileId, (NodeId, Vec<u32>)>,
+    /// Ended files that an engine has to delete by itself, with its node.
+    left: BTreeSet<(FileId, NodeId)>,
     /// File of each record, and the record before it.
     records: Vec<(FileId, Option<u32>)>,
 }
@@ -111,6 +113,7 @@ impl Ledger {
             return Err(found("seals", format!("{origin} has not asked to seal {bytes} bytes of {file:?}")));
         };
         self.sealed.insert(file, (origin, content.clone()));
+        self.left.insert((file, origin));
         self.due(file).map(drop)
     }
 
@@ -158,8 +161,22 @@ impl Ledger {
         self.tenure(writer).sealing = Some(records.to_vec());
     }
 
-    pub fn removes(&mut self, path: &'static str) {
+    pub fn removes(&mut self, path: &'static str, node: NodeId) {
         self.names.entry(path).or_default().removals += 1;
+        self.left.insert((self.present(path), node));
+    }
+
+    /// Notes that a node no longer knows which of its engine's files grow.
+    pub fn forgets(&mut self, node: NodeId) {
+        let files =
+            self.tenures.keys().filter(|writer| writer.node == node).map(|writer| (writer.file, node));
+        self.left.extend(files);
+    }
+
+    /// Returns whether a record is part of an ended file that stays with a node's engine.
+    pub fn is_left(&self, record: u32, node: NodeId) -> bool {
+        let file = self.file_of(record);
+        self.has_ended(file) && self.left.contains(&(file, node))
     }
 
     /// Returns the records that every later opening has. Checks that the openings and the seal so far had theirs.
@@ -220,7 +237,7 @@ impl Ledger {
         self.listing(path) == Listing::Absent && self.tenures_of(self.present(path)).next().is_some()
     }
 
-    pub fn file_of(&self, record: u32) -> FileId {
+    fn file_of(&self, record: u32) -> FileId {
         self.records[record as usize - 1].0
     }
 

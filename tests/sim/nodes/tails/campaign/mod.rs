@@ -7,10 +7,12 @@
 //! - `events` are faults, losses, an operator's commands and an upgrade.
 //! - `ledger` knows which bytes each file must have. It has the checkers of safety.
 //! - `settle` has the checkers for the time after the last fault.
+//! - `broken` shows that each checker can fail.
 //!
 //! `FIRST_SEED=m SEEDS=n cargo test --test sim w1_growing_files -- --nocapture` runs the seeds from m to n. With
 //! `TELL=1` it prints every event and call.
 
+mod broken;
 mod engines;
 mod events;
 mod ledger;

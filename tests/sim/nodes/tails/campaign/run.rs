@@ -57,13 +57,15 @@ pub struct Run {
     /// Node that was asked to leave, or to give its vote up.
     pub away: Option<NodeId>,
     pub drained: Option<NodeId>,
+    /// Nodes that have lost records. They report the copies that they have set aside.
+    pub without_records: Vec<NodeId>,
     pub happened: BTreeMap<Event, u64>,
     has_slept: bool,
     is_told: bool,
 }
 
 impl Run {
-    fn begin(seed: u64, plan: Plan) -> Result<Self, Found> {
+    pub fn begin(seed: u64, plan: Plan) -> Result<Self, Found> {
         let Plan { nodes, cores, snapshot_entries, .. } = plan;
         let shape = Shape { nodes, cores, snapshot_entries, ..three() };
         let cluster = founded(shape, plan.upgrade_after.map(|_| UNLISTED), seed)?;
@@ -90,6 +92,7 @@ impl Run {
             is_weakened: false,
             away: None,
             drained: None,
+            without_records: Vec::new(),
             happened: BTreeMap::new(),
             has_slept: false,
         };
@@ -225,7 +228,7 @@ impl Run {
     }
 }
 
-fn run(seed: u64, plan: Plan) -> Result<(), Found> {
+pub fn run(seed: u64, plan: Plan) -> Result<(), Found> {
     eprintln!("seed {seed}: {plan:?}");
     let mut run = Run::begin(seed, plan)?;
     let played = run.play();

@@ -1,6 +1,6 @@
 //! Checkers for the time after the last fault.
 
-use ringway::engine::PlanChange;
+use ringway::engine::{Engine, PlanChange, Problem, TailStatus};
 use ringway::ids::{GroupId, Nanos, NodeId};
 use ringway::raft::GroupRole;
 
@@ -82,7 +82,10 @@ impl Run {
         while let Some(lacks) = look(self)? {
             if self.now() > end {
                 let problem = self.problem().map(|problem| problem.what).unwrap_or_default();
-                return Err(found(lacks.checker, format!("{}; {problem}", lacks.what)));
+                return Err(found(
+                    lacks.checker,
+                    format!("{}; {}", lacks.what, if problem == lacks.what { "" } else { &problem }),
+                ));
             }
             self.work(millis(250))?;
         }
@@ -96,7 +99,7 @@ impl Run {
     }
 
     /// Returns the nodes that run the shard.
-    fn holders(&self) -> Vec<NodeId> {
+    pub fn holders(&self) -> Vec<NodeId> {
         self.cluster.nodes().into_iter().filter(|node| self.cluster.shard(*node, SHARD).is_some()).collect()
     }
 
@@ -106,7 +109,7 @@ impl Run {
             return unsettled(format!("node {node} has {:?}", self.cluster.view(node, GroupId::CLUSTER)));
         }
         if self.plan.is_placed {
-            let report = self.insist("placement is reported", ringway::engine::Engine::placement)?;
+            let report = self.insist("placement is reported", Engine::placement)?;
             let placed = &report.shards[0];
             if placed.waits_for.is_some() || placed.replicas.iter().any(|replica| replica.state != "present")
             {
@@ -161,7 +164,7 @@ impl Run {
         Ok(None)
     }
 
-    fn listed_on(&mut self, node: NodeId) -> Result<Vec<ringway::engine::TailStatus>, Found> {
+    fn listed_on(&mut self, node: NodeId) -> Result<Vec<TailStatus>, Found> {
         let Some((_, shard)) = self.handle(node) else { return Ok(Vec::new()) };
         Ok(self.answer(shard.tails())?.map(|listed| listed.tails).unwrap_or_default())
     }
@@ -174,7 +177,7 @@ impl Run {
             let names = self.cluster.sim.host(node).disk.paths(&tails_folder());
             let count = |end| names.iter().filter(|name| name.ends_with(end)).count();
             if listed.iter().any(|tail| !is_growing(&tail.path))
-                || count(".data").max(count(".record")) > listed.len()
+                || count(".data").max(count(".record")).max(count(".engine")) > listed.len()
             {
                 return Ok(Some(found("ended_copies", format!("node {node} has {listed:?} and {names:?}"))));
             }
@@ -183,9 +186,17 @@ impl Run {
     }
 
     fn problem(&self) -> Option<Found> {
-        let problems =
-            self.cluster.hosts.iter().filter_map(|host| Some((host.node, host.engine()?.problems())));
-        let problems: Vec<_> = problems.filter(|(_, problems)| !problems.is_empty()).collect();
+        let of = |node| self.cluster.host(node).engine().map(Engine::problems).unwrap_or_default();
+        let all = self
+            .cluster
+            .nodes()
+            .into_iter()
+            .flat_map(|node| of(node).into_iter().map(move |one| (node, one)));
+        let is_due = |(node, problem): &(NodeId, Problem)| {
+            let is_copy = problem.path.as_ref().is_some_and(|path| path.rsplit('.').next() == Some("data"));
+            problem.kind.name() == "appends_set_aside" && is_copy && self.without_records.contains(node)
+        };
+        let problems: Vec<_> = all.filter(|problem| !is_due(problem)).collect();
         (!problems.is_empty()).then(|| found("problems", format!("{problems:?}")))
     }
 

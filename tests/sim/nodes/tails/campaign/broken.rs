@@ -1,0 +1,78 @@
+//! Products that are broken on purpose, and the checkers of the campaign that find them.
+
+use ringway::broken::Broken;
+use ringway::ids::NodeId;
+
+use crate::nodes::broken::found_by;
+use crate::nodes::checks::Found;
+use crate::nodes::{millis, secs};
+use crate::simulator::{self, OpKind, Rule};
+
+use super::plan::{Call, Event, Fault, Loss, PATHS, Plan};
+use super::run::{Run, run};
+
+fn finds(checker: &str, broken: Broken, recorded: u64, kinds: &[Event]) {
+    found_by(checker, broken, recorded, |seed| run(seed, Plan::only(kinds, 6)));
+}
+
+/// Returns a run whose file has a writer, with that node and the others.
+fn written(seed: u64) -> Result<(Run, NodeId, Vec<NodeId>), Found> {
+    let mut run = Run::begin(seed, Plan::only(&[], 0))?;
+    run.work(secs(1))?;
+    let writer = run.writers[0].id.node;
+    let others = run.cluster.nodes().into_iter().filter(|node| *node != writer).collect();
+    Ok((run, writer, others))
+}
+
+/// Cuts a writer off, and lets another engine take the file over. The writer seals first, if asked to.
+fn is_overtaken(seed: u64, seals: bool) -> Result<(), Found> {
+    let (mut run, writer, others) = written(seed)?;
+    if seals {
+        // The node hashes the file when a majority has it, and then proposes the seal.
+        let slow = Rule::new(simulator::Fault::Slow(millis(300))).on(OpKind::Open).path("1.log");
+        run.cluster.sim.fault(writer, slow);
+        run.call(Call::Seal, PATHS[0]);
+        run.work(millis(100))?;
+    }
+    run.cluster.sim.partition(&[writer], &others);
+    for _ in 0..4 {
+        run.open(PATHS[0], others[0], false);
+        run.work(secs(1))?;
+    }
+    run.settle()
+}
+
+#[test]
+fn the_checker_finds_an_acknowledgement_to_an_earlier_writer() {
+    found_by("late_acknowledgement", Broken::TailAcknowledgedAlone, 2, |seed| is_overtaken(seed, false));
+}
+
+#[test]
+fn the_checker_finds_a_writer_that_begins_without_promises() {
+    let kinds = [Event::Fault(Fault::Kill), Event::Call(Call::Race)];
+    finds("acknowledged_records", Broken::TailUnpromised, 6, &kinds);
+}
+
+#[test]
+fn the_checker_finds_bytes_of_a_removed_file_in_the_next_one() {
+    finds("ended_records", Broken::TailFileLeft, 1, &[Event::Call(Call::Remove)]);
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_what_stays_undone_after_the_last_fault() {
+    finds("ended_copies", Broken::TailEndIgnored, 1, &[Event::Call(Call::Remove)]);
+    let after = |loss: Loss| {
+        move |seed| {
+            let (mut run, _, others) = written(seed)?;
+            run.abandon(PATHS[0], secs(1000));
+            run.lose(loss, others[0], PATHS[0])?;
+            // The copy that a node sets aside then counts as a problem that stays.
+            run.without_records.clear();
+            run.settle()
+        }
+    };
+    found_by("copies", Broken::TailUncompleted, 1, after(Loss::Folder));
+    found_by("voters", Broken::TailUncompleted, 1, after(Loss::Disk));
+    assert_eq!(after(Loss::DamagedRecord)(1).map_err(|found| found.checker), Err("problems"));
+}
