@@ -1,14 +1,14 @@
-//! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, and 8 is 74a73b1. Every root opens
-//! with all of its content, and its nodes continue from their last state.
+//! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, and 9 is ea99cfe.
+//! Every root opens with all of its content, and its nodes continue from their last state.
 
 use std::fs;
-use std::io::Read;
+use std::io::{Read, Write};
 use std::path::Path;
 use std::time::Duration;
 
 use ringway::engine::{
-    BootstrapError, Durability, Engine, Event, EventCursor, EventKind, SegmentRef, Shard, Ticket, block_on,
-    verify_segments,
+    BootstrapError, Durability, Engine, Event, EventCursor, EventKind, NewSegment, SegmentRef, Shard,
+    TailError, TailOptions, Ticket, block_on, verify_segments,
 };
 
 use super::make::{
@@ -20,24 +20,29 @@ use crate::nodes::patient;
 use support::ports;
 use support::wait::{PATIENCE, until};
 
-const ONE: [&[u8]; 4] = [
+const ONE: [&[u8]; 5] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
     include_bytes!("roots/8/one.roots"),
+    include_bytes!("roots/9/one.roots"),
 ];
-const THREE: [&[u8]; 4] = [
+const THREE: [&[u8]; 5] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
     include_bytes!("roots/8/three.roots"),
+    include_bytes!("roots/9/three.roots"),
 ];
-const PULL: [&[u8]; 4] = [
+const PULL: [&[u8]; 5] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
     include_bytes!("roots/8/pull.roots"),
+    include_bytes!("roots/9/pull.roots"),
 ];
+const UNFLUSHED: [&[u8]; 2] =
+    [include_bytes!("roots/8/unflushed.roots"), include_bytes!("roots/9/unflushed.roots")];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.
 #[track_caller]
@@ -95,10 +100,8 @@ fn told(shard: &Shard, mut after: EventCursor, last: &str) -> Vec<String> {
 
 fn register(shard: &Shard, path: &str) {
     seal(shard, path, &content(&format!("{path} 1"), 1000));
-    let done = shard
-        .register(ringway::engine::NewSegment::at(path), patient(Durability::Committed))
-        .wait()
-        .expect("committed");
+    let done =
+        shard.register(NewSegment::at(path), patient(Durability::Committed)).wait().expect("committed");
     shard.wait_installed(done.index, PATIENCE).wait().expect("installed");
 }
 
@@ -193,7 +196,11 @@ fn lose_unflushed(shard: &Path) {
 
 #[test]
 fn small_files_come_from_the_log_and_last_appends_from_their_records() {
-    let scene = Unpacked::new(include_bytes!("roots/8/unflushed.roots"), 3);
+    UNFLUSHED.into_iter().for_each(has_unflushed);
+}
+
+fn has_unflushed(packed: &[u8]) {
+    let scene = Unpacked::new(packed, 3);
     // Node 1 has written both files, and stays down.
     let engines = [2, 3].map(|node| {
         lose_unflushed(&scene.path().join(format!("node-{node}/shard-0000")));
@@ -211,6 +218,49 @@ fn small_files_come_from_the_log_and_last_appends_from_their_records() {
         assert!(found == content(GROWING, 20 * APPEND_BYTES));
     }
     engines.into_iter().for_each(Engine::shut_down);
+}
+
+/// Raises the level of a stored cluster, and waits until its growing file has an entry.
+fn adopt(engines: &[Engine]) {
+    until("the level rises", || engines[0].raise_level(PATIENCE).wait().is_ok());
+    let first = shard(&engines[0], 0);
+    until("the file has an entry", || first.catch_up_tail(GROWING, PATIENCE).wait().is_ok());
+    assert_eq!(first.growing_files(PATIENCE).wait(), Ok(vec![GROWING.to_owned()]));
+}
+
+#[test]
+fn a_growing_file_without_a_writer_gets_its_entry_and_keeps_its_appends() {
+    let scene = Unpacked::new(UNFLUSHED[1], 3);
+    let mut engines: Vec<_> = (1..=3).map(|node| open(config(scene.path(), node, 3))).collect();
+    adopt(&engines);
+    engines.remove(0).shut_down();
+    let next = shard(&engines[0], 0);
+    next.open_tail(GROWING, TailOptions::default().within(PATIENCE)).wait().expect("a majority");
+    assert!(fs::read(next.directory().join(GROWING)).expect("there") == content(GROWING, 20 * APPEND_BYTES));
+    engines.into_iter().for_each(Engine::shut_down);
+}
+
+#[test]
+fn the_writer_of_a_growing_file_goes_on_while_the_level_rises() {
+    let scene = Unpacked::new(UNFLUSHED[1], 3);
+    let engines: Vec<_> = (1..=3).map(|node| open(config(scene.path(), node, 3))).collect();
+    let (second, all) = (shard(&engines[1], 0), content(GROWING, 40 * APPEND_BYTES));
+    let tail = second.open_tail(GROWING, TailOptions::default().within(PATIENCE)).wait().expect("a majority");
+    assert_eq!(second.growing_files(PATIENCE).wait(), Err(TailError::LevelTooLow));
+    let mut file = fs::File::options().append(true).open(second.directory().join(GROWING)).expect("opened");
+    for (count, append) in (1..).zip(all.chunks(APPEND_BYTES)).skip(20) {
+        file.write_all(append).expect("written");
+        tail.advance(count * APPEND_BYTES as u64);
+        if count == 30 {
+            adopt(&engines);
+        }
+        tail.wait_majority(PATIENCE).wait().expect("durable");
+    }
+    tail.seal(NewSegment::at(GROWING), patient(Durability::Landed(3))).wait().expect("sealed");
+    for engine in engines {
+        assert!(fs::read(shard(&engine, 0).directory().join(GROWING)).expect("landed") == all);
+        engine.shut_down();
+    }
 }
 
 #[test]
