@@ -70,7 +70,7 @@ pub enum CommandV10 {
         /// Path of the file.
         path: String,
     },
-    /// Gives a file other voters. A majority of them has every acknowledged byte.
+    /// Gives a file other voters, or another `survives_on`. A majority of them has every acknowledged byte.
     Move {
         /// Path of the file.
         path: String,
@@ -100,8 +100,6 @@ pub struct Opening {
     pub above: u64,
     /// Voters of the shard's group, which become those of a new entry.
     pub voters: Voters,
-    /// Number of voters on which the writer's appends are to survive. `None` is a majority.
-    pub survives_on: Option<u32>,
     /// Whether Ringway owns the file. A completion leaves that as it is.
     pub is_owned: bool,
 }
@@ -111,7 +109,7 @@ pub struct Opening {
 pub enum Opener {
     /// An engine begins to write.
     Engine {
-        /// If set, the path must be new, and some file must have this `engine_epoch`.
+        /// If set, some file must have this `engine_epoch`.
         next_to: Option<u64>,
     },
     /// An engine goes on after an opening that has added no bytes.
@@ -273,8 +271,8 @@ impl State {
     }
 
     fn open(&mut self, opening: Opening) -> Result<bool, Refusal> {
-        let Opening { path, node, opener, above, voters, survives_on, is_owned, .. } = opening;
-        if !are_valid(&voters) || above > EPOCH_MAX || survives_on == Some(0) {
+        let Opening { path, node, opener, above, voters, is_owned, .. } = opening;
+        if !are_valid(&voters) || above > EPOCH_MAX {
             return Err(Refusal::Undecodable);
         }
         let (index, before) = (self.applied, self.growing(&path).cloned());
@@ -286,7 +284,7 @@ impl State {
         let (last, last_engine) = before.as_ref().map_or((0, 0), |file| (file.epoch, file.engine_epoch));
         let has_file = |engine_epoch| growing.files.values().any(|file| file.engine_epoch == engine_epoch);
         let engine_epoch = match opener {
-            Opener::Engine { next_to } if next_to.is_none_or(|other| last == 0 && has_file(other)) => epoch,
+            Opener::Engine { next_to } if next_to.is_none_or(has_file) => epoch,
             Opener::Resumed { seen, engine_epoch } if seen == last => engine_epoch,
             Opener::Completion { seen } if seen == last => last_engine,
             Opener::Engine { .. } | Opener::Resumed { .. } | Opener::Completion { .. } => {
@@ -300,10 +298,8 @@ impl State {
             Opener::Completion { .. } => before.as_ref().is_some_and(|file| file.is_owned),
             Opener::Engine { .. } | Opener::Resumed { .. } => is_owned,
         };
-        // Earlier appends may be on fewer voters, until the writer has copied them and moved the file.
-        let (id, voters, survives_on) = before.map_or((index, voters, survives_on), |file| {
-            (file.id, file.voters.clone(), file.survives_on.into_iter().chain(survives_on).min())
-        });
+        let (id, voters, survives_on) =
+            before.map_or((index, voters, None), |file| (file.id, file.voters.clone(), file.survives_on));
         let (changed_at, writer) = (index, node);
         let file =
             GrowingFile { path, id, changed_at, epoch, writer, engine_epoch, voters, survives_on, is_owned };

@@ -14,12 +14,10 @@ pub fn quorum(count: usize, durable: usize) -> usize {
     meets_all.max(count / 2 + 1)
 }
 
-/// Returns the number of promises that a writer needs if the log has given it its epoch. They have to meet every
-/// majority, and every set of `survives_on` replicas. Two such quorums need not meet each other.
+/// Returns the number of `count` voters that have each acknowledged append at least.
 #[must_use]
-pub fn listed_quorum(count: usize, survives_on: Option<u32>) -> usize {
-    let durable = survives_on.map_or(usize::MAX, |replicas| replicas as usize).clamp(1, count / 2 + 1);
-    (count + 1 - durable).max(1)
+pub fn fewest_copies(count: usize, survives_on: Option<u32>) -> usize {
+    survives_on.map_or(usize::MAX, |replicas| replicas as usize).min(count / 2 + 1)
 }
 
 /// Promises of the replicas to a new writer.

@@ -66,6 +66,17 @@ impl From<CodecError> for HistoryError {
     }
 }
 
+impl Term {
+    /// Generation of a writer without an engine, which neither appends nor cuts.
+    const COMPLETION: u64 = u32::MAX as u64;
+
+    /// Returns the term of a writer that only completes the copies.
+    #[must_use]
+    pub fn completion(epoch: u64) -> Self {
+        Self { epoch, generation: Self::COMPLETION }
+    }
+}
+
 impl History {
     /// Returns the history of a file that was not replicated while it grew.
     #[must_use]
@@ -150,6 +161,21 @@ impl History {
     #[must_use]
     pub fn exceeds(&self, sealed: &Self) -> bool {
         self.rank() > sealed.rank() && self.len > self.common(sealed)
+    }
+
+    /// Returns the last term of an engine.
+    #[must_use]
+    pub fn last_of_engine(&self) -> Term {
+        let mut terms = self.spans.iter().rev().map(|(term, _)| *term);
+        terms.find(|term| term.generation != Term::COMPLETION).unwrap_or_default()
+    }
+
+    /// Returns whether an engine's file with this history also serves as the other copy. No later engine has written,
+    /// and one of the two is a beginning of the other.
+    #[must_use]
+    pub fn is_continued_by(&self, other: &Self) -> bool {
+        let (own, theirs) = (self.last_of_engine(), other.last_of_engine());
+        theirs == own || (theirs < own && self.common(other) == other.len)
     }
 
     /// Returns the end of the bytes of a term, if the copy has come to it.

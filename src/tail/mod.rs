@@ -18,6 +18,8 @@ mod copy;
 mod election;
 mod history;
 mod journal;
+#[cfg(test)]
+mod move_tests;
 mod progress;
 mod record;
 mod spread;
@@ -26,7 +28,7 @@ mod tests;
 mod unflushed;
 
 pub use copy::{Ballot, Copy};
-pub use election::{Election, listed_quorum, quorum};
+pub use election::{Election, fewest_copies, quorum};
 pub use history::{History, HistoryError, ParsePlaceError, Resumed, TailPlace, Term};
 pub use journal::{JOURNAL_START, Journal, JournalEntry};
 pub use progress::{Progress, VoterSet};

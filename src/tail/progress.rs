@@ -83,16 +83,10 @@ impl Progress {
 
     /// Returns whether the first `len` bytes are durable on this many voters, or on a majority for `None`. While the
     /// file moves, they have to be so on the future voters too.
-    ///
-    /// Half of the voters count as a majority. A move passes through four voters, which a caller that waits for two of
-    /// three cannot know.
     #[must_use]
     pub fn is_durable(&self, writer: &History, len: u64, replicas: Option<usize>) -> bool {
         let has_enough = |(at, set): (usize, &VoterSet)| {
-            let wanted = match replicas {
-                Some(replicas) if replicas < 2 || replicas * 2 != set.size => replicas,
-                Some(_) | None => set.size / 2 + 1,
-            };
+            let wanted = replicas.unwrap_or(set.size / 2 + 1);
             self.count(set, writer, len) >= if at == 0 { wanted } else { wanted.min(set.size) }
         };
         !self.sets.is_empty() && self.sets.iter().enumerate().all(has_enough)

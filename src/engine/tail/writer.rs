@@ -137,8 +137,7 @@ impl Tail {
     }
 
     /// Waits until all bytes that were given before this call are durable on so many replicas, this node included.
-    /// Returns the number of replicas that have them. If the number is half of the voters and at least 2, the call waits
-    /// for one more, because a move of the shard passes through four voters.
+    /// Returns the number of replicas that have them.
     pub fn wait_durable(&self, replicas: u32, timeout: impl Into<Nanos>) -> Reply<usize, TailError> {
         self.wait(Some(replicas as usize), timeout.into())
     }

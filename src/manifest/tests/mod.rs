@@ -4,13 +4,14 @@ mod batches;
 mod conditions;
 mod differences;
 mod fences;
+mod growing;
 mod properties;
 mod receipts;
 mod snapshots;
 
-use super::format::{HeadWithChange, HeadWithFence, HeadWithReceipts, Part};
+use super::format::{HeadWithChange, HeadWithFence, HeadWithGrowing, HeadWithReceipts, Part};
 use super::receipt::Receipt;
-use super::{Command, CommandV3, CommandV5, CommandV9, Outcome};
+use super::{Command, CommandV3, CommandV5, CommandV9, CommandV10, GrowingFile, Outcome};
 
 /// The sizes are part of the format: an archived value is found from the end of its bytes by the size of its type.
 #[test]
@@ -26,6 +27,9 @@ fn the_archived_types_keep_their_sizes() {
         size_of::<rkyv::Archived<CommandV9>>(),
         size_of::<rkyv::Archived<HeadWithReceipts>>(),
         size_of::<rkyv::Archived<Receipt>>(),
+        size_of::<rkyv::Archived<CommandV10>>(),
+        size_of::<rkyv::Archived<HeadWithGrowing>>(),
+        size_of::<rkyv::Archived<GrowingFile>>(),
     ];
-    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48]);
+    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 120, 128, 72]);
 }

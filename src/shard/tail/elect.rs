@@ -8,8 +8,9 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::manifest::{GrowingFile, Voters};
+use crate::problems::{Problem, ProblemKind};
 use crate::segment::RelativePath;
-use crate::tail::{Ballot, Election, History, listed_quorum};
+use crate::tail::{Ballot, Election, History, fewest_copies, quorum};
 use crate::transport::Stream;
 use crate::uring::{Core, deadline, timeout};
 use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailStep};
@@ -41,7 +42,8 @@ pub(super) struct Claim {
 pub(super) struct Candidacy {
     pub(super) claim: Claim,
     pub(super) voters: Voters,
-    pub(super) needed: usize,
+    /// Number of the voters that have each acknowledged append at least.
+    pub(super) copies: usize,
 }
 
 /// Copy with which a new writer goes on, and the stream to the node that has it.
@@ -92,7 +94,7 @@ impl Candidacy {
         Self {
             claim,
             voters: file.voters.clone(),
-            needed: listed_quorum(file.voters.len(), file.survives_on),
+            copies: fewest_copies(file.voters.len(), file.survives_on),
         }
     }
 }
@@ -100,9 +102,9 @@ impl Candidacy {
 impl Inner {
     /// Collects promises, and returns the copy to go on with.
     pub(super) async fn elect(&self, tail: &Rc<Tail>, candidacy: &Candidacy) -> Result<Best, Defeat> {
-        let Candidacy { claim, voters, needed } = candidacy;
+        let Candidacy { claim, voters, copies } = candidacy;
         let is_unpromised = broken::is(Broken::TailUnpromised);
-        let mut election = Election::new(if is_unpromised { 1 } else { *needed });
+        let mut election = Election::new(if is_unpromised { 1 } else { quorum(voters.len(), *copies) });
         let note = |election: &mut Election, voter, history, is_partial: bool| match voters.contains(&voter) {
             true if !is_partial => election.promised(voter.0, history),
             // A voter that has lost its disk has also lost the bytes that its promise should speak for.
@@ -170,17 +172,33 @@ impl Inner {
         candidacy: &Candidacy,
         election: &Election,
     ) -> Result<(), TailError> {
-        let (_, best) = election.best(self.node).expect("this node has promised");
-        let has_all = candidacy.voters.iter().all(|(node, _)| election.has_answer_of(*node));
+        let Candidacy { claim, voters, copies } = candidacy;
+        let ((_, best), found) =
+            (election.best(self.node).expect("this node has promised"), election.promises());
+        let has_all = voters.iter().all(|(node, _)| election.has_answer_of(*node));
         let is_accepted = self.is_loss_accepted(tail.path.as_str(), best.last().0.epoch);
-        if candidacy.claim.id.is_none() || !(has_all || is_accepted) {
-            return Err(no_quorum(election.promises(), candidacy.needed));
+        if claim.id.is_none() || !(has_all || is_accepted) {
+            return Err(no_quorum(found, quorum(voters.len(), *copies)));
         }
-        if *best == History::default() && !is_accepted {
+        // The engine of a sole voter may have cut or deleted its file without a word.
+        let is_cut = voters.len() == 1 && tail.state.borrow().is_writer;
+        if is_accepted || is_cut || found + copies > voters.len() {
+            return Ok(());
+        }
+        if best.is_empty() {
             return Err(TailError::Lost);
         }
-        let (shard, path, len) = (self.id, &tail.path, best.len());
-        tracing::warn!(%shard, %path, len, "too few voters have kept a growing file; it goes on with the furthest copy");
+        let message = format!(
+            "most voters have lost their copies of this growing file; it goes on after {} bytes, and may lack later appends",
+            best.len()
+        );
+        let remedy = format!(
+            "check the engine's data, then run `ringway cluster accept-loss --shard {} PATH`",
+            self.id.0
+        );
+        tail.gap.set([Problem::new(ProblemKind::FileLost, message, remedy)
+            .in_shard(self.id)
+            .at_path(tail.path.as_str())]);
         Ok(())
     }
 

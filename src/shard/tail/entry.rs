@@ -15,7 +15,7 @@ use crate::uring::{Core, sleep, timeout};
 use crate::shard::context::Inner;
 use crate::shard::tail::elect::{ANSWER, Candidacy};
 use crate::shard::tail::state::{Tail, disk};
-use crate::shard::tail::types::{TailError, TailOptions};
+use crate::shard::tail::types::TailError;
 use crate::shard::tail::write::Writing;
 
 /// Time in which another engine's opening gets its promises, if it ever does.
@@ -24,6 +24,8 @@ const ELECTED_WITHIN: Nanos = Nanos::from_secs(3);
 /// Voters on which a writer of a listed file counts.
 pub(super) struct Placing {
     pub(super) voters: Voters,
+    /// Value of `survives_on` that the entry has, and that later elections obey.
+    pub(super) survives_on: Option<u32>,
     pub(super) future: Option<Future>,
 }
 
@@ -41,8 +43,6 @@ pub(super) struct Future {
 struct Rivals {
     /// Time since which the entry has another epoch.
     since: Option<Nanos>,
-    /// First epoch in which another engine has opened the file.
-    engine_epoch: Option<u64>,
     /// Highest epoch for which a replica has refused this node.
     above: u64,
 }
@@ -97,7 +97,11 @@ impl Inner {
         let due = tail.state.borrow().copy.history.len();
         let future = future.or_else(|| (!is_there).then_some(Future { voters: aim, due, proposed: None }));
         let is_moving = future.is_some();
-        writing.placing.replace(Some(Placing { voters: file.voters.clone(), future }));
+        writing.placing.replace(Some(Placing {
+            voters: file.voters.clone(),
+            survives_on: file.survives_on,
+            future,
+        }));
         self.count_voters(writing);
         tail.count_majority(writing);
         if is_moving {
@@ -150,21 +154,18 @@ impl Inner {
         }
         if !check_rival(file.as_deref())? {
             // This writer must not end a later one that has won.
-            rivals.engine_epoch = rivals.engine_epoch.or(file.as_ref().map(|file| file.engine_epoch));
             self.is_latest(tail, writing).await?;
             check_rival(file.as_deref())?;
         }
+        let above = rivals.above.max(writing.outbid.get()).max(claim.ballot.epoch);
         let opened = match file {
-            Some(file) if file.epoch == writing.next_epoch.get() && file.epoch > rivals.above => Some(file),
+            Some(file) if file.epoch == writing.next_epoch.get() && file.epoch > above => Some(file),
             file => {
                 let seen = file.as_ref().map_or(0, |file| file.epoch);
                 let opener = Opener::Resumed { seen, engine_epoch: writing.engine_epoch };
                 let is_owned = file.is_some_and(|file| file.is_owned);
-                let options =
-                    TailOptions { survives_on: writing.survives_on, is_owned, ..TailOptions::default() };
-                let (above, until) =
-                    (rivals.above.max(writing.outbid.get()), Core::current().now().plus(ANSWER));
-                self.list_opening(&tail.path, (opener, above), &options, until).await?
+                let until = Core::current().now().plus(ANSWER);
+                self.list_opening(&tail.path, (opener, above), is_owned, until).await?
             }
         };
         let file = opened.filter(|_| !writing.is_over()).ok_or(TailError::Busy)?;
@@ -179,9 +180,10 @@ impl Inner {
         {
             let mut state = tail.state.borrow_mut();
             let epoch = best.history.last().0.epoch;
-            let has_more = state.copy.history.common(&best.history) < best.history.len();
-            let is_rivals = rivals.engine_epoch.is_some_and(|rival| epoch >= rival);
-            if writing.is_over() || (epoch > claim.ballot.epoch && (has_more || is_rivals)) {
+            let (own, best) = (&state.copy.history, &best.history);
+            let has_others =
+                own.common(best) < best.len() || best.last_of_engine().epoch > claim.ballot.epoch;
+            if writing.is_over() || (epoch > claim.ballot.epoch && has_others) {
                 return Err(TailError::Superseded { epoch });
             }
             state.copy.history.begin(Term { epoch: file.epoch, generation: 0 });

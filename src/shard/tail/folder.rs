@@ -59,7 +59,8 @@ impl Inner {
             None => Ok(None),
         };
         match (read_id(&self.journal).await, own) {
-            (Ok(None), Ok(None)) if !self.group().is_log_lost() => {}
+            // The root gets the id last, before the first step.
+            (Ok(None), Ok(_)) if !self.group().is_log_lost() => {}
             (Ok(Some(root)), Ok(Some(own))) if root == own => self.tails.folder_state.set(Folder::Named),
             // A start that cannot write this finds the same reason again.
             _ => _ = self.distrust_folder().await,

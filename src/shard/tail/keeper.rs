@@ -15,7 +15,6 @@ use crate::limits::TAIL_SILENCE;
 use crate::manifest::{CommandV10, GrowingFile, Opener, Voters};
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
-use crate::tail::History;
 use crate::uring::{Core, Notify, Priority, sleep, timeout};
 
 use crate::shard::context::Inner;
@@ -24,7 +23,7 @@ use crate::shard::tail::folder::Folder;
 use crate::shard::tail::open::Standing;
 use crate::shard::tail::state::{Tail, parse_path};
 use crate::shard::tail::survey::Survey;
-use crate::shard::tail::types::{TailError, TailOptions};
+use crate::shard::tail::types::TailError;
 use crate::shard::tail::voters::FORGOTTEN;
 use crate::shard::tail::write::Writing;
 
@@ -126,12 +125,7 @@ impl Inner {
                 .is_some_and(|tail| tail.writes() || (tail.is_heard() && file.voters == *state.aim()))
         };
         let listed = state.all_growing().filter(|file| is_leader && !is_written(file));
-        let is_unlisted = |tail: &Rc<Tail>| {
-            let is_open = tail.doubt.borrow().is_none() && state.by_path(tail.path.as_str()).is_none();
-            is_open && tail.id().is_none() && tail.state.borrow().copy.history != History::default()
-        };
-        let unlisted = self.tails.all().into_iter().filter(is_unlisted);
-        let unlisted = unlisted.map(|tail| (tail.path.as_str().to_owned(), 0));
+        let unlisted = self.unlisted_paths().into_iter().map(|path| (path, 0));
         listed.map(|file| (file.path.clone(), file.epoch)).chain(unlisted).collect()
     }
 
@@ -159,8 +153,10 @@ impl Inner {
                     continue;
                 }
                 Some(file) => survey.furthest_of(file).map(drop),
-                None if survey.adopter(path, &self.group().voters()) == Some(self.node) => Ok(()),
-                None => continue,
+                None => match survey.adopts(self.node, path, &self.group().voters()) {
+                    Some(found) => found,
+                    None => continue,
+                },
             };
             let mut all = completions.borrow_mut();
             let has_room = all.values().filter(|one| one.is_running).count() < COMPLETIONS_MAX;
@@ -200,9 +196,15 @@ impl Inner {
         members: &BTreeSet<NodeId>,
     ) -> Result<(), TailError> {
         let (opener, until) = (Opener::Completion { seen }, Core::current().now().plus(ANSWER));
+        if seen == 0 {
+            // The file may have ended in entries that this node has not applied.
+            self.be_current(until).await?;
+            if !self.unlisted_paths().iter().any(|other| other == path) {
+                return Ok(());
+            }
+        }
         let above = self.tails.get(path).map_or(0, |tail| tail.refused_for.get());
-        let opened =
-            self.list_opening(&parse_path(path)?, (opener, above), &TailOptions::default(), until).await?;
+        let opened = self.list_opening(&parse_path(path)?, (opener, above), false, until).await?;
         let Some(file) = opened else { return Ok(()) };
         let Some(tail) = self.listed_copy(&file).await? else { return Ok(()) };
         let (_standing, candidacy) = (Standing::for_copy(&tail), Candidacy::of(&file, true));
@@ -216,6 +218,7 @@ impl Inner {
         let _handle = Arc::clone(&writing.advanced);
         writing.wanted.set(writing.start.offset);
         let copied = self.until_copied(&tail, &writing, members).await;
+        tail.refused_for.set(writing.outbid.get());
         tail.end(&writing, TailError::Stopped);
         copied
     }

@@ -1,5 +1,6 @@
 //! Entries of growing files in the manifest: proposes their commands, and keeps this node's copies in step with them.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
@@ -7,7 +8,7 @@ use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{CommandV10, GrowingFile, Opener, Opening, Outcome, Reason, Refusal, State};
 use crate::segment::RelativePath;
-use crate::tail::{Listing, Reach, TailPlace};
+use crate::tail::{History, Listing, Reach, TailPlace};
 use crate::uring::{Core, Priority, deadline, sleep, timeout};
 
 use crate::shard::context::{Inner, Shard};
@@ -16,7 +17,7 @@ use crate::shard::proposals::error::ProposalError;
 use crate::shard::tail::end::End;
 use crate::shard::tail::state::{Tail, disk, parse_path};
 use crate::shard::tail::survey::ANSWER;
-use crate::shard::tail::types::{TailError, TailOptions};
+use crate::shard::tail::types::TailError;
 
 /// Pause before the leader is asked again.
 const RETRY: Nanos = Nanos::from_millis(20);
@@ -31,12 +32,17 @@ impl Shard {
         let path = parse_path(path)?;
         inner.be_current(until).await?;
         inner.need_tail_level(Level::GROWING).await?;
+        inner.until_adopted(path.as_str(), until).await?;
         let (path, tail) = (path.as_str(), inner.tails.get(path.as_str()));
         tail.iter().for_each(|tail| tail.stays_with_engine.set(true));
         let command = |ticket| CommandV10::Remove { ticket, path: path.to_owned() };
+        let removed = async {
+            let done =
+                inner.propose_with_ticket(&command, until).await.map_err(|error| inner.tail_error(error))?;
+            inner.until_applied(done.index, until).await.map(|()| done)
+        };
         let removed =
-            inner.propose_with_ticket(&command, until).await.map_err(|error| inner.tail_error(error))?;
-        inner.until_applied(removed.index, until).await?;
+            removed.await.inspect_err(|_| tail.iter().for_each(|tail| tail.stays_with_engine.set(false)))?;
         let is_registered = removed.unchanged > 0 && self.group().machine().borrow().by_path(path).is_some();
         if is_registered { Err(TailError::Registered) } else { Ok(removed.unchanged == 0) }
     }
@@ -48,7 +54,9 @@ impl Shard {
     pub async fn growing_files(&self, within: Nanos) -> Result<Vec<String>, TailError> {
         self.0.be_current(Core::current().now().plus(within)).await?;
         self.0.need_tail_level(Level::GROWING).await?;
-        Ok(self.group().machine().borrow().all_growing().map(|file| file.path.clone()).collect())
+        let mut paths: BTreeSet<String> = self.0.unlisted_paths().into_iter().collect();
+        paths.extend(self.group().machine().borrow().all_growing().map(|file| file.path.clone()));
+        Ok(paths.into_iter().collect())
     }
 
     /// Waits until this node's copy has every append that was acknowledged before the call. Returns the copy's end.
@@ -59,6 +67,7 @@ impl Shard {
         let (inner, until) = (&self.0, Core::current().now().plus(within));
         inner.be_current(until).await?;
         inner.need_tail_level(Level::GROWING).await?;
+        inner.until_adopted(path, until).await?;
         let (id, mut due) = (inner.entry_at(path).ok_or_else(|| inner.why_ended(path))?.id, None::<Reach>);
         loop {
             let file =
@@ -72,7 +81,8 @@ impl Shard {
                 let history =
                     tail.as_ref().map(|tail| tail.state.borrow().copy.history.clone()).unwrap_or_default();
                 let is_there = tail.as_ref().is_none_or(|tail| !tail.is_gone.get());
-                (is_there && due? <= history.rank()).then(|| history.place(history.len()))
+                (is_there && (due? <= history.rank() || (due?.1 == 0 && history.is_empty())))
+                    .then(|| history.place(history.len()))
             };
             let changed = tail.as_ref().map_or(&inner.changed, |tail| &tail.changed);
             let is_same = || inner.entry_at(path).is_some_and(|file| file.id == id);
@@ -134,7 +144,7 @@ impl Inner {
         self: &Rc<Self>,
         path: &RelativePath,
         (opener, above): (Opener, u64),
-        options: &TailOptions,
+        is_owned: bool,
         until: Nanos,
     ) -> Result<Option<Rc<GrowingFile>>, TailError> {
         let promised =
@@ -146,8 +156,7 @@ impl Inner {
             ticket: None,
             above: above.max(promised),
             voters: self.group().voters().into_iter().collect(),
-            survives_on: options.survives_on,
-            is_owned: options.is_owned,
+            is_owned,
         };
         let proposed = if matches!(opener, Opener::Completion { .. }) {
             self.propose_plain(&CommandV10::Open(opening), until).await
@@ -219,6 +228,22 @@ impl Inner {
             }
         }
         self.tails.wake();
+    }
+
+    /// Returns the paths of this node's copies whose files are from before level 10, and still grow.
+    pub(super) fn unlisted_paths(&self) -> Vec<String> {
+        let is_unlisted = |tail: &Rc<Tail>| {
+            let is_registered = self.group().machine().borrow().by_path(tail.path.as_str()).is_some();
+            let is_open = tail.doubt.borrow().is_none() && !is_registered;
+            is_open && tail.id().is_none() && tail.state.borrow().copy.history != History::default()
+        };
+        self.tails.all().into_iter().filter(is_unlisted).map(|tail| tail.path.as_str().to_owned()).collect()
+    }
+
+    /// Waits until a file from before level 10 has its entry, if this node knows one at the path.
+    async fn until_adopted(&self, path: &str, until: Nanos) -> Result<(), TailError> {
+        let is_adopted = || (!self.unlisted_paths().iter().any(|other| other == path)).then_some(());
+        deadline(until, self.changed.until(is_adopted)).await.map_err(|_| self.no_leader())
     }
 
     async fn until_applied(&self, index: LogIndex, until: Nanos) -> Result<(), TailError> {

@@ -4,9 +4,9 @@ use std::rc::Rc;
 
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
-use crate::manifest::Opener;
+use crate::manifest::{GrowingFile, Opener};
 use crate::segment::RelativePath;
-use crate::tail::{Ballot, Term, quorum};
+use crate::tail::{Ballot, Term, fewest_copies};
 use crate::transport::Stream;
 use crate::uring::{Buffer, Core, Priority, sleep, timeout};
 use crate::wire::{Body, Tail as Step, TailAnswer, TailStep};
@@ -123,6 +123,10 @@ impl Inner {
             false => Some(self.stand_unlisted(attempts, index).await?),
         };
         let Some((tail, candidacy)) = stood else { return Ok(None) };
+        // The reply may have been dropped while the log took the opening.
+        if !(attempts.is_wanted)() {
+            return Err(TailError::Stopped);
+        }
         *standing = Some(Standing::for_copy(&tail));
         match self.elect(&tail, &candidacy).await {
             Ok(best) => {
@@ -148,16 +152,15 @@ impl Inner {
         if self.tails.folder_state.get() == Folder::Lost || (last.is_none() && self.group().is_changing()) {
             return Ok(None);
         }
+        // An earlier attempt may have replaced the epoch that the condition names.
+        let is_own = |file: &Rc<GrowingFile>| Some(file.engine_epoch) == *epoch;
+        let next_to =
+            options.next_to.map(|other| last.clone().filter(is_own).map_or(other, |file| file.engine_epoch));
         let file = match last.filter(|file| Some(file.epoch) == *epoch && file.epoch > *above) {
             Some(file) => Some(file),
             None => {
-                self.list_opening(
-                    path,
-                    (Opener::Engine { next_to: options.next_to }, *above),
-                    options,
-                    *until,
-                )
-                .await?
+                self.list_opening(path, (Opener::Engine { next_to }, *above), options.is_owned, *until)
+                    .await?
             }
         };
         let Some(file) = file else {
@@ -166,7 +169,10 @@ impl Inner {
             return if options.next_to.is_some() { Err(error.clone()) } else { Ok(None) };
         };
         *epoch = Some(file.epoch);
-        Ok(self.listed_copy(&file).await?.map(|tail| (tail, Candidacy::of(&file, false))))
+        // The opener of a file without an entry is the only one that knows how earlier appends were counted.
+        let survives_on = file.survives_on.into_iter().chain(options.survives_on).min();
+        let candidacy = Candidacy::of(&GrowingFile { survives_on, ..GrowingFile::clone(&file) }, false);
+        Ok(self.listed_copy(&file).await?.map(|tail| (tail, candidacy)))
     }
 
     /// Draws an epoch above the log's index, as builds below level 10 do.
@@ -180,9 +186,8 @@ impl Inner {
         let ballot = Ballot { epoch, node: self.node };
         let claim = Claim { ballot, known: self.applied_to(), id: None, is_completion: false };
         let voters: Vec<_> = self.group().voters().into_iter().collect();
-        let durable = options.survives_on.map_or(voters.len() / 2 + 1, |count| count as usize);
-        let needed = quorum(voters.len(), durable.min(voters.len()));
-        Ok((tail, Candidacy { claim, voters, needed }))
+        let copies = fewest_copies(voters.len(), options.survives_on);
+        Ok((tail, Candidacy { claim, voters, copies }))
     }
 
     /// Completes this node's copy, gives it the engine's name unless there is no engine, and begins the epoch. Returns
@@ -226,8 +231,8 @@ impl Inner {
             tail.state.borrow_mut().is_writer = true;
         }
         tail.doubt.take();
-        let (mut history, term) = (best.history, Term { epoch: ballot.epoch, generation: 0 });
-        history.begin(term);
+        let (mut history, first) = (best.history, Term { epoch: ballot.epoch, generation: 0 });
+        history.begin(if claim.is_completion { Term::completion(ballot.epoch) } else { first });
         {
             let mut state = tail.state.borrow_mut();
             state.is_cut(history.len());
@@ -252,18 +257,10 @@ impl Inner {
 
     /// Fetches the bytes that this node's copy lacks. Returns false if the other node does not answer.
     async fn fetch_best(&self, tail: &Tail, claim: &Claim, best: &mut Best) -> Result<bool, TailError> {
-        let (own, is_writer, has_file) = {
-            let state = tail.state.borrow();
-            (state.copy.history.clone(), state.is_writer, state.file.is_some())
-        };
-        let mut at = own.common(&best.history);
-        let stays = match claim.is_completion {
-            true => self.is_last_engines(tail, &best.history),
-            // The engine of the last writer may have appended more than it has given. It finds those bytes again.
-            false => is_writer && own.last().0 == best.history.last().0,
-        };
+        let own = tail.state.borrow().copy.history.clone();
+        let (mut at, stays) = (own.common(&best.history), tail.serves_as(&best.history));
         let is_fresh = own.is_empty() && best.history.is_empty() && !claim.is_completion;
-        let is_private = tail.is_owned() || (claim.is_completion && !(stays && has_file));
+        let is_private = tail.is_owned() || (claim.is_completion && !stays);
         if (best.stream.is_some() && !stays && !is_fresh) || is_private {
             // Another writer's bytes go to a private copy. After an interruption, no engine finds a part of them.
             self.have_copy(tail, at).await.map_err(disk)?;

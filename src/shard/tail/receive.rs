@@ -228,19 +228,6 @@ impl Inner {
         self.listed_copy(&file).await.ok()?
     }
 
-    /// Returns whether this copy is the file of the last engine that wrote, and a beginning of these bytes. A completion
-    /// leaves such a file with its engine, which finds there what it has appended and not given.
-    pub(super) fn is_last_engines(&self, tail: &Tail, bytes: &History) -> bool {
-        let state = tail.state.borrow();
-        let own = &state.copy.history;
-        let is_last = self.entry_at(tail.path.as_str()).is_some_and(|file| {
-            // Before level 10, only the terms tell of engines.
-            let last = if file.engine_epoch > 0 { file.engine_epoch } else { bytes.place(bytes.len()).epoch };
-            last <= own.last().0.epoch
-        });
-        state.is_writer && state.file.is_some() && is_last && own.common(bytes) == own.len()
-    }
-
     /// Returns the tail for a writer that knows the log up to `unsealed_to`. Returns `None` if its file may have ended.
     async fn tail_for(&self, path: &RelativePath, ballot: Ballot, unsealed_to: LogIndex) -> Option<Rc<Tail>> {
         let is_known =
@@ -301,7 +288,7 @@ impl Inner {
         let Ok(common) = copy.follow(ballot, writer) else {
             return Ok(Answer::of(tail, TailAnswer::Superseded));
         };
-        if !(claim.is_completion && self.is_last_engines(tail, writer)) {
+        if !(claim.is_completion && tail.serves_as(writer)) {
             self.have_copy(tail, common).await?;
         }
         // After a broken connection, the writer goes on where it was, also within a long backlog.

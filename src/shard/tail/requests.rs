@@ -78,8 +78,10 @@ impl Shard {
         tail.changed.notify();
         let count = || writing.progress.borrow().durable(&tail.state.borrow().copy.history, len);
         let reached = tail.changed.until(|| {
-            let is_durable =
-                writing.progress.borrow().is_durable(&tail.state.borrow().copy.history, len, replicas);
+            let has = |replicas| {
+                writing.progress.borrow().is_durable(&tail.state.borrow().copy.history, len, replicas)
+            };
+            let is_durable = has(replicas) && (writing.is_obeyed() || has(None));
             if is_durable { Some(Ok(count())) } else { writing.ended.borrow().clone().map(Err) }
         });
         match timeout(within, reached).await {

@@ -10,7 +10,7 @@ use crate::limits::{TAIL_MARKS_MAX, TAIL_SILENCE, TAILS_MAX};
 use crate::manifest::SafePath;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::segment::RelativePath;
-use crate::tail::{Ballot, Copy, Journal, Listing, TailPlace, Term, Unflushed};
+use crate::tail::{Ballot, Copy, History, Journal, Listing, TailPlace, Term, Unflushed};
 use crate::uring::{Core, Dir, File, Notify, Permit, Semaphore, timeout};
 
 use crate::shard::context::Inner;
@@ -77,6 +77,8 @@ pub(super) struct Tail {
     /// Work on the copy that has failed last, and is a problem until it succeeds.
     failing: Cell<Option<&'static str>>,
     problems: ProblemReporter,
+    /// Reports that the file has gone on although it may lack acknowledged appends.
+    pub(super) gap: ProblemReporter,
 }
 
 /// State of a copy in memory.
@@ -224,6 +226,7 @@ impl Tails {
         self.all.borrow_mut().remove(tail.path.as_str());
         self.ending.borrow_mut().insert(tail.path.as_str().to_owned());
         tail.problems.clear();
+        tail.gap.clear();
         tail.changed.notify();
         true
     }
@@ -295,6 +298,7 @@ impl Tail {
             shard: shard.id,
             failing: Cell::new(None),
             problems: shard.problems.reporter(),
+            gap: shard.problems.reporter(),
         })
     }
 
@@ -343,6 +347,13 @@ impl Tail {
     /// Returns whether Ringway owns the file, so that no engine reads or writes it.
     pub(super) fn is_owned(&self) -> bool {
         self.state.borrow().listing.is_some_and(|listing| listing.is_owned)
+    }
+
+    /// Returns whether this copy is the file of the last engine, and can stay so with another copy's history. That engine
+    /// then finds the bytes again that only its own file has.
+    pub(super) fn serves_as(&self, other: &History) -> bool {
+        let state = self.state.borrow();
+        state.is_writer && state.file.is_some() && state.copy.history.is_continued_by(other)
     }
 
     /// Returns the writer on this node that began in this epoch, if it still may write.

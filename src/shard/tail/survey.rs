@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{PATH_BYTES_MAX, TAILS_LISTED_MAX};
 use crate::manifest::GrowingFile;
-use crate::tail::{Reach, Term, listed_quorum};
+use crate::tail::{Reach, Term, fewest_copies, quorum};
 use crate::transport::{Peer, Stream};
 use crate::uring::timeout;
 use crate::wire::{Body, Class, Purpose, Reader, Tail as Step, TailAnswer, TailStep, Writer};
@@ -107,22 +107,30 @@ impl Survey {
             .voters
             .iter()
             .filter(|(node, voter)| self.answered.get(node) == Some(voter) && !is_partial(node));
-        let (found, needed) = (whole.count(), listed_quorum(file.voters.len(), file.survives_on));
+        let (count, copies) = (file.voters.len(), fewest_copies(file.voters.len(), file.survives_on));
+        let (found, needed) = (whole.count(), quorum(count, copies));
         match self.furthest(&file.path) {
             furthest if found >= needed => Ok(furthest),
             _ if !file.voters.iter().all(|(node, _)| self.answered.contains_key(node)) => {
                 Err(no_quorum(found, needed))
             }
-            furthest if furthest == Reach::default() => Err(TailError::Lost),
+            (_, 0) if found + copies <= count => Err(TailError::Lost),
             furthest => Ok(furthest),
         }
     }
 
-    /// Returns the member that gives an entry to a file from before level 10: the first one with the furthest copy. A
-    /// majority of the voters has to answer.
-    pub(super) fn adopter(&self, path: &str, voters: &BTreeMap<NodeId, Incarnation>) -> Option<NodeId> {
-        (self.unknown(voters).len() * 2 < voters.len()).then_some(())?;
-        self.answered.keys().copied().find(|node| self.reach(path, *node) == self.furthest(path))
+    /// Returns whether a member gives an entry to a file from before level 10: the first one with the furthest copy does.
+    /// Only the file's writer knew on how many copies it counted, so every voter has to answer.
+    pub(super) fn adopts(
+        &self,
+        node: NodeId,
+        path: &str,
+        voters: &BTreeMap<NodeId, Incarnation>,
+    ) -> Option<Result<(), TailError>> {
+        let first = self.answered.keys().find(|node| self.reach(path, **node) == self.furthest(path));
+        let found = voters.keys().filter(|node| self.answered.contains_key(node)).count();
+        (first == Some(&node))
+            .then(|| if found == voters.len() { Ok(()) } else { Err(no_quorum(found, voters.len())) })
     }
 }
 

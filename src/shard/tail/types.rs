@@ -21,7 +21,7 @@ pub struct TailOptions {
     pub timeout: Nanos,
     /// Whether Ringway owns the file, so that no engine reads or writes it.
     pub(crate) is_owned: bool,
-    /// Epoch of a writer that has to be the latest one of its file. The path must then be new.
+    /// Epoch of a writer that has to be the latest one of its file.
     pub(crate) next_to: Option<u64>,
 }
 
@@ -51,7 +51,7 @@ impl TailOptions {
         Self { is_owned: true, ..self }
     }
 
-    /// Returns options that create a new file only while the writer of this epoch is the latest one of its own file.
+    /// Returns options that open a file only while the writer of this epoch is the latest one of its own file.
     #[doc(hidden)]
     #[must_use]
     pub fn next_to(self, epoch: u64) -> Self {

@@ -154,6 +154,7 @@ impl Inner {
         let has_room = accepted.len() < TAILS_MAX && path.len() <= PATH_BYTES_MAX;
         if has_room {
             accepted.insert(path.to_owned(), (epoch, now));
+            self.tails.get(path).iter().for_each(|tail| tail.gap.clear());
             self.tails.wake();
         }
         has_room

@@ -96,6 +96,13 @@ impl Writing {
         self.nudged.notify();
     }
 
+    /// Returns whether later elections obey the writer's `survives_on`. Until then, only a majority is safe.
+    pub(super) fn is_obeyed(&self) -> bool {
+        let placing = self.placing.borrow();
+        self.survives_on.is_none()
+            || placing.as_ref().is_none_or(|placing| placing.survives_on == self.survives_on)
+    }
+
     /// Notes that a replica has promised this epoch.
     pub(super) fn is_outbid_by(&self, epoch: u64) {
         if epoch > self.claim.get().ballot.epoch {
@@ -272,7 +279,7 @@ impl Inner {
 
     /// Lets a writer count anew after its election. `voters` are those of a listed file. The caller has the turn.
     pub(super) fn begin_term(&self, tail: &Tail, writing: &Writing, voters: Option<Voters>) {
-        writing.placing.replace(voters.map(|voters| Placing { voters, future: None }));
+        writing.placing.replace(voters.map(|voters| Placing { voters, survives_on: None, future: None }));
         writing.advanced.set_epoch(writing.claim.get().ballot.epoch);
         writing.progress.borrow_mut().begin(tail.state.borrow().copy.history.last().0);
         self.count_voters(writing);

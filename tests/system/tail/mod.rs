@@ -1,6 +1,7 @@
 //! Growing files on real nodes in one process: an engine appends to a file, and the other nodes have it as it grows.
 
 mod follow;
+mod kept;
 mod members;
 
 use std::fs::{self, File};
