@@ -22,8 +22,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use futures_util::StreamExt;
 use ringway::engine::{
-    ChangeOptions, Durability, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, PlanChange,
-    SegmentFilter, Shard, View, block_on, new_cluster_id, new_secret,
+    ChangeOptions, Durability, Duty, Engine, LeaseKind, LeaseMode, LeaseRule, PlanChange, SegmentFilter,
+    Shard, View, block_on, new_cluster_id, new_secret,
 };
 use ringway::ids::{NodeId, ShardId};
 
@@ -163,13 +163,7 @@ fn run_node(node: &str, dir: &Path, addresses: &str) -> Result<(), Failure> {
 
 /// Makes node 3 a reader, lets node 1 be the first primary, and switches the writer lease on.
 fn set_duties(engine: &Engine) -> Result<(), Failure> {
-    // The members have to tell first that they know duties.
-    while let Err(error) = engine.plan_member(NodeId(3), PlanChange::Duty(Duty::Reader), PATIENCE).wait() {
-        if error != DutyError::LevelTooLow {
-            return Err(error.into());
-        }
-        std::thread::sleep(PAUSE);
-    }
+    engine.plan_member(NodeId(3), PlanChange::Duty(Duty::Reader), PATIENCE).wait()?;
     engine.plan_member(NodeId(1), PlanChange::Priority(200), PATIENCE).wait()?;
     let automatic = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
     engine.set_lease(LeaseKind::Writer, automatic, PATIENCE).wait()?;

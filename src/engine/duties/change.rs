@@ -6,6 +6,7 @@ use crate::uring::{Core, deadline};
 
 use super::question::propose;
 use crate::engine::membership::cluster_rpc::NoOutcome;
+use crate::engine::membership::reach_level;
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::types::duties::{DutyChange, DutyError, PlanChange};
 
@@ -17,15 +18,7 @@ pub(in crate::engine) async fn change_duties(
 ) -> Result<(), DutyError> {
     let until = Core::current().now().plus(within);
     let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
-    let level = {
-        let machine = seat.group().machine();
-        let state = machine.borrow();
-        state.cluster().ok_or(DutyError::NotFounded)?;
-        state.level()
-    };
-    if level < Level::DUTIES {
-        return Err(DutyError::LevelTooLow);
-    }
+    reach_level(seat, Level::DUTIES, until).await?;
     match change {
         DutyChange::Plan(of, change) => {
             let planned = || {

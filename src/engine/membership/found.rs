@@ -70,6 +70,7 @@ pub(in crate::engine) async fn bootstrap(node: Rc<CoreNode>, within: Nanos) -> R
         let changed = seat.group().changed().notified();
         if seat.group().machine().borrow().cluster().is_some() {
             if seat.levels().raises_new() {
+                seat.levels().is_raising.set(true);
                 drop(Core::current().spawn(Priority::Urgent, raise_level_of_new(Rc::clone(&node))));
             }
             return Ok(());
@@ -90,6 +91,7 @@ async fn raise_level_of_new(node: Rc<CoreNode>) {
         Ok(level) => tracing::debug!(level, "the new cluster has the highest level of its members"),
         Err(error) => tracing::info!(%error, "the new cluster keeps its level for now"),
     }
+    node.cluster.iter().for_each(|seat| seat.levels().is_raising.set(false));
 }
 
 /// Reason for which a node's incarnation is not known.

@@ -3,12 +3,15 @@
 
 use crate::cluster::{CommandV2, Level, Outcome, Refusal};
 use crate::ids::{Nanos, NodeId};
-use crate::raft::{Member, MemberLevel};
+use crate::limits::FOUNDED_WITHIN;
+use crate::raft::{GroupRole, Member, MemberLevel};
 use crate::uring::{Core, sleep};
 
+use super::cluster_group::ClusterSeat;
 use super::cluster_rpc::NoOutcome;
 use super::level_keeper::{ANSWER_TIMEOUT, Survey};
 use crate::engine::node::core_node::CoreNode;
+use crate::engine::types::duties::DutyError;
 use crate::engine::types::members::{LevelError, LowMember};
 
 /// Pause before a change of the members is looked at again.
@@ -54,6 +57,36 @@ pub(in crate::engine) async fn raise_level(node: &CoreNode, within: Nanos) -> Re
             Err(NoOutcome::Stopped) => return Err(LevelError::Stopped),
         }
     }
+}
+
+/// Checks that the cluster has a level. Waits for the level of a cluster that was just founded.
+pub(in crate::engine) async fn reach_level(
+    seat: &ClusterSeat,
+    level: Level,
+    until: Nanos,
+) -> Result<(), DutyError> {
+    let (group, now) = (seat.group(), || Core::current().now());
+    let known = || group.machine().borrow().level();
+    if group.members().is_empty() {
+        return Err(DutyError::NotFounded);
+    }
+    // A node that has just started knows an earlier level, until a leader tells it what is committed.
+    while known() < level && group.read_barrier(ANSWER_TIMEOUT).await.is_err() {
+        if group.watermarks().role == GroupRole::Stopped {
+            return Err(DutyError::Stopped);
+        }
+        if now() >= until {
+            return Err(DutyError::NoLeader { last: group.leader() });
+        }
+        sleep(RETRY).await;
+    }
+    // Only the founder knows that the level is being raised.
+    let soon = now().plus(FOUNDED_WITHIN);
+    while known() == Level::FIRST && now() < until && (seat.levels().is_raising.get() || now() < soon) {
+        sleep(RETRY).await;
+    }
+    group.machine().borrow().cluster().ok_or(DutyError::NotFounded)?;
+    if known() >= level { Ok(()) } else { Err(DutyError::LevelTooLow) }
 }
 
 /// Checks that a node that is about to join can take part at the cluster's level, and has it promise that level.

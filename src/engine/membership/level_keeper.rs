@@ -34,6 +34,8 @@ pub(in crate::engine) struct LevelKeeper {
     pub(super) supported: Level,
     /// Whether this node raises the level of a cluster that it founds. False only in simulations.
     raises_new: bool,
+    /// Whether this node has founded the cluster, and is raising its level now.
+    pub(super) is_raising: Cell<bool>,
     heard: RefCell<BTreeMap<NodeId, String>>,
     writing: Semaphore,
 }
@@ -41,7 +43,8 @@ pub(in crate::engine) struct LevelKeeper {
 impl LevelKeeper {
     pub(super) fn new(root: Dir, identity: Identity, (supported, raises_new): (Level, bool)) -> Rc<Self> {
         let (identity, writing) = (Cell::new(identity), Semaphore::new(1));
-        Rc::new(Self { root, identity, supported, raises_new, heard: RefCell::default(), writing })
+        let (is_raising, heard) = Default::default();
+        Rc::new(Self { root, identity, supported, raises_new, is_raising, heard, writing })
     }
 
     pub(super) fn raises_new(&self) -> bool {

@@ -26,6 +26,6 @@ pub(super) use admission::PeerAdmission;
 pub(super) use change_members::{change_members, remove_member};
 pub(super) use cluster_group::{ClusterSeat, SeatParts};
 pub(super) use found::bootstrap;
-pub(super) use level::raise_level;
+pub(super) use level::{raise_level, reach_level};
 pub(super) use moved::follow_moves;
 pub(super) use reconcile::{confirm, confirmed, reconcile_shard};

@@ -12,7 +12,7 @@ use super::report::report;
 use super::vacate::wait_for_copies;
 use crate::engine::duties::propose_v6;
 use crate::engine::membership::cluster_rpc::NoOutcome;
-use crate::engine::membership::remove_member;
+use crate::engine::membership::{ClusterSeat, reach_level, remove_member};
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::types::duties::DutyError;
 use crate::engine::types::placement::PlacementChange;
@@ -27,7 +27,7 @@ pub(in crate::engine) async fn answer_placement(node: Rc<CoreNode>, request: Pla
     match request {
         PlacementRequest::Change(change, within, replier) => {
             let until = Core::current().now().plus(within);
-            replier.answer(Box::pin(set_rules(seat.group(), change, until)).await);
+            replier.answer(Box::pin(set_rules(seat, change, until)).await);
         }
         PlacementRequest::Report(change, replier) => replier.answer(Ok(report(&node, change))),
         PlacementRequest::WaitForCopies(within, replier) => {
@@ -64,21 +64,11 @@ pub(super) fn changed(rules: PlacementRules, change: PlacementChange) -> Placeme
     }
 }
 
-async fn set_rules(
-    group: &Group<ClusterState>,
-    change: PlacementChange,
-    until: Nanos,
-) -> Result<(), DutyError> {
+async fn set_rules(seat: &ClusterSeat, change: PlacementChange, until: Nanos) -> Result<(), DutyError> {
+    reach_level(seat, Level::PLACEMENT, until).await?;
+    let group = seat.group();
     loop {
-        let (level, (rules, seen)) = {
-            let machine = group.machine();
-            let state = machine.borrow();
-            state.cluster().ok_or(DutyError::NotFounded)?;
-            (state.level(), state.placements().rules())
-        };
-        if level < Level::PLACEMENT {
-            return Err(DutyError::LevelTooLow);
-        }
+        let (rules, seen) = group.machine().borrow().placements().rules();
         let command = CommandV6::SetRules { rules: changed(rules, change), seen };
         return match propose_v6(group, &command, until).await {
             Ok(Outcome::Applied | Outcome::Unchanged) => Ok(()),

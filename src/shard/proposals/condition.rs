@@ -4,7 +4,7 @@ use std::rc::Rc;
 
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::PROPOSE_TIMEOUT;
+use crate::limits::{FOUNDED_WITHIN, PROPOSE_TIMEOUT};
 use crate::manifest::{self, CommandV3};
 use crate::raft::GroupRole;
 use crate::uring::{Core, Priority, timeout};
@@ -14,8 +14,6 @@ use crate::shard::proposals::attempt::{Attempt, Encoded};
 
 /// Level of the cluster from which on members apply conditions.
 pub(super) const CONDITIONS_LEVEL: Level = Level(3);
-/// Time in which the level of a new cluster is raised.
-const FOUNDED_WITHIN: Nanos = Nanos::from_secs(2);
 /// Pause before the leader is looked for again.
 const RETRY: Nanos = Nanos::from_secs(1);
 
