@@ -31,6 +31,7 @@ use super::handle::{Engine, Hosts};
 use super::node::core_parts::{CoreParts, HOST_PINNED, shard_times};
 use super::node::open::{self, Opened};
 use super::root::boot_id::boot_id;
+use super::root::running::Running;
 use super::types::error::OpenError;
 use super::types::reply::reply;
 use super::types::request::Request;
@@ -285,7 +286,8 @@ impl Builder {
         let (mut threads, mut first) = (Vec::new(), None);
         for (parts, mail) in cores {
             // The cores start one after the other: the first one creates the root's identity, and the others read it.
-            let (thread, opened) = start_core(parts, mail)?;
+            let (thread, opened) =
+                start_core(parts, mail).map_err(|error| Running::explain(&config.root, error))?;
             threads.push(thread);
             first.get_or_insert(opened);
         }

@@ -18,6 +18,7 @@ use super::duties::DutyBoard;
 use super::handle::{Engine, Hosts};
 use super::node::core_parts::CoreParts;
 use super::node::open::{self, Opened};
+use super::root::running::Running;
 use super::stop_signal::{StopOnDrop, StopSignal};
 use super::types::error::OpenError;
 use super::types::reply::{NoAnswer, Replier, Reply, reply};
@@ -236,7 +237,7 @@ impl StartOrder {
     ) {
         match opened.await {
             Ok(opened) => self.first.get_or_insert(opened),
-            Err(error) => return self.engine.answer(Err(error)),
+            Err(error) => return self.engine.answer(Err(Running::explain(&self.config.root, error))),
         };
         match next {
             Some(next) => next.answer(Ok(self)),

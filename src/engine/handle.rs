@@ -17,6 +17,7 @@ use super::duties::DutyBoard;
 use super::generation::LeftBehind;
 use super::open_verified::open_verified;
 use super::root::identity;
+use super::root::running::Running;
 use super::stop_signal::StopOnDrop;
 use super::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
 use super::types::error::{
@@ -45,7 +46,7 @@ struct Shared {
     cores: Vec<MailSender<Request>>,
     duties: Arc<DutyBoard>,
     problems: Problems,
-    hosts: Mutex<Option<Hosts>>,
+    hosts: Mutex<Option<(Hosts, Running)>>,
 }
 
 /// Threads or executors that drive a node's cores. Dropping the value stops the cores.
@@ -113,6 +114,7 @@ impl Engine {
         (cores, duties, problems): (Vec<MailSender<Request>>, Arc<DutyBoard>, Problems),
         hosts: Hosts,
     ) -> Self {
+        let running = Running::on(&config.root);
         Self(Arc::new(Shared {
             config,
             identity,
@@ -120,7 +122,7 @@ impl Engine {
             cores,
             duties,
             problems,
-            hosts: Mutex::new(Some(hosts)),
+            hosts: Mutex::new(Some((hosts, running))),
         }))
     }
 
@@ -363,7 +365,8 @@ impl Engine {
 
 impl Shared {
     fn shut_down(&self) {
-        let hosts = self.hosts.lock().unwrap_or_else(PoisonError::into_inner).take();
+        let (hosts, _until_stopped) =
+            self.hosts.lock().unwrap_or_else(PoisonError::into_inner).take().unzip();
         let threads = match hosts {
             Some(Hosts::Pinned(threads)) if !threads.is_empty() => threads,
             Some(Hosts::Guests(leave)) => return drop(leave),
@@ -484,7 +487,8 @@ impl Shard {
 
     /// Returns the shard's events on this node after a cursor, in order, and waits until there is at least one. To
     /// follow the shard, call this again with the cursor of the last event. Cursors stay valid across restarts. The
-    /// shard never waits for a consumer: one that is too far behind gets `EventsError::Gap`.
+    /// shard never waits for a consumer: one that is too far behind gets `EventsError::Gap`. Dropping the reply ends
+    /// the wait, and loses no event.
     pub fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
         self.ask(|replier| ShardRequest::Events(after, None, replier))
     }

@@ -4,4 +4,5 @@ mod birth;
 pub(super) mod boot_id;
 pub(super) mod identity;
 pub(super) mod layout;
+pub(super) mod running;
 pub(super) mod tls_peers;
