@@ -15,7 +15,7 @@ use ringway::engine::Problem;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::Layer;
-use tracing_subscriber::filter::Targets;
+use tracing_subscriber::filter::{ParseError, Targets};
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
@@ -71,14 +71,16 @@ fn writer() -> Box<dyn Write> {
 /// The text is no list of modules and levels.
 pub(super) fn set(levels: Option<&str>) -> Result<(), String> {
     let parse = |text: &str| {
-        // Without a level of its own, the consensus library would log each of its steps.
-        let quiet = if text.contains("openraft") { text.to_owned() } else { format!("openraft=off,{text}") };
-        let parsed = quiet.parse::<Targets>();
-        parsed.map_err(|error| format!("log: {text:?} is no list of modules and levels: {error}"))
+        targets_of(text).map_err(|error| format!("log: {text:?} is no list of modules and levels: {error}"))
     };
     let targets = levels.map(parse).transpose()?;
     SETTER.get().iter().for_each(|set| set(targets.clone()));
     Ok(())
+}
+
+/// Parses a list of modules and levels. The consensus library logs each of its steps, so it is off unless it is named.
+fn targets_of(text: &str) -> Result<Targets, ParseError> {
+    if text.contains("openraft") { text.parse() } else { format!("openraft=off,{text}").parse() }
 }
 
 /// Sends the events of the library to standard error. The default level is `warn`, and the flags change it.
@@ -94,7 +96,7 @@ pub(crate) fn start(verbose: u8, quiet: bool) {
     let consensus = if verbose >= 3 { level.into() } else { LevelFilter::OFF };
     let by_flags = Targets::new().with_default(level).with_target("openraft", consensus);
     let given = std::env::var("RUST_LOG").ok().filter(|given| !given.is_empty());
-    let given = given.map(|given| given.parse::<Targets>().map_err(|error| (given, error)));
+    let given = given.map(|given| targets_of(&given).map_err(|error| (given, error)));
     let (targets, refused) = match given {
         None => (by_flags, None),
         Some(Ok(targets)) => (targets, None),
@@ -126,6 +128,13 @@ mod tests {
     use super::*;
 
     const CHILD: &str = "RINGWAY_TEST_ABORTS";
+
+    #[test]
+    fn the_consensus_library_logs_only_if_it_is_named() {
+        let logs = |text, module| targets_of(text).expect("a list").would_enable(module, &Level::INFO);
+        assert!(logs("info", "ringway::raft") && !logs("info", "openraft::core"));
+        assert!(logs("warn,openraft=info", "openraft::core"));
+    }
 
     /// The child logs more than a pipe holds, so lines wait in the queue when it panics.
     #[test]

@@ -41,6 +41,8 @@ struct Inner {
     /// Newest log file that exists.
     newest: Cell<u64>,
     challenge: Challenge,
+    /// Whether the log has begun in this process.
+    is_new: bool,
     writing: Semaphore,
 }
 
@@ -75,6 +77,7 @@ impl OwnLog {
             covered: Cell::new(mark.newest_file),
             newest: Cell::new(newest),
             challenge: if is_lost { Core::current().random() } else { Challenge::default() },
+            is_new: is_lost || newest == 0,
             writing: Semaphore::new(1),
         })));
         if is_lost {
@@ -107,6 +110,11 @@ impl OwnLog {
     /// Whether the log is lost and the one that began in its place is not admitted yet.
     pub(super) fn is_lost(&self) -> bool {
         self.0.as_ref().is_some_and(|inner| inner.mark.get().is_lost)
+    }
+
+    /// Whether the log has begun in this process, so that it cannot have been set back.
+    pub(super) fn is_new(&self) -> bool {
+        self.0.as_ref().is_some_and(|inner| inner.is_new)
     }
 
     /// Whether a log that ends at `last` lacks entries that the node acknowledged.
@@ -175,6 +183,7 @@ impl OwnLog {
             covered: Cell::new(0),
             newest: Cell::new(0),
             challenge: Challenge::default(),
+            is_new: false,
             writing: Semaphore::new(1),
         })))
     }

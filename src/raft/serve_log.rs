@@ -70,7 +70,9 @@ impl<M: Machine> Server<M> {
     pub(super) async fn take_verdict(&self, call: Call, verdict: LogVerdict) -> Result<(), String> {
         let (inner, LogVerdict { vote, position, challenge }) = (&self.0, verdict);
         if call == Call::Reverted {
-            if position > inner.log.ends().1 {
+            if inner.own.is_new() {
+                tracing::info!(group = %inner.group, %position, "the log is new; the node votes when it has this entry");
+            } else if position > inner.log.ends().1 {
                 tracing::error!(
                     group = %inner.group, %position,
                     "the log lacks entries that it had acknowledged: the data root was set back to an earlier state; \
