@@ -155,6 +155,8 @@ impl Shard {
     /// Opens the verified file of a segment, by its path for the latest content or by its id. The opened file is always
     /// the one that was verified, even if its name belongs to another file by now.
     ///
+    /// The file is looked up and opened when the reply is awaited, so a dropped reply does nothing.
+    ///
     /// # Errors
     /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
     pub fn open_file(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
@@ -166,7 +168,8 @@ impl Shard {
     }
 
     /// Pins a segment whose verified file is stored on this node, by its path for the latest content or by its id. Pins
-    /// are for readers that open the file by its name, once or many times. A restart of the node releases them.
+    /// are for readers that open the file by its name, once or many times. A restart of the node releases them. So
+    /// does dropping the reply.
     ///
     /// # Errors
     /// The manifest does not have the segment, or its file is not on this node yet.

@@ -83,23 +83,27 @@ impl Shard {
     ///
     /// `NotFound` means that the manifest does not have the segment, as of this call. A node that cannot find that out
     /// in time answers `Behind`.
+    ///
+    /// If the reply is dropped, the fetch goes on, and the file is not opened.
     pub fn open_within(
         &self,
         which: impl Into<SegmentRef>,
         timeout: impl Into<Nanos>,
     ) -> Reply<Segment, LocateError> {
         let (shard, which) = (self.clone(), which.into());
-        let until = Instant::now().checked_add(Duration::from_nanos(timeout.into().0));
+        let mut left = Duration::from_nanos(timeout.into().0);
+        let until = Instant::now().checked_add(left);
+        let mut brought = self.bring(which.clone(), left);
         Reply::of(async move {
             loop {
-                let left =
-                    until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
-                let located = shard.bring(which.clone(), left).await?;
+                let located = brought.await?;
                 match open_verified(&located) {
                     Ok(file) => return Ok(Segment::new(located, file)),
                     Err(why) if left.is_zero() => return Err(LocateError::File { why }),
                     Err(_) => shard.look_again(located.id).await?,
                 }
+                left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
+                brought = shard.bring(which.clone(), left);
             }
         })
     }

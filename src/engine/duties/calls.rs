@@ -102,7 +102,8 @@ impl Engine {
     }
 
     /// Returns the next request that a [`Router`](crate::engine::Router) on another node has sent to this node's
-    /// engine, and waits until there is one.
+    /// engine, and waits until there is one. A dropped reply takes no further request. If it has one already, the
+    /// sender of that request is told that the engine has refused it.
     pub fn next_request(&self) -> Reply<EngineRequest> {
         self.ask_duties(DutyRequest::Next)
     }
@@ -115,15 +116,14 @@ impl Engine {
         request: Vec<u8>,
         timeout: impl Into<Nanos>,
     ) -> Reply<Vec<u8>, RouteError> {
-        let (engine, timeout) = (self.clone(), timeout.into());
-        Reply::of(async move {
-            let sent: Reply<_, SendError> =
-                engine.ask_duties(|replier| DutyRequest::ReadAt(member, request, timeout, replier));
-            sent.await.map_err(RouteError::from)
-        })
+        let timeout = timeout.into();
+        let sent: Reply<_, SendError> =
+            self.ask_duties(|replier| DutyRequest::ReadAt(member, request, timeout, replier));
+        Reply::of(async move { sent.await.map_err(RouteError::from) })
     }
 
     /// Returns the next request that another node has sent by [`read_at`](Self::read_at), and waits until there is one.
+    /// Dropping the reply has the same effect as for [`next_request`](Self::next_request).
     pub fn next_read(&self) -> Reply<EngineRequest> {
         self.ask_duties(DutyRequest::NextRead)
     }

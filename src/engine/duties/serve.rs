@@ -50,6 +50,10 @@ impl RequestQueue {
 
     fn take(&self, consumer: Replier<Result<EngineRequest, NoAnswer>>) {
         self.is_served.set(true);
+        self.consumers.borrow_mut().retain(|consumer| !consumer.is_abandoned());
+        if consumer.is_abandoned() {
+            return;
+        }
         match self.requests.borrow_mut().pop_front() {
             Some(request) => consumer.answer(Ok(request)),
             None => self.consumers.borrow_mut().push_back(consumer),

@@ -17,8 +17,11 @@ enum State<T> {
 
 struct Shared<T>(Mutex<State<T>>);
 
-/// Answer that is yet to come, as a future for any runtime. `wait` blocks the thread instead. Dropping the reply only
-/// ends the waiting: the request is carried out all the same.
+/// Answer that is yet to come, as a future for any runtime. `wait` blocks the thread instead.
+///
+/// The call sends its request at once. Dropping the reply only ends the waiting: the request is carried out all the
+/// same, unless the node refuses it or is too busy to take it. A call whose only result is its answer ends with the
+/// reply, and says so. Such calls open a file or wait for news.
 #[must_use = "nothing else tells what came of the request"]
 pub struct Reply<T, E = NoAnswer>(Source<T, E>);
 
@@ -110,7 +113,8 @@ impl<T> Shared<T> {
 }
 
 impl<T, E> Reply<T, E> {
-    /// Creates a reply whose last part runs where it is awaited.
+    /// Creates a reply whose last part runs where it is awaited. That part never runs if the reply is dropped, so the
+    /// caller sends every request with an effect before this call.
     pub(crate) fn of(work: impl Future<Output = Result<T, E>> + Send + 'static) -> Self {
         Self(Source::Here(Mutex::new(Box::pin(work))))
     }
