@@ -51,6 +51,10 @@ pub(crate) enum ClusterCommand {
     /// Acknowledged appends of that file may then be lost. Ask the node that reports the problem `growing_file_behind`.
     /// An engine that opens the file ends the problem too, and loses nothing.
     AcceptLoss(super::args_follow::AcceptLoss),
+    /// Remove a growing file that no engine will seal, with all of its appends.
+    ///
+    /// `ringway segments` lists the growing files. A writer that still has the file is refused from then on.
+    RemoveGrowing(super::args_follow::RemoveGrowing),
     /// Print a token that lets new nodes join until it expires (`ringway join`).
     Token(Token),
     /// Remove the node that is asked from the cluster. Its disk is left as it is.

@@ -39,3 +39,17 @@ pub(crate) struct AcceptLoss {
     /// Path of the growing file, as the problem names it.
     pub(crate) path: String,
 }
+
+/// `ringway cluster remove-growing`.
+#[derive(Args, Debug)]
+pub(crate) struct RemoveGrowing {
+    #[command(flatten)]
+    pub(crate) node: Steered,
+    #[command(flatten)]
+    pub(crate) shard: OfShard,
+    /// Do not ask.
+    #[arg(short, long)]
+    pub(crate) yes: bool,
+    /// Path of the growing file.
+    pub(crate) path: String,
+}

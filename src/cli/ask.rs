@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
     ConnectionStatus, CountStatus, MemberStatus, NodeError, NodeStatus, Problem, Sent, ShardHealth,
-    ShardStatus,
+    ShardStatus, TailStatus,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use super::args::{self, Output, Segments, Steered, TransferLeader};
 use super::args_access::Reading;
 use super::client::agent;
 use super::exit::{Exit, Failure};
-use super::follow::write_growing;
+use super::follow::{write_growing, write_tail};
 use super::members::write_level;
 use super::output::{bytes, count, print};
 use super::secret;
@@ -37,6 +37,13 @@ const ANSWER_BYTES_MAX: u64 = 64 << 20;
 #[derive(Serialize)]
 pub(super) struct AllSegments {
     pub(super) segments: Vec<SegmentRow>,
+}
+
+/// Segments and growing files of a shard.
+#[derive(Serialize, Default)]
+struct Listing {
+    segments: Vec<SegmentRow>,
+    growing: Vec<TailStatus>,
 }
 
 /// Answer without content.
@@ -463,13 +470,14 @@ fn sent(sent: &Sent) -> String {
 }
 
 pub(crate) fn segments(asked: &Segments, output: Output) -> Result<(), Failure> {
-    let mut all = AllSegments { segments: Vec::new() };
+    let mut all = Listing::default();
     let endpoint = reading(&asked.node)?;
     let mut after = asked.after.clone();
     loop {
         let rest = asked.limit.map_or(PAGE, |limit| limit.saturating_sub(all.segments.len()).min(PAGE));
         let page = endpoint.segments(asked.shard.id, after.as_deref(), rest)?;
         all.segments.extend(page.segments);
+        all.growing.extend(page.growing);
         after = page.next;
         if after.is_none() || asked.limit.is_some_and(|limit| all.segments.len() >= limit) {
             break;
@@ -486,7 +494,11 @@ pub(crate) fn segments(asked: &Segments, output: Output) -> Result<(), Failure> 
                 "{}  {:>12}  {here:<7}  {}  {}",
                 segment.segment, segment.bytes, segment.root, segment.path
             )
-        })
+        })?;
+        if !all.growing.is_empty() {
+            writeln!(out, "growing files:")?;
+        }
+        all.growing.iter().try_for_each(|tail| write_tail(out, tail))
     })
 }
 

@@ -1,5 +1,5 @@
 //! `ringway follow`: writes a growing file to a file or to standard output, as it grows. `ringway cluster accept-loss`
-//! gives one up.
+//! lets the voters change without one, and `ringway cluster remove-growing` removes one.
 //!
 //! `follow` keeps its place in a file. Interrupted at any moment, it goes on there: the copy is first cut to the
 //! place, because the bytes are written before it.
@@ -10,19 +10,22 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::Duration;
 
-use ringway::engine::{ShardTails, TailPlace};
+use ringway::engine::{ShardTails, TailPlace, TailStatus};
 
 use super::args::Output;
-use super::args_follow::{AcceptLoss, Follow};
+use super::args_follow::{AcceptLoss, Follow, RemoveGrowing};
 use super::ask::{Done, steered, token};
+use super::confirm::confirm;
 use super::exit::{Exit, Failure};
 use super::output::{bytes as size, print};
-use crate::daemon::{TailBody, TailHead, TailLossBody};
+use crate::daemon::{TailBody, TailHead, TailPathBody};
 
 /// Time for which the node waits for bytes.
 const WAIT: Duration = Duration::from_secs(2);
 /// Pause before a node that does not answer is asked again.
 const PAUSE: Duration = Duration::from_millis(200);
+/// Silence of a writer from which on a status names it.
+const SILENT_MILLIS: u64 = 5000;
 
 /// Output of the command, and its place.
 struct Copy {
@@ -68,7 +71,7 @@ pub(crate) fn run(asked: &Follow) -> Result<(), Failure> {
 
 pub(super) fn accept_loss(asked: AcceptLoss, output: Output) -> Result<(), Failure> {
     let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
-    let body = TailLossBody { shard: asked.shard.id, path: asked.path };
+    let body = TailPathBody { shard: asked.shard.id, path: asked.path };
     let _: Done = endpoint.post("/v1/tail-loss", &token, &body)?;
     print(output, &body, |out| {
         writeln!(
@@ -77,6 +80,15 @@ pub(super) fn accept_loss(asked: AcceptLoss, output: Output) -> Result<(), Failu
             body.shard, body.path
         )
     })
+}
+
+pub(super) fn remove_growing(asked: RemoveGrowing, output: Output) -> Result<(), Failure> {
+    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let body = TailPathBody { shard: asked.shard.id, path: asked.path };
+    let file = format!("the growing file {:?} of shard {}", body.path, body.shard);
+    confirm(&format!("Remove {file} on every node, with all of its appends?"), asked.yes)?;
+    let _: Done = endpoint.post("/v1/tail-remove", &token, &body)?;
+    print(output, &body, |out| writeln!(out, "removed {file}"))
 }
 
 fn read(answer: &[u8]) -> Option<(TailHead, &[u8])> {
@@ -163,16 +175,33 @@ fn failed(error: &io::Error, path: &Path) -> Failure {
 /// Writes the growing files of a shard on a node, and what replicas and readers lack.
 pub(super) fn write_growing(out: &mut dyn Write, growing: &ShardTails, shard: u32) -> io::Result<()> {
     for tail in growing.tails.iter().filter(|tail| tail.shard == shard) {
-        let way = if tail.is_writer { "written here" } else { "copied as it grows" };
-        write!(out, "  {}: {} so far, {way}", tail.path, size(tail.place.offset))?;
-        for replica in tail.replicas.iter().filter(|replica| replica.received < tail.end) {
-            write!(out, ", node {} lacks {}", replica.node, size(tail.end - replica.received))?;
-        }
-        writeln!(out)?;
+        write_tail(out, tail)?;
     }
     for reader in growing.readers.iter().filter(|reader| reader.shard == shard && reader.lag_bytes > 0) {
         let (lacks, millis) = (size(reader.lag_bytes), reader.lag_millis);
         writeln!(out, "  reader {}: lacks {lacks} of {}, since {millis} ms", reader.name, reader.path)?;
     }
     Ok(())
+}
+
+/// Writes the line of one growing file.
+pub(super) fn write_tail(out: &mut dyn Write, tail: &TailStatus) -> io::Result<()> {
+    let way = if tail.is_writer { "written here" } else { "copied as it grows" };
+    match tail.is_missing {
+        true => write!(out, "  {}: growing, no copy here", tail.path)?,
+        false => write!(out, "  {}: {} so far, {way}", tail.path, size(tail.place.offset))?,
+    }
+    if let Some(writer) = tail.writer.filter(|_| !tail.is_writer) {
+        write!(out, ", last opened by node {writer}")?;
+    }
+    if let Some(millis) = tail.heard_millis.filter(|millis| *millis >= SILENT_MILLIS) {
+        write!(out, ", no writer heard for {} s", millis / 1000)?;
+    }
+    if !tail.voters.is_empty() {
+        write!(out, ", voters {:?}", tail.voters)?;
+    }
+    for replica in tail.replicas.iter().filter(|replica| replica.received < tail.end) {
+        write!(out, ", node {} lacks {}", replica.node, size(tail.end - replica.received))?;
+    }
+    writeln!(out)
 }

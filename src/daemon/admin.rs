@@ -255,6 +255,7 @@ fn methods(path: &str) -> Option<&'static str> {
         | "/v1/scrub"
         | "/v1/tail"
         | "/v1/tail-loss"
+        | "/v1/tail-remove"
         | "/v1/restore"
         | "/v1/trash/content"
         | "/v1/trash/empty"
@@ -314,7 +315,9 @@ fn route(
             };
             done.map_err(|refused| elsewhere::named(engine, &body, refused))
         }
-        ("POST", "/v1/tail-loss") => accept_tail_loss(engine, &access.permitted(request)?),
+        ("POST", "/v1/tail-loss" | "/v1/tail-remove") => {
+            give_tail_up(engine, path, &access.permitted(request)?)
+        }
         ("POST", "/v1/trash/list" | "/v1/trash/content" | "/v1/trash/restore" | "/v1/trash/empty") => {
             return trash::route(engine, access, path, request);
         }
@@ -355,8 +358,9 @@ fn status(engine: &Engine) -> Result<String, Refusal> {
     }))
 }
 
-fn accept_tail_loss(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let done = tails::accept_loss(engine, &parse(body)?).map(|()| json(Empty {}));
+fn give_tail_up(engine: &Engine, route: &str, body: &str) -> Result<String, Refusal> {
+    let give_up = if route == "/v1/tail-remove" { tails::remove } else { tails::accept_loss };
+    let done = give_up(engine, &parse(body)?).map(|()| json(Empty {}));
     done.map_err(|refused| elsewhere::named(engine, body, refused))
 }
 

@@ -1,7 +1,8 @@
 //! Routes about damaged segments: scrubs, and files that somebody has changed.
 
 use ringway::engine::{
-    Engine, LocateError, NoAnswer, ScrubReport, SegmentPage, SegmentStatus, Shard, ShardHealth, block_on,
+    Engine, LocateError, NoAnswer, ScrubReport, SegmentPage, SegmentStatus, Shard, ShardHealth, TailStatus,
+    block_on,
 };
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
@@ -48,15 +49,20 @@ pub(crate) struct SegmentRow {
 pub(crate) struct SegmentRows {
     pub(crate) segments: Vec<SegmentRow>,
     pub(crate) next: Option<String>,
+    /// Growing files of the shard, on the first page. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) growing: Vec<TailStatus>,
 }
 
 /// Returns a page of a manifest, with the times of verification.
 pub(super) fn segments(shard: &Shard, after: Option<String>, limit: usize) -> Result<SegmentRows, NoAnswer> {
+    // A file that is sealed between the two requests is among the segments.
+    let growing = if after.is_none() { shard.tails().wait()?.tails } else { Vec::new() };
     let SegmentPage { segments, next } = shard.segments(after, limit).wait()?;
     let paths = segments.iter().map(|segment| segment.path.clone()).collect();
     let verified = shard.verified_at(paths).wait()?;
     let rows = segments.into_iter().zip(verified).map(|(segment, verified)| SegmentRow { segment, verified });
-    Ok(SegmentRows { segments: rows.collect(), next })
+    Ok(SegmentRows { segments: rows.collect(), next, growing })
 }
 
 pub(super) fn scrub(engine: &Engine, asked: ScrubBody) -> Result<ScrubReport, Refusal> {

@@ -5,7 +5,8 @@ use std::fs;
 
 use ringway::engine::{
     AccessStatus, ClusterLevel, ClusterReport, HeardStatus, NodeStatus, PlacementReport, Problem,
-    ProblemKind, ScrubReport, SegmentPage, ShardHealth, ShardTails, TrashListing, TrashRestored, TrashStatus,
+    ProblemKind, ScrubReport, SegmentPage, ShardHealth, ShardTails, TailStatus, TrashListing, TrashRestored,
+    TrashStatus,
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -24,7 +25,7 @@ use super::metrics::{self, HostFacts, Sources};
 use super::placement::PlacementBody;
 use super::recent::LogReport;
 use super::sample::sample;
-use super::tails::{TailBody, TailHead, TailLossBody};
+use super::tails::{TailBody, TailHead, TailPathBody};
 use super::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 use super::views::{ViewBody, ViewPage};
 use super::watch::{DeletionsBody, DeletionsReport};
@@ -186,7 +187,8 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/scrub", fields_of::<ScrubBody>()))
         .chain(under("POST /v1/sync", fields_of::<SyncBody>()))
         .chain(under("POST /v1/tail", fields_of::<TailBody>()))
-        .chain(under("POST /v1/tail-loss", fields_of::<TailLossBody>()))
+        .chain(under("POST /v1/tail-loss", fields_of::<TailPathBody>()))
+        .chain(under("POST /v1/tail-remove", fields_of::<TailPathBody>()))
         .chain(under("POST /v1/transfer-leader", fields_of::<TransferBody>()))
         .chain(under("POST /v1/trash/list", fields_of::<TrashListBody>()))
         .chain(under("POST /v1/trash/content", fields_of::<TrashContentBody>()))
@@ -215,6 +217,12 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("every failure", fields_of::<ErrorBody>()))
         .chain(under("GET /v1/log", fields_of::<LogReport>()))
         .chain(under("GET /v1/segments", fields_of::<SegmentPage>()))
+        .chain(
+            fields_of::<TailStatus>()
+                .iter()
+                .map(|line| format!("GET /v1/segments | growing[].{line}"))
+                .collect::<Vec<_>>(),
+        )
         .chain(["GET /v1/segments | segments[].verified | number or null".to_owned()]);
     same("Answers", &lines("Answers", 3), &told.collect());
 }

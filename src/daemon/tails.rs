@@ -1,7 +1,7 @@
 //! Serves growing files to tools, piece by piece. Each answer names the place after its bytes, from which the client
 //! goes on.
 
-use ringway::engine::{Engine, FollowError, NoAnswer, ShardTails, TailBytes, TailPlace, block_on};
+use ringway::engine::{Engine, FollowError, NoAnswer, ShardTails, TailBytes, TailError, TailPlace, block_on};
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
@@ -9,6 +9,8 @@ use super::http::Refusal;
 
 /// Longest time to wait for bytes. Each waiting client has a thread.
 const WAIT_MILLIS_MAX: u64 = 3000;
+/// Time for a leader to commit a removal.
+const REMOVE_TIME: Nanos = Nanos::from_secs(30);
 
 /// Request for the next bytes of a growing file.
 #[derive(Serialize, Deserialize, Debug)]
@@ -37,20 +39,34 @@ pub(crate) struct TailHead {
     pub(crate) lag_millis: u64,
 }
 
-/// Request to accept the loss of a growing file.
+/// Request to remove a growing file, or to accept its loss.
 #[derive(Serialize, Deserialize, Debug)]
-pub(crate) struct TailLossBody {
+pub(crate) struct TailPathBody {
     pub(crate) shard: u32,
     pub(crate) path: String,
 }
 
 /// Lets the voters of a shard change without a growing file.
-pub(super) fn accept_loss(engine: &Engine, asked: &TailLossBody) -> Result<(), Refusal> {
+pub(super) fn accept_loss(engine: &Engine, asked: &TailPathBody) -> Result<(), Refusal> {
     let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
     match shard.accept_tail_loss(&asked.path).wait() {
         Ok(true) => Ok(()),
         Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", asked.path))),
         Err(error) => Err((503, error.to_string())),
+    }
+}
+
+/// Removes a growing file on every node.
+pub(super) fn remove(engine: &Engine, asked: &TailPathBody) -> Result<(), Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    match shard.discard_tail(&asked.path, REMOVE_TIME).wait() {
+        Ok(true) => Ok(()),
+        Ok(false) => Err((404, format!("shard {} has no growing file {:?}", asked.shard, asked.path))),
+        Err(error @ TailError::Path { .. }) => Err((400, error.to_string())),
+        Err(error @ (TailError::NoQuorum { .. } | TailError::Stopped | TailError::Busy)) => {
+            Err((503, error.to_string()))
+        }
+        Err(error) => Err((409, error.to_string())),
     }
 }
 
@@ -71,6 +87,8 @@ pub(super) fn follow(engine: &Engine, asked: TailBody) -> Result<(TailHead, Vec<
                 TailHead { place: from.to_string(), gap: true, end: false, lag_bytes: 0, lag_millis: 0 };
             Ok((head, Vec::new()))
         }
+        Err(error @ FollowError::Path { .. }) => Err((400, error.to_string())),
+        Err(error @ FollowError::Removed) => Err((409, error.to_string())),
         Err(error) => Err((503, error.to_string())),
     }
 }
@@ -80,7 +98,7 @@ pub(super) fn all(engine: &Engine) -> Result<ShardTails, Refusal> {
     let mut all = ShardTails::default();
     for shard in engine.shards() {
         let ShardTails { tails, readers, .. } = match shard.tails().wait() {
-            // Other nodes hold the shard.
+            // The node has not opened the shard yet.
             Err(NoAnswer::Stopped) => continue,
             told => told.map_err(|error| (503, error.to_string()))?,
         };

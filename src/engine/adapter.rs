@@ -4,6 +4,8 @@
 //! A cut is consistent if the engine does not change its sealed files while the cut is taken. The engine has to flush
 //! before that. The seal rule leaves out the files to which it will still write. The adapter accepts a cut only if two
 //! successive scans agree.
+//!
+//! The paths of the shard's growing files are left out whatever the seal rule says. Only their writers register them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -37,6 +39,8 @@ pub struct DirectoryAdapter {
     known: BTreeMap<String, Known>,
     /// Paths whose deletions were last taken out of a cut. The log has named them.
     spared: BTreeSet<String>,
+    /// Paths of the shard's growing files, as last seen.
+    growing: BTreeSet<String>,
 }
 
 /// Path that the manifest has.
@@ -53,7 +57,7 @@ enum Known {
 pub struct DirectoryDiff {
     /// Changes to commit as one batch. Empty if nothing changed.
     pub changes: Vec<Change>,
-    /// Files left out because they are not sealed yet.
+    /// Files left out because they are not sealed yet, or have the paths of growing files.
     pub unsealed: Vec<String>,
     /// Entries that are never replicated, such as links.
     pub skipped: Vec<Skipped>,
@@ -90,7 +94,8 @@ impl DirectoryAdapter {
             }));
             after = page.next;
             if after.is_none() {
-                return Ok(Self { root: shard.directory().to_owned(), rule, known, spared: BTreeSet::new() });
+                let growing = growing_paths(shard).await?;
+                return Ok(Self { known, growing, ..Self::new(shard.directory(), rule, []) });
             }
         }
     }
@@ -103,7 +108,7 @@ impl DirectoryAdapter {
         registered: impl IntoIterator<Item = String>,
     ) -> Self {
         let known = registered.into_iter().map(|path| (path, Known::Here(None))).collect();
-        Self { root: root.into(), rule, known, spared: BTreeSet::new() }
+        Self { root: root.into(), rule, known, spared: BTreeSet::new(), growing: BTreeSet::new() }
     }
 
     /// Returns the paths whose deletions [`spare_awaited`](Self::spare_awaited) or `commit` has taken out of the last
@@ -120,8 +125,8 @@ impl DirectoryAdapter {
     }
 
     /// Takes a cut. Commit its changes as one batch, then call `committed`. The next cut repeats the changes of a cut
-    /// that was not committed. Where shards move or disks are replaced, call [`spare_awaited`](Self::spare_awaited)
-    /// before the commit.
+    /// that was not committed. Where shards move, disks are replaced or files grow, call
+    /// [`spare_awaited`](Self::spare_awaited) before the commit.
     ///
     /// # Errors
     /// The directory cannot be read, changes during every scan, or has more changes than one batch can hold.
@@ -147,6 +152,7 @@ impl DirectoryAdapter {
         shard: &Shard,
         ask: ChangeOptions,
     ) -> Result<Option<Committed>, CommitError> {
+        self.growing = growing_paths(shard).await.map_err(|why| CommitError::Change(why.into()))?;
         let mut cut = self.cut().map_err(CommitError::Cut)?;
         self.spare_awaited(shard, &mut cut, ask.timeout).await.map_err(CommitError::Change)?;
         if cut.changes.is_empty() {
@@ -162,6 +168,8 @@ impl DirectoryAdapter {
     /// Takes the deletions out of a cut whose files this node is still fetching. A node removes the files that it had
     /// fetched when their shard moves away, and fetches them again when the shard returns. `commit` does this itself.
     ///
+    /// The call also takes the growing files out, of this cut and of the next ones.
+    ///
     /// # Errors
     /// No leader has confirmed the manifest in time, or other nodes hold the shard.
     pub async fn spare_awaited(
@@ -175,11 +183,17 @@ impl DirectoryAdapter {
             Change::Register(_) | Change::Update(_) => None,
         };
         let paths: Vec<String> = cut.changes.iter().filter_map(deleted).collect();
+        // After this answer, the node also knows every growing file that another node has opened.
+        let registered = match cut.changes.is_empty() {
+            true => Vec::new(),
+            false => shard.are_registered(paths.clone(), timeout.into()).await?,
+        };
+        self.growing = growing_paths(shard).await?;
+        self.leave_growing(cut);
         if paths.is_empty() {
             self.spared.clear();
             return Ok(());
         }
-        let registered = shard.are_registered(paths.clone(), timeout.into()).await?;
         let verified = shard.verified_at(paths.clone()).await?;
         let mut spared = BTreeSet::new();
         for ((path, is_registered), verified) in paths.into_iter().zip(registered).zip(verified) {
@@ -204,10 +218,20 @@ impl DirectoryAdapter {
         self.known = cut.after;
     }
 
+    /// Takes the changes of growing files out of a cut. The manifest has no segment under their paths.
+    fn leave_growing(&self, cut: &mut DirectoryDiff) {
+        for change in cut.changes.extract_if(.., |change| self.growing.contains(change.path())) {
+            cut.after.remove(change.path());
+            if let Change::Register(file) | Change::Update(file) = change {
+                cut.unsealed.push(file.path);
+            }
+        }
+    }
+
     fn sealed(&self, walk: &Walk) -> (BTreeMap<String, Facts>, Vec<String>) {
         let (mut sealed, mut unsealed) = (BTreeMap::new(), Vec::new());
         for found in &walk.files {
-            if self.is_sealed(&found.path, found.facts) {
+            if !self.growing.contains(&found.path) && self.is_sealed(&found.path, found.facts) {
                 sealed.insert(found.path.clone(), found.facts);
             } else {
                 unsealed.push(found.path.clone());
@@ -258,6 +282,11 @@ impl DirectoryAdapter {
         }
         Ok(DirectoryDiff { changes, unsealed, skipped: walk.skipped, after })
     }
+}
+
+/// Returns the paths of the growing files. A former writer's file counts until the sealed segment has replaced it.
+async fn growing_paths(shard: &Shard) -> Result<BTreeSet<String>, NoAnswer> {
+    Ok(shard.tails().await?.tails.into_iter().map(|tail| tail.path).collect())
 }
 
 impl fmt::Debug for DirectoryAdapter {

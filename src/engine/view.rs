@@ -29,6 +29,7 @@ const NEXT_TIMEOUT: Nanos = Nanos::from_secs(60);
 pub struct View {
     shard: Shard,
     version: Arc<HeldVersion>,
+    growing: Arc<[String]>,
 }
 
 impl Shard {
@@ -75,8 +76,12 @@ impl Shard {
     fn hold(&self, wanted: Wanted, timeout: Nanos) -> Reply<View, ViewError> {
         let shard = self.clone();
         self.view_ask(|replier| {
-            let on_held = move |held: Result<_, ViewError>| {
-                replier.answer(held.map(|version| View { shard, version }));
+            let on_held = move |held: Result<(Vec<String>, _), ViewError>| {
+                replier.answer(held.map(|(growing, version)| View {
+                    shard,
+                    version,
+                    growing: growing.into(),
+                }));
             };
             ViewRequest::Hold(wanted, timeout, Box::new(on_held))
         })
@@ -127,6 +132,13 @@ impl View {
         self.version.absent()
     }
 
+    /// Returns the sorted paths of the growing files that the manifest had when the view was made. Their bytes are not
+    /// in the view: read them with [`Shard::follow_tail`]. A file that was sealed after the view's version counts too.
+    #[must_use]
+    pub fn growing(&self) -> &[String] {
+        &self.growing
+    }
+
     /// Returns a page of the segments that a filter selects. Pass the cursor of a page to get the next one. All pages
     /// belong to this version.
     pub fn find(&self, filter: SegmentFilter, after: Option<FindCursor>) -> Reply<FoundSegments, ViewError> {
@@ -134,7 +146,8 @@ impl View {
         self.shard.view_ask(|replier| ViewRequest::Find(version, filter, after, replier))
     }
 
-    /// Opens the file of a segment in this version, by its path or its id.
+    /// Opens the file of a segment in this version, by its path or its id. The file is opened when the reply is
+    /// awaited, so a dropped reply does nothing.
     ///
     /// # Errors
     /// The version does not have the segment, the view has ended, or the file is absent or cannot be opened.

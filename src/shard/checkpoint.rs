@@ -50,14 +50,14 @@ impl Shard {
     }
 
     /// Registers the captured files and deletes paths, all of it or nothing. A file whose path is registered already
-    /// becomes an update.
+    /// becomes an update. The deletion of a growing file's path is left out: its earlier segment is deleted already.
     ///
     /// # Errors
     /// As `perform`. The call also fails if no leader says what is committed.
     pub async fn checkpoint(
         &self,
         files: Vec<Captured>,
-        deleted: Vec<String>,
+        mut deleted: Vec<String>,
         durability: Durability,
         timeout: Nanos,
     ) -> Result<Committed, ProposalError> {
@@ -75,7 +75,12 @@ impl Shard {
         {
             let machine = self.group().machine();
             let state = machine.borrow();
+            deleted.retain(|path| state.growing(path).is_none());
             for Captured { path, name, facts } in files {
+                if state.growing(&path).is_some() {
+                    let why = "a growing file has it; give the checkpoint's file another path".to_owned();
+                    return Err(ProposalError::Path { path, why });
+                }
                 let update = state.by_path(&path).is_some();
                 let new = NewSegment { facts: Some(facts), ..NewSegment::at(path) };
                 asked.push(if update { Change::Update(new) } else { Change::Register(new) });

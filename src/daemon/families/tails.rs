@@ -6,7 +6,9 @@ pub(super) const FAMILIES: &[Family] = &[
     gauge(
         "ringway_tail_files",
         "Growing files on this node.",
-        Read::Tails(|tails, out| out.put(&[], tails.tails.len() as u64)),
+        Read::Tails(|tails, out| {
+            out.put(&[], tails.tails.iter().filter(|tail| !tail.is_missing).count() as u64)
+        }),
     ),
     gauge(
         "ringway_tail_replica_lag_bytes",

@@ -83,7 +83,7 @@ struct Watcher {
 struct Scan {
     /// Files that the filter selects.
     files: BTreeMap<String, Facts>,
-    /// Entries whose content is unknown: links, and entries that cannot be read.
+    /// Entries whose content is unknown: links, growing files, and entries that cannot be read.
     opaque: BTreeSet<String>,
 }
 
@@ -190,7 +190,8 @@ impl Watcher {
             opaque.insert(path);
         }
         let files = found.files.into_iter().filter(|file| filter.selects(&file.path));
-        let scan = Scan { files: files.map(|file| (file.path, file.facts)).collect(), opaque };
+        let mut scan = Scan { files: files.map(|file| (file.path, file.facts)).collect(), opaque };
+        self.leave_growing(&mut scan, problems)?;
         if !self.is_mounted(&scan) {
             let why = "the directory is on another file system than its registered files were";
             problems.push(not_registered(why, "mount its disk, or restart the node to use this one"));
@@ -207,6 +208,25 @@ impl Watcher {
             .at_path(path)
         }));
         Some(scan)
+    }
+
+    /// Takes the paths of growing files out of a scan. Only a seal registers such a path. A file under it is a
+    /// writer's, a former writer's, or a stranger, and says nothing about deletions.
+    fn leave_growing(&self, scan: &mut Scan, problems: &mut Vec<Problem>) -> Option<()> {
+        let growing = self.shard.tails().wait();
+        let growing = growing.map_err(|why| problems.push(nothing_registered(&why.into()))).ok()?;
+        for tail in growing.tails {
+            if scan.files.remove(&tail.path).is_none() {
+                continue;
+            }
+            let remedy = format!(
+                "let its engine seal it; if it is abandoned, run `ringway cluster remove-growing --shard {} PATH`",
+                tail.shard
+            );
+            problems.push(not_registered("a growing file has the path", &remedy).at_path(&tail.path));
+            scan.opaque.insert(tail.path);
+        }
+        Some(())
     }
 
     /// Returns whether the directory can be the one with the registered files. One on another file system is the mount

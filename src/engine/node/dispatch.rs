@@ -168,7 +168,7 @@ fn changes(request: &ShardRequest) -> bool {
             | ShardRequest::Compact(..)
             | ShardRequest::Checkpoint(..)
             | ShardRequest::Registrar(RegistrarRequest::Enqueue(..))
-    )
+    ) || matches!(request, ShardRequest::Tail(request) if request.is_change())
 }
 
 /// Answers a request to a shard that is not open on this node. Requests whose errors have no words for that are
@@ -212,6 +212,7 @@ fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
         ShardRequest::SyncMember(_, _, replier) => {
             replier.answer(Err(SyncError::NotAMember { node: node.parts.config.node }));
         }
+        ShardRequest::Tail(request) => request.answer_elsewhere(holders),
         ShardRequest::Segments(..)
         | ShardRequest::Copies(..)
         | ShardRequest::Find(..)
@@ -219,7 +220,6 @@ fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
         | ShardRequest::View(ViewRequest::Find(..) | ViewRequest::Locate(..))
         | ShardRequest::Registrar(_)
         | ShardRequest::Checkpoint(CheckpointRequest::Begin(_))
-        | ShardRequest::Tail(_)
         | ShardRequest::Health(_) => {}
     }
 }

@@ -73,7 +73,8 @@ fn find_in(
 pub(in crate::engine) async fn answer_view(shard: &Shard, request: ViewRequest) {
     match request {
         ViewRequest::Hold(wanted, within, on_held) => {
-            on_held(hold(shard, wanted, Core::current().now().plus(within)).await);
+            let held = hold(shard, wanted, Core::current().now().plus(within)).await;
+            on_held(held.map(|version| (shard.growing_since(version.index()), version)));
         }
         ViewRequest::Find(version, filter, after, replier) => {
             find_replaced(shard).await;

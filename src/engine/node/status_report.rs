@@ -231,6 +231,12 @@ fn not_ready(shard: &Shard, status: &ShardStatus) -> Vec<String> {
         let segments = if missing == 1 { "segment" } else { "segments" };
         why.push(format!("shard {id}: {missing} {segments} missing"));
     }
+    if let missing @ 1.. = shard.overdue_tails() {
+        why.push(format!(
+            "shard {id}: {missing} growing {} missing",
+            if missing == 1 { "file" } else { "files" }
+        ));
+    }
     if status.damaged > 0 {
         let segments = if status.damaged == 1 { "segment" } else { "segments" };
         why.push(format!("shard {id}: {} {segments} damaged", status.damaged));

@@ -2,6 +2,8 @@
 
 use std::sync::Arc;
 
+use futures_util::future::try_join;
+
 use crate::cluster::{Capability, LeaseKind};
 use crate::ids::{Nanos, NodeId};
 use crate::shard::{
@@ -35,8 +37,8 @@ pub(crate) enum TailRequest {
     Seal(u64, Arc<Advanced>, Box<NewSegment>, ChangeOptions, Replier<Result<Committed, ChangeError>>),
     /// Ends the writer.
     Close(WriterId),
-    /// Ends a file without a segment.
-    Remove(String, Nanos, Replier<Result<bool, TailError>>),
+    /// Ends a file without a segment. The flag says that the engine asks, and deletes its own file.
+    Remove(String, bool, Nanos, Replier<Result<bool, TailError>>),
     /// Returns the paths of the manifest's growing files.
     List(Nanos, Replier<Result<Vec<String>, TailError>>),
     /// Waits until this node's copy has every acknowledged append.
@@ -71,15 +73,19 @@ pub(in crate::engine) async fn answer_tail(
             replier.answer(Box::pin(shard.cut_tail(&path, epoch, len)).await);
         }
         TailRequest::WaitDurable((path, epoch), len, replicas, within, replier) => {
-            replier.answer(shard.wait_tail_durable((&path, epoch), len, replicas, within).await);
+            let durable = shard.wait_tail_durable((&path, epoch), len, replicas, within);
+            let checked = try_join(shard.check_given((&path, epoch), len), durable).await;
+            replier.answer(checked.map(|((), count)| count));
         }
         TailRequest::Seal(epoch, handle, new, ask, replier) => {
             replier.answer(Box::pin(seal(&shard, (epoch, &handle), *new, ask, dispatch)).await);
         }
-        TailRequest::Remove(path, within, replier) => match may_write(duties, shard.group().node())() {
-            Ok(()) => replier.answer(Box::pin(shard.remove_tail(&path, within)).await),
-            Err(refusal) => replier.answer(Err(refusal)),
-        },
+        TailRequest::Remove(path, by_engine, within, replier) => {
+            match may_write(duties, shard.group().node())() {
+                Ok(()) => replier.answer(Box::pin(shard.remove_tail(&path, by_engine, within)).await),
+                Err(refusal) => replier.answer(Err(refusal)),
+            }
+        }
         TailRequest::List(within, replier) => replier.answer(Box::pin(shard.growing_files(within)).await),
         TailRequest::CatchUp(path, within, replier) => {
             replier.answer(Box::pin(shard.catch_up_tail(&path, within)).await);
@@ -105,6 +111,8 @@ async fn seal(
 ) -> Result<Committed, ChangeError> {
     let path = new.path.clone();
     let refused = |error: TailError| {
+        // The reason outlives the copy.
+        let error = writer.1.ended.get().filter(|_| error == TailError::Stopped).cloned().unwrap_or(error);
         if let TailError::NotHolder { holder } = error {
             return ChangeError::NotHolder { epoch: 0, holder };
         }

@@ -69,19 +69,25 @@ impl Follower {
     ///
     /// # Errors
     /// After [`FollowError::Gap`], the reader is at the place that the error names. The caller undoes what it has read
-    /// after it, and goes on.
+    /// after it, and goes on. Only a reader that has bytes gets [`FollowError::Removed`]: for the others, the file may
+    /// be yet to come.
     pub async fn next(&mut self, timeout: impl Into<Nanos>) -> Result<TailBytes, FollowError> {
         self.request.wait = timeout.into();
-        let read: Reply<TailBytes, FollowError> = {
-            let request = self.request.clone();
-            self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Follow(request, replier)))
-        };
-        let read = read.await;
+        let mut read = self.ask().await;
+        if matches!(read, Err(FollowError::Stopped)) {
+            // A shard also stops when it moves away. The node then names its holders.
+            self.request.wait = Nanos::default();
+            read = self.ask().await;
+        }
         match &read {
             Ok(found) => self.request.place = found.place,
             Err(FollowError::Gap { from }) => self.request.place = *from,
             Err(_) => {}
         }
         read
+    }
+
+    fn ask(&self) -> Reply<TailBytes, FollowError> {
+        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Follow(self.request.clone(), replier)))
     }
 }

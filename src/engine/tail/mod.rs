@@ -1,6 +1,7 @@
 //! Growing files: the engine's calls to append to one and to follow one, and their answers on the shard's core.
 
 mod answer;
+mod elsewhere;
 mod follower;
 mod writer;
 

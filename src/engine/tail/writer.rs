@@ -59,7 +59,16 @@ impl Shard {
     /// Ends a growing file without a segment, with or without a writer. Every node gives its copy up. If this node's
     /// engine has the file, it deletes that by itself. Returns false if the shard has no such file. Needs level 10.
     pub fn remove_tail(&self, path: impl Into<String>, timeout: impl Into<Nanos>) -> Reply<bool, TailError> {
-        self.ask(|replier| ShardRequest::Tail(TailRequest::Remove(path.into(), timeout.into(), replier)))
+        self.ask(|replier| {
+            ShardRequest::Tail(TailRequest::Remove(path.into(), true, timeout.into(), replier))
+        })
+    }
+
+    /// Ends a growing file as [`remove_tail`](Self::remove_tail) does, for an operator. No engine deletes the file of
+    /// a former writer on this node then, so it goes to the quarantine.
+    #[doc(hidden)]
+    pub fn discard_tail(&self, path: &str, timeout: Nanos) -> Reply<bool, TailError> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::Remove(path.to_owned(), false, timeout, replier)))
     }
 
     /// Returns the paths of the shard's growing files, as the leader knows them. Needs level 10.
@@ -87,7 +96,8 @@ impl Shard {
         self.ask(|replier| ShardRequest::Tail(TailRequest::AcceptLoss(path.into(), replier)))
     }
 
-    /// Returns the shard's growing files on this node, and their readers.
+    /// Returns the shard's growing files as this node knows them, and their readers. A node without the shard names the
+    /// holders in [`ShardTails::elsewhere`].
     pub fn tails(&self) -> Reply<ShardTails> {
         self.ask(|replier| ShardRequest::Tail(TailRequest::Status(replier)))
     }
@@ -119,8 +129,16 @@ impl Tail {
         self.len() == 0
     }
 
+    /// Returns the reason why this writer has ended, such as [`TailError::Superseded`]. Returns `None` while this node
+    /// knows of none. A seal that fails for that reason has it as a text only.
+    #[must_use]
+    pub fn ended(&self) -> Option<TailError> {
+        self.advanced.ended.get().cloned()
+    }
+
     /// Gives the first `len` bytes of the file to the replicas and to readers. The engine never changes them again.
     /// `len` is the end of a record, so that readers and later writers never end inside of one. The call does not wait.
+    /// If the file is shorter, the next wait or seal fails with [`TailError::Short`].
     pub fn advance(&self, len: u64) {
         if self.advanced.raise(len) {
             let told = self.shard.tell(ShardRequest::Tail(TailRequest::Advanced(self.id())));
@@ -176,6 +194,10 @@ impl Tail {
     }
 
     fn wait(&self, replicas: Option<usize>, timeout: Nanos) -> Reply<usize, TailError> {
+        // The node forgets a writer with its copy.
+        if let Some(why @ (TailError::Removed | TailError::Superseded { .. })) = self.ended() {
+            return Reply::of(std::future::ready(Err(why)));
+        }
         let len = self.advanced.get();
         self.shard.ask(|replier| {
             ShardRequest::Tail(TailRequest::WaitDurable(self.id(), len, replicas, timeout, replier))

@@ -167,10 +167,13 @@ pub(crate) enum Wanted {
     CurrentPartial,
 }
 
+/// Paths of the growing files, and the version of a new view.
+type Held = (Vec<String>, Arc<HeldVersion>);
+
 /// Request of a view to a shard.
 pub(crate) enum ViewRequest {
     /// Holds a version as soon as there is one. Waits at most for this time.
-    Hold(Wanted, Nanos, Box<dyn FnOnce(Result<Arc<HeldVersion>, ViewError>) + Send>),
+    Hold(Wanted, Nanos, Box<dyn FnOnce(Result<Held, ViewError>) + Send>),
     /// Returns a page of a version.
     Find(Arc<HeldVersion>, SegmentFilter, Option<FindCursor>, Replier<Result<FoundSegments, ViewError>>),
     /// Returns the location of a segment's file in a version.

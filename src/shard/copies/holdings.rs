@@ -39,7 +39,7 @@ pub(in crate::shard) struct HoldingQuestion {
     pub(in crate::shard) index: Option<LogIndex>,
     /// Whether the holder first compares the metadata of its files with their records.
     pub(in crate::shard) looks: bool,
-    /// Nodes that stay, if the holder is the one that leaves.
+    /// Nodes that stay, if the holder is the one that leaves. The holder's own number does not count.
     pub(in crate::shard) remaining: Vec<NodeId>,
 }
 
@@ -49,7 +49,8 @@ pub(in crate::shard) struct HoldingAnswer {
     pub(in crate::shard) holding: Holding,
     /// Whether the holder may still commit a change. An announcement does not tell, and gives false.
     pub(super) may_change: bool,
-    /// Growing files with bytes that none of the remaining nodes has.
+    /// Growing files with bytes that none of the remaining nodes has. For a question without an index, all growing
+    /// files of the manifest.
     pub(super) growing: Vec<String>,
 }
 
@@ -119,7 +120,11 @@ impl Shard {
         let mut builder = HoldingBuilder::default();
         inner.each_entry(index, &mut |entry| builder.note(entry.id, self.has(entry))).await;
         let remaining: BTreeSet<NodeId> = question.remaining.iter().copied().collect();
-        let growing = if remaining.is_empty() { Vec::new() } else { self.tails_only_here(&remaining).await };
+        let growing = match question.index {
+            None => self.group().machine().borrow().all_growing().map(|file| file.path.clone()).collect(),
+            Some(_) if remaining.is_empty() => Vec::new(),
+            Some(_) => self.tails_only_here(&remaining).await,
+        };
         Some(HoldingAnswer { holding: builder.finish(index), may_change: !(is_closed && is_idle), growing })
     }
 

@@ -74,9 +74,10 @@ impl Shard {
         if self.is_checking() || self.0.replication.deriving.is_due() {
             return CopyVerdict::hindered(Obstacle::Silent);
         }
+        let mut listed = BTreeSet::new();
         let mut verdict = match self.has_exact_holdings() {
-            true => match self.judge_stored(holders, false).await {
-                clear if clear.is_clear() => self.judge_stored(holders, true).await,
+            true => match self.judge_stored(holders, false, &mut listed).await {
+                clear if clear.is_clear() => self.judge_stored(holders, true, &mut listed).await,
                 verdict => verdict,
             },
             // Only members get announcements. The leader had judged by these before the node left.
@@ -89,13 +90,23 @@ impl Shard {
             }
         };
         if verdict.obstacle.is_none() {
-            let only_here = self.tails_only_here(&holders.keys().copied().collect()).await;
+            let mut only_here = self.tails_only_here(&holders.keys().copied().collect()).await;
+            // A file that the holders no longer list was sealed or removed after this node had left the group.
+            only_here.retain(|path| {
+                !self.has_exact_holdings() || !self.has_listed_copy(path) || listed.contains(path)
+            });
             only_here.iter().for_each(|path| verdict.growing.add(path, 0));
         }
         verdict
     }
 
-    async fn judge_stored(&self, holders: &BTreeMap<NodeId, Member>, looks: bool) -> CopyVerdict {
+    /// Judges the segments of the inventory. `listed` gets the growing files of the holders' manifests.
+    async fn judge_stored(
+        &self,
+        holders: &BTreeMap<NodeId, Member>,
+        looks: bool,
+        listed: &mut BTreeSet<String>,
+    ) -> CopyVerdict {
         let question = HoldingQuestion { index: None, looks, remaining: Vec::new() };
         let asked = holders.iter().map(|(node, member)| self.holding_of((*node, member), &question));
         let answers = join_all(asked).await;
@@ -104,6 +115,7 @@ impl Shard {
         if silent.len() * 2 >= holders.len() {
             return CopyVerdict::hindered(Obstacle::NoMajority(silent));
         }
+        *listed = answers.iter().flatten().flat_map(|answer| answer.growing.iter().cloned()).collect();
         let witness = |answer: HoldingAnswer| Witness { is_awaited: true, holding: answer.holding };
         let evidence = Evidence {
             leaving: HoldingBuilder::default().finish(LogIndex(0)),
@@ -155,7 +167,8 @@ impl Shard {
         looks: bool,
     ) -> Answers {
         let remaining = members.iter().map(|member| member.node).filter(|node| stays(question, *node));
-        let remaining: Vec<NodeId> = remaining.collect();
+        // An empty list would not ask for the growing files, although the node then has their only copies.
+        let remaining: Vec<NodeId> = remaining.chain([question.node]).collect();
         let ask = async |member: &MemberState| {
             let remaining = if member.node == question.node { remaining.clone() } else { Vec::new() };
             let asked = HoldingQuestion { index: Some(index), looks, remaining };

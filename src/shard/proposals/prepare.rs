@@ -8,7 +8,7 @@ use crate::cluster::Level;
 use crate::ids::{Digest, UnixNanos};
 use crate::journal::{Change, Facts, NewSegment};
 use crate::limits::{INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
-use crate::manifest::{InlineFile, Label, Operation, Registration, SafePath, Tier};
+use crate::manifest::{InlineFile, Label, Operation, Reason, Refusal, Registration, SafePath, Tier};
 use crate::segment::{Digested, Identity, RelativePath, SmallFile};
 use crate::uring::{Core, Task};
 
@@ -133,6 +133,22 @@ impl Inner {
         let operation =
             if update { Operation::Update(registration) } else { Operation::Register(registration) };
         Ok((operation, Some((inode, modified))))
+    }
+
+    /// Returns the error of changes that could not be prepared. If a growing file has the path at fault, that is the
+    /// cause: its file is on another node, or changes while it is read.
+    pub(in crate::shard) fn blame_growing(&self, asked: &[Change], error: ProposalError) -> ProposalError {
+        let (ProposalError::Digest { path, .. } | ProposalError::Changed { path }) = &error else {
+            return error;
+        };
+        let grows =
+            self.group().machine().borrow().growing(path).is_some() && self.epoch_of_seal(asked).is_none();
+        match (0..).zip(asked).find(|(_, change)| grows && change.path() == path) {
+            Some((ordinal, _)) => {
+                ProposalError::Refused(Refusal::Operation { ordinal, reason: Reason::Growing })
+            }
+            None => error,
+        }
     }
 
     async fn digest(

@@ -68,12 +68,17 @@ impl Shard {
         let has_token = matches!(recognition, Recognition::Token(_));
         let level = if has_token { Level::RECEIPTS } else { CONDITIONS_LEVEL };
         if (has_token || !conditions.is_empty()) && !inner.reaches_level(level).await {
-            return Err(ProposalError::NoConditions);
+            // A node without a leader may know an earlier level.
+            return Err(match inner.group().live_leader() {
+                Some(_) => ProposalError::NoConditions,
+                None => ProposalError::NoLeader { last: inner.group().leader() },
+            });
         }
         let (mut drafts, lost_before) = (Vec::new(), inner.rights_lost());
         let (mut keeping, mut preparing) = (Vec::new(), Some(Preparing::begin(inner).await));
         let proposed = async {
-            let prepared = inner.prepare(&asked, &captured, &mut drafts, &mut keeping).await?;
+            let prepared = inner.prepare(&asked, &captured, &mut drafts, &mut keeping).await;
+            let prepared = prepared.map_err(|error| inner.blame_growing(&asked, error))?;
             preparing.take_if(|_| keeping.is_empty());
             inner.confirm_seals(&asked, timeout).await?;
             inner.check_right(lost_before)?;

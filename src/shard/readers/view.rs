@@ -1,5 +1,6 @@
 //! Look-ups in one version of the manifest.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -10,6 +11,7 @@ use crate::uring::deadline;
 
 use super::versions::HeldVersion;
 use crate::shard::context::Shard;
+use crate::shard::tail::TAIL_LABEL;
 
 /// Page of the segments of one version.
 #[derive(Debug, Default)]
@@ -43,6 +45,19 @@ impl Shard {
             is_there.then(|| inner.readers.borrow_mut().hold())
         });
         deadline(until, ready).await.unwrap_or_default().ok_or_else(index)
+    }
+
+    /// Returns the sorted paths of the files that have grown since a version, or still grow, and that it lacks.
+    #[must_use]
+    pub fn growing_since(&self, index: LogIndex) -> Vec<String> {
+        let machine = self.group().machine();
+        let state = machine.borrow();
+        let later = state.entries(Some(SegmentId { index, ordinal: u32::MAX }));
+        let sealed = later.filter(|entry| entry.label(TAIL_LABEL).is_some());
+        let sealed = sealed.map(|entry| entry.path().as_str().to_owned());
+        let paths: BTreeSet<String> =
+            self.tails().tails.into_iter().map(|tail| tail.path).chain(sealed).collect();
+        paths.into_iter().filter(|path| self.version_path(index, path).is_none()).collect()
     }
 
     /// Returns the log index of the readable version: every segment that the manifest listed then is here.

@@ -217,7 +217,7 @@ impl Inner {
             let mut drafts = Vec::new();
             let error = match self.operation_of(&asked, Content::File, &mut drafts).await {
                 Ok((operation, _)) => return item(path, Some(operation), drafts),
-                Err(error) => error,
+                Err(error) => self.blame_growing(std::slice::from_ref(&asked), error),
             };
             for (path, root) in drafts {
                 self.store.drop_draft(&path, root).await;

@@ -31,6 +31,12 @@ impl Shard {
         let due = self.0.replication.due.get().filter(|_| !self.0.replication.deriving.is_due())?;
         Some(ShardBehind { due, missing: self.0.replication.installed.borrow().missing_to(due) })
     }
+
+    /// Returns the number of growing files below the readiness target of which this node has no copy.
+    #[must_use]
+    pub fn overdue_tails(&self) -> usize {
+        self.0.replication.due.get().map_or(0, |due| self.0.tails_missing_to(due))
+    }
 }
 
 impl Inner {
@@ -57,6 +63,7 @@ impl Inner {
     async fn keep_due(&self) {
         loop {
             let committed = self.group().watermarks().committed;
+            Box::pin(self.note_empty_tails()).await;
             if timeout(READY_LAG, self.changed.until(|| self.stopped.get().then_some(()))).await.is_ok() {
                 return;
             }

@@ -12,8 +12,8 @@ use crate::uring::{Buffer, Core, Errno, deadline};
 
 use crate::shard::context::Shard;
 use crate::shard::tail::end::sealed_history;
-use crate::shard::tail::state::Tail;
-use crate::shard::tail::types::{FollowError, TailBytes, TailReader};
+use crate::shard::tail::state::{Tail, parse_path};
+use crate::shard::tail::types::{FollowError, TailBytes, TailError, TailReader};
 
 /// Time after which a reader that has not asked is no longer reported.
 const FORGOTTEN: Nanos = Nanos::from_secs(600);
@@ -37,10 +37,13 @@ impl Shard {
     /// Returns the next bytes of a growing file, or of the segment that it has become. Waits until there are some.
     ///
     /// # Errors
-    /// The bytes before the reader's place were replaced, or the file cannot be read.
+    /// The bytes before the reader's place were replaced, the file has ended or cannot be read, or the path is bad.
     pub async fn follow_tail(&self, request: FollowRequest) -> Result<TailBytes, FollowError> {
         let until = Core::current().now().plus(request.wait);
         let place = request.place;
+        if let Err(TailError::Path { why }) = parse_path(&request.path) {
+            return Err(FollowError::Path { why });
+        }
         loop {
             // A segment that is here has everything. Its tail may only be about to go.
             let tail = self.0.tails.get(&request.path).filter(|_| !self.is_sealed_here(&request.path));
@@ -61,6 +64,9 @@ impl Shard {
                 }
                 None => match self.read_sealed(&request).await? {
                     Some(found) => Some(found),
+                    None if place.offset > 0 && self.0.has_tail_ended(&request.path, until).await => {
+                        return Err(FollowError::Removed);
+                    }
                     None if deadline(until, changed).await.is_ok() => continue,
                     None => None,
                 },

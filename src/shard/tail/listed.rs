@@ -23,18 +23,19 @@ use crate::shard::tail::types::TailError;
 const RETRY: Nanos = Nanos::from_millis(20);
 
 impl Shard {
-    /// Ends a growing file without a segment. Returns whether the manifest had the file.
+    /// Ends a growing file without a segment. Returns whether the manifest had the file. With `by_engine`, the file of
+    /// this node's engine stays at its path.
     ///
     /// # Errors
     /// The level is too low, the path is registered, this node may not write, or no leader has answered.
-    pub async fn remove_tail(&self, path: &str, within: Nanos) -> Result<bool, TailError> {
+    pub async fn remove_tail(&self, path: &str, by_engine: bool, within: Nanos) -> Result<bool, TailError> {
         let (inner, until) = (&self.0, Core::current().now().plus(within));
         let path = parse_path(path)?;
         inner.be_current(until).await?;
         inner.need_tail_level(Level::GROWING).await?;
         inner.until_adopted(path.as_str(), until).await?;
         let (path, tail) = (path.as_str(), inner.tails.get(path.as_str()));
-        tail.iter().for_each(|tail| tail.stays_with_engine.set(true));
+        tail.iter().for_each(|tail| tail.stays_with_engine.set(by_engine));
         let command = |ticket| CommandV10::Remove { ticket, path: path.to_owned() };
         let removed = async {
             let done =

@@ -16,8 +16,10 @@
 //! | `survey`, `voters` | ask the members for their copies; let the group's voters change after the files' |
 //! | `follow` | reads growing files, and the segments that they have become |
 //! | `seal`, `land`, `end` | register a file, turn its copy into the segment, and remove the copy |
+//! | `absent` | files of which this node has no copy |
 //! | `doubt` | decides whether a file that is not listed has ended |
 
+mod absent;
 mod append;
 mod doubt;
 mod elect;

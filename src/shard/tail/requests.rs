@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::rc::Rc;
+use std::sync::atomic::Ordering;
 
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
@@ -90,6 +91,22 @@ impl Shard {
         }
     }
 
+    /// Checks that the engine's file has its first `len` bytes. A flush would not notice their absence.
+    ///
+    /// # Errors
+    /// The file is shorter, or this node no longer writes.
+    pub async fn check_given(&self, (path, epoch): (&str, u64), len: u64) -> Result<(), TailError> {
+        let (tail, writing) = self.written(path, epoch)?;
+        let (file, cuts) = (tail.state.borrow().file.clone(), tail.state.borrow().cuts);
+        let is_due = tail.state.borrow().is_writer && writing.advanced.found.load(Ordering::SeqCst) < len;
+        let Some(file) = file.filter(|_| is_due) else { return Ok(()) };
+        let found = file.stat().await.map_err(disk)?.bytes;
+        if tail.state.borrow().cuts == cuts {
+            writing.advanced.found.fetch_max(found, Ordering::SeqCst);
+        }
+        if found < len { Err(TailError::Short { expected: len, found }) } else { Ok(()) }
+    }
+
     /// Ends the writer. The file and its copies stay, and any node may open the tail again. A seal that is under
     /// way goes on first.
     pub fn close_tail(&self, path: &str, epoch: u64) {
@@ -101,12 +118,28 @@ impl Shard {
         }
     }
 
-    /// Returns the shard's tails and their readers.
+    /// Returns this node's copies, the listed files that it lacks, and the readers.
     #[must_use]
     pub fn tails(&self) -> ShardTails {
         let readers = self.0.tails.readers.borrow();
-        let tails = self.0.tails.all().iter().map(|tail| self.status_of(tail)).collect();
-        ShardTails { tails, readers: readers.values().map(|(reader, _)| reader.clone()).collect() }
+        let mut tails: Vec<_> = self.0.tails.all().iter().map(|tail| self.status_of(tail)).collect();
+        let absent = self.0.absent_tails().into_iter();
+        tails.extend(absent.map(|file| TailStatus { is_missing: true, ..self.status_of_entry(&file.path) }));
+        tails.sort_unstable_by(|one, other| one.path.cmp(&other.path));
+        let readers = readers.values().map(|(reader, _)| reader.clone()).collect();
+        ShardTails { tails, readers, elsewhere: None }
+    }
+
+    /// Returns the part of a status that the manifest knows.
+    fn status_of_entry(&self, path: &str) -> TailStatus {
+        let file = self.0.entry_at(path);
+        TailStatus {
+            shard: self.0.id.0,
+            path: path.to_owned(),
+            writer: file.as_ref().map(|file| file.writer.0),
+            voters: file.iter().flat_map(|file| &file.voters).map(|(node, _)| node.0).collect(),
+            ..TailStatus::default()
+        }
     }
 
     fn status_of(&self, tail: &Tail) -> TailStatus {
@@ -122,14 +155,13 @@ impl Shard {
             self.0.members().into_iter().map(|node| replica(writing, node)).collect()
         });
         TailStatus {
-            shard: self.0.id.0,
-            path: tail.path.as_str().to_owned(),
             is_writer: writing.is_some(),
             place: state.copy.history.place(state.copy.history.len()),
             durable: state.durable,
             end: state.end.max(state.copy.history.len()),
             heard_millis: heard,
             replicas,
+            ..self.status_of_entry(tail.path.as_str())
         }
     }
 

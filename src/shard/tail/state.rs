@@ -43,6 +43,8 @@ pub(in crate::shard) struct Tails {
     pub(super) doubts: Doubts,
     /// Number of the task that reports the appends in the quarantine.
     pub(super) reporting: Cell<u64>,
+    /// Ids of the listed files that have no copy here, and no bytes on any member that has answered.
+    pub(super) empty: RefCell<BTreeSet<LogIndex>>,
     /// Paths of the tails that have ended and still have files. The next tail of such a path needs the same names.
     ending: RefCell<BTreeSet<String>>,
     /// Notified when the files of a tail are gone.

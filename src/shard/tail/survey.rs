@@ -37,17 +37,20 @@ pub(super) struct Copies {
     pub(super) is_written: bool,
     /// Members that write a listed file, or are about to.
     writers: BTreeSet<NodeId>,
+    /// Whether an engine appends to a listed file.
+    pub(super) has_engine: bool,
     /// Members that may have lost bytes that they had acknowledged.
     partial: BTreeSet<NodeId>,
     /// Whether some member has bytes of which it does not know that a majority has them.
     is_unconfirmed: bool,
 }
 
-/// Flags of a copy in a list. The last three exist for listed files only.
+/// Flags of a copy in a list. All but the first exist for listed files only.
 const IS_WRITTEN: u8 = 1;
 const WRITES: u8 = 2;
 const IS_PARTIAL: u8 = 4;
 const IS_UNCONFIRMED: u8 = 8;
+const HAS_ENGINE: u8 = 16;
 
 /// Copy of a growing file, as a member lists it.
 struct Listed {
@@ -145,6 +148,7 @@ impl Inner {
                 let copies = survey.files.entry(path).or_default();
                 copies.reach.insert(node, reach);
                 copies.is_written |= flags & IS_WRITTEN != 0;
+                copies.has_engine |= flags & HAS_ENGINE != 0;
                 copies.writers.extend((flags & WRITES != 0).then_some(node));
                 copies.is_unconfirmed |= flags & IS_UNCONFIRMED != 0;
                 copies.partial.extend((flags & IS_PARTIAL != 0).then_some(node));
@@ -238,9 +242,11 @@ pub(super) async fn ask(stream: &mut Stream, step: TailStep, epoch: u64, path: &
 fn listed(tail: &Tail) -> Listed {
     let state = tail.state.borrow();
     let flag = |flag, is_set: bool| if is_set { flag } else { 0 };
+    let has_engine = tail.live_writer().is_some_and(|writing| !writing.claim.get().is_completion);
     let flags = flag(IS_WRITTEN, tail.live_writer().is_some() || tail.is_heard())
         | flag(WRITES, state.listing.is_some() && tail.writes())
         | flag(IS_UNCONFIRMED, state.listing.is_some() && state.majority() < state.durable)
+        | flag(HAS_ENGINE, state.listing.is_some() && has_engine)
         | flag(IS_PARTIAL, state.is_partial());
     let path = tail.path.as_str().to_owned();
     Listed { path, reach: state.copy.history.prefix(state.durable).rank(), flags }

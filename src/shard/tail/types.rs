@@ -1,10 +1,10 @@
 //! Requests about growing files, and their answers. The embedding API has the same types.
 
 use std::fmt;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
-use crate::cluster::Duty;
+use crate::cluster::{Duty, Holders};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::tail::TailPlace;
@@ -130,6 +130,8 @@ pub enum TailError {
         /// Number of nodes.
         nodes: u32,
     },
+    /// Other nodes hold the shard, or this node is giving it up.
+    Elsewhere(Holders),
     /// An argument of the call is not valid.
     Invalid {
         /// Reason.
@@ -161,6 +163,7 @@ impl fmt::Display for TailError {
             }
             Self::TimedOut { durable } => write!(f, "the bytes are durable on {durable} replicas so far"),
             Self::Removed => f.write_str("the shard has no such growing file, or it was removed"),
+            Self::Elsewhere(holders) => holders.fmt(f),
             Self::Lost => {
                 f.write_str("no voter has kept its copy of the file; remove it, or accept the loss")
             }
@@ -184,7 +187,8 @@ impl std::error::Error for TailError {}
 #[non_exhaustive]
 pub enum FollowError {
     /// The tail no longer has the bytes before the reader's place, because a later writer went on without them or the
-    /// engine has cut them off. The reader undoes what it has read after `from`, and goes on there.
+    /// engine has cut them off. The reader undoes what it has read after `from`, and goes on there. If a new file
+    /// has taken the path, `from` is its beginning.
     Gap {
         /// Place up to which the reader's bytes are still part of the tail.
         from: TailPlace,
@@ -200,11 +204,26 @@ pub enum FollowError {
     Stopped,
     /// Too many requests wait for the node.
     Busy,
+    /// The path is not one for a segment.
+    Path {
+        /// Reason.
+        why: String,
+    },
+    /// The file of which the reader has bytes was removed, or was sealed and deleted.
+    Removed,
+    /// Other nodes hold the shard.
+    Elsewhere(Holders),
 }
 
 impl fmt::Display for FollowError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::Gap { from } if from.offset == 0 => {
+                f.write_str("all bytes were replaced, or a new file has the path; go on from the beginning")
+            }
+            Self::Path { why } => write!(f, "the path is refused: {why}"),
+            Self::Removed => f.write_str("the file was removed, or was sealed and deleted"),
+            Self::Elsewhere(holders) => holders.fmt(f),
             Self::Gap { from } => write!(f, "the bytes after place {from} were replaced; go on from there"),
             Self::LevelTooLow => f.write_str(
                 "the cluster's level is too low for durable readers; upgrade all members, then raise the level",
@@ -243,6 +262,16 @@ pub struct TailStatus {
     pub shard: u32,
     /// Path of the file.
     pub path: String,
+    /// Node that has opened the file last: for its engine, or as the leader that completes the copies. `None` below
+    /// level 10.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub writer: Option<u64>,
+    /// Nodes on whose copies the appends count. Empty below level 10.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub voters: Vec<u64>,
+    /// Whether the manifest lists the file and this node has no copy. The sizes are then unknown, and 0.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub is_missing: bool,
     /// Whether this node's engine appends to the file.
     pub is_writer: bool,
     /// Place of the last byte that readers may see here.
@@ -298,6 +327,9 @@ pub struct ShardTails {
     pub tails: Vec<TailStatus>,
     /// Readers on this node.
     pub readers: Vec<TailReader>,
+    /// Holders of the shard, if this node does not have it. The lists are then empty.
+    #[cfg_attr(feature = "serde", serde(skip))]
+    pub elsewhere: Option<Holders>,
 }
 
 /// Length that the engine allows to be read. The engine's threads raise it without waiting for the shard's core.
@@ -307,6 +339,10 @@ pub struct Advanced {
     is_told: AtomicBool,
     /// Epoch of the writer's last election. A repeated seal needs it after the writer has ended.
     epoch: AtomicU64,
+    /// Length that the engine's file is known to have.
+    pub(super) found: AtomicU64,
+    /// Reason why the writer has ended. The engine may ask for it after the copy is gone.
+    pub(crate) ended: OnceLock<TailError>,
 }
 
 impl Advanced {
@@ -334,6 +370,7 @@ impl Advanced {
     /// Sets the length after the engine has cut the file.
     pub fn set(&self, len: u64) {
         self.len.store(len, Ordering::SeqCst);
+        self.found.store(0, Ordering::SeqCst);
     }
 
     /// Notes that the core was not told after all.

@@ -88,6 +88,9 @@ impl Shard {
 
     /// Returns the growing files without a writer that a change of the voters to `future` would put at risk, except
     /// those whose loss is accepted. Returns `None` if no majority of the present voters answers.
+    ///
+    /// A listed file also counts while a future voter lacks bytes of a voter that goes, as a segment does. The leader
+    /// completes it meanwhile. An engine's file does not, because its replicas may never be level.
     pub async fn tails_at_risk(&self, future: &BTreeSet<NodeId>) -> Option<Vec<String>> {
         if self.0.proposals.level.get() < Level::TAIL {
             return Some(Vec::new());
@@ -99,8 +102,12 @@ impl Shard {
                 Some(file) => !matches!(survey.furthest_of(file), Err(TailError::NoQuorum { .. })),
                 None => asked.spread(copies).is_safe(),
             };
-            !survey.has_writer(path, file.as_deref())
-                && !is_safe
+            let going = asked.present.difference(future).map(|node| survey.reach(path, *node)).max();
+            let lacks =
+                |node: &NodeId| going.is_some_and(|reach| reach.1 > 0 && survey.reach(path, *node) < reach);
+            let is_behind =
+                file.is_some() && !copies.has_engine && (future & &survey.members()).iter().any(lacks);
+            (is_behind || (!survey.has_writer(path, file.as_deref()) && !is_safe))
                 && !self.0.is_loss_accepted(path, survey.epoch_of(path))
         });
         Some(at_risk.map(|(path, _)| path.clone()).collect())
@@ -127,6 +134,12 @@ impl Shard {
                 && !inner.is_loss_accepted(path, own.0.epoch)
         });
         only_here.map(|(path, _)| path.clone()).collect()
+    }
+
+    /// Returns whether this node has a copy at this path whose file has or had an entry in the manifest.
+    #[must_use]
+    pub fn has_listed_copy(&self, path: &str) -> bool {
+        self.0.tails.get(path).is_some_and(|tail| tail.id().is_some())
     }
 }
 

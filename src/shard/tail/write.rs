@@ -91,6 +91,7 @@ impl Writing {
 
     /// Ends the writer. The first reason stays.
     pub(super) fn end(&self, why: TailError) {
+        self.advanced.ended.get_or_init(|| why.clone());
         self.ended.borrow_mut().get_or_insert(why);
         self.appends.wake();
         self.nudged.notify();

@@ -2,15 +2,17 @@
 
 use std::fs;
 use std::path::Path;
-use std::process::Command;
+use std::process::{Command, Output};
+use std::time::Duration;
 
-use ringway::engine::{Engine, MemberRole, NewSegment};
+use ringway::engine::{Engine, NewSegment, TailError, TailOptions};
 use ringway::ids::{ClusterId, NodeId, ShardId};
+use serde_json::Value;
 
 use super::{Log, PATH, patient, records};
-use support::binary::{Running, errors, json, ringway, secret, write};
+use support::binary::{Running, errors, json, refused, ringway, secret, write};
 use support::ports;
-use support::wait::{PATIENCE, until, until_some};
+use support::wait::{PATIENCE, until, until_or_tell};
 
 use ringway::engine::Durability;
 
@@ -21,10 +23,11 @@ fn node(dir: &Path, number: usize, addresses: &[String]) -> Running {
     let members: String = (1..4).map(|node| format!("{node} = \"{}\"\n", addresses[node - 1])).collect();
     let text = format!(
         "cluster = \"{}\"\nnode = {number}\nroot = \".\"\nlisten = \"{}\"\nadmin = \"{}\"\n\
-         secret_file = \"../secret\"\nshards = 1\n[members]\n{members}",
+         secret_file = \"../secret\"\nshards = 1\n[members]\n{members}{}",
         "07".repeat(16),
         addresses[number - 1],
         addresses[number + 1],
+        if number == 2 { "[register.0]\nquiet_seconds = 1\n" } else { "" },
     );
     write(dir, &format!("{number}/node.toml"), text.as_bytes());
     let mut command = ringway();
@@ -39,7 +42,8 @@ fn follow(dir: &Path, endpoint: &str) -> Command {
     command
 }
 
-/// Founds a cluster of an engine and two plain nodes. The last two addresses are their admin endpoints.
+/// Founds a cluster of an engine and two plain nodes. The last two addresses are their admin endpoints. Node 2
+/// watches its directory.
 fn found(dir: &Path) -> (Engine, [Running; 2], Vec<String>) {
     let text = fs::read_to_string(secret(dir, "secret")).expect("it was made");
     let addresses: Vec<String> = ports::addresses(5).iter().map(ToString::to_string).collect();
@@ -83,45 +87,94 @@ fn w3_follow_goes_on_where_it_was_however_often_it_is_killed() {
     assert!(fs::read(dir.join("copy")).expect("there") == records(0..300 * KILLS));
 }
 
+fn ask(dir: &Path, endpoint: &str, words: &[&str]) -> Output {
+    let mut command = ringway();
+    command.args(words).args(["--endpoint", endpoint, "--secret-file"]).arg(dir.join("secret"));
+    command.output().expect("it runs")
+}
+
+#[test]
+fn an_operator_sees_an_abandoned_file_and_removes_it() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let (engine, _others, addresses) = found(dir);
+    let shard = engine.shard(ShardId(0)).expect("there is one");
+    let mut log = Log::open(&shard, 0);
+    log.append(1);
+    log.durable(3);
+    drop(log);
+    let ask = |words: &[&str]| ask(dir, &addresses[4], words);
+    for command in ["status", "segments"] {
+        let line = format!("{PATH}: 4 B so far, copied as it grows, last opened by node 1");
+        let text = || String::from_utf8_lossy(&ask(&[command]).stdout).into_owned();
+        until_or_tell(
+            "the file is listed",
+            || text().contains(&line) && text().contains("voters [1, 2, 3]"),
+            text,
+        );
+    }
+    let listed = &json(&ask(&["segments", "-o", "json"]))["growing"][0];
+    assert!(listed["path"] == PATH && listed["writer"] == 1 && listed["durable"] == 4, "{listed}");
+    refused(&ask(&["delete", PATH]), 1, "seal or remove");
+    refused(&ask(&["follow", "../up"]), 2, "the path is refused");
+
+    let mut following = Running::start(follow(dir, &addresses[3]));
+    until("the command has the bytes", || fs::metadata(dir.join("copy")).is_ok_and(|copy| copy.len() == 4));
+    let done = ask(&["cluster", "remove-growing", PATH]);
+    assert!(done.status.success(), "{}", errors(&done));
+    assert_eq!(following.wait().code(), Some(1));
+    assert_eq!(shard.growing_files(PATIENCE).wait(), Ok(Vec::new()));
+    refused(&ask(&["cluster", "remove-growing", PATH]), 2, "has no growing file");
+}
+
 #[test]
 #[ignore = "CI tier"]
-fn slow_w1_an_operator_ends_the_wait_for_a_file_without_a_writer() {
+fn slow_a_watched_directory_leaves_the_path_of_a_growing_file_alone() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let dir = dir.path();
+    let (engine, _others, addresses) = found(dir);
+    let shard = engine.shard(ShardId(0)).expect("there is one");
+    let mut log = Log::open(&shard, 0);
+    log.append(1);
+    log.durable(3);
+    let watched = dir.join("2/shard-0000/segments");
+    write(&watched, PATH, &[7; 100_000]);
+    write(&watched, "a", &[8; 1000]);
+    until("the other file is registered", || shard.open_file("a").wait().is_ok());
+    let status = || json(&ask(dir, &addresses[3], &["status", "-o", "json"]));
+    let has = |kind: &str, words: &str| {
+        let is_it = |problem: &Value| problem["kind"] == kind && problem.to_string().contains(words);
+        status()["problems"].as_array().expect("a list").iter().any(is_it)
+    };
+    until("the problem names the remedy", || has("not_registered", "remove-growing"));
+    let outcomes = status()["shards"][0]["proposals"]["outcomes"].take();
+    let is_refusal = |one: &Value| one["what"] == "refused" && one["count"] != 0;
+    assert!(!outcomes.as_array().expect("a list").iter().any(is_refusal), "{outcomes}");
+
+    // The large file is no result of a compaction.
+    fs::remove_file(watched.join("a")).expect("removed");
+    until("the deletion is held", || has("deletions_held", "vanished"));
+    log.tail.seal(NewSegment::at(PATH), patient(Durability::Landed(3))).wait().expect("registered");
+    assert!(fs::read(watched.join(PATH)).expect("landed") == records(0..1));
+    until("the problem ends", || !has("not_registered", PATH));
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_w1_an_operator_ends_the_wait_for_a_file_whose_voter_is_gone() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
     let (engine, [_second, mut third], addresses) = found(dir);
-    let mut log = Log::open(&engine.shard(ShardId(0)).expect("there is one"), 0);
-    log.append(10);
-    log.durable(3);
+    let shard = engine.shard(ShardId(0)).expect("there is one");
+    // An append may be on any one voter, so that a later writer needs all of them.
+    let options = TailOptions::default().surviving_on(1);
+    drop(shard.open_tail(PATH, options.within(PATIENCE)).wait().expect("all run"));
     third.kill();
-    log.append(10);
-    log.durable(2);
-    drop(log);
-    let _third = node(dir, 3, &addresses);
-    engine.set_member_role(NodeId(1), MemberRole::NonVoter, PATIENCE).wait().expect("committed");
-
-    let waits = |endpoint: &&String| {
-        let status =
-            ringway().args(["status", "-o", "json", "--endpoint", endpoint]).output().expect("it runs");
-        let problems = if status.stdout.is_empty() {
-            serde_json::Value::Null
-        } else {
-            json(&status)["problems"].clone()
-        };
-        let mut problems = problems.as_array().into_iter().flatten();
-        problems.any(|problem| problem["kind"] == "growing_file_behind" && problem["path"] == PATH)
-    };
-    let leader = until_some("the leader names the file", || addresses[3..].iter().find(waits));
-    let accept = |path: &str| {
-        let mut command = ringway();
-        command.args(["cluster", "accept-loss", path, "--endpoint", leader, "--secret-file"]);
-        command.arg(dir.join("secret")).output().expect("it runs")
-    };
-    let refused = accept("other");
-    assert!(!refused.status.success() && errors(&refused).contains("\"other\""), "{}", errors(&refused));
+    let refused_opening = shard.open_tail(PATH, options.within(Duration::from_secs(1))).wait();
+    assert!(matches!(refused_opening, Err(TailError::NoQuorum { .. })), "{refused_opening:?}");
+    let accept = |path: &str| ask(dir, &addresses[3], &["cluster", "accept-loss", path]);
+    refused(&accept("other"), 2, "\"other\"");
     let done = accept(PATH);
     assert!(done.status.success(), "{}", errors(&done));
-    until("node 1 votes no more", || {
-        let members = engine.members().wait().expect("it runs");
-        members[0].seats.iter().all(|seat| !seat.voter) && !waits(&leader)
-    });
+    Log::open(&shard, 0);
 }

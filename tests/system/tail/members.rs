@@ -4,9 +4,7 @@ use std::fs;
 use std::time::{Duration, Instant};
 
 use ringway::config::{Rates, TlsMode};
-use ringway::engine::{
-    Access, Certificates, CopyReport, MemberError, MemberRole, NewSegment, RemovalOptions, block_on,
-};
+use ringway::engine::{Access, Certificates, MemberRole, NewSegment, block_on};
 use ringway::ids::{NodeId, ShardId};
 
 use super::{Durability, Log, PATH, patient, read_to, records};
@@ -73,7 +71,7 @@ fn w1_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
 }
 
 #[test]
-fn w1_a_node_with_the_only_bytes_of_a_growing_file_is_removed_only_if_their_loss_is_accepted() {
+fn w1_a_node_with_the_only_bytes_of_a_growing_file_is_removed_when_the_leader_has_copied_them() {
     let mut nodes = Nodes::new(3);
     until("the founders vote", || voting(&nodes) == [1, 2, 3]);
     let mut log = Log::open(&nodes.shard(3), 0);
@@ -82,30 +80,17 @@ fn w1_a_node_with_the_only_bytes_of_a_growing_file_is_removed_only_if_their_loss
     (1..=2).for_each(|node| nodes.stop(node));
     log.append(10);
     log.durable(1);
+    let len = log.len;
     drop(log);
     nodes.stop(3);
     for node in 1..=3 {
         nodes.open(node);
     }
-    let names = |report: &CopyReport| {
-        report.at_risk.iter().any(|file| file.growing && file.path == PATH && file.good_copies == 0)
-    };
-    let short = Duration::from_millis(100);
-    until("node 3 cannot be stopped", || {
-        nodes.engine(3).wait_for_copies(short).wait().is_ok_and(|told| names(&told))
-    });
-    let mut options = RemovalOptions::default();
-    options.wait = Some(short.into());
-    until("the removal names the file", || {
-        match nodes.engine(1).remove_member_with(NodeId(3), options, PATIENCE).wait() {
-            Err(MemberError::CopiesNeeded { report, .. }) => names(&report),
-            other => panic!("{other:?}"),
-        }
-    });
-    options.accept_loss = true;
-    let report = nodes.engine(1).remove_member_with(NodeId(3), options, PATIENCE).wait().expect("removed");
-    assert!(names(&report), "{report:?}");
-    until("the voters change without the bytes", || voting(&nodes) == [1, 2]);
+    nodes.engine(1).remove_member(NodeId(3), PATIENCE).wait().expect("no loss has to be accepted");
+    for node in 1..=2 {
+        assert_eq!(nodes.shard(node).tails().wait().expect("it runs").tails[0].durable, len, "node {node}");
+    }
+    until("the voters change", || voting(&nodes) == [1, 2]);
 }
 
 #[test]

@@ -1,8 +1,10 @@
 //! Growing files on real nodes in one process: an engine appends to a file, and the other nodes have it as it grows.
 
+mod calls;
 mod follow;
 mod kept;
 mod members;
+mod neighbours;
 
 use std::fs::{self, File};
 use std::io::Write;
@@ -176,9 +178,7 @@ fn w4_a_writer_ends_with_its_lease_and_with_the_duty_of_its_node() {
     let nodes = Nodes::new(3);
     let rule = |mode| LeaseRule { mode, ..LeaseRule::default() };
     let engine = nodes.engine(1);
-    until("a new cluster takes leases", || {
-        engine.set_lease(LeaseKind::Writer, rule(LeaseMode::Automatic), PATIENCE).wait().is_ok()
-    });
+    engine.set_lease(LeaseKind::Writer, rule(LeaseMode::Automatic), PATIENCE).wait().expect("committed");
     let holder = || (1..=3).find(|node| nodes.engine(*node).primary_writer().is_some());
     let first = until_some("a node has the lease", holder);
     let next = first % 3 + 1;

@@ -1,0 +1,212 @@
+//! Growing files beside the other ways to change and to read a shard.
+
+use std::fs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use ringway::engine::{
+    ActiveFile, ActiveFiles, CaptureMode, Change, ChangeError, CheckpointError, DirectoryAdapter, Durability,
+    Frozen, NewSegment, SealRule, Shard, TailOptions, Ticket, block_on,
+};
+use ringway::ids::NodeId;
+
+use super::{Log, PATH, read_to, records};
+use crate::nodes::{Nodes, patient, seal};
+use support::wait::{PATIENCE, until};
+
+fn is_registered(shard: &Shard, path: &str) -> bool {
+    shard.are_registered(vec![path.to_owned()], PATIENCE).wait().expect("a leader")[0]
+}
+
+#[test]
+fn a_change_of_an_open_path_says_what_to_do_and_holds_no_queue_up() {
+    let nodes = Nodes::new(2);
+    let mut log = Log::open(&nodes.shard(1), 0);
+    log.append(3);
+    log.durable(2);
+    let ask = patient(Durability::Committed);
+    // Node 2 has no file under the path.
+    for shard in [nodes.shard(1), nodes.shard(2)] {
+        for change in [Change::register(PATH), Change::Update(PATH.into()), Change::delete(PATH, "done")] {
+            let refused = shard.apply([change.clone()], ask).wait().expect_err("the file grows");
+            assert!(matches!(refused, ChangeError::Refused { ordinal: Some(0), .. }), "{refused:?}");
+            assert!(refused.to_string().contains("seal or remove"), "{refused}");
+            shard.enqueue(change).wait().expect("there is room");
+        }
+        seal(&shard, "other", b"content");
+        shard.enqueue(Change::register("other")).wait().expect("there is room");
+        assert_eq!(shard.drain(PATIENCE).wait(), Ok(0));
+        let refused = shard.refused(Ticket(0)).wait().expect("it runs");
+        assert!(refused.len() == 3 && refused.iter().all(|one| one.why.contains("growing")), "{refused:?}");
+        assert!(is_registered(&shard, "other"));
+    }
+    log.append(3);
+    log.tail.seal(NewSegment::at(PATH), ask).wait().expect("the file is unharmed");
+}
+
+#[test]
+fn an_adapter_leaves_out_the_file_of_a_writer_and_of_a_former_writer() {
+    let nodes = Nodes::new(2);
+    let (shard, ask) = (nodes.shard(1), patient(Durability::Landed(2)));
+    let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::All, []);
+    let mut log = Log::open(&shard, 0);
+    log.append(3);
+    log.durable(2);
+    seal(&shard, "a", b"content");
+    let mut cut = adapter.cut().expect("still");
+    block_on(adapter.spare_awaited(&shard, &mut cut, PATIENCE)).expect("a leader");
+    assert_eq!((cut.changes.len(), cut.unsealed), (1, vec![PATH.to_owned()]));
+
+    let mut next = Log::open(&nodes.shard(2), 3);
+    next.append(3);
+    next.durable(2);
+    // The former engine has not noticed the new one.
+    fs::write(shard.directory().join(PATH), b"stale").expect("written");
+    let done = block_on(adapter.commit(&shard, ask)).expect("committed").expect("there is news");
+    assert_eq!(done.segments.len(), 1);
+    next.tail.seal(NewSegment::at(PATH), ask).wait().expect("registered");
+    block_on(adapter.commit(&shard, ask)).expect("the sealed file is no obstacle");
+    assert_eq!(shard.open_file(PATH).wait().expect("landed").bytes, next.len);
+}
+
+struct Fixed(Frozen);
+
+impl ActiveFiles for Fixed {
+    fn freeze(&self) -> Result<Frozen, String> {
+        Ok(self.0.clone())
+    }
+
+    fn thaw(&self) {}
+}
+
+#[test]
+fn a_checkpoint_copies_a_growing_file_and_never_takes_its_path() {
+    let nodes = Nodes::new(1);
+    let shard = nodes.shard(1);
+    let mut log = Log::open(&shard, 0);
+    log.append(3);
+    let checkpoint = |path: &str, deleted: &str| {
+        let files = vec![ActiveFile::new(PATH, path, CaptureMode::Copy { bytes: 4 })];
+        let hooks = Arc::new(Fixed(Frozen { files, deleted: vec![deleted.to_owned()] }));
+        shard.checkpoint(hooks, PATIENCE, patient(Durability::Committed)).wait()
+    };
+    checkpoint("copy", PATH).expect("the path has no segment to delete");
+    let refused = checkpoint(PATH, "copy");
+    assert!(
+        matches!(&refused, Err(CheckpointError::Path { why, .. }) if why.contains("growing")),
+        "{refused:?}"
+    );
+    assert!(is_registered(&shard, "copy"));
+    assert!(fs::read(shard.directory().join(PATH)).expect("there") == records(0..3));
+}
+
+#[test]
+fn a_view_names_the_growing_files() {
+    let nodes = Nodes::new(2);
+    let mut log = Log::open(&nodes.shard(1), 0);
+    log.append(3);
+    let view = || nodes.shard(2).current_partial_view(PATIENCE).wait().expect("a leader");
+    let before = view();
+    log.tail.seal(NewSegment::at(PATH), patient(Durability::Landed(2))).wait().expect("registered");
+    assert_eq!((before.growing(), view().growing()), (&[PATH.to_owned()][..], &[][..]));
+}
+
+/// Returns three nodes with a file that has no writer, and whose last appends node 3 lacks. Node 2 is stopped.
+fn with_abandoned_file() -> (Nodes, u64) {
+    let mut nodes = Nodes::new(3);
+    let mut log = Log::open(&nodes.shard(1), 0);
+    log.append(10);
+    log.durable(3);
+    nodes.stop(3);
+    log.append(10);
+    log.durable(2);
+    let len = log.len;
+    drop(log);
+    nodes.stop(2);
+    nodes.open(3);
+    (nodes, len)
+}
+
+fn durable_on(nodes: &Nodes, node: usize) -> u64 {
+    nodes.shard(node).tails().wait().expect("it runs").tails[0].durable
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_w1_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
+    let (nodes, len) = with_abandoned_file();
+    let report = nodes.engine(1).wait_for_copies(PATIENCE).wait().expect("it runs");
+    assert!(report.is_safe(), "{report}");
+    assert_eq!(durable_on(&nodes, 3), len);
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_w1_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
+    let (mut nodes, len) = with_abandoned_file();
+    nodes.open(2);
+    nodes.engine(2).remove_member(NodeId(1), PATIENCE).wait().expect("no loss has to be accepted");
+    assert_eq!(durable_on(&nodes, 3), len, "the removal has not waited");
+    until("node 1 has left the shard", || {
+        let groups = nodes.engine(2).status().wait().expect("it runs").groups;
+        groups.iter().all(|group| group.voters == [2, 3])
+    });
+    nodes.stop(1);
+    let mut content = Vec::new();
+    read_to(&mut nodes.shard(3).follow_tail(PATH), &mut content, len);
+    assert!(content == records(0..20));
+    assert_eq!(Log::open(&nodes.shard(3), 20).len, len);
+}
+
+#[test]
+fn w1_the_only_holder_of_a_growing_file_cannot_be_stopped_safely() {
+    let nodes = Nodes::new(1);
+    let mut log = Log::open(&nodes.shard(1), 0);
+    log.append(3);
+    log.durable(1);
+    let report = nodes.engine(1).wait_for_copies(Duration::ZERO).wait().expect("it runs");
+    assert!(report.at_risk.iter().any(|file| file.growing && file.good_copies == 0), "{report}");
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_that_cannot_get_a_growing_file_lists_it_and_is_not_ready() {
+    let nodes = Nodes::new(3);
+    let blocked = nodes.leader() % 3 + 1;
+    let obstacle = nodes.root(blocked).join("shard-0000/.ringway/tails");
+    fs::write(&obstacle, b"no folder").expect("written");
+    let shard = nodes.shard(blocked % 3 + 1);
+    drop(shard.open_tail("empty", TailOptions::default().within(PATIENCE)).wait().expect("a quorum"));
+    let mut log = Log::open(&shard, 0);
+    log.append(3);
+    log.durable(2);
+    let not_ready = || nodes.engine(blocked).status().wait().expect("it runs").not_ready;
+    until("only the file with bytes counts", || not_ready() == ["shard 0: 1 growing file missing"]);
+    let tails = nodes.shard(blocked).tails().wait().expect("it runs").tails;
+    assert!(
+        tails.len() == 2 && tails.iter().all(|tail| tail.is_missing && tail.voters == [1, 2, 3]),
+        "{tails:?}"
+    );
+    fs::remove_file(obstacle).expect("removed");
+    until("the node is ready", || not_ready().is_empty());
+}
+
+/// The stale file once stayed. An adapter registered it, and the next file of that name began with its bytes.
+#[test]
+fn a_removal_takes_the_file_of_a_former_writer_out_of_its_directory() {
+    for restarts in [false, true] {
+        let mut nodes = Nodes::new(2);
+        let mut first = Log::open(&nodes.shard(1), 0);
+        first.append(3);
+        first.durable(2);
+        let mut second = Log::open(&nodes.shard(2), 3);
+        second.append(3);
+        second.durable(2);
+        if restarts {
+            nodes.stop(1);
+            nodes.open(1);
+        }
+        assert_eq!(nodes.shard(2).remove_tail(PATH, PATIENCE).wait(), Ok(true));
+        assert_eq!(Log::open(&nodes.shard(1), 0).len, 0, "restarts: {restarts}");
+    }
+}
