@@ -200,7 +200,7 @@ impl Shard {
         let mut future: BTreeSet<NodeId> = self.group().voters().into_keys().collect();
         let is_removed = matches!(question.departure, Departure::Leave | Departure::Dead);
         if is_removed && future.remove(&question.node) && !future.is_empty() {
-            match self.tails_at_risk(&future).await {
+            match self.tails_at_risk(&future, &answers.keys().copied().collect()).await {
                 Some(at_risk) => at_risk.into_iter().for_each(|path| _ = paths.entry(path).or_insert(1)),
                 None => _ = verdict.obstacle.get_or_insert(Obstacle::NoMajority(Vec::new())),
             }

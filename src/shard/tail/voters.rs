@@ -90,8 +90,13 @@ impl Shard {
     /// those whose loss is accepted. Returns `None` if no majority of the present voters answers.
     ///
     /// A listed file also counts while a future voter lacks bytes of a voter that goes, as a segment does. The leader
-    /// completes it meanwhile. An engine's file does not, because its replicas may never be level.
-    pub async fn tails_at_risk(&self, future: &BTreeSet<NodeId>) -> Option<Vec<String>> {
+    /// completes it meanwhile. An engine's file does not, because its replicas may never be level. `running` are the
+    /// nodes that have just answered another question. If one of them does not list its files, it is waited for.
+    pub async fn tails_at_risk(
+        &self,
+        future: &BTreeSet<NodeId>,
+        running: &BTreeSet<NodeId>,
+    ) -> Option<Vec<String>> {
         if self.0.proposals.level.get() < Level::TAIL {
             return Some(Vec::new());
         }
@@ -105,8 +110,9 @@ impl Shard {
             let going = asked.present.difference(future).map(|node| survey.reach(path, *node)).max();
             let lacks =
                 |node: &NodeId| going.is_some_and(|reach| reach.1 > 0 && survey.reach(path, *node) < reach);
-            let is_behind =
-                file.is_some() && !copies.has_engine && (future & &survey.members()).iter().any(lacks);
+            let is_unheard = !(&(&asked.present - future) & running).is_subset(&survey.members());
+            let is_lacked = is_unheard || future.intersection(running).any(lacks);
+            let is_behind = file.is_some() && !copies.has_engine && is_lacked;
             (is_behind || (!survey.has_writer(path, file.as_deref()) && !is_safe))
                 && !self.0.is_loss_accepted(path, survey.epoch_of(path))
         });

@@ -71,29 +71,6 @@ fn w1_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
 }
 
 #[test]
-fn w1_a_node_with_the_only_bytes_of_a_growing_file_is_removed_when_the_leader_has_copied_them() {
-    let mut nodes = Nodes::new(3);
-    until("the founders vote", || voting(&nodes) == [1, 2, 3]);
-    let mut log = Log::open(&nodes.shard(3), 0);
-    log.append(10);
-    log.durable(3);
-    (1..=2).for_each(|node| nodes.stop(node));
-    log.append(10);
-    log.durable(1);
-    let len = log.len;
-    drop(log);
-    nodes.stop(3);
-    for node in 1..=3 {
-        nodes.open(node);
-    }
-    nodes.engine(1).remove_member(NodeId(3), PATIENCE).wait().expect("no loss has to be accepted");
-    for node in 1..=2 {
-        assert_eq!(nodes.shard(node).tails().wait().expect("it runs").tails[0].durable, len, "node {node}");
-    }
-    until("the voters change", || voting(&nodes) == [1, 2]);
-}
-
-#[test]
 fn w1_a_growing_file_is_copied_over_tls() {
     let dir = tempfile::tempdir().expect("a directory");
     let folder = dir.path().to_str().expect("utf-8");

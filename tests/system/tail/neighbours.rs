@@ -141,8 +141,7 @@ fn slow_w1_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
 }
 
 #[test]
-#[ignore = "CI tier"]
-fn slow_w1_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
+fn w1_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
     let (mut nodes, len) = with_abandoned_file();
     nodes.open(2);
     nodes.engine(2).remove_member(NodeId(1), PATIENCE).wait().expect("no loss has to be accepted");
