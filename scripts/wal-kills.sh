@@ -1,11 +1,11 @@
 #!/bin/bash
-# Kills and freezes the node that appends to a replicated write-ahead log, at random moments.
+# Kills and freezes the writer of a replicated log at random moments, while disks are wiped and its shard moves.
 #
 #   scripts/wal-kills.sh [KILLS] [FREEZES]
 #
-# There are 50 kills and 5 freezes unless told. The three nodes are those of examples/wal. Their engines append records
-# and wait until each is durable on two nodes. A file is sealed every 300 records, and one of the readers is slow. At
-# the end every node has the same files, with every acknowledged record once and in order.
+# There are 50 kills and 5 freezes unless told. Four processes hold three copies (tests/system/log/kills). Of three
+# kills, one comes during a move and one with a wiped disk. A file is sealed every 20 kB, and one of the readers is
+# slow. At the end every holder has the same files, with every acknowledged record once and in order.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-cargo run --quiet --profile test --features sim --example wal -- "${1:-50}" "${2:-5}"
+KILLS=${1:-50} FREEZES=${2:-5} cargo test --quiet --test system -- --ignored --nocapture log::kills::long_

@@ -5,6 +5,7 @@
 //!   [`Shard::batch`] changes several paths together.
 //! - [`Shard::events`] reports every change of a shard on this node. [`Shard::open_segment`] and [`Shard::pin_segment`]
 //!   read its files.
+//! - [`Shard::open_log`] returns a [`Log`], a replicated write-ahead log. [`Shard::follow_log`] reads it on any node.
 //! - [`Shard::checkpoint`] replicates files that the engine still writes to.
 //! - `Backups` makes and restores backups, with the feature `backup`.
 //! - [`DirectoryAdapter`] registers the files of an engine that cannot be changed.
@@ -41,6 +42,7 @@ mod guest;
 mod handle;
 mod health_calls;
 mod join_token;
+mod log;
 mod membership;
 mod node;
 mod offline;
@@ -109,6 +111,7 @@ pub use generation::{LeftBehind, RecoverError, RecoverRequest, Recovery, Recover
 pub use guest::{GuestCore, GuestError, GuestNode};
 pub use handle::{Engine, PinnedSegment, Segment, Shard};
 pub use join_token::{Invitation, JoinRefused, JoinRequest, JoinToken};
+pub use log::{Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, ParsePositionError};
 pub use offline::adopt::{AdoptError, Adopted};
 pub use offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
 pub use offline::rejoin::{RejoinError, Rejoining};

@@ -6,6 +6,14 @@ use super::{CHUNK_BYTES, PATH_BYTES_MAX};
 
 /// Terms in the history of one tail. A writer that begins another one forgets the oldest.
 pub const TAIL_SPANS_MAX: usize = 128;
+/// Bytes of a record of a `Log`.
+pub const WAL_RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Bytes that the writer of a `Log` holds while its present file ends.
+pub const WAL_HELD_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// Default size at which a `Log` begins its next file.
+pub const WAL_FILE_BYTES: u64 = 64 * 1024 * 1024;
+/// Default time-out for opening a `Log`. It outlasts a change of the writer lease.
+pub const WAL_OPEN_TIMEOUT: Nanos = Nanos::from_secs(30);
 /// Tails of one shard.
 pub const TAILS_MAX: usize = 1024;
 /// Tails in one list for another member.

@@ -103,6 +103,8 @@ kinds! {
     CopyKept = "copy_kept" after 5,
     /// Voters lack a growing file, and a change of voters waits for it. or most voters lack one of this node's engine.
     GrowingFileBehind = "growing_file_behind" after 5,
+    /// A log cannot begin its next file, or cannot seal one that has ended.
+    RotationWaits = "rotation_waits" after 10,
     /// The quarantine has appends to a growing file that the cluster has gone on without.
     AppendsSetAside = "appends_set_aside" after 0,
     /// A large part of a watched directory has vanished, and the deletions wait for a confirmation.

@@ -103,6 +103,12 @@ impl Shard {
         &self.0.problems
     }
 
+    /// Returns whether the shard has stopped on this node.
+    #[must_use]
+    pub fn is_stopped(&self) -> bool {
+        self.0.stopped.get()
+    }
+
     /// Waits for the next change of watermarks, announcements, roles or events.
     pub async fn changed(&self) {
         self.0.changed.notified().await;

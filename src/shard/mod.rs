@@ -57,6 +57,6 @@ pub use replication::delete_files::Pin;
 pub use replication::sync::{Behind, SyncError, Synced};
 pub use replication::watermark::{Installed, MissingSegment, ReplicationLag, Watermarks};
 pub use tail::{
-    Advanced, FollowError, FollowRequest, MayWrite, OpenedTail, Sealing, ShardTails, TAIL_LABEL, TailBytes,
-    TailError, TailOptions, TailReader, TailReplica, TailStatus,
+    Advanced, CheckedLog, FollowError, FollowRequest, LogUnchecked, MayWrite, OpenedTail, Sealing,
+    ShardTails, TAIL_LABEL, TailBytes, TailError, TailOptions, TailReader, TailReplica, TailStatus,
 };

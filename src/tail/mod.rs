@@ -8,6 +8,7 @@
 //! - [`Copy`] is one replica. It refuses a writer once it has promised a later epoch.
 //! - [`Election`] finds the bytes that a new writer has to begin with.
 //! - [`Progress`] is the writer's view of its replicas. It tells what is durable, and on how many.
+//! - [`Records`] verifies the records in a file of a log.
 //! - [`Spread`] tells whether the copies are safe after a change of the voters.
 //! - [`TailRecord`] is what a replica stores beside its copy. Its [`Journal`] takes the [`Unflushed`] bytes.
 //!
@@ -18,6 +19,7 @@ mod copy;
 mod election;
 mod history;
 mod journal;
+mod log_format;
 #[cfg(test)]
 mod move_tests;
 mod progress;
@@ -31,6 +33,10 @@ pub use copy::{Ballot, Copy};
 pub use election::{Election, fewest_copies, quorum};
 pub use history::{History, HistoryError, ParsePlaceError, Resumed, TailPlace, Term};
 pub use journal::{JOURNAL_START, Journal, JournalEntry};
+pub use log_format::{
+    LOG_HEADER_BYTES, Records, RecordsStop, encode_log_end, encode_log_record, first_log_record, is_log_file,
+    log_path, log_prefix, parse_log_path,
+};
 pub use progress::{Progress, VoterSet};
 pub use record::{Listing, TailRecord};
 pub use spread::{Reach, Spread};

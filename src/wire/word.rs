@@ -119,6 +119,8 @@ words! {
         AcceptLoss = 6, "accept_loss";
         /// Tells how many bytes a majority has durably. From level 10 on.
         Majority = 7, "majority";
+        /// Asks for a range of the copy, to repair a damaged one.
+        Fetch = 12, "fetch";
     }
 }
 

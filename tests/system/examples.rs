@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use support::binary::built;
-use support::wait::{until, with_enough_time};
+use support::wait::with_enough_time;
 
 /// Runs an example until it ends, and returns what it prints.
 fn run(example: &str, arguments: &[&str]) -> String {
@@ -46,15 +46,10 @@ fn slow_a_standby_continues_the_series_of_a_killed_primary() {
     });
 }
 
-/// Three processes keep a write-ahead log, and the writing one fails again and again.
+/// The writer of a log stops. The next one replays every record, and a third node follows both.
 #[test]
 #[ignore = "CI tier"]
-fn slow_w4_every_node_has_every_acknowledged_record_although_writers_are_killed_and_frozen() {
-    // The example chooses the lifetimes of its writers at random.
-    until("the writers get some records acknowledged", || {
-        let told = run("wal", &["4", "1"]);
-        let numbers: Vec<u64> = told.split([' ', ',', '\n']).filter_map(|word| word.parse().ok()).collect();
-        let [4, 1, _, _, acknowledged] = numbers[..] else { panic!("{told}") };
-        acknowledged > 100
-    });
+fn slow_the_example_of_a_log_goes_on_after_its_first_writer() {
+    let told = run("wal", &[]);
+    assert_eq!((number(&told, "replayed "), number(&told, "followed ")), (Some(100), Some(110)));
 }

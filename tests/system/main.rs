@@ -18,6 +18,7 @@ mod capi_calls;
 mod cluster;
 mod doctor;
 mod examples;
+mod log;
 mod parquet;
 mod pull;
 mod reference;

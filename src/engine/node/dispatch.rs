@@ -60,6 +60,8 @@ pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
                 let node = Rc::clone(node);
                 let dispatch = move |request| answer(&node, Request::Shard(id, request));
                 drop(core.spawn(Priority::Urgent, answer_tail(shard, duties, request, dispatch)));
+            } else if let ShardRequest::Log(work) = request {
+                work(Ok(shard));
             } else if let Some((request, under_way)) = admitted(&node.parts.duties, request) {
                 let change = changes(&request).then(|| shard.begin_change());
                 drop(core.spawn(Priority::Urgent, async move {
@@ -189,6 +191,7 @@ fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
             replier.answer(Err(ChangeError::Elsewhere(holders)));
         }
         ShardRequest::AreRegistered(_, _, replier) => replier.answer(Err(ChangeError::Elsewhere(holders))),
+        ShardRequest::Log(work) => work(Err(holders)),
         ShardRequest::Pin(_, replier) => replier.answer(Err(LocateError::Elsewhere(holders))),
         ShardRequest::Locate(_, replier) | ShardRequest::Health(HealthRequest::Bring(_, _, replier)) => {
             replier.answer(Err(LocateError::Elsewhere(holders)));
@@ -337,7 +340,9 @@ async fn answer_shard(shard: Shard, request: ShardRequest) {
         ShardRequest::EventsNow(replier) => replier.answer(shard.events_end().await.ok_or(NoAnswer::Stopped)),
         ShardRequest::Health(request) => Box::pin(answer_health(&shard, request)).await,
         ShardRequest::View(request) => Box::pin(answer_view(&shard, request)).await,
-        ShardRequest::Tail(_) => unreachable!("requests about growing files have a task of their own"),
+        ShardRequest::Tail(_) | ShardRequest::Log(_) => {
+            unreachable!("requests about growing files have a task of their own")
+        }
         ShardRequest::Registrar(request) => Box::pin(registrar::answer(&shard, request)).await,
         ShardRequest::Checkpoint(CheckpointRequest::Begin(replier)) => {
             replier.answer(shard.begin_checkpoint().ok_or(CheckpointError::Busy));

@@ -17,6 +17,7 @@ use crate::uring::{MailSender, SendError as MailError};
 use crate::engine::access::AccessRequest;
 use crate::engine::checkpoint::CheckpointError;
 use crate::engine::generation::LeftBehind;
+use crate::engine::log::LogWork;
 use crate::engine::node::placement::{Moved, Placement};
 use crate::engine::segment_chunks::SegmentChunks;
 use crate::engine::tail::TailRequest;
@@ -136,6 +137,8 @@ pub(crate) enum ShardRequest {
     Health(HealthRequest),
     /// Request about a growing file.
     Tail(TailRequest),
+    /// Work of a log.
+    Log(LogWork),
 }
 
 /// Request about the health of a shard's segments on this node.

@@ -43,6 +43,13 @@ impl Shard {
         self.0.store.is_held(entry.id, entry.root) || (self.0.store.is_suspect(entry.id) && is_checked())
     }
 
+    /// Returns whether a segment is damaged here, and no node that answers has served the sound bytes.
+    #[must_use]
+    pub fn is_beyond_repair(&self, id: SegmentId) -> bool {
+        let driver = self.0.replication.driver.get().filter(|_| self.0.health.is_repairing(id));
+        driver.is_some_and(|driver| driver.with_plan(|plan| plan.is_unavailable(id)))
+    }
+
     /// Returns whether files were found gone or changed, and are yet to be hashed or planned to be fetched.
     #[must_use]
     pub fn is_checking(&self) -> bool {

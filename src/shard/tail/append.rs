@@ -77,6 +77,11 @@ impl Shard {
 }
 
 impl Appends {
+    /// Returns the number of bytes that are in no batch yet.
+    pub(super) fn queued_bytes(&self) -> u64 {
+        self.queued_bytes.get() as u64
+    }
+
     /// Answers the appends that end within these bytes.
     pub(super) fn acknowledge(&self, majority: u64) {
         let next = || self.waiting.borrow_mut().pop_front_if(|append| append.end <= majority);

@@ -15,6 +15,7 @@
 //! | `keeper` | completes the copies of files without a writer |
 //! | `survey`, `voters` | ask the members for their copies; let the group's voters change after the files' |
 //! | `follow` | reads growing files, and the segments that they have become |
+//! | `mend` | verifies the records in the files of a log, and repairs them from other members |
 //! | `seal`, `land`, `end` | register a file, turn its copy into the segment, and remove the copy |
 //! | `absent` | files of which this node has no copy |
 //! | `doubt` | decides whether a file that is not listed has ended |
@@ -32,6 +33,7 @@ mod keeper;
 mod land;
 mod listed;
 mod load;
+mod mend;
 mod open;
 mod receive;
 mod requests;
@@ -44,6 +46,7 @@ mod voters;
 mod write;
 
 pub use follow::FollowRequest;
+pub use mend::{CheckedLog, LogUnchecked};
 pub use seal::Sealing;
 pub(super) use state::Tails;
 pub use types::{

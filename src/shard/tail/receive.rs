@@ -174,6 +174,10 @@ impl Inner {
                 Some(following) => following.read(step.at).await,
                 None => Answer::refused(),
             },
+            TailStep::Fetch => match self.serve_range(step).await {
+                Some(bytes) => Answer { answer: TailAnswer::Done, bytes, ..Answer::refused() },
+                None => Answer::refused(),
+            },
             TailStep::AcceptLoss => match std::str::from_utf8(step.bytes) {
                 Ok(path) if self.note_accepted_loss(path, step.epoch) => {
                     Answer { answer: TailAnswer::Done, ..Answer::refused() }
@@ -461,7 +465,7 @@ pub(super) fn encode_begin(path: &RelativePath, history: &History) -> Vec<u8> {
     out
 }
 
-fn decode_begin(bytes: &[u8]) -> Option<(RelativePath, History)> {
+pub(super) fn decode_begin(bytes: &[u8]) -> Option<(RelativePath, History)> {
     let mut reader = Reader::new(bytes);
     let path = std::str::from_utf8(reader.bytes(PATH_BYTES_MAX).ok()?).ok()?;
     let path = RelativePath::parse(path).ok()?;

@@ -75,6 +75,8 @@ impl Shard {
         }
         let replicas = if broken::is(Broken::TailAcknowledgedAlone) { Some(1) } else { replicas };
         tail.take_advance(&writing);
+        // The appends to an owned file get their offsets on this core.
+        let len = if tail.is_owned() { writing.advanced.get() + writing.appends.queued_bytes() } else { len };
         writing.wanted.set(writing.wanted.get().max(len));
         tail.changed.notify();
         let count = || writing.progress.borrow().durable(&tail.state.borrow().copy.history, len);

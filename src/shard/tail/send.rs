@@ -21,6 +21,7 @@ use crate::wire::{Body, Tail as Step, TailAnswer, TailStep};
 
 use crate::shard::context::Inner;
 use crate::shard::tail::elect::Claim;
+use crate::shard::tail::mend::Backlog;
 use crate::shard::tail::receive::{encode_begin, work};
 use crate::shard::tail::state::{Tail, disk};
 use crate::shard::tail::types::TailError;
@@ -39,6 +40,7 @@ struct Piece {
 /// Progress of one stream.
 struct Sending {
     term: Term,
+    backlog: Backlog,
     /// Number of bytes that were sent.
     at: Cell<u64>,
     /// Number of bytes that the replica has received.
@@ -70,7 +72,7 @@ impl Inner {
                     self.count_voters(&writing);
                 }
                 let pacer = &self.replication.options.serving;
-                send_all(&tail, &writing, (node, pacer), self.claim_of(&tail, &writing), stream).await;
+                send_all(&self, &tail, &writing, (node, pacer), self.claim_of(&tail, &writing), stream).await;
                 writing.progress.borrow_mut().is_lost(node);
             }
             let is_due = || (writing.is_over() || writing.progress.borrow().term() != term).then_some(());
@@ -81,7 +83,8 @@ impl Inner {
 
 /// Sends a tail to a replica until the stream breaks, the engine cuts the file, or the writer ends.
 async fn send_all(
-    tail: &Tail,
+    shard: &Rc<Inner>,
+    tail: &Rc<Tail>,
     writing: &Writing,
     (node, pacer): (NodeId, &Pacer),
     claim: Claim,
@@ -95,6 +98,7 @@ async fn send_all(
     let (term, _) = history.last();
     let sending = Sending {
         term,
+        backlog: Backlog::of(shard, tail, durable),
         at: Cell::new(received),
         received: Cell::new(received),
         target: Cell::new(received),
@@ -205,6 +209,7 @@ async fn send_pieces(
         };
         if piece.bytes > 0 {
             pacer.of(work(history.len() - piece.at)).pass(piece.bytes).await;
+            sending.backlog.may_send(piece.at + piece.bytes as u64).await.then_some(())?;
         }
         let (count, back) = tail.read_at(file, buffer, piece.bytes, piece.at).await;
         buffer = back;

@@ -81,6 +81,8 @@ pub(super) struct Tail {
     problems: ProblemReporter,
     /// Reports that the file has gone on although it may lack acknowledged appends.
     pub(super) gap: ProblemReporter,
+    /// Reports a record of a log that has no sound copy.
+    pub(super) damage: ProblemReporter,
 }
 
 /// State of a copy in memory.
@@ -229,6 +231,7 @@ impl Tails {
         self.ending.borrow_mut().insert(tail.path.as_str().to_owned());
         tail.problems.clear();
         tail.gap.clear();
+        tail.damage.clear();
         tail.changed.notify();
         true
     }
@@ -301,6 +304,7 @@ impl Tail {
             failing: Cell::new(None),
             problems: shard.problems.reporter(),
             gap: shard.problems.reporter(),
+            damage: shard.problems.reporter(),
         })
     }
 

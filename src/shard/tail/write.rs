@@ -203,6 +203,9 @@ impl Inner {
                 Rc::clone(&self).take_appends(Rc::clone(&tail), Rc::clone(&writing)),
             ));
         }
+        if writing.claim.get().is_completion {
+            drop(self.spawn_check(&tail)); // This node may have fetched damaged records of a log.
+        }
         let mut senders: BTreeMap<NodeId, Task<()>> = BTreeMap::new();
         let mut earlier = (core.now(), 0);
         while !self.stopped.get() && !writing.is_over() && !tail.is_gone.get() {

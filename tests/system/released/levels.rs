@@ -7,8 +7,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringway::engine::{
-    BootstrapError, Durability, Engine, Event, EventCursor, EventKind, NewSegment, SegmentRef, Shard,
-    TailError, TailOptions, Ticket, block_on, verify_segments,
+    BootstrapError, Durability, Engine, Event, EventCursor, EventKind, LogError, LogOptions, LogPosition,
+    NewSegment, SegmentRef, Shard, TailError, TailOptions, Ticket, block_on, verify_segments,
 };
 
 use super::make::{
@@ -18,7 +18,7 @@ use super::make::{
 use super::unpacked::Unpacked;
 use crate::nodes::patient;
 use support::ports;
-use support::wait::{PATIENCE, until};
+use support::wait::{NEVER, PATIENCE, until};
 
 const ONE: [&[u8]; 5] = [
     include_bytes!("roots/1/one.roots"),
@@ -261,6 +261,23 @@ fn the_writer_of_a_growing_file_goes_on_while_the_level_rises() {
         assert!(fs::read(shard(&engine, 0).directory().join(GROWING)).expect("landed") == all);
         engine.shut_down();
     }
+}
+
+#[test]
+fn a_log_is_refused_without_a_wait_until_the_level_is_raised() {
+    let scene = Unpacked::new(ONE[3], 1);
+    let engine = open(config(scene.path(), 1, 1));
+    let (first, options) = (shard(&engine, 0), LogOptions::default().within(NEVER).calls_within(NEVER));
+    assert_eq!(first.open_log("log", options).wait().err(), Some(LogError::LevelTooLow));
+    assert_eq!(block_on(first.follow_log("log", LogPosition::START).next(NEVER)), Err(LogError::LevelTooLow));
+    engine.raise_level(PATIENCE).wait().expect("it is alone");
+    first
+        .open_log("log", options)
+        .wait()
+        .expect("the level is raised")
+        .append(b"one")
+        .wait()
+        .expect("it runs");
 }
 
 #[test]

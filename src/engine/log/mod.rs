@@ -1,0 +1,21 @@
+//! Replicated log of records, on top of growing files (decision D36).
+//!
+//! A log is a row of numbered files. The last one grows, and the others end with a mark and become segments.
+//!
+//! - `writer` has the handle that appends. An append goes straight to the growing file.
+//! - `open` fences the earlier writers, and finds the file in which the log goes on.
+//! - `rotate` is the writer's task on the shard's core. It begins the next file, and seals the last one.
+//! - `reader` verifies records, and has damaged copies repaired.
+//! - `files` lists and trims the files, and takes work to the shard's core.
+
+mod files;
+mod open;
+mod reader;
+mod rotate;
+mod types;
+mod writer;
+
+pub(crate) use files::LogWork;
+pub use reader::LogReader;
+pub use types::{LogError, LogOptions, LogPosition, LogRecord, ParsePositionError};
+pub use writer::Log;

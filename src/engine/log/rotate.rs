@@ -1,0 +1,172 @@
+//! Tasks of a log's writer on the shard's core: one begins the next files, and one for each ended file seals it.
+//!
+//! The next file is opened while appends go on. The present file then gets its end mark. The next file gets its first
+//! record only when that mark is durable, so a crash leaves no hole. Appends are held for this one flush.
+
+use std::mem;
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::ids::Nanos;
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::problems::{Problem, ProblemKind};
+use crate::shard::{self, CheckedLog, LogUnchecked, TailError, TailOptions};
+use crate::tail::encode_log_end;
+use crate::uring::{Core, Priority, sleep, timeout};
+
+use crate::engine::log::types::{LogError, LogOptions, LogPosition};
+use crate::engine::log::writer::{Held, Shared};
+use crate::engine::tail::Tail;
+use crate::engine::types::change::{ChangeOptions, NewSegment};
+use crate::engine::types::reply::reply;
+
+/// Interval at which held appends are compared with their time-out.
+const TICK: Nanos = Nanos::from_millis(20);
+/// Time-out of a wait that ends with the writer.
+const FOR_EVER: Nanos = Nanos(u64::MAX / 4);
+
+/// Ends the writer when its task ends, also when the core drops the task.
+struct Ending(Arc<Shared>, LogError);
+
+impl Drop for Ending {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        state.tail = Err(self.1.clone());
+        let appends = state.held.take().unwrap_or_default().calls.into_iter().map(|(_, _, call)| call);
+        appends.chain(mem::take(&mut state.rotations)).for_each(|call| call.answer(Err(self.1.clone())));
+    }
+}
+
+pub(super) fn spawn_rotation(shard: &shard::Shard, shared: Arc<Shared>) {
+    let (shard, mut ending) = (shard.clone(), Ending(shared, LogError::Stopped));
+    drop(Core::current().spawn(Priority::Urgent, async move {
+        let ending = &mut ending;
+        if let Err(error) = Box::pin(rotate_when_due(&shard, &ending.0)).await {
+            ending.1 = error;
+        }
+    }));
+}
+
+/// Seals a file that has its end mark. The task ends with the file's writer, and the next writer seals the file then.
+pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, options: LogOptions) {
+    let (shard, tail) = (shard.clone(), tail.into());
+    drop(Core::current().spawn(Priority::Urgent, async move {
+        let seal = async || {
+            check(&shard, &tail).await?;
+            let ask =
+                ChangeOptions::default().within(options.call_timeout.max(ChangeOptions::default().timeout));
+            Ok(tail.seal(NewSegment::at(tail.path()), ask).await?)
+        };
+        let _left_to_the_next_writer = Box::pin(insist(&shard, &tail, "sealed", seal)).await;
+    }));
+}
+
+/// Verifies this node's copy of a growing file, and repairs it.
+pub(super) async fn check(shard: &shard::Shard, tail: &Tail) -> Result<CheckedLog, LogError> {
+    shard.check_log(tail.path()).await.map_err(|error| match error {
+        LogUnchecked::Damaged { offset } => LogError::Damaged { path: tail.path().to_owned(), offset },
+        LogUnchecked::Disk { why } => LogError::Refused { why },
+        LogUnchecked::Gone => TailError::Removed.into(),
+    })
+}
+
+async fn rotate_when_due(shard: &shard::Shard, shared: &Shared) -> Result<(), LogError> {
+    loop {
+        let (wake, woken) = reply();
+        let (tail, is_due, is_dropped) = {
+            let mut state = shared.lock();
+            if state.bytes == 0 {
+                let start = LogPosition::new(state.number, 0);
+                state.rotations.drain(..).for_each(|call| call.answer(Ok(start)));
+            }
+            let is_full = state.bytes >= shared.options.file_bytes.max(1);
+            state.wake = Some(wake);
+            (state.tail.clone()?, is_full || !state.rotations.is_empty(), state.is_dropped)
+        };
+        if is_due {
+            rotate(shard, shared, tail).await?;
+        } else if is_dropped {
+            return Ok(tail.wait_majority(shared.options.call_timeout).await.map(drop)?);
+        } else {
+            let _dropped = woken.await;
+            still_writes(&tail).await?;
+        }
+    }
+}
+
+async fn rotate(shard: &shard::Shard, shared: &Shared, tail: Arc<Tail>) -> Result<(), LogError> {
+    let (files, number) = (&shared.files, shared.lock().number + 1);
+    let open = async || {
+        let options = TailOptions::default().owned().next_to(tail.epoch());
+        Ok(files.shard.open_tail(files.path(number), options).await?)
+    };
+    let next = Arc::new(insist(shard, &tail, "followed by the next one", open).await?);
+    shared.lock().held = Some(Held::default());
+    end_file(shared, &tail).await?;
+    let mut state = shared.lock();
+    let Held { bytes, calls } = state.held.take().unwrap_or_default();
+    (state.number, state.bytes, state.tail) = (number, bytes.len() as u64, Ok(Arc::clone(&next)));
+    if !bytes.is_empty() {
+        let durable = next.append(bytes, shared.options.call_timeout);
+        drop(Core::current().spawn(Priority::Urgent, async move {
+            let durable = durable.await.map_err(LogError::from);
+            for (_, end, call) in calls {
+                call.answer(durable.clone().map(|_| LogPosition::new(number, end)));
+            }
+        }));
+    }
+    state.rotations.drain(..).for_each(|call| call.answer(Ok(LogPosition::new(number, 0))));
+    spawn_seal(shard, tail, shared.options);
+    Ok(())
+}
+
+/// Appends the end mark, and waits until it is durable. A held append that times out meanwhile keeps its place.
+async fn end_file(shared: &Shared, tail: &Tail) -> Result<(), LogError> {
+    let patience = Duration::from_nanos(shared.options.call_timeout.0);
+    let mut durable = tail.append(encode_log_end(), FOR_EVER);
+    loop {
+        match timeout(TICK, &mut durable).await {
+            Ok(Err(TailError::Busy)) => {
+                sleep(TICK).await;
+                durable = tail.append(encode_log_end(), FOR_EVER);
+            }
+            Ok(durable) => return Ok(durable.map(drop)?),
+            Err(_) => {}
+        }
+        if let Some(Held { calls, .. }) = &mut shared.lock().held {
+            let late = calls.partition_point(|(since, _, _)| since.elapsed() >= patience);
+            calls.drain(..late).for_each(|(_, _, call)| call.answer(Err(LogError::TimedOut)));
+        }
+    }
+}
+
+/// Repeats an attempt for as long as this node writes the file. Failures are a problem. `work` completes "cannot be".
+async fn insist<T>(
+    shard: &shard::Shard,
+    tail: &Tail,
+    work: &str,
+    attempt: impl AsyncFn() -> Result<T, LogError>,
+) -> Result<T, LogError> {
+    let (reporter, mut rest) = (shard.problems().reporter(), BACKOFF_FIRST);
+    loop {
+        let error = match attempt().await {
+            Ok(done) => return Ok(done),
+            Err(error) => error,
+        };
+        still_writes(tail).await?;
+        let message = format!("a file of a log cannot be {work}: {error}");
+        let remedy = "start the nodes that are down, and check the disk; the writer tries again";
+        let problem = Problem::new(ProblemKind::RotationWaits, message, remedy);
+        reporter.set([problem.in_shard(shard.id()).at_path(tail.path())]);
+        sleep(rest).await;
+        rest = Nanos(rest.0 * 2).min(BACKOFF_MAX);
+    }
+}
+
+/// Returns the reason why this node no longer writes a file.
+async fn still_writes(tail: &Tail) -> Result<(), LogError> {
+    match tail.wait_majority(Nanos::default()).await.map_err(LogError::from) {
+        Ok(_) | Err(LogError::TimedOut | LogError::Busy) => Ok(()),
+        Err(ended) => Err(ended),
+    }
+}

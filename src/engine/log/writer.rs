@@ -1,0 +1,195 @@
+//! Handle with which an engine appends to a log, and the state that it shares with its task on the shard's core.
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Instant;
+
+use crate::limits::{WAL_HELD_BYTES_MAX, WAL_RECORD_BYTES_MAX};
+use crate::shard;
+use crate::tail::encode_log_record;
+use crate::uring::{Core, deadline};
+
+use crate::engine::log::files::{ANCHOR, Files};
+use crate::engine::log::reader::LogReader;
+use crate::engine::log::types::{LogError, LogOptions, LogPosition};
+use crate::engine::tail::Tail;
+use crate::engine::types::reply::{NoAnswer, Replier, Reply, reply};
+
+/// Writer of a replicated log of records. Any number of threads may share it. Dropping the value ends the writer after
+/// its last appends, and any node may open the log again.
+pub struct Log {
+    shared: Arc<Shared>,
+    /// End of the log when it was opened.
+    opened_at: LogPosition,
+}
+
+pub(super) type PositionReplier = Replier<Result<LogPosition, LogError>>;
+
+pub(super) struct Shared {
+    pub(super) files: Files,
+    pub(super) options: LogOptions,
+    state: Mutex<State>,
+}
+
+pub(super) struct State {
+    /// Present file, or the reason why the writer has ended.
+    pub(super) tail: Result<Arc<Tail>, LogError>,
+    pub(super) number: u64,
+    /// Number of bytes that were offered to the present file.
+    pub(super) bytes: u64,
+    /// Appends for the next file, while the end of the present one is not durable.
+    pub(super) held: Option<Held>,
+    /// Calls that wait for the next file.
+    pub(super) rotations: Vec<PositionReplier>,
+    pub(super) is_dropped: bool,
+    /// Sender whose drop wakes the task.
+    pub(super) wake: Option<Replier<Result<(), NoAnswer>>>,
+}
+
+/// Appends that are not given to a file yet.
+#[derive(Default)]
+pub(super) struct Held {
+    pub(super) bytes: Vec<u8>,
+    /// Calls that still wait, with their times and the ends of their records in `bytes`.
+    pub(super) calls: Vec<(Instant, u64, PositionReplier)>,
+}
+
+impl Shared {
+    pub(super) fn lock(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Log {
+    /// Largest number of bytes in a record: 4 MiB.
+    pub const RECORD_BYTES_MAX: usize = WAL_RECORD_BYTES_MAX;
+
+    pub(super) fn new(files: Files, options: LogOptions, tail: Tail, end: LogPosition) -> Self {
+        let state = State {
+            tail: Ok(Arc::new(tail)),
+            number: end.file,
+            bytes: end.offset,
+            held: None,
+            rotations: Vec::new(),
+            is_dropped: false,
+            wake: None,
+        };
+        Self { shared: Arc::new(Shared { files, options, state: Mutex::new(state) }), opened_at: end }
+    }
+
+    /// Appends a record, and answers with the position after it once it is durable on a majority. Records are in the
+    /// order of the calls, and calls that wait at the same time share a flush. The call does not block, and the append
+    /// goes on if the reply is dropped.
+    ///
+    /// # Errors
+    /// After [`LogError::TooLarge`] and [`LogError::Busy`] the record is not in the log. After any other error it may
+    /// be, but never without the records before it.
+    pub fn append(&self, record: &[u8]) -> Reply<LogPosition, LogError> {
+        if record.len() > WAL_RECORD_BYTES_MAX {
+            return refused(LogError::TooLarge { bytes: record.len() });
+        }
+        let (bytes, options) = (encode_log_record(record), &self.shared.options);
+        let mut guard = self.shared.lock();
+        let state = &mut *guard;
+        let tail = match (&state.tail, &mut state.held) {
+            (Err(error), _) => return refused(error.clone()),
+            (Ok(_), Some(held)) => return held.push(&bytes),
+            (Ok(tail), None) => tail,
+        };
+        state.bytes += bytes.len() as u64;
+        let (file, durable) = (state.number, tail.append(bytes, options.call_timeout));
+        if state.bytes >= options.file_bytes {
+            state.wake = None;
+        }
+        Reply::of(async move { Ok(LogPosition::new(file, durable.await?)) })
+    }
+
+    /// Returns a reader of the records after a position that the log had when it was opened.
+    #[must_use]
+    pub fn replay(&self, from: LogPosition) -> LogReader {
+        LogReader::new(self.shared.files.clone(), from, Some(self.opened_at))
+    }
+
+    /// Begins the next file, unless the present one is empty. Answers with the position at its beginning, once all
+    /// earlier files are sealed. Appends go on meanwhile. The rotation goes on after a time-out.
+    pub fn rotate(&self) -> Reply<LogPosition, LogError> {
+        let shared = Arc::clone(&self.shared);
+        self.shared.files.on_core(move |files, shard, _| async move {
+            let until = Core::current().now().plus(shared.options.call_timeout);
+            let rotated = async {
+                let start = shared.ask_rotation()?.await?;
+                until_sealed(&files, &shard, start.file).await.map(|()| start)
+            };
+            deadline(until, rotated).await.map_err(|_| LogError::TimedOut)?
+        })
+    }
+
+    /// Removes the files before the one of this position, on all nodes. A reader can still begin at the position. The
+    /// present file always stays, so call [`rotate`](Self::rotate) first to remove every record.
+    pub fn trim(&self, before: LogPosition) -> Reply<(), LogError> {
+        let (before, timeout) =
+            (before.file.min(self.shared.lock().number), self.shared.options.call_timeout);
+        self.shared.files.on_core(move |files, shard, _| async move {
+            files.trim(&shard, before, Core::current().now().plus(timeout)).await
+        })
+    }
+
+    pub(super) fn shared(&self) -> Arc<Shared> {
+        Arc::clone(&self.shared)
+    }
+}
+
+impl Shared {
+    fn ask_rotation(&self) -> Result<Reply<LogPosition, LogError>, LogError> {
+        let (mut state, (replier, begun)) = (self.lock(), reply());
+        state.tail.as_ref().map_err(LogError::clone)?;
+        state.rotations.retain(|earlier| !earlier.is_abandoned());
+        state.rotations.push(replier);
+        state.wake = None;
+        Ok(begun)
+    }
+}
+
+impl Held {
+    fn push(&mut self, bytes: &[u8]) -> Reply<LogPosition, LogError> {
+        if self.bytes.len() + bytes.len() > WAL_HELD_BYTES_MAX {
+            return refused(LogError::Busy);
+        }
+        let (replier, durable) = reply();
+        self.bytes.extend_from_slice(bytes);
+        self.calls.push((Instant::now(), self.bytes.len() as u64, replier));
+        durable
+    }
+}
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        let mut state = self.shared.lock();
+        (state.is_dropped, state.wake) = (true, None);
+    }
+}
+
+impl fmt::Debug for Log {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "Log({:?})", self.shared.files.name)
+    }
+}
+
+fn refused(error: LogError) -> Reply<LogPosition, LogError> {
+    Reply::of(std::future::ready(Err(error)))
+}
+
+/// Waits until no file before a number grows.
+async fn until_sealed(files: &Files, shard: &shard::Shard, before: u64) -> Result<(), LogError> {
+    while files
+        .growing(&shard.group().machine().borrow())
+        .keys()
+        .any(|file| (ANCHOR + 1..before).contains(file))
+    {
+        if shard.is_stopped() {
+            return Err(LogError::Stopped);
+        }
+        shard.changed().await;
+    }
+    Ok(())
+}
