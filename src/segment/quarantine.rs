@@ -131,10 +131,9 @@ impl Store {
             self.0.expect_record(&record, TrashCause::Deleted);
         }
         self.0.inventory.set_standing(id, RecordState::Suspect);
+        let removes = self.0.options.removes_engine_files || (self.0.options.is_owned)(record.path.as_str());
         let gone = match record.owner {
-            Ownership::Engine if self.0.options.removes_engine_files && why.is_none() => {
-                self.0.take_engine_file(&record).await?
-            }
+            Ownership::Engine if removes && why.is_none() => self.0.take_engine_file(&record).await?,
             Ownership::Engine => Gone::Record,
             Ownership::Ours => match self.0.take_file(&record, why.as_ref()).await {
                 Ok(gone) => gone,

@@ -56,6 +56,8 @@ pub struct StoreOptions {
     pub boot: [u8; 16],
     /// Whether `Store::remove` also removes the engine's own file, if it is the one that was registered.
     pub removes_engine_files: bool,
+    /// Returns whether Ringway itself has written the file of a path, so that its origin removes it in any case.
+    pub is_owned: fn(&str) -> bool,
     /// Number of records up to which the store looks at all files before it opens.
     pub looks_first: usize,
     /// Whether a storage engine may write to the segments' folders, also before it registers its first file here.

@@ -37,6 +37,7 @@ async fn open(root: &Path, ownership: Ownership) -> Store {
         gate: WriteScheduler::new(),
         boot: [1; 16],
         removes_engine_files: false,
+        is_owned: |_| false,
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,

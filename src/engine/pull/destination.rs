@@ -108,6 +108,7 @@ pub(in crate::engine) async fn open_store(place: &Place, boot: [u8; 16]) -> Resu
         boot,
         gate: WriteScheduler::new(),
         removes_engine_files: false,
+        is_owned: |_| false,
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,

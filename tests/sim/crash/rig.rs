@@ -124,6 +124,7 @@ pub fn options(ownership: Ownership, boot: u8) -> StoreOptions {
         gate: WriteScheduler::new(),
         boot: [boot; 16],
         removes_engine_files: false,
+        is_owned: |_| false,
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,

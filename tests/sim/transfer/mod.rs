@@ -90,6 +90,7 @@ fn dest_options() -> StoreOptions {
         gate: WriteScheduler::new(),
         boot: [1; 16],
         removes_engine_files: false,
+        is_owned: |_| false,
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,
