@@ -176,5 +176,5 @@ fn slow_w1_an_operator_ends_the_wait_for_a_file_whose_voter_is_gone() {
     refused(&accept("other"), 2, "\"other\"");
     let done = accept(PATH);
     assert!(done.status.success(), "{}", errors(&done));
-    Log::open(&shard, 0);
+    shard.open_tail(PATH, options.within(PATIENCE)).wait().expect("the loss is accepted");
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use ringway::engine::{
     ActiveFile, ActiveFiles, CaptureMode, Change, ChangeError, CheckpointError, DirectoryAdapter, Durability,
-    Frozen, NewSegment, SealRule, Shard, TailOptions, Ticket, block_on,
+    Frozen, NewSegment, PlacementChange, SealRule, Shard, TailOptions, Ticket, block_on,
 };
 use ringway::ids::NodeId;
 
@@ -155,6 +155,34 @@ fn w1_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
     read_to(&mut nodes.shard(3).follow_tail(PATH), &mut content, len);
     assert!(content == records(0..20));
     assert_eq!(Log::open(&nodes.shard(3), 20).len, len);
+}
+
+/// The node once fetched the whole shard again, only to learn that the file had ended.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_that_returns_gives_up_its_copy_of_a_file_that_has_ended() {
+    let mut nodes = Nodes::new(3);
+    let mut change = PlacementChange::default();
+    change.copies = Some(2);
+    let leaving = nodes.engine(1).try_placement(change).wait().expect("it runs").plan[0].from[0];
+    let (away, holder) = (leaving as usize, leaving as usize % 3 + 1);
+    let mut log = Log::open(&nodes.shard(holder), 0);
+    log.append(3);
+    log.durable(3);
+    nodes.stop(away);
+    until("a leader takes the rules", || nodes.engine(holder).set_placement(change, PATIENCE).wait().is_ok());
+    let state = |nodes: &Nodes| {
+        let mut replicas =
+            nodes.engine(holder).placement().wait().expect("it runs").shards.remove(0).replicas;
+        replicas.retain(|replica| replica.node == leaving);
+        replicas.pop().map(|replica| replica.state)
+    };
+    until("the node has left the group", || state(&nodes).as_deref() == Some("deleting"));
+    assert_eq!(nodes.shard(holder).remove_tail(PATH, PATIENCE).wait(), Ok(true));
+    nodes.open(away);
+    until("the node has deleted the shard", || {
+        state(&nodes).inspect(|state| assert_eq!(state, "deleting")).is_none()
+    });
 }
 
 #[test]
