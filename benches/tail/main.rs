@@ -1,13 +1,15 @@
 //! Measures how fast appends to a growing file reach its replicas, beside a bare relay of the same bytes over TCP.
 //!
-//! `cargo bench -p ringway-benches --bench tail -- --way ringway|relay --case visible|durable|stream [--dir DIR]
-//! [--seconds 3] [--bytes 128]`. `scripts/bench-tail.sh` runs all of them, and PostgreSQL. A writer and two replicas
-//! run in one process, on loopback, with their files below DIR.
+//! `cargo bench -p ringway-benches --bench tail -- --way tail|log|relay --case visible|durable|stream [--dir DIR]
+//! [--seconds 3] [--bytes 128] [--writers 1]`. `scripts/bench-tail.sh` runs all of them, and PostgreSQL. A writer and
+//! two replicas run in one process, on loopback, with their files below DIR. The way `log` has only the case
+//! `durable`, with a thread for each of the writers.
 //!
 //! - `visible`: one append after the other. The latency ends when a reader on a replica has the record.
 //! - `durable`: one append after the other. The latency ends when the writer knows that it and a replica have flushed.
 //! - `stream`: appends without a pause. The latencies are those of `visible`, and the rate counts until all are there.
 
+mod records;
 mod relay;
 mod replicated;
 
@@ -53,12 +55,13 @@ struct Options {
     dir: PathBuf,
     time: Duration,
     bytes: usize,
+    writers: usize,
 }
 
 fn options() -> Result<Option<Options>, Failure> {
     let mut arguments = std::env::args().skip(1).filter(|argument| argument != "--bench");
     let (way, case, dir) = (String::new(), "visible".to_owned(), std::env::temp_dir());
-    let mut options = Options { way, case, dir, time: Duration::from_secs(3), bytes: 128 };
+    let mut options = Options { way, case, dir, time: Duration::from_secs(3), bytes: 128, writers: 1 };
     while let Some(argument) = arguments.next() {
         let value = arguments.next().ok_or(format!("{argument} wants a value"))?;
         match argument.as_str() {
@@ -67,6 +70,7 @@ fn options() -> Result<Option<Options>, Failure> {
             "--dir" => options.dir = PathBuf::from(value),
             "--seconds" => options.time = Duration::from_secs(value.parse()?),
             "--bytes" => options.bytes = value.parse()?,
+            "--writers" => options.writers = value.parse()?,
             other => return Err(format!("unknown argument {other}").into()),
         }
     }
@@ -82,9 +86,11 @@ fn main() -> Result<(), Failure> {
     machine::print();
     let dir = tempfile::tempdir_in(&options.dir)?;
     let (mut log, arrivals): (Box<dyn Log>, Arrivals) = match options.way.as_str() {
-        "ringway" => Replicated::open(dir.path())?,
+        "log" if options.case == "durable" => return records::measure(dir.path(), &options),
+        _ if options.writers != 1 => return Err("only the case durable of the way log has writers".into()),
+        "tail" | "ringway" => Replicated::open(dir.path())?,
         "relay" => Relay::open(dir.path())?,
-        other => return Err(format!("no way {other}").into()),
+        other => return Err(format!("no way {other} for this case").into()),
     };
     let mut run = Run { record: vec![0x5a; options.bytes], len: 0, arrivals };
     run.case(&mut *log, &options.case, WARM_UP)?;

@@ -22,12 +22,18 @@ pub struct Replicated {
     _engines: Vec<Engine>,
 }
 
+/// Founds the cluster.
+pub fn engines(dir: &Path) -> Result<Vec<Engine>, Failure> {
+    let addresses = cluster::addresses(MEMBERS)?;
+    let engines =
+        (1..=MEMBERS).map(|node| cluster::open(dir, node, &addresses)).collect::<Result<Vec<_>, _>>()?;
+    engines[0].bootstrap().wait()?;
+    Ok(engines)
+}
+
 impl Replicated {
     pub fn open(dir: &Path) -> Result<(Box<dyn Log>, Arrivals), Failure> {
-        let addresses = cluster::addresses(MEMBERS)?;
-        let engines =
-            (1..=MEMBERS).map(|node| cluster::open(dir, node, &addresses)).collect::<Result<Vec<_>, _>>()?;
-        engines[0].bootstrap().wait()?;
+        let engines = engines(dir)?;
         let shard = engines[0].shard(ShardId(0))?;
         let tail = shard.open_tail(PATH, TailOptions::default().within(PATIENCE)).wait()?;
         let file = File::options().append(true).open(shard.directory().join(PATH))?;
