@@ -121,8 +121,8 @@ impl Journal {
 }
 
 impl TailRecord {
-    /// Adds the entries of the journal to the record, as its last bytes. An entry that is later than these shows that an
-    /// entry or a slot is damaged which had been durable. The copy is then partial.
+    /// Adds the entries of the journal to the record, as its last bytes. A later entry than these shows damage to an
+    /// entry or a slot that had been durable. The copy is then partial.
     pub(super) fn replay(&mut self, mut journal: &[u8]) {
         let Some(listing) = self.listing.as_mut().filter(|listing| listing.salt != 0) else { return };
         let history = &mut self.copy.history;

@@ -167,8 +167,8 @@ impl Tail {
         self.epoch
     }
 
-    /// Appends bytes to an owned file, in the order of the calls. Returns the offset after them once a majority has them
-    /// durably. An append that is answered with `Busy` is not in the file. One whose time is over stays in it.
+    /// Appends bytes to an owned file, in the order of the calls. Returns the offset after them once a majority has
+    /// them durably. An append that is answered with `Busy` is not in the file. One whose time is over stays in it.
     #[doc(hidden)]
     pub fn append(&self, bytes: Vec<u8>, timeout: impl Into<Nanos>) -> Reply<u64, TailError> {
         let timeout = timeout.into();

@@ -47,8 +47,8 @@ struct Waiting {
 }
 
 impl Shard {
-    /// Appends bytes to an owned file. An append that is answered with `Busy` or `Invalid` is not in the file. One whose
-    /// time is over stays in it.
+    /// Appends bytes to an owned file. An append that is answered with `Busy` or `Invalid` is not in the file. One
+    /// whose time is over stays in it.
     pub fn append_tail(&self, writer: (&str, u64), bytes: Vec<u8>, within: Nanos, acknowledge: Acknowledge) {
         let (tail, writing) = match self.written(writer.0, writer.1) {
             Ok(found) => found,

@@ -28,8 +28,8 @@ impl Tail {
         Ok(())
     }
 
-    /// Writes bytes to the copy's file. With `durable_in`, the copy ends after them in this term, and the journal gets an
-    /// entry at the same time. Returns whether that has made the copy durable. The caller has the turn.
+    /// Writes bytes to the copy's file. With `durable_in`, the copy ends after them in this term, and the journal
+    /// gets an entry at the same time. Returns whether the copy is durable then. The caller has the turn.
     pub(super) async fn write(&self, at: u64, bytes: &[u8], durable_in: Option<Term>) -> Result<bool, Errno> {
         let file =
             self.state.borrow().file.clone().filter(|_| !self.state.borrow().has_failed).ok_or(Errno::IO)?;

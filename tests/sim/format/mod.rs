@@ -20,7 +20,7 @@ use ringway::segment::{Identity, Ownership, records_in};
 use ringway::shard::{
     Event, EventCursor, EventKind, EventSegment, decode_event, decode_readable, encode_event, encode_readable,
 };
-use ringway::tail::{Ballot, Copy, History, TailRecord, Term};
+use ringway::tail::{Ballot, Copy, History, JournalEntry, Listing, TailRecord, Term};
 use ringway::wire::archive::{ArchiveHeader, ArchiveKind, archive_buffer, open_archive, seal_archive};
 use ringway::wire::{Class, HEADER_BYTES, Header, Kind, Purpose, Refusal, Role, TailAnswer, TailStep};
 
@@ -323,8 +323,8 @@ fn the_times_of_verification_are_written_and_read_as_their_vector() {
 
 #[test]
 fn the_record_of_a_growing_file_is_written_and_read_as_its_vector() {
-    let vectors = vectors(&text(), "tail-record");
-    let [vector, with_bytes] = &vectors[..] else { panic!("two records") };
+    let (entries, vectors) = (vectors(&text(), "tail-entry"), vectors(&text(), "tail-record"));
+    let [vector, with_bytes, listed] = &vectors[..] else { panic!("three records") };
     let mut history = History::default();
     history.begin(Term { epoch: 9, generation: 0 });
     history.extend(4096);
@@ -343,5 +343,13 @@ fn the_record_of_a_growing_file_is_written_and_read_as_its_vector() {
     assert_eq!(TailRecord::decode(&vector.bytes()), Some(record.clone()));
     let record = TailRecord { last_bytes: b"record".to_vec(), ..record };
     assert_eq!(record.encode(), with_bytes.bytes());
-    assert_eq!(TailRecord::decode(&with_bytes.bytes()), Some(record));
+    assert_eq!(TailRecord::decode(&with_bytes.bytes()), Some(record.clone()));
+    let salt = 0x0807_0605_0403_0201;
+    let listing = Listing { id: LogIndex(8), is_partial: false, is_owned: true, majority: 4096, salt };
+    let record = TailRecord { last_bytes: Vec::new(), listing: Some(listing), ..record };
+    assert_eq!(record.encode(), listed.bytes());
+    assert_eq!(TailRecord::decode(&listed.bytes()), Some(record));
+    let entry = JournalEntry { salt, number: 5, at: 4102, majority: 4102, bytes: b"record" };
+    assert_eq!(entry.encode(), entries[0].bytes());
+    assert_eq!(JournalEntry::decode(&entries[0].bytes(), salt), Some(entry));
 }

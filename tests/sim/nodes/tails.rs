@@ -8,6 +8,7 @@ mod deleted;
 mod fenced;
 mod kept;
 mod listed;
+mod owned;
 mod voters;
 mod writers;
 
