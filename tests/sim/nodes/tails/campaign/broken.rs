@@ -2,10 +2,11 @@
 
 use ringway::broken::Broken;
 use ringway::ids::NodeId;
+use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
 use crate::nodes::checks::Found;
-use crate::nodes::{millis, secs};
+use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{self, OpKind, Rule};
 
 use super::plan::{Call, Event, Fault, Loss, PATHS, Plan};
@@ -40,6 +41,14 @@ fn is_overtaken(seed: u64, seals: bool) -> Result<(), Found> {
         run.work(secs(1))?;
     }
     run.settle()
+}
+
+/// Without the writer lease, a seal that was on its way to the log won against a later opening. The acknowledged
+/// appends of that opening were then no part of the segment.
+#[test]
+fn w2_a_seal_that_is_on_its_way_loses_against_a_later_writer() {
+    let (seed, _) = found_by("seals", Broken::TailSealUnfenced, 1, |seed| is_overtaken(seed, true));
+    seeds::campaign(Seeds::recorded([seed]), |seed| is_overtaken(seed, true));
 }
 
 #[test]

@@ -214,7 +214,7 @@ impl Run {
     }
 
     /// Asks for the return of the node that has left or lost its vote.
-    pub fn bring_back(&mut self) {
+    fn bring_back(&mut self) {
         let (Some(node), asked) = (self.away, self.any_node()) else { return };
         let Some(engine) = self.cluster.host(asked).engine().cloned() else { return };
         self.keep(engine.add_member(node, self.cluster.config(node).listen, MemberRole::Voter, secs(3)));

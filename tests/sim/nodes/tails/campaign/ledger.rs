@@ -237,6 +237,12 @@ impl Ledger {
         self.listing(path) == Listing::Absent && self.tenures_of(self.present(path)).next().is_some()
     }
 
+    /// Returns whether no engine has cut or removed the file of a record.
+    pub fn stays(&self, record: u32) -> bool {
+        let file = self.file_of(record);
+        self.present(file.path) == file && self.tenures_of(file).all(|(_, tenure)| tenure.cut_to.is_none())
+    }
+
     fn file_of(&self, record: u32) -> FileId {
         self.records[record as usize - 1].0
     }

@@ -15,6 +15,8 @@ pub struct Reader {
     pub node: NodeId,
     pub content: Vec<u8>,
     pub is_at_end: bool,
+    /// Whether the reader takes only bytes that a majority has.
+    is_durable: bool,
     pub place: TailPlace,
     /// End of the records whose order is checked, and the last of them.
     checked: (usize, Option<u32>),
@@ -23,9 +25,19 @@ pub struct Reader {
 }
 
 impl Reader {
-    pub fn new(path: &'static str, node: NodeId) -> Self {
+    pub fn new(path: &'static str, node: NodeId, is_durable: bool) -> Self {
         let (content, place, rests_until) = (Vec::new(), TailPlace::default(), Nanos(0));
-        Self { path, node, content, is_at_end: false, place, checked: (0, None), reading: None, rests_until }
+        Self {
+            path,
+            node,
+            content,
+            is_at_end: false,
+            is_durable,
+            place,
+            checked: (0, None),
+            reading: None,
+            rests_until,
+        }
     }
 }
 
@@ -51,6 +63,14 @@ impl Run {
         match read {
             Ok(read) => reader.content.extend_from_slice(&read.bytes),
             Err(FollowError::Gap { from }) => {
+                if reader.is_durable && reader.checked.1.is_some_and(|last| self.ledger.borrow().stays(last))
+                {
+                    let what = format!(
+                        "the durable reader of {} on {} goes back to {from}",
+                        reader.path, reader.node
+                    );
+                    return Err(found("readers", what));
+                }
                 reader.content.truncate(from.offset as usize);
                 reader.checked = (0, None);
             }
@@ -76,6 +96,9 @@ impl Run {
         }
         let Some((process, shard)) = self.handle(reader.node) else { return };
         let mut follower = shard.follow_tail(reader.path).from(reader.place);
+        if reader.is_durable {
+            follower = follower.durable();
+        }
         let reading = async move {
             let read = follower.next(millis(500)).await;
             (follower, read)

@@ -74,8 +74,9 @@ impl Run {
         cluster.checks.borrow_mut().observer =
             Some(Box::new(move |index, state| observer.borrow_mut().applied(index, state)));
         let paths = PATHS.into_iter().take(plan.files.len());
+        let reader = |path, node| Reader::new(path, NodeId(node), node == 2 && plan.upgrade_after.is_none());
         let mut run = Self {
-            readers: paths.flat_map(|path| [1, 2].map(|node| Reader::new(path, NodeId(node)))).collect(),
+            readers: paths.flat_map(|path| [1, 2].map(|node| reader(path, node))).collect(),
             is_upgraded: plan.upgrade_after.is_none(),
             is_told: std::env::var_os("TELL").is_some(),
             plan,

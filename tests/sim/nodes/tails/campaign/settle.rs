@@ -1,6 +1,6 @@
 //! Checkers for the time after the last fault.
 
-use ringway::engine::{Engine, PlanChange, Problem, TailStatus};
+use ringway::engine::{Engine, MemberRole, PlanChange, Problem, TailStatus};
 use ringway::ids::{GroupId, Nanos, NodeId};
 use ringway::raft::GroupRole;
 
@@ -51,12 +51,9 @@ impl Run {
     pub fn until_whole(&mut self) -> Result<(), Found> {
         self.soon(|run| Ok(run.calls.first().map(|_| found("answers", "a call has no answer".to_owned()))))?;
         if let Some(node) = self.away {
-            self.soon(|run| {
-                let is_back = run.cluster.nodes().into_iter().all(|at| run.all_vote_in_cluster(at));
-                if !is_back && run.calls.is_empty() {
-                    run.bring_back();
-                }
-                Ok((!is_back).then(|| found("voters", format!("node {node} does not return"))))
+            let address = self.cluster.config(node).listen;
+            self.insist("a node returns", |engine| {
+                engine.add_member(node, address, MemberRole::Voter, secs(3))
             })?;
             if self.drained != Some(node) {
                 self.insist("a node is not drained", |engine| {
