@@ -76,7 +76,7 @@ impl Run {
         }
         for path in self.paths() {
             let listing = self.ledger.borrow().listing(path);
-            let is_wanted = self.now() >= self.abandoned.get(path).copied().unwrap_or_default();
+            let is_wanted = self.is_wanted(path);
             if listing == Listing::Sealed && self.deletes && self.draw(150) == 0 {
                 self.delete(path);
             } else if listing != Listing::Sealed && is_wanted && !self.is_taken(path) && self.draw(20) == 0 {

@@ -10,6 +10,7 @@ use crate::nodes::tails::{file_at, tails_folder};
 use crate::nodes::{millis, secs};
 use crate::simulator::{self, Crash, How, Rule};
 
+use super::logs::LOG;
 use super::plan::{Call, Command, Event, Fault, Loss};
 use super::run::{Run, SHARD};
 
@@ -93,6 +94,8 @@ impl Run {
     pub fn call(&mut self, call: Call, path: &'static str) {
         let later = self.now().plus(secs(3 + self.draw(20)));
         match call {
+            Call::Race if self.plan.has_log && self.draw(2) == 0 => self.open_log(self.any_writing_node()),
+            Call::Abandon if self.plan.has_log && self.draw(2) == 0 => self.abandon(LOG, later),
             Call::Race => (0..=self.draw(2)).for_each(|_| self.open(path, self.any_writing_node(), false)),
             Call::CutAfterOpening => self.open(path, self.any_writing_node(), true),
             Call::Cut | Call::Seal => {
@@ -113,6 +116,9 @@ impl Run {
     pub fn abandon(&mut self, path: &'static str, until: Nanos) {
         self.close_where(|writer| writer.id.file.path == path);
         self.openings.retain(|opening| opening.path != path);
+        if path == LOG {
+            self.logs.close();
+        }
         self.abandoned.insert(path, until);
     }
 

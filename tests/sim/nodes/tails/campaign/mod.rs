@@ -4,6 +4,7 @@
 //! - `run` drives the cluster, the engines and the readers in steps, and has the tests.
 //! - `engines` open, append to, cut, seal, remove and delete files. Several race for each file.
 //! - `readers` follow the files.
+//! - `logs` has the engines, the readers and the checker of a `Log`.
 //! - `events` are faults, losses, an operator's commands and an upgrade.
 //! - `ledger` knows which bytes each file must have. It has the checkers of safety.
 //! - `settle` has the checkers for the time after the last fault.
@@ -16,6 +17,7 @@ mod broken;
 mod engines;
 mod events;
 mod ledger;
+mod logs;
 mod plan;
 mod readers;
 mod run;

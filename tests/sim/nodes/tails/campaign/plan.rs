@@ -75,6 +75,8 @@ pub struct Plan {
     /// Whether the shard has three copies on five nodes, and a node that is away for four seconds is replaced.
     pub is_placed: bool,
     pub has_lease: bool,
+    /// Whether engines use a `Log` beside the files.
+    pub has_log: bool,
     /// Number of events at level 9, before the upgrade. `None` begins at the newest level.
     pub upgrade_after: Option<u64>,
     /// `survives_on` of each file.
@@ -115,6 +117,7 @@ impl Plan {
             files: (0..rng.within(1..=3)).map(|_| survives_on(&mut rng)).collect(),
             kinds,
             events: rng.within(8..=20),
+            has_log: rng.coin(),
         }
     }
 
@@ -126,6 +129,7 @@ impl Plan {
             snapshot_entries: 1000,
             is_placed: false,
             has_lease: false,
+            has_log: false,
             upgrade_after: None,
             files: vec![None],
             kinds: kinds.to_vec(),

@@ -19,6 +19,7 @@ use crate::nodes::{millis, secs, seeds};
 
 use super::engines::{Opening, Writer};
 use super::ledger::Ledger;
+use super::logs::Logs;
 use super::plan::{Event, PATHS, Plan};
 use super::readers::Reader;
 
@@ -41,6 +42,7 @@ pub struct Run {
     pub openings: Vec<Opening>,
     pub writers: Vec<Writer>,
     pub readers: Vec<Reader>,
+    pub logs: Logs,
     /// Calls whose answers no checker needs.
     pub calls: Vec<Pin<Box<dyn Future<Output = String>>>>,
     /// Time until which no engine opens a file.
@@ -84,6 +86,7 @@ impl Run {
             ledger,
             openings: Vec::new(),
             writers: Vec::new(),
+            logs: Logs::new(),
             calls: Vec::new(),
             abandoned: BTreeMap::new(),
             rests_until: Nanos(0),
@@ -131,6 +134,9 @@ impl Run {
             }
             self.step_engines()?;
             self.step_readers()?;
+            if self.plan.has_log {
+                self.step_log()?;
+            }
             for mut call in std::mem::take(&mut self.calls) {
                 match poll_call(Pin::new(&mut call)) {
                     Some(answer) => self.tell(format_args!("a call ends: {answer}")),
@@ -191,6 +197,11 @@ impl Run {
         PATHS[..self.plan.files.len()].to_vec()
     }
 
+    /// Returns whether the engines want a file or the log to have a writer.
+    pub fn is_wanted(&self, path: &str) -> bool {
+        self.abandoned.get(path).is_none_or(|until| self.now() >= *until)
+    }
+
     /// Returns whether a node runs the shard, and has not been asked to leave.
     pub fn is_member(&self, node: NodeId) -> bool {
         self.away != Some(node) && self.cluster.shard(node, SHARD).is_some()
@@ -234,7 +245,12 @@ pub fn run(seed: u64, plan: Plan) -> Result<(), Found> {
     let mut run = Run::begin(seed, plan)?;
     let played = run.play();
     let (totals, slept) = (run.ledger.borrow().totals(), if run.has_slept { ", slept" } else { "" });
-    eprintln!("  after {} s: {totals}{slept}; {:?}", run.now().0 / 1_000_000_000, run.happened);
+    eprintln!(
+        "  after {} s: {totals}, {}{slept}; {:?}",
+        run.now().0 / 1_000_000_000,
+        run.logs.totals(),
+        run.happened
+    );
     played
 }
 

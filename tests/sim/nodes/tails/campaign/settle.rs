@@ -9,6 +9,7 @@ use crate::nodes::tails::{file_at, found, tails_folder};
 use crate::nodes::{millis, secs};
 
 use super::ledger::{Listing, bytes_of};
+use super::logs::LOG;
 use super::run::{Run, SHARD};
 
 /// Time after the last fault in which each condition has to hold.
@@ -30,20 +31,26 @@ impl Run {
     pub fn settle(&mut self) -> Result<(), Found> {
         self.tell(format_args!("the last fault ends"));
         (self.deletes, self.rests_until) = (false, Nanos(0));
-        self.paths().into_iter().for_each(|path| self.abandon(path, Nanos(u64::MAX)));
+        self.paths().into_iter().chain([LOG]).for_each(|path| self.abandon(path, Nanos(u64::MAX)));
         self.calm()?;
         self.until_whole()?;
         self.soon(|run| Ok(run.ended_copy()?.or_else(|| run.problem())))?;
+        self.soon(|run| {
+            Ok(run.logs.unread().map(|last| found("readers", format!("no reader comes to {last}"))))
+        })?;
         self.tell(format_args!("the engines seal all files"));
         self.abandoned.clear();
+        let last = self.logs.last();
         self.soon(|run| {
             let mut writers = std::mem::take(&mut run.writers);
             writers.iter_mut().for_each(|writer| run.seal(writer));
             run.writers = writers;
             let open =
                 run.paths().into_iter().find(|path| run.ledger.borrow().listing(path) != Listing::Sealed);
-            Ok(open.map(|path| found("opens", format!("no engine can open and seal {path}"))))
+            let open = open.or((run.plan.has_log && run.logs.last() == last).then_some(LOG));
+            Ok(open.map(|path| found("opens", format!("no engine can open {path} and go on"))))
         })?;
+        self.abandon(LOG, Nanos(u64::MAX));
         self.soon(|run| Ok(run.other_content()?.or(run.ended_copy()?).or_else(|| run.problem())))
     }
 
@@ -139,6 +146,18 @@ impl Run {
 
     /// Finds a holder that lacks acknowledged bytes of a growing file.
     fn lacking_copy(&mut self) -> Result<Option<Found>, Found> {
+        for path in self.growing().into_iter().filter(|path| path.starts_with(LOG)) {
+            let due = self.logs.due(&path);
+            for node in self.holders().into_iter().filter(|_| due > 0) {
+                let listed = self.listed_on(node)?.into_iter().find(|tail| tail.path == path);
+                if listed.as_ref().is_none_or(|tail| tail.durable < due) {
+                    return Ok(Some(found(
+                        "copies",
+                        format!("node {node} lacks some of {due} bytes: {listed:?}"),
+                    )));
+                }
+            }
+        }
         for path in self.paths() {
             if self.ledger.borrow().is_unlisted(path) {
                 return Ok(Some(found("copies", format!("the manifest does not list {path}"))));
@@ -161,6 +180,15 @@ impl Run {
         Ok(None)
     }
 
+    /// Returns the paths of the growing files that the shard's leader knows.
+    fn growing(&self) -> Vec<String> {
+        let leader = self.cluster.leader_of(SHARD.group()).and_then(|node| self.cluster.shard(node, SHARD));
+        let machine = leader.map(|shard| shard.group().machine());
+        machine.map_or_else(Vec::new, |state| {
+            state.borrow().all_growing().map(|file| file.path.clone()).collect()
+        })
+    }
+
     fn listed_on(&mut self, node: NodeId) -> Result<Vec<TailStatus>, Found> {
         let Some((_, shard)) = self.handle(node) else { return Ok(Vec::new()) };
         Ok(self.answer(shard.tails())?.map(|listed| listed.tails).unwrap_or_default())
@@ -170,10 +198,10 @@ impl Run {
     fn ended_copy(&mut self) -> Result<Option<Found>, Found> {
         for node in self.cluster.nodes() {
             let listed = self.listed_on(node)?;
-            let is_growing = |path: &str| matches!(self.ledger.borrow().listing(path), Listing::Growing(_));
+            let growing = self.growing();
             let names = self.cluster.sim.host(node).disk.paths(&tails_folder());
             let count = |end| names.iter().filter(|name| name.ends_with(end)).count();
-            if listed.iter().any(|tail| !is_growing(&tail.path))
+            if listed.iter().any(|tail| !growing.contains(&tail.path))
                 || count(".data").max(count(".record")).max(count(".engine")) > listed.len()
             {
                 return Ok(Some(found("ended_copies", format!("node {node} has {listed:?} and {names:?}"))));
