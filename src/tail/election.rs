@@ -27,13 +27,15 @@ pub struct Election {
     copies: BTreeMap<NodeId, History>,
     /// Voters that remember everything that they have promised and acknowledged.
     witnesses: BTreeSet<NodeId>,
+    /// Nodes whose copies have lost bytes. Such a copy may end inside of an append.
+    partial: BTreeSet<NodeId>,
 }
 
 impl Election {
     /// Begins an election that needs this many promises.
     #[must_use]
     pub fn new(needed: usize) -> Self {
-        Self { needed, copies: BTreeMap::new(), witnesses: BTreeSet::new() }
+        Self { needed, copies: BTreeMap::new(), witnesses: BTreeSet::new(), partial: BTreeSet::new() }
     }
 
     /// Notes the promise of a voter, with its copy.
@@ -42,7 +44,13 @@ impl Election {
         self.offered(node, copy);
     }
 
-    /// Notes the copy of a node whose promise does not count: it is no voter, or it may have lost bytes.
+    /// Notes a copy that may have lost bytes. A writer goes on with it only if too few voters have kept theirs.
+    pub fn offered_part(&mut self, node: NodeId, copy: History) {
+        self.partial.insert(node);
+        self.offered(node, copy);
+    }
+
+    /// Notes the copy of a node that is no voter.
     pub fn offered(&mut self, node: NodeId, copy: History) {
         self.copies.insert(node, copy);
     }
@@ -68,7 +76,8 @@ impl Election {
     /// Returns the copy that the tail goes on with. This node's own copy is preferred to an equal one.
     #[must_use]
     pub fn best(&self, own: NodeId) -> Option<(NodeId, &History)> {
-        let best = self.copies.iter().max_by_key(|(node, copy)| (copy.rank(), **node == own));
+        let usable = self.copies.iter().filter(|(node, _)| !self.is_won() || !self.partial.contains(node));
+        let best = usable.max_by_key(|(node, copy)| (copy.rank(), **node == own));
         best.map(|(node, copy)| (*node, copy))
     }
 }

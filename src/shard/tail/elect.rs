@@ -106,9 +106,10 @@ impl Inner {
         let is_unpromised = broken::is(Broken::TailUnpromised);
         let mut election = Election::new(if is_unpromised { 1 } else { quorum(voters.len(), *copies) });
         let note = |election: &mut Election, voter, history, is_partial: bool| match voters.contains(&voter) {
-            true if !is_partial => election.promised(voter.0, history),
+            _ if is_partial => election.offered_part(voter.0, history),
+            true => election.promised(voter.0, history),
             // A voter that has lost its disk has also lost the bytes that its promise should speak for.
-            true | false => election.offered(voter.0, history),
+            false => election.offered(voter.0, history),
         };
         let (history, is_partial) = self.promise_own(tail, claim).await?;
         note(&mut election, (self.node, self.incarnation), history, is_partial);

@@ -9,6 +9,7 @@ use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
 use crate::nodes::host::Shape;
 use crate::nodes::{millis, secs, seeds};
+use crate::simulator::Loss;
 
 use super::{PATH, Tails, file, record, tails_folder};
 
@@ -123,6 +124,31 @@ fn w1_the_file_of_a_former_writer_is_no_part_of_a_copy_or_of_the_next_file() {
         assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
         tails.opened_by(first)?;
         assert_eq!(tails.cluster.sim.host(first).disk.file(&file()).map(|log| log.len()), Some(0));
+        Ok(())
+    });
+}
+
+/// A copy that had lost its end was still the furthest one. The next writer began with it, inside of a record.
+#[test]
+fn w1_an_opening_does_not_go_on_with_a_copy_that_ends_inside_of_an_append() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, [writer, short, other]) = Tails::written(seed)?;
+        let tail = tails.durable_on_three()?;
+        tails.cluster.kill(other, secs(2));
+        tails.cluster.sim.host(writer).disk.append(&file(), &vec![7; 100_000]);
+        tail.advance(tail.len() + 100_000);
+        tails.cluster.go_on(millis(1900))?;
+        tails.cluster.power_cut_with(writer, Loss::All, millis(100));
+        tails.cluster.kill(short, millis(100));
+        let names = tails.cluster.sim.host(short).disk.paths(&tails_folder());
+        let copy = names.iter().find(|name| name.ends_with(".data")).expect("the node has a copy");
+        tails.cluster.sim.host(short).disk.cut(copy, tail.len() - 50_000);
+        tails.cluster.go_on(secs(3))?;
+        let tail = tails.opened_by(other)?;
+        assert_eq!(
+            super::whole(&tails.cluster.sim.host(other).disk.file(&file()).expect("it is open")).1 as u64,
+            tail.start().offset
+        );
         Ok(())
     });
 }
