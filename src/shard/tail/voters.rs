@@ -210,12 +210,11 @@ impl Inner {
             }
             return true;
         }
-        if before.is_none() {
-            drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).forget_change(future.clone())));
-        }
+        let looked = Core::current().now();
+        drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).forget_change(future.clone(), looked)));
         let reporter = before.map_or_else(|| self.problems.reporter(), |before| before.problems);
         reporter.set(problems);
-        let waiting = Waiting { targets, looked: Core::current().now(), problems: reporter };
+        let waiting = Waiting { targets, looked, problems: reporter };
         self.tails.changes.borrow_mut().waiting.insert(future.clone(), waiting);
         false
     }
@@ -261,16 +260,12 @@ impl Inner {
         behind.iter().map(problem).collect()
     }
 
-    /// Ends the problems of a change once this node no longer asks for it.
-    async fn forget_change(self: Rc<Self>, future: BTreeSet<NodeId>) {
-        loop {
-            sleep(ANSWER).await;
-            let waiting = &mut self.tails.changes.borrow_mut().waiting;
-            let is_asked = |change: &Waiting| Core::current().now().since(change.looked) <= FORGOTTEN;
-            if self.stopped.get() || !waiting.get(&future).is_some_and(is_asked) {
-                waiting.remove(&future);
-                return;
-            }
+    /// Ends the problems of a change, unless this node asks for it again after this time.
+    async fn forget_change(self: Rc<Self>, future: BTreeSet<NodeId>, looked: Nanos) {
+        sleep(FORGOTTEN).await;
+        let waiting = &mut self.tails.changes.borrow_mut().waiting;
+        if waiting.get(&future).is_some_and(|change| change.looked == looked) {
+            waiting.remove(&future);
         }
     }
 
