@@ -213,6 +213,11 @@ impl Inner {
             let was_listed = tail.id().is_some();
             file.iter().for_each(|file| tail.list_as(file));
             if !was_listed && tail.id().is_some() {
+                // This node has missed entries. The copy may be that of an earlier file of this name.
+                let is_seen = state.has_changed_growing() && tail.id() == Some(state.applied());
+                if !is_seen && !tail.state.borrow().copy.history.is_empty() {
+                    tail.state.borrow_mut().set_partial(true);
+                }
                 drop(Core::current().spawn(Priority::Urgent, Rc::clone(&tail).record_adoption()));
             }
             tail.writing.borrow().iter().for_each(|writing| writing.nudged.notify());
