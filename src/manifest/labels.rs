@@ -19,11 +19,17 @@ const SEPARATOR: char = '\0';
 #[derive(Clone, Debug)]
 pub(super) struct LabelRef(Rc<LabelText>);
 
-#[derive(Debug)]
 struct LabelText {
     number: u32,
     name_bytes: u32,
     text: Box<str>,
+}
+
+/// Leaves the number out, so that all replicas print an entry alike.
+impl std::fmt::Debug for LabelText {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        write!(f, "{:?}", self.text.split_at(self.name_bytes as usize))
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
