@@ -1,13 +1,12 @@
 //! Products that are broken on purpose, and the checkers of the campaign that find them.
 
 use ringway::broken::Broken;
-use ringway::ids::NodeId;
+use ringway::ids::{Nanos, NodeId};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
 use crate::nodes::checks::Found;
-use crate::nodes::{millis, secs, seeds};
-use crate::simulator::{self, OpKind, Rule};
+use crate::nodes::{secs, seeds};
 
 use super::plan::{Call, Event, Fault, Loss, PATHS, Plan};
 use super::run::{Run, run};
@@ -29,11 +28,11 @@ fn written(seed: u64) -> Result<(Run, NodeId, Vec<NodeId>), Found> {
 fn is_overtaken(seed: u64, seals: bool) -> Result<(), Found> {
     let (mut run, writer, others) = written(seed)?;
     if seals {
-        // The node hashes the file when a majority has it, and then proposes the seal.
-        let slow = Rule::new(simulator::Fault::Slow(millis(300))).on(OpKind::Open).path("1.log");
-        run.cluster.sim.fault(writer, slow);
+        // A seal whose bytes are durable already is proposed at once.
+        run.rests_until = run.now().plus(secs(2));
+        run.work(secs(2))?;
         run.call(Call::Seal, PATHS[0]);
-        run.work(millis(100))?;
+        run.cluster.sim.run_for(Nanos((seed - 1) * 50_000));
     }
     run.cluster.sim.partition(&[writer], &others);
     for _ in 0..4 {
@@ -59,7 +58,7 @@ fn the_checker_finds_an_acknowledgement_to_an_earlier_writer() {
 #[test]
 fn the_checker_finds_a_writer_that_begins_without_promises() {
     let kinds = [Event::Fault(Fault::Kill), Event::Call(Call::Race)];
-    finds("acknowledged_records", Broken::TailUnpromised, 6, &kinds);
+    finds("acknowledged_records", Broken::TailUnpromised, 9, &kinds);
 }
 
 #[test]
@@ -70,7 +69,7 @@ fn the_checker_finds_bytes_of_a_removed_file_in_the_next_one() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_what_stays_undone_after_the_last_fault() {
-    finds("ended_copies", Broken::TailEndIgnored, 1, &[Event::Call(Call::Remove)]);
+    finds("ended_copies", Broken::TailEndIgnored, 8, &[Event::Call(Call::Remove)]);
     let after = |loss: Loss| {
         move |seed| {
             let (mut run, _, others) = written(seed)?;

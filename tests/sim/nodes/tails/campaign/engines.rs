@@ -15,7 +15,7 @@ use crate::simulator::disk::names::Inode;
 
 use super::ledger::{Listing, WriterId, bytes_of};
 use super::plan::PATHS;
-use super::run::{Process, Run};
+use super::run::{Process, Run, SHARD};
 
 /// Number of records in a large append, which travels in several pieces.
 const BURST: u64 = 200;
@@ -72,6 +72,12 @@ impl Run {
                 }
                 None if self.runs(opening.process) => self.openings.push(opening),
                 None => {}
+            }
+        }
+        // A node that gives the shard up leaves its engine's files alone.
+        for host in self.cluster.hosts.iter().filter(|host| self.plan.is_placed && host.engine().is_some()) {
+            if host.shard(SHARD).is_none() {
+                self.ledger.borrow_mut().forgets(host.node);
             }
         }
         for path in self.paths() {

@@ -1,4 +1,4 @@
-//! Readers of the campaign. Each keeps its place over restarts, over changes of its node, and when a name is used again.
+//! Readers of the campaign. Each keeps its place over restarts, on other nodes, and when a name is used again.
 
 use ringway::engine::{FollowError, TailPlace};
 use ringway::ids::{Nanos, NodeId};
