@@ -22,7 +22,7 @@ pub(crate) struct Recover {
     #[arg(long)]
     pub(crate) config: PathBuf,
     /// Copy of another node's data root, with or without its segments. Of each group, the log that reaches furthest
-    /// counts. Can be repeated.
+    /// counts, and of each growing file the furthest copy. Can be repeated.
     #[arg(long)]
     pub(crate) root: Vec<PathBuf>,
     /// Change the root. Without it, the command prints what it would do.

@@ -91,7 +91,7 @@ pub(super) fn remove_growing(asked: RemoveGrowing, output: Output) -> Result<(),
     print(output, &body, |out| writeln!(out, "removed {file}"))
 }
 
-fn read(answer: &[u8]) -> Option<(TailHead, &[u8])> {
+pub(super) fn read(answer: &[u8]) -> Option<(TailHead, &[u8])> {
     let end = answer.iter().position(|byte| *byte == b'\n')?;
     Some((serde_json::from_slice(&answer[..end]).ok()?, &answer[end + 1..]))
 }

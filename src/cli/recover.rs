@@ -1,6 +1,7 @@
 //! `ringway recover`: restores the cluster after a majority of the nodes was lost for good.
 
 use std::io::{self, Write};
+use std::path::PathBuf;
 
 use ringway::engine::{self, RecoverError, RecoverRequest, Recovery, recover_secured};
 use ringway::ids::GroupId;
@@ -22,6 +23,7 @@ struct Report {
     done: bool,
     groups: Vec<Group>,
     only_here: Vec<OnlyHere>,
+    growing: Vec<Growing>,
     answered: Vec<Answered>,
     silent: Vec<u64>,
 }
@@ -50,6 +52,22 @@ struct OnlyHere {
 }
 
 #[derive(Serialize)]
+struct Growing {
+    shard: u32,
+    path: String,
+    bytes: Option<u64>,
+    root: Option<String>,
+    further: Vec<Further>,
+}
+
+#[derive(Serialize)]
+struct Further {
+    node: Option<u64>,
+    root: Option<String>,
+    bytes: u64,
+}
+
+#[derive(Serialize)]
 struct Answered {
     node: u64,
     generation: Option<u32>,
@@ -68,7 +86,8 @@ pub(crate) fn run(asked: &args::Recover, output: Output) -> Result<(), Failure> 
 
 impl Report {
     fn of(recovery: Recovery) -> Self {
-        let Recovery { generation, node, groups, only_here, answered, silent, is_done, .. } = recovery;
+        let Recovery { generation, node, groups, only_here, growing, answered, silent, is_done, .. } =
+            recovery;
         Self {
             generation,
             node: node.0,
@@ -78,6 +97,7 @@ impl Report {
                 .into_iter()
                 .map(|(shard, paths)| OnlyHere { shard: shard.0, paths })
                 .collect(),
+            growing: growing.into_iter().map(growing_file).collect(),
             answered: answered
                 .into_iter()
                 .map(|(node, generation)| Answered { node: node.0, generation })
@@ -103,6 +123,37 @@ fn group(found: engine::RecoveryGroup) -> Group {
     }
 }
 
+fn growing_file(file: engine::RecoveryFile) -> Growing {
+    let text = |root: Option<PathBuf>| root.map(|root| root.display().to_string());
+    let further = file.further.into_iter().map(|copy| Further {
+        node: copy.node.map(|node| node.0),
+        root: text(copy.root),
+        bytes: copy.bytes,
+    });
+    let (shard, root) = (file.shard.0, text(file.root));
+    Growing { shard, path: file.path, bytes: file.bytes, root, further: further.collect() }
+}
+
+fn write_growing(out: &mut dyn Write, report: &Report) -> io::Result<()> {
+    for Growing { shard, path, bytes, root, further } in &report.growing {
+        write!(out, "shard {shard}: growing file {path:?}: ")?;
+        match (bytes, root) {
+            (Some(bytes), Some(root)) => writeln!(out, "{} from {root}", count(*bytes, "byte"))?,
+            (Some(bytes), None) if report.groups.is_empty() => {
+                writeln!(out, "the cluster has taken {} over", count(*bytes, "byte"))?;
+            }
+            (Some(_), None) => writeln!(out, "no given root has its bytes, so it will be empty")?,
+            (None, _) if report.groups.is_empty() => writeln!(out, "the cluster may lack it")?,
+            (None, _) => writeln!(out, "it is not taken over")?,
+        }
+        for Further { node, root, bytes } in further {
+            let holder = node.map_or_else(|| root.clone().unwrap_or_default(), |node| format!("node {node}"));
+            writeln!(out, "  the copy of {holder} has {}, of which some are lost", count(*bytes, "byte"))?;
+        }
+    }
+    Ok(())
+}
+
 fn list(nodes: &[u64]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
@@ -124,6 +175,10 @@ fn write_report(out: &mut dyn Write, report: &Report) -> io::Result<()> {
         }
     }
     writeln!(out, "Whatever other nodes committed after these entries is lost.")?;
+    write_growing(out, report)?;
+    if !report.growing.is_empty() {
+        writeln!(out, "Whatever else was appended on other nodes is lost too.")?;
+    }
     if !report.silent.is_empty() {
         writeln!(
             out,
@@ -158,6 +213,10 @@ fn write_joined(out: &mut dyn Write, report: &Report) -> io::Result<()> {
         if paths.len() > PATHS_SHOWN {
             writeln!(out, "  and {} more", paths.len() - PATHS_SHOWN)?;
         }
+    }
+    write_growing(out, report)?;
+    if !report.growing.is_empty() {
+        writeln!(out, "When this node joins, these growing files are in its .ringway/quarantine.")?;
     }
     match report.done {
         true => {

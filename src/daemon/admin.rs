@@ -254,6 +254,7 @@ fn methods(path: &str) -> Option<&'static str> {
         | "/v1/sync"
         | "/v1/scrub"
         | "/v1/tail"
+        | "/v1/tail-restore"
         | "/v1/tail-loss"
         | "/v1/tail-remove"
         | "/v1/restore"
@@ -298,6 +299,9 @@ fn route(
         ("POST", "/v1/chunks" | "/v1/content" | "/v1/view" | "/v1/tail") => {
             let body = access.readable(request)?;
             return elsewhere::read(engine, views, path, body);
+        }
+        ("POST", "/v1/tail-restore") => {
+            return elsewhere::restore_tail(engine, views, access.permitted(request)?);
         }
         ("POST", "/v1/compact") => duties::compact(engine, parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/deletions") => watch::answer(engine, &parse(&access.permitted(request)?)?).map(json),

@@ -79,6 +79,15 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
     Err(refusal.unwrap_or(silence))
 }
 
+/// Restores a growing file. If other nodes hold the shard, one of them tells whether it is restored already.
+pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Result<Answer, Refusal> {
+    let asked: tails::TailRestoreBody = parse(&body)?;
+    match placement::elsewhere(engine, ShardId(asked.shard)) {
+        Some(_) => read(engine, views, "/v1/tail-restore", body),
+        None => Ok(Answer::json(200, json(tails::restore(engine, &asked, true)?))),
+    }
+}
+
 fn shard_of(target: &str, body: &str) -> Option<ShardId> {
     match target.split_once('?') {
         Some((_, query)) => SegmentsQuery::read(query).ok().map(|query| query.shard),
@@ -93,6 +102,7 @@ fn read_here(engine: &Engine, views: &Views, target: &str, body: &str) -> Result
         "/v1/segments" => segments(engine, query)?,
         "/v1/chunks" => json(content::chunks(engine, &parse(body)?)?),
         "/v1/view" => json(views.page(engine, parse(body)?)?),
+        "/v1/tail-restore" => json(tails::restore(engine, &parse(body)?, false)?),
         "/v1/content" => {
             let bytes = content::content(engine, views, &parse(body)?)?;
             return Ok(Answer { content_type: BYTES, bytes, ..Answer::json(200, String::new()) });

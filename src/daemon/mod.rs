@@ -65,6 +65,6 @@ pub(crate) use health::{RestoreBody, RestoreReport, ScrubBody, SegmentRow, Segme
 pub(crate) use host::{Executors, Host};
 pub(crate) use placement::PlacementBody;
 pub(crate) use stream::https;
-pub(crate) use tails::{TailBody, TailHead, TailPathBody};
+pub(crate) use tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
 pub(crate) use trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 pub(crate) use views::{ViewBody, ViewPage, ViewRow};

@@ -25,7 +25,7 @@ use super::metrics::{self, HostFacts, Sources};
 use super::placement::PlacementBody;
 use super::recent::LogReport;
 use super::sample::sample;
-use super::tails::{TailBody, TailHead, TailPathBody};
+use super::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
 use super::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 use super::views::{ViewBody, ViewPage};
 use super::watch::{DeletionsBody, DeletionsReport};
@@ -186,6 +186,7 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/restore", fields_of::<RestoreBody>()))
         .chain(under("POST /v1/scrub", fields_of::<ScrubBody>()))
         .chain(under("POST /v1/sync", fields_of::<SyncBody>()))
+        .chain(under("POST /v1/tail-restore", fields_of::<TailRestoreBody>()))
         .chain(under("POST /v1/tail", fields_of::<TailBody>()))
         .chain(under("POST /v1/tail-loss", fields_of::<TailPathBody>()))
         .chain(under("POST /v1/tail-remove", fields_of::<TailPathBody>()))
@@ -209,6 +210,7 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/restore", fields_of::<RestoreReport>()))
         .chain(under("POST /v1/scrub", fields_of::<ScrubReport>()))
         .chain(under("POST /v1/sync", fields_of::<SyncReport>()))
+        .chain(under("POST /v1/tail-restore", fields_of::<TailRestoreReport>()))
         .chain(under("POST /v1/view", fields_of::<ViewPage>()))
         .chain(under("POST /v1/tail", fields_of::<TailHead>()))
         .chain(under("POST /v1/trash/list", fields_of::<TrashListing>()))

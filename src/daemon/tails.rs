@@ -1,7 +1,9 @@
 //! Serves growing files to tools, piece by piece. Each answer names the place after its bytes, from which the client
 //! goes on.
 
-use ringway::engine::{Engine, FollowError, NoAnswer, ShardTails, TailBytes, TailError, TailPlace, block_on};
+use ringway::engine::{
+    Engine, FollowError, NoAnswer, NodeError, Shard, ShardTails, TailBytes, TailError, TailPlace, block_on,
+};
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
@@ -44,6 +46,39 @@ pub(crate) struct TailHead {
 pub(crate) struct TailPathBody {
     pub(crate) shard: u32,
     pub(crate) path: String,
+}
+
+/// Request to make a restored file a growing file.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TailRestoreBody {
+    pub(crate) shard: u32,
+    pub(crate) path: String,
+    pub(crate) bytes: u64,
+    /// Root of the content's digest tree.
+    pub(crate) root: String,
+}
+
+/// Answer to `TailRestoreBody`.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TailRestoreReport {
+    /// Whether the growing file begins with the content.
+    pub(crate) restored: bool,
+}
+
+/// Makes a file of the shard's directory a growing file. Without `may_open`, only compares the growing file with it.
+pub(super) fn restore(
+    engine: &Engine,
+    asked: &TailRestoreBody,
+    may_open: bool,
+) -> Result<TailRestoreReport, Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (409, error.to_string()))?;
+    let root = asked.root.parse().map_err(|_| (400, "root must be a digest".to_owned()))?;
+    let work = if may_open { Shard::reopen_restored } else { Shard::has_restored };
+    match work(&shard, &asked.path, asked.bytes, root) {
+        Ok(restored) => Ok(TailRestoreReport { restored }),
+        Err(NodeError::Refused(why)) => Err((409, why)),
+        Err(error) => Err((503, error.to_string())),
+    }
 }
 
 /// Lets the voters of a shard change without a growing file.

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, FindCursor, SegmentFilter, View, ViewError, new_cluster_id};
+use ringway::engine::{Engine, FindCursor, GrowingEnd, SegmentFilter, View, ViewError, new_cluster_id};
 use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
@@ -30,6 +30,9 @@ pub(crate) struct ViewBody {
     /// Opens the node's newest view, even if that lacks acknowledged changes.
     #[serde(default)]
     pub(crate) stale: bool,
+    /// Ends the view after this page.
+    #[serde(default)]
+    pub(crate) last: bool,
 }
 
 /// Page of a view.
@@ -45,6 +48,9 @@ pub(crate) struct ViewPage {
     /// Paths of the shard's growing files, if the request has opened the view. `None` if an older node answers.
     #[serde(default)]
     pub(crate) growing: Option<Vec<String>>,
+    /// Ends up to which these files belong to the view. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) growing_ends: Vec<GrowingEnd>,
 }
 
 /// Segment of a view.
@@ -128,20 +134,24 @@ impl Views {
     pub(super) fn page(&self, engine: &Engine, asked: ViewBody) -> Result<ViewPage, Refusal> {
         let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
         let failed = |error: ViewError| (503, error.to_string());
-        let (name, view, growing) = match asked.view {
-            Some(name) => (name.clone(), self.get(&name)?, None),
+        let (name, view, growing, growing_ends) = match asked.view {
+            Some(name) => (name.clone(), self.get(&name)?, None, Vec::new()),
             None => {
                 if is_copying(engine, shard.id()) {
                     return Err((409, "this node is still getting its copy of the shard".to_owned()));
                 }
-                let (view, growing) = shard.view_for_backup(asked.stale).map_err(|error| {
+                let (view, ends) = shard.view_for_backup(asked.stale).map_err(|error| {
                     // The node has waited already, so a client gains nothing by asking again at once.
                     let has_waited = matches!(error, ViewError::NoLeader | ViewError::NotReadable { .. });
                     (if has_waited { 409 } else { 503 }, error.to_string())
                 })?;
-                (self.hold(view.clone(), engine.config().shards)?, view, Some(growing))
+                let growing = view.growing().to_vec();
+                (self.hold(view.clone(), engine.config().shards)?, view, Some(growing), ends)
             }
         };
+        if asked.last {
+            self.held.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
+        }
         let found =
             view.find(SegmentFilter::All, asked.after.map(FindCursor::after_path)).wait().map_err(failed)?;
         let next = found.next.and_then(|_| found.segments.last().map(|last| last.path.clone()));
@@ -155,7 +165,14 @@ impl Views {
             tier: segment.tier,
             labels: segment.labels,
         });
-        Ok(ViewPage { view: name, index: view.index().0, segments: rows.collect(), next, growing })
+        Ok(ViewPage {
+            view: name,
+            index: view.index().0,
+            segments: rows.collect(),
+            next,
+            growing,
+            growing_ends,
+        })
     }
 }
 

@@ -82,7 +82,8 @@ pub use crate::segment::{TrashCause, TrashRules, TrashStatus};
 pub use crate::shard::{Absence, AbsentFile, MissingFiles};
 pub use crate::shard::{Event, EventCursor, EventKind, EventSegment, OwnData, ParseCursorError};
 pub use crate::shard::{
-    FollowError, ShardTails, TailBytes, TailError, TailOptions, TailReader, TailReplica, TailStatus,
+    FollowError, GrowingEnd, ShardTails, TailBytes, TailError, TailOptions, TailReader, TailReplica,
+    TailStatus,
 };
 pub use crate::stats::Sent;
 pub use crate::tail::{ParsePlaceError, TailPlace};
@@ -107,7 +108,9 @@ pub use commands::{
 pub use digests::{flat_digest, tree_digest};
 pub use doctor::{CheckStatus, DoctorError, HostCheck};
 pub use duties::{Route, RouteError, Router, RouterStats, Strategy};
-pub use generation::{LeftBehind, RecoverError, RecoverRequest, Recovery, RecoveryGroup};
+pub use generation::{
+    FurtherCopy, LeftBehind, RecoverError, RecoverRequest, Recovery, RecoveryFile, RecoveryGroup,
+};
 pub use guest::{GuestCore, GuestError, GuestNode};
 pub use handle::{Engine, PinnedSegment, Segment, Shard};
 pub use join_token::{Invitation, JoinRefused, JoinRequest, JoinToken};

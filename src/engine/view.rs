@@ -6,7 +6,7 @@ use std::sync::Arc;
 use futures_util::stream::{self, Stream};
 
 use crate::ids::{LogIndex, Nanos};
-use crate::shard::{AbsentFile, HeldVersion};
+use crate::shard::{AbsentFile, GrowingEnd, HeldVersion};
 
 use super::handle::{Segment, Shard};
 use super::types::error::LocateError;
@@ -19,6 +19,10 @@ use super::types::view_error::ViewError;
 const VIEW_TIMEOUT: Nanos = Nanos::from_secs(5);
 /// Time for which a stream of views waits before it asks again.
 const NEXT_TIMEOUT: Nanos = Nanos::from_secs(60);
+/// Time in which a leader has to tell a backup what is committed. It covers an election.
+const LEADER_TIME: Nanos = Nanos::from_secs(5);
+/// Time in which the node gets the files that are on their way, for a backup.
+const CATCH_UP_TIME: Nanos = Nanos::from_secs(20);
 
 /// Version of a shard's manifest of which this node has every file. The files stay for as long as the view exists, and
 /// later changes do not appear in it. Only a view from [`Shard::partial_view_from`] or [`Shard::current_partial_view`]
@@ -71,6 +75,20 @@ impl Shard {
     /// acknowledged before the call. The shard needs a leader.
     pub fn current_partial_view(&self, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
         self.hold(Wanted::CurrentPartial, timeout.into())
+    }
+
+    /// Returns the view that a backup reads, and the ends of its growing files. The call blocks.
+    ///
+    /// # Errors
+    /// The node has no such view.
+    #[doc(hidden)]
+    pub fn view_for_backup(&self, stale: bool) -> Result<(View, Vec<GrowingEnd>), ViewError> {
+        let hold = |within| self.view_ask(|replier| ViewRequest::HoldWithEnds(stale, within, replier)).wait();
+        let (version, growing, ends) = match hold(LEADER_TIME) {
+            Err(ViewError::NotReadable { .. }) if !stale => hold(CATCH_UP_TIME)?,
+            held => held?,
+        };
+        Ok((View { shard: self.clone(), version, growing: growing.into() }, ends))
     }
 
     fn hold(&self, wanted: Wanted, timeout: Nanos) -> Reply<View, ViewError> {

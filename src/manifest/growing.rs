@@ -270,6 +270,35 @@ impl State {
         }
     }
 
+    /// Lists a file whose first opening, at `id`, the log of a recovery lacks. The file replaces an earlier growing one
+    /// of its path, and is left out if anything else is in its way. `recover_growing` has to follow.
+    pub fn list_recovered(
+        &mut self,
+        path: &str,
+        id: LogIndex,
+        (epoch, writer): (u64, NodeId),
+        is_owned: bool,
+    ) {
+        let is_free = self.growing(path).map_or_else(|| self.check_new(path).is_ok(), |file| file.id < id);
+        if is_free && id.0 < EPOCH_MAX && epoch < EPOCH_MAX {
+            let (path, epoch, voters) = (path.to_owned(), epoch.max(id.0 + 1), Vec::new());
+            let (changed_at, engine_epoch, survives_on) = (id, 0, None);
+            let file = GrowingFile {
+                path,
+                id,
+                changed_at,
+                epoch,
+                writer,
+                engine_epoch,
+                voters,
+                survives_on,
+                is_owned,
+            };
+            self.growing.last_epoch = self.growing.last_epoch.max(epoch);
+            self.growing.files.insert(file.path.clone(), Rc::new(file));
+        }
+    }
+
     fn open(&mut self, opening: Opening) -> Result<bool, Refusal> {
         let Opening { path, node, opener, above, voters, is_owned, .. } = opening;
         if !are_valid(&voters) || above > EPOCH_MAX {

@@ -25,7 +25,7 @@ use super::staging::staging_file::Staging;
 use super::store::{Store, Want};
 
 /// Name of the folder inside of `.ringway`.
-const FOLDER: &str = "tails";
+pub const FOLDER: &str = "tails";
 /// Beginning of the names in `quarantine/` of copies that may have acknowledged appends.
 const APPENDS: &str = "appends-";
 
@@ -152,15 +152,7 @@ impl Store {
         path: &RelativePath,
         why: &str,
     ) -> Result<(), DiskError> {
-        let (quarantine, found) = (&self.0.folders.quarantine, identity_of(file, path.as_str()).await?);
-        let name = format!("{APPENDS}{:x}-{:x}", found.inode, found.modified.0);
-        file.sync_data().await.map_err(failed(Doing::SyncData, path))?;
-        if look_at(from.0, from.1, path.as_str()).await?.is_some() {
-            write_file(quarantine, &format!("{name}.why"), format!("{path}\n{why}\n").as_bytes()).await?;
-            self.0.rename_to_free(from, (quarantine, &name)).await.map_err(failed(Doing::Rename, path))?;
-        }
-        quarantine.sync().await.map_err(failed(Doing::SyncFolder, "quarantine"))?;
-        from.0.sync().await.map_err(failed(Doing::SyncFolder, path))
+        quarantine_appends(&self.0.folders.quarantine, file, from, path.as_str(), why).await
     }
 
     /// Returns the copies of growing files in `quarantine/`: the name there, the former path, and the reason.
@@ -220,6 +212,29 @@ impl Store {
         self.0.landings.borrow_mut().insert(stem.id, Rc::downgrade(&staged));
         Landing(staged).land().await.map_err(LandGrownError::Land)
     }
+}
+
+/// Moves the copy of a growing file to the folder `quarantine`. A repeated call is no error.
+///
+/// # Errors
+/// A disk operation fails.
+pub async fn quarantine_appends(
+    quarantine: &Dir,
+    file: &File,
+    from: (&Dir, &str),
+    path: &str,
+    why: &str,
+) -> Result<(), DiskError> {
+    let found = identity_of(file, path).await?;
+    // No other file has this inode while the copy exists, so the rename replaces none.
+    let name = format!("{APPENDS}{:x}-{:x}", found.inode, found.modified.0);
+    file.sync_data().await.map_err(failed(Doing::SyncData, path))?;
+    if look_at(from.0, from.1, path).await?.is_some() {
+        write_file(quarantine, &format!("{name}.why"), format!("{path}\n{why}\n").as_bytes()).await?;
+        from.0.rename(from.1, quarantine, &name).await.map_err(failed(Doing::Rename, path))?;
+    }
+    quarantine.sync().await.map_err(failed(Doing::SyncFolder, "quarantine"))?;
+    from.0.sync().await.map_err(failed(Doing::SyncFolder, path))
 }
 
 /// Copies the first bytes of a file into an empty one, or shares them where the file system can.

@@ -56,7 +56,8 @@ pub use replication::absence::{Absence, AbsentFile};
 pub use replication::delete_files::Pin;
 pub use replication::sync::{Behind, SyncError, Synced};
 pub use replication::watermark::{Installed, MissingSegment, ReplicationLag, Watermarks};
+pub(crate) use tail::sealed_history;
 pub use tail::{
-    Advanced, CheckedLog, FollowError, FollowRequest, LogUnchecked, MayWrite, OpenedTail, Sealing,
-    ShardTails, TAIL_LABEL, TailBytes, TailError, TailOptions, TailReader, TailReplica, TailStatus,
+    Advanced, CheckedLog, FollowError, FollowRequest, GrowingEnd, LogUnchecked, MayWrite, OpenedTail,
+    Sealing, ShardTails, TAIL_LABEL, TailBytes, TailError, TailOptions, TailReader, TailReplica, TailStatus,
 };

@@ -178,6 +178,12 @@ impl History {
         theirs == own || (theirs < own && self.common(other) == other.len)
     }
 
+    /// Returns whether an engine has cut the file in a later term than this one.
+    #[must_use]
+    pub fn is_cut_after(&self, term: Term) -> bool {
+        self.spans.iter().any(|(later, _)| *later > term && (1..Term::COMPLETION).contains(&later.generation))
+    }
+
     /// Returns the end of the bytes of a term, if the copy has come to it.
     fn end_of(&self, term: Term) -> Option<u64> {
         let at = self.spans.iter().position(|(known, _)| *known == term)?;

@@ -1,12 +1,14 @@
 //! Runs clusters in one process for the tests of this folder.
 
 use std::fs;
+use std::io::Write;
 use std::net::SocketAddr;
 use std::path::Path;
 
 use ringway::config::NodeConfig;
 use ringway::engine::{
-    BootstrapError, Builder, ChangeOptions, Committed, Durability, Engine, NewSegment, Shard,
+    BackupOptions, Backups, BootstrapError, Builder, ChangeOptions, Committed, Durability, Engine,
+    NewSegment, Shard, Tail, TailOptions,
 };
 use ringway::ids::{ClusterId, NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
@@ -155,6 +157,45 @@ impl Nodes {
         });
         usize::try_from(leader).expect("a few")
     }
+}
+
+/// Writer of a growing file, as an engine.
+pub struct Appender {
+    pub tail: Tail,
+    file: fs::File,
+}
+
+impl Appender {
+    /// Opens a growing file, and appends to it.
+    #[track_caller]
+    pub fn with(shard: &Shard, path: &str, bytes: &[u8]) -> Self {
+        let tail = shard.open_tail(path, TailOptions::default().within(PATIENCE)).wait().expect("a quorum");
+        let file = fs::File::options().append(true).open(shard.directory().join(path)).expect("its file");
+        let mut appender = Self { tail, file };
+        appender.append(bytes);
+        appender
+    }
+
+    /// Appends bytes, and waits until a majority has them.
+    #[track_caller]
+    pub fn append(&mut self, bytes: &[u8]) {
+        self.file.write_all(bytes).expect("written");
+        self.tail.advance(self.file.metadata().expect("there").len());
+        self.tail.wait_majority(PATIENCE).wait().expect("acknowledged");
+    }
+
+    /// Empties the file.
+    pub fn cut(&mut self) {
+        self.file.set_len(0).expect("cut");
+        self.tail.cut(0).wait().expect("it writes");
+    }
+}
+
+/// Makes a backup with one growing file, `wal`, in its only shard.
+pub fn back_up_growing(dir: &Path, bytes: &[u8]) {
+    let nodes = Nodes::new(1);
+    Appender::with(&nodes.shard(1), "wal", bytes);
+    Backups::create(dir, nodes.engine(1), &BackupOptions::default()).expect("a complete backup");
 }
 
 /// Writes a sealed file to a shard's directory as engines do: under another name first, then by rename.

@@ -69,6 +69,7 @@ fn write_created(out: &mut dyn Write, report: &BackupReport) -> io::Result<()> {
         "backup {}: {files} of {size}, of which {copied} of {copied_size} had to be copied",
         report.backup
     )?;
+    report.growing_included.iter().try_for_each(|file| writeln!(out, "backed up while growing: {file}"))?;
     report.missing.iter().try_for_each(|gap| writeln!(out, "not backed up: {gap}"))?;
     report.removed.iter().try_for_each(|name| writeln!(out, "removed backup {name}"))?;
     let mut spared: BTreeMap<&str, Vec<&BackupNote>> = BTreeMap::new();
@@ -154,6 +155,7 @@ fn restore(asked: RestoreBackup, output: Output) -> Result<(), Failure> {
             bytes(report.bytes),
             report.backup.escape_debug()
         )?;
+        report.growing_included.iter().try_for_each(|file| writeln!(out, "was growing: {file}"))?;
         report.failed.iter().try_for_each(|gap| writeln!(out, "not restored: {gap}"))?;
         report.missing.iter().try_for_each(|gap| writeln!(out, "not in the backup: {gap}"))?;
         report.left.iter().try_for_each(|left| writeln!(out, "{left}"))

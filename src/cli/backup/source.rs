@@ -1,7 +1,8 @@
 //! Reads a node for a backup through its admin endpoint. The node passes requests on for shards that others hold.
 
 use ringway::engine::{
-    BackupSource, HeldShard, NodeError, PlacementReport, SourceCluster, SourceFile, SourceVersion,
+    BackupSource, HeldShard, NodeError, PlacementReport, SourceCluster, SourceFile, SourceVersion, TailBytes,
+    TailPlace,
 };
 use ringway::ids::{LogIndex, ShardId};
 
@@ -9,10 +10,13 @@ use crate::cli::args::Steered;
 use crate::cli::ask::{Endpoint, Trouble, steered, token};
 use crate::cli::exit::Failure;
 use crate::cli::fetch::repeated;
-use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, ViewBody, ViewPage, ViewRow};
+use crate::cli::follow::read;
+use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, TailBody, ViewBody, ViewPage, ViewRow};
 
 /// Time in which a node of an older version has to catch up with its leader.
 const SYNC_MILLIS: u64 = 5000;
+/// Time in which bytes become readable that the node has. A sealed file has to land first.
+const FOLLOW_MILLIS: u64 = 2000;
 
 /// Node to copy from.
 pub(super) struct Source {
@@ -40,7 +44,7 @@ impl Source {
 
     /// Opens a view, and returns its first page.
     fn open(&self, shard: u32, stale: bool) -> Result<ViewPage, NodeError> {
-        let body = ViewBody { shard, view: None, after: None, stale };
+        let body = ViewBody { shard, view: None, after: None, stale, last: false };
         let mut page = self.page(&body)?;
         if page.growing.is_some() {
             return Ok(page);
@@ -89,18 +93,37 @@ impl BackupSource for Source {
         shard: ShardId,
         stale: bool,
     ) -> Result<(SourceVersion, Box<dyn HeldShard + '_>), NodeError> {
-        let ViewPage { view, index, mut segments, mut next, growing } = self.open(shard.0, stale)?;
+        let ViewPage { view, index, mut segments, mut next, growing, growing_ends } =
+            self.open(shard.0, stale)?;
         while next.is_some() {
-            let page =
-                self.page(&ViewBody { shard: shard.0, view: Some(view.clone()), after: next, stale })?;
+            let page = self.page(&ViewBody {
+                shard: shard.0,
+                view: Some(view.clone()),
+                after: next,
+                stale,
+                last: false,
+            })?;
             segments.extend(page.segments);
             next = page.next;
         }
         let last = segments.last().map(|row| row.path.clone());
         let mut version = SourceVersion::default();
         (version.index, version.growing) = (LogIndex(index), growing.unwrap_or_default());
+        version.growing_ends = growing_ends;
         version.files = segments.into_iter().map(file_of).collect::<Result<_, _>>()?;
         Ok((version, Box::new(HeldView { source: self, shard: shard.0, view, last })))
+    }
+
+    fn follow(&self, shard: ShardId, path: &str, place: TailPlace) -> Result<TailBytes, NodeError> {
+        let (path, place) = (path.to_owned(), Some(place.to_string()));
+        let body = TailBody { shard: shard.0, path, place, reader: None, wait_millis: FOLLOW_MILLIS };
+        let answer = repeated(|| self.endpoint.post_for_bytes("/v1/tail", &self.token, &body))?;
+        let piece = read(&answer).and_then(|(head, bytes)| Some((head.place.parse().ok()?, bytes.to_vec())));
+        // The answer to a gap has no bytes.
+        let mut found = TailBytes::default();
+        (found.place, found.bytes) =
+            piece.ok_or_else(|| NodeError::Refused("the node's answer has no place".to_owned()))?;
+        Ok(found)
     }
 }
 
@@ -129,7 +152,18 @@ impl HeldShard for HeldView<'_> {
     }
 
     fn keep_alive(&self) -> Result<(), NodeError> {
+        Ok(self.touch(false)?)
+    }
+
+    fn release(&self) {
+        let _ends_by_itself = self.touch(true);
+    }
+}
+
+impl HeldView<'_> {
+    /// Asks for the empty page after the last path.
+    fn touch(&self, last: bool) -> Result<(), Trouble> {
         let (view, after) = (Some(self.view.clone()), self.last.clone());
-        Ok(self.source.page(&ViewBody { shard: self.shard, view, after, stale: false }).map(drop)?)
+        self.source.page(&ViewBody { shard: self.shard, view, after, stale: false, last }).map(drop)
     }
 }

@@ -5,13 +5,13 @@ use std::path::Path;
 
 use ringway::config::NodeConfig;
 use ringway::engine::{NewSegment, NodeError, PlacementReport, RestoreTarget};
-use ringway::ids::ShardId;
+use ringway::ids::{Digest, ShardId};
 
 use crate::cli::ask::{Endpoint, PAGE};
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::fetch::repeated;
 use crate::cli::secret;
-use crate::daemon::{self, ChangeBody, FileFacts, Loaded, StatusReport};
+use crate::daemon::{self, ChangeBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport};
 
 /// Time limit of one registration. The answer has to come before the client gives the request up.
 const WITHIN_MILLIS: u64 = 15_000;
@@ -74,5 +74,21 @@ impl RestoreTarget for Target {
             strict: false,
         };
         Ok(repeated(|| self.endpoint.change(&self.token, &body)).map(drop)?)
+    }
+
+    fn reopen_restored(
+        &self,
+        shard: ShardId,
+        path: &str,
+        bytes: u64,
+        root: Digest,
+    ) -> Result<bool, NodeError> {
+        let body = TailRestoreBody { shard: shard.0, path: path.to_owned(), bytes, root: root.to_string() };
+        match repeated(|| self.endpoint.post::<TailRestoreReport>("/v1/tail-restore", &self.token, &body)) {
+            Err(trouble) if trouble.is_unknown() => {
+                Err(NodeError::Refused("a node of an older version restores no growing files".to_owned()))
+            }
+            report => Ok(report?.restored),
+        }
     }
 }

@@ -1,5 +1,5 @@
 //! Makes a backup: holds a version of each shard, and copies the content that the directory lacks. Every byte is
-//! verified by the segment's digest.
+//! of a segment is verified by its digest.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -10,29 +10,30 @@ use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
 use std::sync::{Arc, OnceLock};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use time::UtcDateTime;
 
 use super::directory::{Backups, Catalog};
 use super::document::{Document, Entry, ShardPart, VERSION, name_of};
 use super::error::{BackupError, NodeError};
+use super::growing::GrowingReader;
 use super::prune::prune;
 use super::report::{BackupGap, BackupReport, GapKind, GrowingFile};
 use super::rules::Keep;
 use super::source::{BackupSource, HeldShard, SourceFile, SourceVersion};
-use super::writer::{COPIERS, Writer};
+use super::writer::{COPIERS, HOLDERS, Writer};
 use crate::digest::TreeAndFlat;
 use crate::engine::digests::kernel;
 use crate::ids::{Digest, ShardId};
 use crate::limits::CHUNK_BYTES;
 
-/// Number of shards whose versions are asked for at the same time. A shard without a leader takes seconds.
-const HOLDERS: usize = 8;
+/// Number of versions of a shard that are tried while its growing files are cut or removed.
+const VERSIONS: u32 = 8;
 /// Number of attempts at a file whose content arrives damaged.
 const ATTEMPTS: u32 = 3;
 /// Interval at which the held versions are used, so that they do not end.
-const KEEP_ALIVE: Duration = Duration::from_secs(15);
+pub(super) const KEEP_ALIVE: Duration = Duration::from_secs(15);
 
 /// Options of a backup. By default it has every shard, and removes no backup.
 #[derive(Clone, Default)]
@@ -98,6 +99,10 @@ struct Held<'a> {
     handle: Box<dyn HeldShard + 'a>,
     /// Reason why the source no longer holds the version.
     ended: OnceLock<String>,
+    /// Growing files that were copied.
+    grown: Vec<Entry>,
+    /// Growing files that the backup lacks.
+    lacking: Vec<BackupGap>,
 }
 
 /// Result of copying a file: its entry, or the reason why the backup lacks it.
@@ -110,14 +115,26 @@ struct Content {
     stored: BTreeMap<Digest, String>,
     /// Stored files that this run has copied.
     copied: Vec<Entry>,
-    /// Stored files that a failed run has copied.
+    /// Stored files that a failed run has copied, or that this run has written over equal content.
     resumed: Vec<Entry>,
     failed: BTreeMap<Digest, (GapKind, String)>,
 }
 
+impl Content {
+    /// Adds growing files, which are read before their digests are known.
+    fn add_grown(&mut self, catalog: &Catalog, grown: &[&Entry]) {
+        let listed = catalog.backups.iter().flat_map(|backup| backup.document.entries());
+        let listed: BTreeSet<&str> = listed.map(|entry| entry.sha256.as_str()).collect();
+        let (known, new): (Vec<_>, Vec<_>) = grown.iter().partition(|entry| listed.contains(&*entry.sha256));
+        self.resumed.extend(known.into_iter().map(|entry: &&Entry| (*entry).clone()));
+        self.copied.extend(new.into_iter().map(|entry| (*entry).clone()));
+    }
+}
+
 impl Backups {
-    /// Backs a running cluster up while writes go on, each shard as it was at one moment. Only content that the
-    /// directory lacks is copied. The directory is created if it is missing.
+    /// Backs a running cluster up while writes go on, each shard as it was at one moment. Only segments that the
+    /// directory lacks are copied. A growing file is copied with at least all that was acknowledged before the call.
+    /// The directory is created if it is missing.
     ///
     /// # Errors
     /// [`BackupError::Incomplete`] if a backup was made that lacks shards or files. After any other error, a repeated
@@ -142,7 +159,7 @@ fn create(
     }
     let is_chosen = |shard: &ShardId| options.shards.is_empty() || options.shards.contains(shard);
     let shards: Vec<ShardId> = cluster.shards.iter().copied().filter(is_chosen).collect();
-    let writer = Writer::open(dir)?;
+    let mut writer = Writer::open(dir)?;
     let catalog = writer.backups.catalog()?;
     let mut document = Document {
         version: VERSION,
@@ -153,19 +170,18 @@ fn create(
     };
     let slots: Vec<OnceLock<Held<'_>>> = shards.iter().map(|_| OnceLock::new()).collect();
     let held = || slots.iter().filter_map(OnceLock::get);
-    let content = while_kept_alive(&slots, || {
-        // All versions are held before the first file is copied, so that they are as close in time as possible.
-        let gaps = in_parallel(shards.len(), HOLDERS, |_, at| {
-            match hold(source, shards[at], options.allows_stale) {
-                Ok(one) => Ok(slots[at].set(one).ok().and(None)),
-                Err(error @ NodeError::Unauthorized(_)) => Err(error.into()),
-                // Silence may be that of this shard's holders alone.
-                Err(
-                    error @ (NodeError::Unreachable(_) | NodeError::Unavailable(_) | NodeError::Refused(_)),
-                ) => Ok(Some(BackupGap::new(shards[at].0, None, GapKind::Unavailable, error))),
-            }
+    let mut given_up = Vec::new();
+    let mut content = while_kept_alive(&slots, || {
+        // All versions are held before the first segment is copied, so that they are as close in time as possible.
+        let done = in_parallel(shards.len(), HOLDERS, |copier, at| {
+            let mut given_up = Vec::new();
+            let held = hold_with_growing(source, (shards[at], options), (&writer, copier), &mut given_up)?;
+            Ok((held.map(|one| drop(slots[at].set(one))).err(), given_up))
         })?;
-        document.missing = gaps.into_iter().flatten().collect();
+        for (gap, entries) in done {
+            document.missing.extend(gap);
+            given_up.extend(entries);
+        }
         gather(&writer, &catalog, &held().collect::<Vec<_>>(), options)
     })?;
     held().for_each(|held| add_shard(&mut document, held, &content));
@@ -173,6 +189,9 @@ fn create(
         return Err(BackupError::NoShard(document.missing));
     }
     drop(slots);
+    let grown: Vec<&Entry> = document.entries().filter(|entry| entry.growing).collect();
+    content.add_grown(&catalog, &grown);
+    writer.leftovers.append(&mut given_up);
     let name = number_and_name(&mut document, &writer.backups, catalog);
     writer.finish(&name, &document, &content.copied.iter().chain(&content.resumed).collect::<Vec<_>>())?;
     let mut report = BackupReport {
@@ -183,12 +202,55 @@ fn create(
         files_copied: content.copied.len(),
         bytes_copied: content.copied.iter().map(|entry| entry.bytes).sum(),
         stale: document.shards.iter().filter(|part| part.stale).map(|part| part.shard).collect(),
+        growing_included: document.growing_included().collect(),
         missing: document.missing,
         growing: document.growing,
         ..BackupReport::default()
     };
     prune(&writer, options.keep, &mut report)?;
     if report.missing.is_empty() { Ok(report) } else { Err(BackupError::Incomplete(Box::new(report))) }
+}
+
+/// Holds a version of a shard, and copies its growing files. `given_up` gets the stored files of versions that were
+/// of no use. The inner error is the reason why the backup lacks the shard.
+fn hold_with_growing<'a>(
+    source: &'a dyn BackupSource,
+    (shard, options): (ShardId, &BackupOptions),
+    (writer, copier): (&Writer, usize),
+    given_up: &mut Vec<Entry>,
+) -> Result<Result<Held<'a>, BackupGap>, BackupError> {
+    let mut versions = 0;
+    'version: loop {
+        versions += 1;
+        let mut held = match hold(source, shard, options.allows_stale) {
+            Ok(held) => held,
+            Err(error @ NodeError::Unauthorized(_)) => return Err(error.into()),
+            // Silence may be that of this shard's holders alone.
+            Err(error @ (NodeError::Unreachable(_) | NodeError::Unavailable(_) | NodeError::Refused(_))) => {
+                return Ok(Err(BackupGap::new(shard.0, None, GapKind::Unavailable, error)));
+            }
+        };
+        let handle = &*held.handle;
+        let mut reader = GrowingReader { source, shard, handle, writer, copier, used: Instant::now() };
+        for end in &held.version.growing_ends {
+            let (copied, may_pass) = match &end.absent {
+                Some(why) => (Err(why.clone()), end.is_replaced),
+                None => (reader.copy(end)?, true),
+            };
+            match copied {
+                Ok(entry) => held.grown.push(entry),
+                Err(_) if may_pass && versions < VERSIONS => {
+                    handle.release();
+                    given_up.append(&mut held.grown);
+                    continue 'version;
+                }
+                Err(why) => {
+                    held.lacking.push(BackupGap::new(shard.0, Some(&end.path), GapKind::Unavailable, why));
+                }
+            }
+        }
+        return Ok(Ok(held));
+    }
 }
 
 fn hold(source: &dyn BackupSource, shard: ShardId, allows_stale: bool) -> Result<Held<'_>, NodeError> {
@@ -198,7 +260,8 @@ fn hold(source: &dyn BackupSource, shard: ShardId, allows_stale: bool) -> Result
         }
         held => (false, held?),
     };
-    Ok(Held { shard: shard.0, version, is_stale, handle, ended: OnceLock::new() })
+    let (ended, grown, lacking) = (OnceLock::new(), Vec::new(), Vec::new());
+    Ok(Held { shard: shard.0, version, is_stale, handle, ended, grown, lacking })
 }
 
 /// Uses each held version now and then during the work. One shard may take longer than an unused version lives.
@@ -330,11 +393,11 @@ fn copy(writer: &Writer, copier: usize, held: &Held<'_>, file: &SourceFile) -> R
 
 fn entry(file: &SourceFile, sha256: String) -> Entry {
     let SourceFile { path, bytes, root, tier, labels, .. } = file.clone();
-    Entry { path, bytes, sha256, root: root.to_string(), tier, labels }
+    Entry { path, bytes, sha256, root: root.to_string(), tier, labels, growing: false }
 }
 
 fn add_shard(document: &mut Document, held: &Held<'_>, content: &Content) {
-    let Held { shard, version, is_stale, .. } = held;
+    let Held { shard, version, is_stale, grown, lacking, .. } = held;
     let mut segments = Vec::new();
     for file in &version.files {
         if let Some(sha256) = content.stored.get(&file.root) {
@@ -344,8 +407,11 @@ fn add_shard(document: &mut Document, held: &Held<'_>, content: &Content) {
             document.missing.push(BackupGap::new(*shard, Some(&file.path), *kind, why));
         }
     }
-    let growing = version.growing.iter().map(|path| GrowingFile { shard: *shard, path: path.clone() });
-    document.growing.extend(growing);
+    segments.extend(grown.iter().cloned());
+    document.missing.extend(lacking.iter().cloned());
+    let included: BTreeSet<&String> = grown.iter().map(|entry| &entry.path).collect();
+    let left_out = version.growing.iter().filter(|path| !included.contains(path));
+    document.growing.extend(left_out.map(|path| GrowingFile { shard: *shard, path: path.clone() }));
     document.shards.push(ShardPart { shard: *shard, index: version.index.0, stale: *is_stale, segments });
 }
 

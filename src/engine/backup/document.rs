@@ -68,6 +68,9 @@ pub(super) struct Entry {
     pub(super) tier: u8,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) labels: Vec<(String, String)>,
+    /// Whether the file was still growing. Older versions keep its content like that of any segment.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) growing: bool,
 }
 
 /// Document with the name of its file.
@@ -85,6 +88,14 @@ fn is_zero(tier: &u8) -> bool {
 impl Document {
     pub(super) fn entries(&self) -> impl Iterator<Item = &Entry> {
         self.shards.iter().flat_map(|part| &part.segments)
+    }
+
+    /// Returns the growing files that the backup has.
+    pub(super) fn growing_included(&self) -> impl Iterator<Item = GrowingFile> {
+        self.shards.iter().flat_map(|part| {
+            let growing = part.segments.iter().filter(|entry| entry.growing);
+            growing.map(|entry| GrowingFile { shard: part.shard, path: entry.path.clone() })
+        })
     }
 
     pub(super) fn bytes(&self) -> u64 {

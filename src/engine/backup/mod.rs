@@ -2,8 +2,9 @@
 //!
 //! - [`directory`] reads a directory of backups, and [`document`] is the list of one backup.
 //! - [`create`] holds a version of each shard at a [`source`], and stores the content through a [`writer`].
+//! - [`growing`] reads the growing files of such a version.
 //! - [`rules`] decides which backups go, and is pure. [`prune`] removes them.
-//! - [`restore`] fills a plain directory, or the shards of a [`target`].
+//! - [`restore`] fills a plain directory, or the shards of a [`target`]. There [`reopen`] lets files grow again.
 //! - [`claims`] replaces file locks where a file system has none.
 //!
 //! All calls block, and use ordinary system calls: a directory of backups is often on a network file system.
@@ -13,7 +14,9 @@ mod create;
 mod directory;
 mod document;
 mod error;
+mod growing;
 mod prune;
+mod reopen;
 mod report;
 mod restore;
 mod rules;

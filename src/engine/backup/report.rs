@@ -24,8 +24,10 @@ pub struct BackupReport {
     pub missing: Vec<BackupGap>,
     /// Shards that may lack acknowledged changes, because a stale version was allowed.
     pub stale: Vec<u32>,
-    /// Growing files, which no backup has before they are sealed.
+    /// Growing files that the backup leaves out. From level 10 on, `missing` has each of them too, with the reason.
     pub growing: Vec<GrowingFile>,
+    /// Growing files that the backup has. They count among `files`.
+    pub growing_included: Vec<GrowingFile>,
     /// Backups that were removed.
     pub removed: Vec<String>,
     /// Backups that stay, whatever the number or the days to keep.
@@ -54,6 +56,8 @@ pub struct RestoreReport {
     pub stale: Vec<u32>,
     /// Growing files that the backup has left out.
     pub growing: Vec<GrowingFile>,
+    /// Restored files that were growing. They count among `files`, and a cluster has them as growing files again.
+    pub growing_included: Vec<GrowingFile>,
     /// Other backups that may be the wanted one, if no name was given.
     pub others: Vec<BackupNote>,
     /// Documents that cannot be read and may be newer than the restored backup, if no name was given.

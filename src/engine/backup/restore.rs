@@ -12,7 +12,7 @@ use super::claims::{self, Claim};
 use super::directory::{Backups, Catalog, other_content};
 use super::document::{Backup, Document, Entry, ShardPart};
 use super::error::{BackupError, NodeError};
-use super::report::{BackupGap, BackupNote, GapKind, RestoreReport, ShardLeft};
+use super::report::{BackupGap, BackupNote, GapKind, GrowingFile, RestoreReport, ShardLeft};
 use super::target::RestoreTarget;
 use super::writer::flush_path;
 use crate::engine::digests::open_regular;
@@ -107,8 +107,9 @@ struct Restore<'a> {
 }
 
 impl Backups {
-    /// Restores a backup to a running node. The node registers the files, and the other nodes get them from it. New
-    /// files and folders get the owner of the shard's directory.
+    /// Restores a backup to a running node. The node registers the files, and the other nodes get them from it. A file
+    /// that was growing is a growing file again, and durable on a majority. New files and folders get the owner of the
+    /// shard's directory.
     ///
     /// # Errors
     /// [`BackupError::PartlyRestored`] names the files and shards that did not come. After any error, a repeated call
@@ -201,7 +202,7 @@ impl<'a> Restore<'a> {
             for entry in options.files(part) {
                 let path = named(part, entry);
                 if self.place((&mut placer, dir), part.shard, &path, entry)? {
-                    self.count(entry);
+                    self.count(part.shard, entry);
                 }
                 // A backslash begins the line of a name with signs that had to be escaped.
                 let escaped = path.replace('\\', "\\\\").replace('\n', "\\n");
@@ -234,7 +235,7 @@ impl<'a> Restore<'a> {
         shard: ShardId,
         files: &[&Entry],
     ) -> Result<(), BackupError> {
-        let before = (self.report.files, self.report.bytes);
+        let before = (self.report.files, self.report.bytes, self.report.growing_included.len());
         let mut nodes = holders_elsewhere(target, shard)?;
         if nodes.is_none() {
             let Err(error) = self.fill(target, shard, files) else { return Ok(()) };
@@ -248,10 +249,22 @@ impl<'a> Restore<'a> {
                 return Ok(());
             }
         }
-        (self.report.files, self.report.bytes) = before;
+        (self.report.files, self.report.bytes, _) = before;
+        self.report.growing_included.truncate(before.2);
         let known = target.registered(shard).or_else(|error| error.limited().map(|_| BTreeMap::new()))?;
-        match files.iter().all(|entry| known.get(&entry.path) == Some(&entry.root)) {
-            true => files.iter().for_each(|entry| self.count(entry)),
+        let mut is_restored = true;
+        for entry in files {
+            is_restored = is_restored
+                && match known.get(&entry.path) {
+                    Some(root) => *root == entry.root,
+                    None => {
+                        entry.growing
+                            && reopen(target, shard, entry).or_else(|error| error.limited().map(|_| false))?
+                    }
+                };
+        }
+        match is_restored {
+            true => files.iter().for_each(|entry| self.count(shard.0, entry)),
             false => self.report.left.push(ShardLeft { shard: shard.0, nodes: nodes.unwrap_or_default() }),
         }
         Ok(())
@@ -266,7 +279,10 @@ impl<'a> Restore<'a> {
     ) -> Result<(), BackupError> {
         let (known, dir) = (target.registered(shard)?, target.node_config().segments_dir(shard));
         let mut placer = FilePlacer::open(&dir).map_err(BackupError::disk(&dir))?;
-        for batch in files.chunks(BATCH) {
+        // A file that was sealed since an earlier attempt is compared like any segment.
+        let (growing, sealed): (Vec<&Entry>, Vec<&Entry>) =
+            files.iter().partition(|entry| entry.growing && !known.contains_key(&entry.path));
+        for batch in sealed.chunks(BATCH) {
             let (mut placed, growing) = (Vec::new(), target.growing(shard)?);
             for entry in batch {
                 if known.get(&entry.path).is_some_and(|root| *root != entry.root) {
@@ -282,6 +298,34 @@ impl<'a> Restore<'a> {
             placer.flush().map_err(BackupError::disk(&dir))?;
             self.register(target, shard, &placed)?;
         }
+        for entry in growing {
+            if !target.growing(shard)?.contains(&entry.path) {
+                if !self.place((&mut placer, &dir), shard.0, &entry.path, entry)? {
+                    continue;
+                }
+                placer.flush().map_err(BackupError::disk(&dir))?;
+            }
+            match reopen(target, shard, entry) {
+                Ok(true) => self.count(shard.0, entry),
+                Ok(false) => {
+                    let why = "the shard has a growing file with other content under this path; remove that first \
+                               (`ringway cluster remove-growing`), or restore elsewhere";
+                    self.fail(shard.0, entry, GapKind::Occupied, why);
+                }
+                Err(NodeError::Refused(why)) => self.refused(shard, entry, why)?,
+                Err(error) => return Err(error.into()),
+            }
+        }
+        Ok(())
+    }
+
+    /// Notes that the node refuses a file. One reason for two files concerns the shard, such as a lease that another
+    /// node holds, and is an error.
+    fn refused(&mut self, shard: ShardId, entry: &Entry, why: String) -> Result<(), NodeError> {
+        if self.report.failed.pop_if(|gap| gap.shard == shard.0 && gap.why == why).is_some() {
+            return Err(NodeError::Refused(why));
+        }
+        self.fail(shard.0, entry, GapKind::Refused, why);
         Ok(())
     }
 
@@ -302,14 +346,8 @@ impl<'a> Restore<'a> {
             ..NewSegment::at(&entry.path)
         };
         match (target.register_restored(shard, files.iter().map(new).collect()), files) {
-            (Ok(()), _) => files.iter().for_each(|entry| self.count(entry)),
-            (Err(NodeError::Refused(why)), [entry]) => {
-                // One reason for two files concerns the shard, such as a lease that another node holds.
-                if self.report.failed.pop_if(|gap| gap.shard == shard.0 && gap.why == why).is_some() {
-                    return Err(NodeError::Refused(why));
-                }
-                self.fail(shard.0, entry, GapKind::Refused, why);
-            }
+            (Ok(()), _) => files.iter().for_each(|entry| self.count(shard.0, entry)),
+            (Err(NodeError::Refused(why)), [entry]) => self.refused(shard, entry, why)?,
             (Err(NodeError::Refused(_)), _) => {
                 let (first, second) = files.split_at(files.len() / 2);
                 self.register(target, shard, first)?;
@@ -350,7 +388,10 @@ impl<'a> Restore<'a> {
         Ok(false)
     }
 
-    fn count(&mut self, entry: &Entry) {
+    fn count(&mut self, shard: u32, entry: &Entry) {
+        if entry.growing {
+            self.report.growing_included.push(GrowingFile { shard, path: entry.path.clone() });
+        }
         self.report.files += 1;
         self.report.bytes = self.report.bytes.saturating_add(entry.bytes);
     }
@@ -370,6 +411,12 @@ impl Read for Stored {
             Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
         }
     }
+}
+
+fn reopen(target: &dyn RestoreTarget, shard: ShardId, entry: &Entry) -> Result<bool, NodeError> {
+    let root = entry.root.parse();
+    let root = root.map_err(|_| NodeError::Refused("the document has no valid digest for it".to_owned()))?;
+    target.reopen_restored(shard, &entry.path, entry.bytes, root)
 }
 
 fn stops_every_file(error: &io::Error) -> bool {

@@ -2,20 +2,20 @@
 
 use std::os::unix::fs::FileExt;
 
-use crate::engine::handle::{Engine, Shard};
+use crate::engine::handle::Engine;
 use crate::engine::types::lookup::SegmentFilter;
 use crate::engine::types::status::NodeStatus;
-use crate::engine::types::view_error::ViewError;
 use crate::engine::view::View;
 use crate::ids::{Digest, LogIndex, Nanos, SegmentId, ShardId};
 use crate::limits::CHUNK_BYTES;
+use crate::shard::{GrowingEnd, TailBytes};
+use crate::tail::TailPlace;
+use crate::uring::block_on;
 
 use super::error::NodeError;
 
-/// Time in which a leader has to say what is committed. It covers an election.
-const LEADER_TIME: Nanos = Nanos::from_secs(5);
-/// Time in which the node gets the files that are on their way.
-const CATCH_UP_TIME: Nanos = Nanos::from_secs(20);
+/// Time in which bytes become readable that the node has. A sealed file has to land first.
+pub(super) const FOLLOW_TIME: Nanos = Nanos::from_secs(2);
 
 /// Node that a backup reads. [`Engine`] is one; the command line has another one for the admin endpoint.
 pub trait BackupSource: Sync {
@@ -34,6 +34,16 @@ pub trait BackupSource: Sync {
         shard: ShardId,
         stale: bool,
     ) -> Result<(SourceVersion, Box<dyn HeldShard + '_>), NodeError>;
+
+    /// Returns the bytes of a growing file after a place, as [`Follower::next`](crate::engine::Follower::next) does.
+    /// Only a source whose versions have [`growing_ends`](SourceVersion::growing_ends) is asked.
+    ///
+    /// # Errors
+    /// The node cannot read the file, or the file no longer has the bytes before the place.
+    fn follow(&self, shard: ShardId, path: &str, place: TailPlace) -> Result<TailBytes, NodeError> {
+        let _unused = (shard, path, place);
+        Err(NodeError::Refused("the source reads no growing files".to_owned()))
+    }
 }
 
 /// Version of a shard whose files stay while this value exists.
@@ -49,6 +59,9 @@ pub trait HeldShard: Send + Sync {
     /// # Errors
     /// The node no longer holds the version.
     fn keep_alive(&self) -> Result<(), NodeError>;
+
+    /// Tells the node that another version takes the place of this one.
+    fn release(&self) {}
 }
 
 /// Cluster that is backed up.
@@ -75,6 +88,8 @@ pub struct SourceVersion {
     pub files: Vec<SourceFile>,
     /// Paths of the shard's growing files.
     pub growing: Vec<String>,
+    /// Ends up to which the growing files are backed up. A file without an end is left out.
+    pub growing_ends: Vec<GrowingEnd>,
 }
 
 /// File of a version.
@@ -118,26 +133,6 @@ impl SourceFile {
     }
 }
 
-impl Shard {
-    /// Returns the view that [`BackupSource::hold`] reads, and the paths of the growing files. The call blocks.
-    ///
-    /// # Errors
-    /// The node has no such view.
-    #[doc(hidden)]
-    pub fn view_for_backup(&self, stale: bool) -> Result<(View, Vec<String>), ViewError> {
-        // A file that is sealed between the two requests is in the view.
-        let growing = self.tails().wait();
-        let view = match stale {
-            true => self.partial_view_from(LogIndex(0), LEADER_TIME).wait()?,
-            false => match self.current_partial_view(LEADER_TIME).wait() {
-                Err(ViewError::NotReadable { .. }) => self.current_partial_view(CATCH_UP_TIME).wait()?,
-                view => view?,
-            },
-        };
-        Ok((view, growing?.tails.into_iter().map(|tail| tail.path).collect()))
-    }
-}
-
 impl View {
     /// Returns the reason why a file of the version is not on this node, if that is so.
     #[doc(hidden)]
@@ -170,7 +165,8 @@ impl BackupSource for Engine {
         stale: bool,
     ) -> Result<(SourceVersion, Box<dyn HeldShard + '_>), NodeError> {
         let shard = self.shard(shard).map_err(|error| NodeError::Refused(error.to_string()))?;
-        let (view, growing) = shard.view_for_backup(stale).map_err(unavailable)?;
+        let (view, growing_ends) = shard.view_for_backup(stale).map_err(unavailable)?;
+        let growing = view.growing().to_vec();
         let (mut files, mut after) = (Vec::new(), None);
         loop {
             let page = view.find(SegmentFilter::All, after).wait().map_err(unavailable)?;
@@ -182,9 +178,15 @@ impl BackupSource for Engine {
             }));
             after = page.next;
             if after.is_none() {
-                return Ok((SourceVersion { index: view.index(), files, growing }, Box::new(view)));
+                let version = SourceVersion { index: view.index(), files, growing, growing_ends };
+                return Ok((version, Box::new(view)));
             }
         }
+    }
+
+    fn follow(&self, shard: ShardId, path: &str, place: TailPlace) -> Result<TailBytes, NodeError> {
+        let mut follower = self.shard(shard).map_err(unavailable)?.follow_tail(path).from(place);
+        block_on(follower.next(FOLLOW_TIME)).map_err(unavailable)
     }
 }
 

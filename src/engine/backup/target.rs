@@ -7,7 +7,7 @@ use crate::engine::handle::Engine;
 use crate::engine::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
 use crate::engine::types::lookup::SegmentFilter;
 use crate::engine::types::placement::PlacementReport;
-use crate::ids::{Nanos, ShardId};
+use crate::ids::{Digest, Nanos, ShardId};
 
 use super::error::NodeError;
 use super::source::{unavailable, unreachable};
@@ -33,7 +33,7 @@ pub trait RestoreTarget {
     /// The node cannot read the shard.
     fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError>;
 
-    /// Returns the paths of a shard's growing files. A restore leaves these paths alone.
+    /// Returns the paths of a shard's growing files. A restore puts no file at these paths.
     ///
     /// # Errors
     /// The node cannot read the shard.
@@ -44,6 +44,22 @@ pub trait RestoreTarget {
     /// # Errors
     /// The node refuses the files, or cannot commit them now. A message about one file names that file.
     fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError>;
+
+    /// Makes a file of a shard's directory a growing file that is durable on a majority, and has no writer. If the path
+    /// has a growing file already, returns whether that one begins with this content.
+    ///
+    /// # Errors
+    /// The node refuses the file, or no majority has it yet.
+    fn reopen_restored(
+        &self,
+        shard: ShardId,
+        path: &str,
+        bytes: u64,
+        root: Digest,
+    ) -> Result<bool, NodeError> {
+        let _unused = (shard, path, bytes, root);
+        Err(NodeError::Refused("the target restores no growing files".to_owned()))
+    }
 }
 
 impl RestoreTarget for Engine {
@@ -85,5 +101,15 @@ impl RestoreTarget for Engine {
             Err(error) if error.is_retryable() || error == ChangeError::Stopped => Err(unavailable(error)),
             Err(error) => Err(NodeError::Refused(error.to_string())),
         }
+    }
+
+    fn reopen_restored(
+        &self,
+        shard: ShardId,
+        path: &str,
+        bytes: u64,
+        root: Digest,
+    ) -> Result<bool, NodeError> {
+        self.shard(shard).map_err(unavailable)?.reopen_restored(path, bytes, root)
     }
 }

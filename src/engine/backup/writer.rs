@@ -23,6 +23,9 @@ use crate::engine::placer::flush_folder;
 const JOURNAL: &str = "copied";
 /// Number of files that are copied at the same time.
 pub(super) const COPIERS: usize = 4;
+/// Number of shards whose versions are asked for at the same time, and whose growing files are copied. A shard without
+/// a leader takes seconds.
+pub(super) const HOLDERS: usize = 8;
 /// Types of ext4, XFS and btrfs in statfs(2). On network file systems, syncfs(2) may succeed without any effect.
 const FLUSHED_AS_A_WHOLE: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 
@@ -30,7 +33,7 @@ const FLUSHED_AS_A_WHOLE: [u32; 3] = [0xef53, 0x5846_5342, 0x9123_683e];
 pub(super) struct Writer {
     pub(super) backups: Backups,
     journal: Mutex<File>,
-    /// Entries that the journal had at the start.
+    /// Entries that the journal had at the start, and those of growing files that this run has given up.
     pub(super) leftovers: Vec<Entry>,
     /// Claim in place of the lock, if the file system has no locks.
     pub(super) claim: Option<Claim>,
@@ -67,7 +70,7 @@ impl Writer {
         let has_syncfs =
             rustix::fs::fstatfs(&journal).is_ok_and(|of| FLUSHED_AS_A_WHOLE.contains(&(of.f_type as u32)));
         let writer = Self { backups, journal: Mutex::new(journal), leftovers, claim, has_syncfs };
-        (0..COPIERS).for_each(|copier| writer.discard(copier));
+        (0..COPIERS.max(HOLDERS)).for_each(|copier| writer.discard(copier));
         Ok(writer)
     }
 

@@ -3,18 +3,22 @@
 //!
 //! - `file` stores the generation of a data root.
 //! - `recover` is the command, on the root of a stopped node.
+//! - `growing` chooses the copies of growing files that the command takes over, and `taken` stores their extents.
 //! - `seat` is the generation of a running node.
 //! - `watch` asks members that are not heard for their generation, and stops a node that was left behind.
 //! - `join` brings such a node into the present generation when it starts again.
 
 mod ask;
 mod file;
+mod growing;
 mod join;
 mod recover;
 mod recover_error;
 mod seat;
+mod taken;
 mod watch;
 
+pub use growing::{FurtherCopy, RecoveryFile};
 pub use recover::{RecoverRequest, Recovery, RecoveryGroup};
 pub use recover_error::RecoverError;
 pub use seat::LeftBehind;

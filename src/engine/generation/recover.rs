@@ -21,10 +21,12 @@ use crate::segment::forget_from;
 use crate::transport::Peer;
 use crate::uring::{Core, Dir};
 
-use super::ask::{NoStanding, ask, asking_transport};
+use super::ask::{COPIES, NoStanding, ask, ask_growing, asking_transport};
 use super::file::{Phase, RootGeneration};
-use super::join::{OnlyHere, join, only_here};
+use super::growing::{FurtherCopy, LEFT, Plan, RecoveryFile};
+use super::join::{OnlyHere, appends_only_here, join, only_here};
 use super::recover_error::RecoverError;
+use super::taken::{Extent, Taken};
 use crate::engine::offline::stopped_root::{
     RootError, disk, lock_all, open, open_if_there, private_folder, set_aside,
 };
@@ -33,6 +35,8 @@ use crate::engine::root::layout::group_place;
 
 /// Time-out of one question to another node.
 const ASK_TIMEOUT: Nanos = Nanos::from_secs(1);
+/// Time-out of the question for another node's growing files. The node reads their records.
+const LIST_TIMEOUT: Nanos = Nanos::from_secs(10);
 
 /// Request to recover a cluster on the root of a stopped node.
 #[derive(Clone, Debug)]
@@ -40,7 +44,8 @@ const ASK_TIMEOUT: Nanos = Nanos::from_secs(1);
 pub struct RecoverRequest {
     /// Configuration of the node.
     pub config: NodeConfig,
-    /// Copies of other nodes' data roots. Of each group, the log that reaches furthest counts.
+    /// Copies of other nodes' data roots. Of each group, the log that reaches furthest counts, and of each
+    /// growing file the furthest copy.
     pub roots: Vec<PathBuf>,
     /// Changes the root. Otherwise the report says what would be done.
     pub confirmed: bool,
@@ -67,6 +72,9 @@ pub struct Recovery {
     /// Paths with changes that only this root has, by shard, if it joins such a generation. `None` if the log no longer
     /// says which.
     pub only_here: Vec<(ShardId, Option<Vec<String>>)>,
+    /// Growing files that the generation takes over, and those of which it lacks bytes. If the root joins, only those
+    /// with bytes that this root alone has.
+    pub growing: Vec<RecoveryFile>,
     /// Members that answered, with the generation that they told.
     pub answered: Vec<(NodeId, Option<u32>)>,
     /// Other members, which did not answer. They must not run on.
@@ -123,7 +131,7 @@ pub(in crate::engine) async fn recover_root(
     let begun = stored.clone().filter(|stored| stored.phase == Phase::Recovering);
     let groups = survey(&request, begun.as_ref()).await?;
     let members = members(config, &groups[0]).await?;
-    let answers = ask_all(config, &members, secrets).await;
+    let (answers, answered_copies) = ask_all(config, &members, secrets).await;
     if begun.is_none() {
         refuse_majority(config.node, &groups, &answers)?;
     }
@@ -135,12 +143,13 @@ pub(in crate::engine) async fn recover_root(
         node: config.node,
         groups: groups.iter().map(|found| report(found, &answers)).collect(),
         only_here: Vec::new(),
+        growing: survey_growing(&request, &begun, &groups, &answered_copies).await?,
         answered: answers.iter().map(|(node, told)| (*node, told.as_ref().map(generation_of))).collect(),
         silent,
         is_done: request.confirmed,
     };
     if request.confirmed {
-        take_over(config, &root, identity, begun, &groups).await?;
+        take_over(&request, &root, identity, begun, &groups).await?;
     }
     Ok(report)
 }
@@ -187,6 +196,34 @@ async fn survey(
     Ok(groups)
 }
 
+/// Compares the copies of all growing files with the manifests that are taken over.
+async fn survey_growing(
+    request: &RecoverRequest,
+    begun: &RootGeneration,
+    groups: &[Found],
+    answered: &[(NodeId, Extent)],
+) -> Result<Vec<RecoveryFile>, RecoverError> {
+    let mut files = Vec::new();
+    for found in groups {
+        let Some(shard) = found.group.shard() else { continue };
+        let (mut state, end) = (read_again::<State>(found).await?.into_machine(), end_of(begun, found)?);
+        let plan = Plan::new((&request.config, &request.roots), (shard, end.index), &mut state, answered);
+        files.extend(plan.await?.report());
+    }
+    Ok(files)
+}
+
+/// Returns the last entry of a group that the new generation takes over.
+fn end_of(begun: &RootGeneration, found: &Found) -> Result<LogEnd, RecoverError> {
+    let mut ends = begun.lineage.generations.last().into_iter().flat_map(|last| &last.ends);
+    ends.find(|end| end.group == found.group).copied().ok_or(RecoverError::NoLog { group: found.group })
+}
+
+async fn read_again<M: Machine>(found: &Found) -> Result<StoppedGroup<M>, RootError> {
+    let path = &found.place.1;
+    StoppedGroup::<M>::read(&open(path).await?, found.group).await.map_err(|error| group_error(path, &error))
+}
+
 /// Returns the error for a group that no root has. If other nodes hold its shard, the error names them.
 async fn no_log(group: GroupId, cluster: Option<&Found>) -> RecoverError {
     let holders = async {
@@ -221,11 +258,7 @@ fn group_error(path: &Path, error: &raft::OpenError) -> RootError {
 
 /// Returns the other members and their addresses, by the cluster's state and the configuration.
 async fn members(config: &NodeConfig, cluster: &Found) -> Result<BTreeMap<NodeId, SocketAddr>, RecoverError> {
-    let path = &cluster.place.1;
-    let stopped = StoppedGroup::<ClusterState>::read(&open(path).await?, GroupId::CLUSTER).await;
-    let stopped = stopped.map_err(|error| group_error(path, &error))?;
-    let machine = stopped.machine();
-    let state = machine.borrow();
+    let state = read_again::<ClusterState>(cluster).await?.into_machine();
     if state.node(config.node).is_none() {
         return Err(RecoverError::NotAMember { node: config.node });
     }
@@ -237,26 +270,31 @@ async fn members(config: &NodeConfig, cluster: &Found) -> Result<BTreeMap<NodeId
     Ok(members)
 }
 
-/// Asks the other members for their generation. Those that answer and do not tell it have `None`.
+/// Asks the other members for their generation, and for their copies of growing files. Those that answer and do not
+/// tell their generation have `None`.
 async fn ask_all(
     config: &NodeConfig,
     members: &BTreeMap<NodeId, SocketAddr>,
     secrets: SecretSet,
-) -> BTreeMap<NodeId, Option<Standing>> {
+) -> (BTreeMap<NodeId, Option<Standing>>, Vec<(NodeId, Extent)>) {
     let transport = asking_transport(secrets);
-    let mut answers = BTreeMap::new();
+    let (mut answers, mut copies) = (BTreeMap::new(), Vec::new());
     for (member, address) in members {
         let peer = Peer { node: Some(*member), address: *address };
         match ask(&transport, peer, Core::current().now().plus(ASK_TIMEOUT)).await {
             Ok(standing) if standing.cluster == config.cluster => {
-                drop(answers.insert(*member, Some(standing)))
+                answers.insert(*member, Some(standing));
+                let told =
+                    ask_growing(&transport, peer, COPIES, Core::current().now().plus(LIST_TIMEOUT)).await;
+                let told = told.unwrap_or_default().0.into_iter().flat_map(|(_, copies)| copies);
+                copies.extend(told.map(|copy| (*member, copy)));
             }
             Ok(_) | Err(NoStanding::Silent) => {}
             Err(NoStanding::Untold) => drop(answers.insert(*member, None)),
         }
     }
     transport.shut_down();
-    answers
+    (answers, copies)
 }
 
 /// Refuses if the cluster can go on without a recovery, here or elsewhere.
@@ -325,21 +363,20 @@ fn begin(config: &NodeConfig, lineage: Option<Lineage>, groups: &[Found]) -> Roo
 
 /// Writes every group anew, and then the root's identity and generation.
 async fn take_over(
-    config: &NodeConfig,
+    request: &RecoverRequest,
     root: &Dir,
     identity: Identity,
     begun: RootGeneration,
     groups: &[Found],
 ) -> Result<(), RecoverError> {
+    let config = &request.config;
     let failed = disk("store the generation in", &config.root);
     begun.store(root).await.map_err(&failed)?;
     // From now on older versions refuse the root.
     let identity = identity.recovered(root, identity.incarnation).await.map_err(RootError::Identity)?;
-    let ends = begun.lineage.generations.last().map(|last| last.ends.clone()).unwrap_or_default();
-    let mut own = None;
+    let (mut own, mut growing) = (None, Vec::new());
     for found in groups {
-        let end = ends.iter().find(|end| end.group == found.group);
-        let end = end.ok_or(RecoverError::NoLog { group: found.group })?;
+        let end = end_of(&begun, found)?;
         let at = LogPosition {
             term: Term(end.term.0 + GENERATION_TERM_LEAP),
             index: LogIndex(end.index.0 + GENERATION_INDEX_LEAP),
@@ -349,15 +386,25 @@ async fn take_over(
             (Some(_), Some(own)) => own,
             (Some(_), None) => return Err(RecoverError::NoLog { group: GroupId::CLUSTER }),
         };
-        if found.group != GroupId::CLUSTER && found.last < at {
-            let (stopped, to) = open_stopped::<State>(config, found).await?;
-            write(config, found, stopped, &to, at, own).await?;
+        if let Some(shard) = found.group.shard() {
+            let stopped = read_again::<State>(found).await?;
+            let mut state = stopped.machine().replace(State::empty());
+            let plan = Plan::new((config, &request.roots), (shard, end.index), &mut state, &[]).await?;
+            growing.extend(plan.carry_out().await?);
+            if found.last < at {
+                state.recover_growing(config.node, begun.incarnation);
+                stopped.machine().replace(state);
+                write(config, found, stopped, at, own).await?;
+            }
         }
         let mark = LogMark { incarnation: begun.incarnation, ..LogMark::default() };
         mark.store(root, found.group).await.map_err(disk("mark the new log in", &config.root))?;
     }
-    identity.recovered(root, begun.incarnation).await.map_err(RootError::Identity)?;
     let logs = begun.lineage.wire_id(config.cluster);
+    let mut taken = Taken::load(root).await.map_err(&failed)?;
+    taken.add(logs, growing);
+    taken.store(root).await.map_err(&failed)?;
+    identity.recovered(root, begun.incarnation).await.map_err(RootError::Identity)?;
     RootGeneration { phase: Phase::Present, logs, ..begun }.store(root).await.map_err(&failed)?;
     Ok(())
 }
@@ -369,7 +416,7 @@ async fn begin_cluster(
     at: LogPosition,
     incarnation: Incarnation,
 ) -> Result<Member, RecoverError> {
-    let (stopped, to) = open_stopped::<ClusterState>(config, found).await?;
+    let stopped = read_again::<ClusterState>(found).await?;
     let own = {
         let machine = stopped.machine();
         let mut state = machine.borrow_mut();
@@ -381,25 +428,9 @@ async fn begin_cluster(
     let address = own.ok_or(RecoverError::NotAMember { node: config.node })?;
     let own = Member { address, incarnation };
     if found.last < at {
-        write(config, found, stopped, &to, at, &own).await?;
+        write(config, found, stopped, at, &own).await?;
     }
     Ok(own)
-}
-
-/// Reads a group again, and makes an empty directory for the new one.
-async fn open_stopped<M: Machine>(
-    config: &NodeConfig,
-    found: &Found,
-) -> Result<(StoppedGroup<M>, Dir), RecoverError> {
-    let (path, (above, name)) = (&found.place.1, group_place(config, found.group));
-    let stopped = StoppedGroup::<M>::read(&open(path).await?, found.group).await;
-    let stopped = stopped.map_err(|error| group_error(path, &error))?;
-    let failed = disk("write the new log in", &above);
-    let to = open(&above).await?.make_dir(&new_name(name)).await.map_err(&failed)?;
-    for left in to.list().await.map_err(&failed)? {
-        to.remove(&String::from_utf8_lossy(&left.bytes)).await.map_err(&failed)?;
-    }
-    Ok((stopped, to))
 }
 
 /// Writes the new group and puts it in the place of the old one.
@@ -407,12 +438,16 @@ async fn write<M: Machine>(
     config: &NodeConfig,
     found: &Found,
     stopped: StoppedGroup<M>,
-    to: &Dir,
     at: LogPosition,
     own: &Member,
 ) -> Result<(), RecoverError> {
     let (above, name) = group_place(config, found.group);
-    let written = stopped.begin_anew(to, (found.group, at), (config.node, own.clone())).await;
+    let failed = disk("write the new log in", &above);
+    let to = open(&above).await?.make_dir(&new_name(name)).await.map_err(&failed)?;
+    for left in to.list().await.map_err(&failed)? {
+        to.remove(&String::from_utf8_lossy(&left.bytes)).await.map_err(&failed)?;
+    }
+    let written = stopped.begin_anew(&to, (found.group, at), (config.node, own.clone())).await;
     written.map_err(|error| group_error(&above.join(name), &error))?;
     to.sync().await.map_err(disk("flush the new log in", &above))?;
     set_aside(&above, name).await?;
@@ -438,6 +473,7 @@ async fn finish_rename(above: &Path, name: &str) -> Result<(), RootError> {
 }
 
 /// Lets a root join a generation that lacks changes of this root. The files of those changes stay where they are.
+/// Growing files with such bytes go to the quarantine.
 async fn join_late(
     request: &RecoverRequest,
     root: &Dir,
@@ -446,20 +482,32 @@ async fn join_late(
 ) -> Result<Recovery, RecoverError> {
     let config = &request.config;
     let only_here = only_here(config, &stored).await?;
+    let appends = appends_only_here(config, root, &stored).await?;
     let next = stored.lineage.generations.last().map_or(config.node, |last| last.node);
+    let paths = |one: &OnlyHere| (one.shard, one.paths.as_ref().map(|(_, paths)| paths.clone()));
+    let (mut paths, mut growing): (BTreeMap<_, _>, _) = (only_here.iter().map(paths).collect(), Vec::new());
+    for one in &appends {
+        let (path, bytes) = (one.copy.record.path.clone(), one.copy.history().len());
+        if let Some(paths) = paths.entry(one.shard).or_insert_with(|| Some(Vec::new())) {
+            paths.push(path.clone());
+        }
+        let further = vec![FurtherCopy { node: None, root: Some(config.root.clone()), bytes }];
+        growing.push(RecoveryFile { shard: one.shard, path, bytes: one.taken, root: None, further });
+    }
     let report = Recovery {
         generation: stored.lineage.number(),
         node: next,
         groups: Vec::new(),
-        only_here: only_here
-            .iter()
-            .map(|one| (one.shard, one.paths.as_ref().map(|(_, paths)| paths.clone())))
-            .collect(),
+        only_here: paths.into_iter().collect(),
+        growing,
         answered: Vec::new(),
         silent: Vec::new(),
         is_done: request.confirmed,
     };
     if request.confirmed {
+        for one in &appends {
+            one.copy.set_aside(LEFT).await?;
+        }
         for one in &only_here {
             forget(config, one).await?;
         }

@@ -9,10 +9,10 @@ use std::rc::Rc;
 use crate::cluster::{Generation, Lineage, Relation, Standing};
 use crate::ids::{GroupId, Nanos, NodeId, Term};
 use crate::raft::GroupRole;
-use crate::transport::Peer;
+use crate::transport::{Peer, Transport};
 use crate::uring::{Core, sleep};
 
-use super::ask::{ask, asking_transport};
+use super::ask::{TAKEN, ask, ask_growing, asking_transport};
 use super::file::{Phase, RootGeneration};
 use super::seat::LeftBehind;
 use crate::engine::node::core_node::CoreNode;
@@ -47,15 +47,20 @@ pub(in crate::engine) async fn watch(node: Rc<CoreNode>) {
             }
             *since = now;
             let until = Core::current().now().plus(ASK_TIMEOUT);
-            if let Ok(standing) = ask(&transport, Peer { node: Some(member), address }, until).await {
-                judge(&node, member, standing).await;
+            let peer = Peer { node: Some(member), address };
+            if let Ok(standing) = ask(&transport, peer, until).await {
+                judge(&node, (member, &transport, peer), standing).await;
             }
         }
     }
     transport.shut_down();
 }
 
-async fn judge(node: &Rc<CoreNode>, member: NodeId, standing: Standing) {
+async fn judge(
+    node: &Rc<CoreNode>,
+    (member, transport, peer): (NodeId, &Transport, Peer),
+    standing: Standing,
+) {
     let (seat, cluster) = (&node.generation, node.parts.config.cluster);
     if standing.cluster != cluster {
         return;
@@ -71,7 +76,14 @@ async fn judge(node: &Rc<CoreNode>, member: NodeId, standing: Standing) {
             seat.others.borrow_mut().remove(&member);
             return;
         }
-        Relation::Later(next) => return leave(node, member, &next, standing.lineage).await,
+        Relation::Later(next) => {
+            // Without the list, the node does not join by itself if it has any bytes of a growing file.
+            let until = Core::current().now().plus(ASK_AFTER);
+            if let Some(taken) = ask_growing(transport, peer, TAKEN, until).await {
+                let _reported_by_the_next_start = taken.store(&seat.root).await;
+            }
+            return leave(node, member, &next, standing.lineage).await;
+        }
         Relation::Earlier => {
             "that node still runs as before the cluster was recovered; it stops when it hears of the recovery"
                 .to_owned()

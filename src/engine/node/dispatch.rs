@@ -212,6 +212,9 @@ fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
             replier.answer(Err(SyncError::NotAMember { node: node.parts.config.node }));
         }
         ShardRequest::View(ViewRequest::Hold(_, _, on_held)) => on_held(Err(ViewError::Elsewhere(holders))),
+        ShardRequest::View(ViewRequest::HoldWithEnds(_, _, replier)) => {
+            replier.answer(Err(ViewError::Elsewhere(holders)));
+        }
         ShardRequest::SyncMember(_, _, replier) => {
             replier.answer(Err(SyncError::NotAMember { node: node.parts.config.node }));
         }

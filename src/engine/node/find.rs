@@ -6,13 +6,13 @@ use std::sync::Arc;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
-use crate::shard::{HeldVersion, Shard, SyncError, VersionPage};
+use crate::shard::{HeldVersion, Shard, SyncError, TailError, VersionPage};
 use crate::uring::Core;
 
 use crate::engine::segment_chunks::SegmentChunks;
 use crate::engine::types::error::LocateError;
 use crate::engine::types::lookup::{After, FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
-use crate::engine::types::request::{Located, SegmentRef, ViewRequest, Wanted};
+use crate::engine::types::request::{Located, SegmentRef, VersionWithEnds, ViewRequest, Wanted};
 use crate::engine::types::view_error::ViewError;
 
 /// Time after which a caller should ask again for a segment that is not here yet.
@@ -76,6 +76,10 @@ pub(in crate::engine) async fn answer_view(shard: &Shard, request: ViewRequest) 
             let held = hold(shard, wanted, Core::current().now().plus(within)).await;
             on_held(held.map(|version| (shard.growing_since(version.index()), version)));
         }
+        ViewRequest::HoldWithEnds(is_stale, within, replier) => {
+            replier
+                .answer(Box::pin(hold_with_ends(shard, is_stale, Core::current().now().plus(within))).await);
+        }
         ViewRequest::Find(version, filter, after, replier) => {
             find_replaced(shard).await;
             replier.answer(match version.has_ended() {
@@ -88,6 +92,16 @@ pub(in crate::engine) async fn answer_view(shard: &Shard, request: ViewRequest) 
             replier.answer(locate_in(shard, &version, &which));
         }
     }
+}
+
+async fn hold_with_ends(shard: &Shard, is_stale: bool, until: Nanos) -> Result<VersionWithEnds, ViewError> {
+    let growing = shard.growing_now(is_stale, until).await;
+    let growing = growing.map_err(|error| {
+        if error == TailError::Stopped { ViewError::Stopped } else { ViewError::NoLeader }
+    })?;
+    let version = hold(shard, Wanted::Partial(growing.index()), until).await?;
+    let (paths, ends) = shard.growing_ends(growing, version.index()).await;
+    Ok((version, paths, ends))
 }
 
 async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<Arc<HeldVersion>, ViewError> {

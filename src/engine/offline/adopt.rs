@@ -7,6 +7,9 @@
 //! The inventory is removed as well: no segment counts before its file was read and digested again. A file that the
 //! original had pinned, and that its engine had deleted, gets its name back.
 //!
+//! Copies of growing files have no digests, and a root that was copied while its node ran may have records of bytes
+//! that its files lack. So these copies are set aside, and the peers send them again.
+//!
 //! The new identity is written last. Until it is durable, the root is refused as before, and adopting it again
 //! continues the work.
 
@@ -18,7 +21,7 @@ use crate::ids::{GroupId, Incarnation, LogIndex, NodeId, ShardId};
 use crate::journal::{QUEUE, SESSION, is_events};
 use crate::manifest::{SafePath, State};
 use crate::raft::{self, condense};
-use crate::segment::{INVENTORY, SegmentVersion};
+use crate::segment::{INVENTORY, SegmentVersion, TAILS_FOLDER};
 use crate::uring::{Dir, Errno};
 
 use crate::engine::offline::stopped_root::{
@@ -38,7 +41,7 @@ pub struct Adopted {
     /// or snapshot was damaged. The peers supply the whole of a damaged shard.
     pub shards: Vec<(ShardId, Option<LogIndex>)>,
     /// Files of the original node that were set aside, because nothing reads them any more. They are its cluster's
-    /// group, damaged groups, and queued changes that were not registered.
+    /// group, damaged groups, copies of growing files, and queued changes that were not registered.
     pub aside: Vec<PathBuf>,
 }
 
@@ -115,6 +118,7 @@ async fn adopt_shard(
         dir.sync().await.map_err(&failed)?;
     }
     aside.extend(set_aside(&above, QUEUE).await?);
+    aside.extend(set_aside(&private_folder(config, shard), TAILS_FOLDER).await?);
     let applied = manifest.map(|manifest| manifest.applied());
     Ok(applied.filter(|applied| *applied > LogIndex(0)))
 }

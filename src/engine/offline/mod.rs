@@ -3,6 +3,7 @@
 
 pub(super) mod adopt;
 pub(super) mod applied_index;
+pub(super) mod growing;
 pub(super) mod rejoin;
 pub(super) mod seal;
 pub(super) mod stopped_root;

@@ -173,10 +173,15 @@ pub(crate) enum Wanted {
 /// Paths of the growing files, and the version of a new view.
 type Held = (Vec<String>, Arc<HeldVersion>);
 
+/// Version for a backup, the paths of its growing files, and their ends.
+pub(crate) type VersionWithEnds = (Arc<HeldVersion>, Vec<String>, Vec<crate::shard::GrowingEnd>);
+
 /// Request of a view to a shard.
 pub(crate) enum ViewRequest {
     /// Holds a version as soon as there is one. Waits at most for this time.
     Hold(Wanted, Nanos, Box<dyn FnOnce(Result<Held, ViewError>) + Send>),
+    /// Holds a partial version, which is current unless the flag allows a stale one. Finds its growing files' ends.
+    HoldWithEnds(bool, Nanos, Replier<Result<VersionWithEnds, ViewError>>),
     /// Returns a page of a version.
     Find(Arc<HeldVersion>, SegmentFilter, Option<FindCursor>, Replier<Result<FoundSegments, ViewError>>),
     /// Returns the location of a segment's file in a version.

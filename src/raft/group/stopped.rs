@@ -53,6 +53,12 @@ impl<M: Machine> StoppedGroup<M> {
         Rc::clone(self.state_store.machine())
     }
 
+    /// Returns the state after the last entry, for a caller that does not write the group.
+    #[must_use]
+    pub fn into_machine(self) -> M {
+        self.state_store.machine().replace(M::empty())
+    }
+
     /// Returns the sets of voters in the latest membership. A decision takes a majority of each.
     #[must_use]
     pub fn voter_sets(&self) -> Vec<BTreeSet<NodeId>> {

@@ -209,6 +209,6 @@ impl Inner {
 }
 
 /// Returns the history of a segment that a writer has sealed.
-pub(super) fn sealed_history(entry: &Entry) -> Option<History> {
+pub(crate) fn sealed_history(entry: &Entry) -> Option<History> {
     History::from_label(entry.label(TAIL_LABEL)?, entry.bytes)
 }

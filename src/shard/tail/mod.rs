@@ -16,12 +16,14 @@
 //! | `survey`, `voters` | ask the members for their copies; let the group's voters change after the files' |
 //! | `follow` | reads growing files, and the segments that they have become |
 //! | `mend` | verifies the records in the files of a log, and repairs them from other members |
+//! | `backup` | finds the ends up to which a backup reads the files |
 //! | `seal`, `land`, `end` | register a file, turn its copy into the segment, and remove the copy |
 //! | `absent` | files of which this node has no copy |
 //! | `doubt` | decides whether a file that is not listed has ended |
 
 mod absent;
 mod append;
+mod backup;
 mod doubt;
 mod elect;
 mod end;
@@ -45,6 +47,8 @@ mod types;
 mod voters;
 mod write;
 
+pub use backup::GrowingEnd;
+pub(crate) use end::sealed_history;
 pub use follow::FollowRequest;
 pub use mend::{CheckedLog, LogUnchecked};
 pub use seal::Sealing;

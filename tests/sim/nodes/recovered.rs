@@ -2,8 +2,11 @@
 //! both meet again, no entry of one side is ever applied on the other. The old nodes join only if no change is lost by
 //! it, or if an operator confirms the loss.
 
+mod growing;
+
 use std::cell::RefCell;
 use std::collections::BTreeSet;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use ringway::broken::Broken;
@@ -30,6 +33,8 @@ const SHARD: ShardId = ShardId(0);
 struct Scene {
     cluster: Cluster,
     next: u64,
+    /// Copies of other roots for the next recovery.
+    roots: Vec<PathBuf>,
 }
 
 fn found(what: impl Into<String>) -> Found {
@@ -70,7 +75,7 @@ impl Scene {
             self.cluster.sim.restart(node);
             let (core, config) = (self.cluster.sim.core(node, 0), self.cluster.config(node));
             let mut request = RecoverRequest::new(config);
-            request.confirmed = true;
+            (request.roots, request.confirmed) = (self.roots.clone(), true);
             let told: Rc<RefCell<Option<Result<Recovery, RecoverError>>>> = Rc::default();
             let answer = Rc::clone(&told);
             drop(core.spawn(Priority::Urgent, async move {
@@ -96,9 +101,8 @@ impl Scene {
         }
     }
 
-    /// Checks that old nodes with changes of their own do not join by themselves. They join after an operator has run
-    /// the recovery on them.
-    fn join_late(&mut self, old: &[NodeId]) -> Result<(), Found> {
+    /// Checks that old nodes do not join by themselves.
+    fn are_refused(&mut self, old: &[NodeId]) -> Result<(), Found> {
         let is_refused = |cluster: &Cluster, node: NodeId| {
             let refused = cluster.host(node).refused.as_deref();
             refused.is_some_and(|why| why.contains("the cluster was recovered without this node"))
@@ -110,6 +114,12 @@ impl Scene {
         if !self.cluster.until(secs(30), all_refused)? {
             return Err(found(format!("an old node goes on: {}", self.cluster.unsettled())));
         }
+        Ok(())
+    }
+
+    /// Checks that old nodes with changes of their own join only after an operator has run the recovery on them.
+    fn join_late(&mut self, old: &[NodeId]) -> Result<(), Found> {
+        self.are_refused(old)?;
         for node in old {
             let done = self.recover(*node)?;
             let paths: Vec<&String> =
@@ -161,7 +171,7 @@ fn scene(seed: u64) -> Result<(), Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
-    let mut scene = Scene { cluster, next: 0 };
+    let mut scene = Scene { cluster, next: 0, roots: Vec::new() };
     let kept = NodeId(1 + scene.cluster.sim.draw(3));
     let old: Vec<NodeId> = scene.cluster.nodes().into_iter().filter(|node| *node != kept).collect();
     for number in 0..1 + scene.cluster.sim.draw(40) {

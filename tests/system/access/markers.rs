@@ -4,7 +4,9 @@ use std::fs;
 
 use crate::access::fleet::{Fleet, certs};
 use crate::access::relay::{Recording, relay};
+use crate::nodes::back_up_growing;
 use support::binary::{Running, content, errors, json, ringway, run, secret};
+use support::wait::until;
 
 /// Text of 32 bytes that occurs in no message of Ringway's own.
 const MARKER: &str = "marker-7c1f-of-32-bytes-b9e2-end";
@@ -42,6 +44,28 @@ fn between_nodes_and_at_the_admin_address_a_marker_can_be_read_only_without_tls(
         // Both files came to two nodes, and one of them to this test.
         assert!(if is_plain { found > 12 } else { found == 0 }, "{found} markers, plain: {is_plain}");
     }
+}
+
+#[test]
+fn a_growing_file_is_restored_and_backed_up_over_tls() {
+    let fleet = Fleet::start(TLS);
+    let path = |name: &str| fleet.dir.path().join(name).to_str().expect("utf-8").to_owned();
+    let (old, new, plain, authority) = (path("old"), path("new"), path("plain"), path("certs/authority.pem"));
+    back_up_growing(old.as_ref(), &marked());
+    let level = || fleet.told(1, &["status", "--authority-file", &authority])["level"].clone();
+    until("the level has risen", || Some(level()).is_some_and(|of| of["level"] == of["supported"]));
+    let (admin, secret) = (fleet.admins[2].to_string(), path("secret"));
+    for args in [
+        &["restore", &old, "--config", &path("node-1.toml")][..],
+        &["create", &new, "--endpoint", &admin, "--secret-file", &secret, "--authority-file", &authority],
+        &["restore", &new, "--to", &plain],
+    ] {
+        let done = run(&[&["backup", "-o", "json"], args].concat());
+        assert!(done.status.success(), "{args:?}: {}", errors(&done));
+        assert_eq!(json(&done)["growing_included"], serde_json::json!([{ "shard": 0, "path": "wal" }]));
+    }
+    assert!(fs::read(path("plain/shard-0000/wal")).expect("restored") == marked());
+    assert_eq!(fleet.recording.count(MARKER.as_bytes()).0, 0);
 }
 
 #[test]

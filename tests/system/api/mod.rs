@@ -19,6 +19,7 @@ mod open;
 mod outside;
 mod rates;
 mod ready;
+mod recovery;
 mod refusals;
 mod registrar;
 mod replica_data;

@@ -336,6 +336,28 @@ fn o2_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
     assert_eq!(report["spared"][0]["backup"], complete["backup"]);
 }
 
+#[test]
+fn o2_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node() {
+    let place = Place::new();
+    let path = |name: &str| place.root.join(name).to_str().expect("utf-8").to_owned();
+    let (old, new, plain, saved) = (path("old"), path("new"), path("plain"), content(1, 2_500_000));
+    let mut fleet = partial(&place.root, &loopback(3));
+    let holders = found(&mut fleet).remove(&0).expect("placed");
+    let other = fleet.numbers().find(|node| !holders.contains(node)).expect("two of three hold it");
+    crate::nodes::back_up_growing(old.as_ref(), &saved);
+    let restore =
+        |node| run(&["backup", "restore", &old, "--config", &path(&format!("node-{node}/node.toml"))]);
+    assert!(errors(&restore(other)).contains("restore it on one of them"));
+    for node in holders.iter().copied().chain([other]) {
+        let done = restore(node);
+        assert!(done.status.success(), "node {node}: {}", errors(&done));
+    }
+    let created = fleet.run(other, &["backup", "create", &new]);
+    assert!(created.status.success(), "{}", errors(&created));
+    assert!(run(&["backup", "restore", &new, "--to", &plain]).status.success());
+    assert!(fs::read(path("plain/shard-0000/wal")).expect("restored") == saved);
+}
+
 /// A backup of one shard with `--keep 1` removed the only backups of all other shards.
 #[test]
 fn o2_a_backup_of_some_shards_replaces_no_backup_of_the_others() {

@@ -7,8 +7,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringway::engine::{
-    BootstrapError, Durability, Engine, Event, EventCursor, EventKind, LogError, LogOptions, LogPosition,
-    NewSegment, SegmentRef, Shard, TailError, TailOptions, Ticket, block_on, verify_segments,
+    Backups, BootstrapError, Durability, Engine, Event, EventCursor, EventKind, LogError, LogOptions,
+    LogPosition, NewSegment, RecoverRequest, SegmentRef, Shard, TailError, TailOptions, Ticket, block_on,
+    recover, verify_segments,
 };
 
 use super::make::{
@@ -278,6 +279,31 @@ fn a_log_is_refused_without_a_wait_until_the_level_is_raised() {
         .append(b"one")
         .wait()
         .expect("it runs");
+}
+
+#[test]
+fn a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root() {
+    let scene = Unpacked::new(include_bytes!("roots/8/unflushed.roots"), 3);
+    let (at, all) = (|name: &str| scene.path().join(name), content(GROWING, 20 * APPEND_BYTES));
+    // Node 1 stays down, so the level stays.
+    let engines = [2, 3].map(|node| open(config(scene.path(), node, 3)));
+    until("a leader answers", || Backups::create(at("backups"), &engines[0], &Default::default()).is_ok());
+    let backups = Backups::open(at("backups")).expect("made");
+    backups.restore_to(at("plain"), &Default::default()).expect("restored");
+    assert!(fs::read(at("plain/shard-0000").join(GROWING)).expect("it is in the backup") == all);
+    engines.into_iter().for_each(Engine::shut_down);
+    drop(scene);
+
+    let scene = Unpacked::new(include_bytes!("roots/8/unflushed.roots"), 3);
+    fs::remove_dir_all(scene.path().join("node-2/shard-0000/.ringway/tails")).expect("removed");
+    lose_unflushed(&scene.path().join("node-3/shard-0000"));
+    let mut request = RecoverRequest::new(config(scene.path(), 2, 3));
+    (request.roots, request.confirmed) = (vec![scene.path().join("node-3")], true);
+    assert_eq!(recover(request, SECRET).expect("recovered").growing[0].bytes, Some(all.len() as u64));
+    let engine = open(config(scene.path(), 2, 3));
+    crate::nodes::Appender::with(&shard(&engine, 0), GROWING, b"");
+    assert!(fs::read(shard(&engine, 0).directory().join(GROWING)).expect("opened") == all);
+    engine.shut_down();
 }
 
 #[test]

@@ -1,6 +1,8 @@
 //! Backups and restores as calls of the library.
 
 mod folders;
+mod growing;
+mod logs;
 mod pruning;
 mod restoring;
 mod states;

@@ -1,10 +1,8 @@
-//! Backups of clusters that are not well: without a quorum, with a lost file, with a growing file.
+//! Backups of clusters that are not well: without a quorum, or with a lost file.
 
 use std::fs;
 
-use ringway::engine::{
-    BackupError, BackupOptions, Backups, Durability, NewSegment, RestoreOptions, TailOptions,
-};
+use ringway::engine::{BackupError, Backups, Durability, NewSegment, RestoreOptions};
 use ringway::ids::{ClusterId, NodeId};
 
 use super::{back_up, cluster_with, incomplete, keep, names, open, restored, scratch};
@@ -63,17 +61,6 @@ fn o2_a_lost_file_is_named_and_a_backup_that_has_it_brings_it_back() {
         .restore(nodes.engine(1), &RestoreOptions::default().paths(["lost"]))
         .expect("restored");
     until("the file is back", || Backups::create(late.path(), nodes.engine(1), &keep(1)).is_ok());
-}
-
-#[test]
-fn o2_a_backup_names_the_growing_files_that_it_leaves_out() {
-    let (dir, nodes) = (scratch(), cluster_with(&["a"]));
-    seal(&nodes.shard(1), "wal", b"");
-    let _tail = nodes.shard(1).open_tail("wal", TailOptions::default()).wait().expect("opened");
-    let report = back_up(dir.path(), nodes.engine(1), &BackupOptions::default());
-    assert_eq!(report.growing.iter().map(|file| file.path.as_str()).collect::<Vec<_>>(), ["wal"]);
-    let restore = open(dir.path()).restore_to(scratch().path(), &RestoreOptions::default());
-    assert_eq!(restore.expect("restored").growing, report.growing);
 }
 
 #[test]

@@ -1,0 +1,255 @@
+//! Finds the ends up to which a backup reads the growing files of a version.
+//!
+//! The backup must look like one moment of the shard, although its parts are read one after the other:
+//! - An end has every append that was acknowledged before the version was held.
+//! - A file must not have been cut since the barrier of the version. The engine may have moved the bytes into a segment
+//!   that the version lacks.
+//! - A log has records in a file only when the files that were opened before it are complete. So a first survey finds
+//!   the last file with bytes, and later files count as empty. The ends of the others come from later surveys.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use crate::ids::{LogIndex, Nanos};
+use crate::tail::{History, Reach, TailPlace, Term};
+use crate::uring::{Core, sleep};
+
+use crate::shard::context::{Inner, Shard};
+use crate::shard::tail::elect::no_quorum;
+use crate::shard::tail::end::sealed_history;
+use crate::shard::tail::survey::{ANSWER, Survey};
+use crate::shard::tail::types::TailError;
+
+/// Time in which this node's copies get the bytes that they lack.
+const CATCH_UP: Nanos = Nanos::from_secs(15);
+/// Interval between two looks at the copies.
+const LOOK: Nanos = Nanos::from_millis(10);
+/// Goal of a file about which no survey was made.
+const UNKNOWN: TailError = TailError::Busy;
+
+/// End up to which a growing file belongs to a backup.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct GrowingEnd {
+    /// Path of the file.
+    pub path: String,
+    /// Place after the last byte.
+    pub place: TailPlace,
+    /// Reason why the node does not have the acknowledged bytes, if that is so.
+    pub absent: Option<String>,
+    /// Whether the file was cut or removed meanwhile, so that the backup needs a newer version.
+    pub is_replaced: bool,
+}
+
+/// Growing files of a shard at one log index.
+#[derive(Debug)]
+pub struct GrowingAt {
+    index: LogIndex,
+    files: Vec<Wanted>,
+    /// Last terms of the files before the barrier.
+    terms: BTreeMap<String, Term>,
+    is_stale: bool,
+}
+
+/// File whose end is looked for.
+#[derive(Debug)]
+struct Wanted {
+    path: String,
+    /// Log index of the first opening. `None` if the manifest has no entry.
+    id: Option<LogIndex>,
+    /// Reach that has every acknowledged append.
+    goal: Result<Reach, TailError>,
+    end: Option<GrowingEnd>,
+}
+
+impl GrowingEnd {
+    /// Reason for a file whose bytes are no longer those of the version.
+    pub(crate) const REPLACED: &'static str = "the growing file was cut or removed while it was read";
+
+    fn absent(path: &str, why: impl ToString) -> Self {
+        Self { path: path.to_owned(), absent: Some(why.to_string()), ..Self::default() }
+    }
+
+    fn replaced(path: &str) -> Self {
+        Self { is_replaced: true, ..Self::absent(path, Self::REPLACED) }
+    }
+}
+
+impl GrowingAt {
+    /// Returns the log index.
+    #[must_use]
+    pub fn index(&self) -> LogIndex {
+        self.index
+    }
+}
+
+impl Wanted {
+    fn new(path: &str, id: Option<LogIndex>, is_stale: bool) -> Self {
+        let goal = if is_stale { Ok(Reach::default()) } else { Err(UNKNOWN) };
+        Self { path: path.to_owned(), id, goal, end: None }
+    }
+}
+
+impl Shard {
+    /// Returns the growing files after all that was committed before the call, or with `is_stale` those that this node
+    /// knows. The caller holds a version at once.
+    ///
+    /// # Errors
+    /// No leader has answered.
+    pub async fn growing_now(&self, is_stale: bool, until: Nanos) -> Result<GrowingAt, TailError> {
+        let (inner, mut terms) = (&self.0, BTreeMap::new());
+        for tail in inner.tails.all() {
+            terms.insert(tail.path.as_str().to_owned(), tail.state.borrow().copy.history.last().0);
+        }
+        if !is_stale {
+            if self.group().machine().borrow().all_growing().next().is_some() {
+                // This node may have missed an earlier cut.
+                let survey = inner.survey_tails(&self.group().voters().into_keys().collect()).await;
+                for path in survey.files.keys() {
+                    let term = terms.entry(path.clone()).or_default();
+                    *term = survey.furthest(path).0.max(*term);
+                }
+            }
+            inner.be_current(until).await?;
+            if inner.tails.all().iter().any(|tail| tail.doubt.borrow().is_some()) {
+                inner.settle_doubts().await;
+            }
+        }
+        let machine = self.group().machine();
+        let state = machine.borrow();
+        let mut files: Vec<_> =
+            state.all_growing().map(|file| Wanted::new(&file.path, Some(file.id), is_stale)).collect();
+        for tail in inner.tails.all().iter().filter(|tail| tail.id().is_none()) {
+            let (path, is_promise) =
+                (tail.path.as_str(), tail.state.borrow().copy.history == History::default());
+            if !is_promise && state.growing(path).is_none() && state.by_path(path).is_none() {
+                files.push(Wanted::new(path, None, is_stale));
+            }
+        }
+        files.sort_by_key(|file| file.id);
+        Ok(GrowingAt { index: state.applied(), files, terms, is_stale })
+    }
+
+    /// Returns the paths of the files that still grew in a held version, and their ends in the order of their openings.
+    /// A file without an entry has no end if this node's copy may lack acknowledged bytes.
+    pub async fn growing_ends(&self, mut at: GrowingAt, version: LogIndex) -> (Vec<String>, Vec<GrowingEnd>) {
+        let (inner, until) = (&self.0, Core::current().now().plus(CATCH_UP));
+        at.files.retain(|file| self.version_path(version, &file.path).is_none());
+        let mut filled = usize::MAX;
+        if !at.is_stale && at.files.iter().filter(|file| file.id.is_some()).count() > 1 {
+            inner.find_goals(&mut at.files, until).await;
+            let is_empty = |file: &Wanted| {
+                matches!(file.goal, Ok((_, 0))) && file.id.is_some() && inner.entry_at(&file.path).is_some()
+            };
+            filled = at.files.iter().rposition(|file| !is_empty(file)).map_or(0, |last| last + 1);
+            at.files.iter_mut().for_each(|file| file.goal = Err(UNKNOWN));
+        }
+        loop {
+            let survey = match at.is_stale {
+                true => Survey::default(),
+                false => inner.find_goals(&mut at.files, until).await,
+            };
+            inner.await_ends(&mut at).await;
+            let may_come = |file: &Wanted| match file.id {
+                Some(_) => file.goal != Err(TailError::Lost),
+                None => survey.has_writer(&file.path, None),
+            };
+            let is_over = at.is_stale || inner.stopped.get() || Core::current().now() >= until;
+            if is_over || !at.files.iter().any(|file| file.end.is_none() && may_come(file)) {
+                return inner.collect_ends(at, filled, &survey);
+            }
+        }
+    }
+}
+
+impl Inner {
+    /// Asks the voters how far the acknowledged appends of each file reach.
+    async fn find_goals(&self, files: &mut [Wanted], until: Nanos) -> Survey {
+        let voters = self.group().voters();
+        let entries = files.iter().filter_map(|file| self.entry_at(&file.path));
+        let mut nodes: BTreeSet<_> = voters.keys().copied().collect();
+        entries.for_each(|entry| nodes.extend(entry.voters.iter().map(|(node, _)| *node)));
+        let survey = self.survey_tails(&nodes).await;
+        // The others may have ended their copies for an entry that this node has yet to apply.
+        let current = if files.is_empty() { Ok(LogIndex(0)) } else { self.be_current(until).await };
+        let (found, needed) = (voters.len() - survey.unknown(&voters).len(), voters.len() / 2 + 1);
+        // A busy writer is always ahead of its replicas, so the first answer stays the goal.
+        for file in files.iter_mut().filter(|file| file.goal.is_err()) {
+            file.goal = current.clone().and_then(|_| match self.entry_at(&file.path) {
+                Some(entry) => survey.furthest_of(&entry),
+                None if found >= needed => Ok(survey.furthest(&file.path)),
+                None => Err(no_quorum(found, needed)),
+            });
+        }
+        survey
+    }
+
+    /// Waits for a moment until each file has an end.
+    async fn await_ends(&self, at: &mut GrowingAt) {
+        let until = Core::current().now().plus(ANSWER.plus(ANSWER));
+        loop {
+            for file in at.files.iter_mut().filter(|file| file.end.is_none()) {
+                file.end = self.end_of(file, at.terms.get(&file.path).copied().unwrap_or_default());
+            }
+            if at.is_stale || at.files.iter().all(|file| file.end.is_some()) || Core::current().now() >= until
+            {
+                return;
+            }
+            sleep(LOOK).await;
+        }
+    }
+
+    /// Returns the end of a file, if this node has come to it. The file had the term `before` ahead of the barrier.
+    fn end_of(&self, Wanted { path, id, goal, .. }: &Wanted, before: Term) -> Option<GrowingEnd> {
+        let sealed = self.group().machine().borrow().by_path(path).cloned();
+        let now = self.entry_at(path).map(|entry| entry.id);
+        let tail = self.tails.get(path).filter(|tail| tail.id() == now);
+        let history = match sealed {
+            Some(entry) => sealed_history(&entry).unwrap_or_else(|| History::unknown(entry.bytes)),
+            None if id.map_or(tail.is_none(), |id| now != Some(id)) => {
+                return Some(GrowingEnd::replaced(path));
+            }
+            // The file may have ended without this node.
+            None if tail.as_ref().is_some_and(|tail| tail.doubt.borrow().is_some()) => return None,
+            None => {
+                let history = tail.map(|tail| tail.state.borrow().copy.history.clone()).unwrap_or_default();
+                match *goal.as_ref().ok()? {
+                    goal if goal <= history.rank() => history,
+                    // No writer completes the copies of an empty file.
+                    (term, 0) => {
+                        let mut empty = History::default();
+                        empty.begin(term);
+                        empty
+                    }
+                    _ => return None,
+                }
+            }
+        };
+        Some(match history.is_cut_after(before) {
+            true => GrowingEnd::replaced(path),
+            false => GrowingEnd {
+                path: path.clone(),
+                place: history.place(history.len()),
+                ..GrowingEnd::default()
+            },
+        })
+    }
+
+    /// Returns the result of `growing_ends`. Only the first `filled` files have bytes in the backup.
+    fn collect_ends(&self, at: GrowingAt, filled: usize, survey: &Survey) -> (Vec<String>, Vec<GrowingEnd>) {
+        let mut paths: Vec<String> = at.files.iter().map(|file| file.path.clone()).collect();
+        if !self.group().machine().borrow().lists_growing() {
+            paths.extend(survey.files.keys().filter(|path| survey.furthest(path).1 > 0).cloned());
+        }
+        paths.sort_unstable();
+        paths.dedup();
+        let end = |(number, Wanted { path, id, goal, end }): (usize, Wanted)| match (end, goal) {
+            (Some(end), _) if number >= filled => Some(GrowingEnd { place: TailPlace::default(), ..end }),
+            (Some(end), _) => Some(end),
+            (None, _) if id.is_none() && !self.lists_tails() => None,
+            (None, Ok(_)) => Some(GrowingEnd::absent(&path, "the node's copy lacks acknowledged appends")),
+            (None, Err(error)) => Some(GrowingEnd::absent(&path, error)),
+        };
+        (paths, at.files.into_iter().enumerate().filter_map(end).collect())
+    }
+}
