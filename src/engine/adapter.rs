@@ -6,6 +6,7 @@
 //! successive scans agree.
 //!
 //! The paths of the shard's growing files are left out whatever the seal rule says. Only their writers register them.
+//! So are the files of a `Log`, also when they are sealed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -16,6 +17,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::ids::Nanos;
 use crate::limits::{BATCH_OPERATIONS_MAX, CUT_SCANS_MAX, PAGE_ENTRIES_MAX};
+use crate::tail::is_log_file;
 
 use super::handle::Shard;
 use super::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
@@ -230,7 +232,7 @@ impl DirectoryAdapter {
 
     fn sealed(&self, walk: &Walk) -> (BTreeMap<String, Facts>, Vec<String>) {
         let (mut sealed, mut unsealed) = (BTreeMap::new(), Vec::new());
-        for found in &walk.files {
+        for found in walk.files.iter().filter(|found| !is_log_file(&found.path)) {
             if !self.growing.contains(&found.path) && self.is_sealed(&found.path, found.facts) {
                 sealed.insert(found.path.clone(), found.facts);
             } else {
@@ -267,7 +269,7 @@ impl DirectoryAdapter {
             after.insert(path.clone(), now);
         }
         for (path, known) in &self.known {
-            if sealed.contains_key(path) {
+            if sealed.contains_key(path) || is_log_file(path) {
                 continue;
             }
             // If the engine is writing the file again, the manifest keeps the last sealed content.

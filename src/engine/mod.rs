@@ -86,6 +86,8 @@ pub use crate::shard::{
     TailStatus,
 };
 pub use crate::stats::Sent;
+#[doc(hidden)]
+pub use crate::tail::is_log_file;
 pub use crate::tail::{ParsePlaceError, TailPlace};
 pub use crate::uring::block_on;
 pub use access::{Access, AccessStatus, PlainConnection};

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
     Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, PathFilter, Problem,
-    ProblemKind, ProblemReporter, Shard, SkipReason, ViewError, walk_readable,
+    ProblemKind, ProblemReporter, Shard, SkipReason, ViewError, is_log_file, walk_readable,
 };
 use ringway::ids::{LogIndex, Nanos, ShardId};
 
@@ -189,7 +189,8 @@ impl Watcher {
             problems.push(not_registered(&why, EXCLUDE).at_path(&path));
             opaque.insert(path);
         }
-        let files = found.files.into_iter().filter(|file| filter.selects(&file.path));
+        let files =
+            found.files.into_iter().filter(|file| filter.selects(&file.path) && !is_log_file(&file.path));
         let mut scan = Scan { files: files.map(|file| (file.path, file.facts)).collect(), opaque };
         self.leave_growing(&mut scan, problems)?;
         if !self.is_mounted(&scan) {

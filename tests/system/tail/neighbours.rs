@@ -11,7 +11,7 @@ use ringway::engine::{
 use ringway::ids::NodeId;
 
 use super::{Log, PATH, read_to, records};
-use crate::nodes::{Nodes, patient, seal};
+use crate::nodes::{Nodes, patient, seal, seal_in};
 use support::wait::{PATIENCE, until};
 
 fn is_registered(shard: &Shard, path: &str) -> bool {
@@ -67,6 +67,16 @@ fn an_adapter_leaves_out_the_file_of_a_writer_and_of_a_former_writer() {
     next.tail.seal(NewSegment::at(PATH), ask).wait().expect("registered");
     block_on(adapter.commit(&shard, ask)).expect("the sealed file is no obstacle");
     assert_eq!(shard.open_file(PATH).wait().expect("landed").bytes, next.len);
+}
+
+/// An adapter once registered a trimmed file of a log again, and deleted one that it did not find.
+#[test]
+fn an_adapter_leaves_the_sealed_files_of_a_log_alone() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let [trimmed, absent] = [3, 4].map(|number| format!("wal/ringlog-{number:020}"));
+    [&trimmed, "wal/other"].into_iter().for_each(|path| seal_in(dir.path(), path, b"content"));
+    let cut = DirectoryAdapter::new(dir.path(), SealRule::All, [absent]).cut().expect("still");
+    assert_eq!(cut.changes.iter().map(Change::path).collect::<Vec<_>>(), ["wal/other"]);
 }
 
 struct Fixed(Frozen);
