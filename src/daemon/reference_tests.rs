@@ -152,7 +152,7 @@ fn duty_fields() -> BTreeSet<String> {
 }
 
 #[test]
-fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
+fn the_page_has_every_parameter_and_field_of_requests() {
     let members = [
         MemberBody::Add {
             node: 1,
@@ -198,6 +198,10 @@ fn the_page_has_every_parameter_and_field_of_requests_and_answers() {
         .chain(under("POST /v1/view", fields_of::<ViewBody>()))
         .chain(parameters);
     same("Requests", &lines("Requests", 3), &asked.collect());
+}
+
+#[test]
+fn the_page_has_every_field_of_answers() {
     let told = under("POST /v1/change", fields_of::<ChangeReport>())
         .chain(under("POST /v1/chunks", fields_of::<ChunksReport>()))
         .chain(under("POST /v1/compact", fields_of::<ChangeReport>()))

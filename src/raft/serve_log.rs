@@ -71,7 +71,7 @@ impl<M: Machine> Server<M> {
         let (inner, LogVerdict { vote, position, challenge }) = (&self.0, verdict);
         if call == Call::Reverted {
             if inner.own.is_new() {
-                tracing::info!(group = %inner.group, %position, "the log is new; the node votes when it has this entry");
+                tracing::info!(group = %inner.group, %position, "the log is new; the node votes from this entry on");
             } else if position > inner.log.ends().1 {
                 tracing::error!(
                     group = %inner.group, %position,

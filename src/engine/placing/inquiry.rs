@@ -72,7 +72,8 @@ impl Inquiry {
                 .at_path(path)
         });
         let growing = verdict.growing.named.iter().map(|(path, _)| {
-            let remedy = "the leader completes them, or below level 10 a writer; `ringway cluster accept-loss` gives them up";
+            let remedy =
+                "the leader copies them, or below level 10 a writer; or run `ringway cluster accept-loss`";
             self.problem("the other holders lack bytes of this growing file", remedy).at_path(path)
         });
         let obstacle = verdict.obstacle.iter().map(|obstacle| {

@@ -98,8 +98,7 @@ impl fmt::Display for FileAtRisk {
         match (self.growing, self.good_copies) {
             (true, 0) => f.write_str("no other node has all bytes of this growing file"),
             (true, _) => {
-                f.write_str("too few nodes have all bytes of this growing file; the leader completes them, or below level 10 a \
-                 writer")
+                f.write_str("too few nodes have all bytes of this growing file yet; below level 10, open it")
             }
             (false, 0) => f.write_str("no other node has a good copy"),
             (false, 1) => f.write_str("only 1 other node has a good copy"),

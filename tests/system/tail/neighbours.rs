@@ -74,7 +74,7 @@ fn an_adapter_leaves_out_the_file_of_a_writer_and_of_a_former_writer() {
 fn an_adapter_leaves_the_sealed_files_of_a_log_alone() {
     let dir = tempfile::tempdir().expect("a directory");
     let [trimmed, absent] = [3, 4].map(|number| format!("wal/ringlog-{number:020}"));
-    [&trimmed, "wal/other"].into_iter().for_each(|path| seal_in(dir.path(), path, b"content"));
+    [trimmed.as_str(), "wal/other"].into_iter().for_each(|path| seal_in(dir.path(), path, b"content"));
     let cut = DirectoryAdapter::new(dir.path(), SealRule::All, [absent]).cut().expect("still");
     assert_eq!(cut.changes.iter().map(Change::path).collect::<Vec<_>>(), ["wal/other"]);
 }
