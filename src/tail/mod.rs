@@ -19,6 +19,8 @@ mod copy;
 mod election;
 mod history;
 mod journal;
+#[cfg(test)]
+mod journal_tests;
 mod log_format;
 #[cfg(test)]
 mod move_tests;
