@@ -87,10 +87,22 @@ impl Files {
         Ok(Listing { growing: self.growing(&state), sealed: self.sealed(&state) })
     }
 
-    /// Removes the files before a number, the oldest first, so that the log never has a gap.
-    pub(super) async fn trim(&self, shard: &shard::Shard, before: u64, until: Nanos) -> Result<(), LogError> {
+    /// Removes the files before a number, the oldest first, so that the log never has a gap. `writer` returns the
+    /// epoch of the caller's present file. A writer that was replaced must not trim what its successor replays.
+    pub(super) async fn trim(
+        &self,
+        shard: &shard::Shard,
+        before: u64,
+        writer: impl Fn() -> Result<u64, LogError>,
+        until: Nanos,
+    ) -> Result<(), LogError> {
         loop {
             let listing = self.list(shard, until).await?;
+            let own = writer()?;
+            if !listing.growing.values().any(|epoch| *epoch == own) {
+                let epoch = listing.growing.values().copied().max().unwrap_or_default();
+                return Err(TailError::Superseded { epoch }.into());
+            }
             let growing = listing.growing.into_keys().find(|number| (ANCHOR + 1..before).contains(number));
             let sealed = listing.sealed.into_iter().take_while(|number| *number < growing.unwrap_or(before));
             let delete = |number| Change::delete(self.path(number), "the log was trimmed");

@@ -107,13 +107,15 @@ async fn rotate(shard: &shard::Shard, shared: &Shared, tail: Arc<Tail>) -> Resul
     let Held { bytes, calls } = state.held.take().unwrap_or_default();
     (state.number, state.bytes, state.tail) = (number, bytes.len() as u64, Ok(Arc::clone(&next)));
     if !bytes.is_empty() {
-        let durable = next.append(bytes, shared.options.call_timeout);
-        drop(Core::current().spawn(Priority::Urgent, async move {
-            let durable = durable.await.map_err(LogError::from);
+        let acknowledge = move |durable: Result<u64, TailError>| {
+            let durable = durable.map_err(LogError::from);
             for (_, end, call) in calls {
                 call.answer(durable.clone().map(|_| LogPosition::new(number, end)));
             }
-        }));
+        };
+        // The core's mailbox may be full, and a refusal of these appends would leave a hole.
+        let writer = (next.path(), next.epoch());
+        shard.append_tail(writer, bytes, shared.options.call_timeout, Box::new(acknowledge));
     }
     state.rotations.drain(..).for_each(|call| call.answer(Ok(LogPosition::new(number, 0))));
     spawn_seal(shard, tail, shared.options);

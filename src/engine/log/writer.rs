@@ -129,8 +129,10 @@ impl Log {
     pub fn trim(&self, before: LogPosition) -> Reply<(), LogError> {
         let (before, timeout) =
             (before.file.min(self.shared.lock().number), self.shared.options.call_timeout);
+        let shared = self.shared();
+        let writer = move || shared.lock().tail.as_ref().map(|tail| tail.epoch()).map_err(LogError::clone);
         self.shared.files.on_core(move |files, shard, _| async move {
-            files.trim(&shard, before, Core::current().now().plus(timeout)).await
+            files.trim(&shard, before, writer, Core::current().now().plus(timeout)).await
         })
     }
 

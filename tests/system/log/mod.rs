@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use ringway::config::TlsMode;
 use ringway::engine::{
-    Certificates, LeaseKind, LeaseMode, LeaseRule, Log, LogError, LogOptions, LogPosition, LogReader,
-    SegmentFilter, Shard, TailError, TailOptions, block_on,
+    Certificates, DirectoryAdapter, LeaseKind, LeaseMode, LeaseRule, Log, LogError, LogOptions, LogPosition,
+    LogReader, SealRule, SegmentFilter, Shard, TailError, TailOptions, block_on,
 };
 use ringway::ids::NodeId;
 use ringway::tail::{encode_log_end, encode_log_record, log_path};
@@ -149,6 +149,9 @@ fn logs_of_one_shard_stay_apart_and_bad_input_is_refused() {
     let position = LogPosition::new(9, 0);
     assert_eq!(block_on(log.replay(position).next(PATIENCE)), Err(LogError::Position { position }));
     assert_eq!(nodes.engine(1).problems(), []);
+    // An adapter once took sealed files of a log for the engine's, and registered trimmed ones again.
+    let adapter = DirectoryAdapter::new(shard.directory(), SealRule::All, [log_path(NAME, 99)]);
+    assert!(adapter.cut().expect("no file changes").changes.is_empty());
 }
 
 #[test]
@@ -157,6 +160,8 @@ fn w4_an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_t
     let old = open(&nodes.shard(1), options());
     let mut all = append(&old, 0..20);
     let new = open(&nodes.shard(2), options());
+    let refused = old.trim(all[19].0).wait();
+    assert!(matches!(refused, Err(LogError::NotWriter { .. })), "{refused:?}");
     assert!(replay(&new, START) == all);
     all.extend(append(&new, 20..30));
     let end = new.rotate().wait().expect("a majority runs");
