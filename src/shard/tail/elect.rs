@@ -190,7 +190,8 @@ impl Inner {
             return Err(TailError::Lost);
         }
         let message = format!(
-            "most voters have lost their copies of this growing file; it goes on after {} bytes, and may lack later appends",
+            "most voters have lost their copies of this growing file; it goes on after {} bytes, and may lack \
+             later appends",
             best.len()
         );
         let remedy = format!(

@@ -127,6 +127,10 @@ impl Shard {
         };
         let history = sealed_history(&entry).unwrap_or_else(|| History::unknown(entry.bytes));
         let at = place.offset;
+        // The reader comes from a later file of this name, of which this node has not heard yet.
+        if self.0.lists_tails() && place.epoch > history.last().0.epoch.max(entry.id.index.0) {
+            return Ok(None);
+        }
         let is_offset = request.is_durable && place.epoch == 0 && at <= entry.bytes;
         if !is_offset && history.resume(place) != Resumed::Here {
             let from = match history.resume(place) {

@@ -193,7 +193,8 @@ impl Inner {
         self.copy_of(file).await
     }
 
-    /// Returns this node's copy of a listed file, and creates it if there is none. Returns `None` if the file has ended.
+    /// Returns this node's copy of a listed file, and creates it if there is none. Returns `None` if the file has
+    /// ended.
     pub(super) async fn copy_of(&self, file: &GrowingFile) -> Result<Option<Rc<Tail>>, TailError> {
         let tail = self.tail_at(&parse_path(&file.path)?).await?;
         let is_open = self.entry_at(&file.path).is_some_and(|now| now.id == file.id);

@@ -7,7 +7,7 @@ use crate::ids::LogIndex;
 use crate::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::{DiskError, RelativePath};
-use crate::tail::{JOURNAL_START, Journal, Listing, TailRecord};
+use crate::tail::{History, JOURNAL_START, Journal, Listing, TailRecord};
 use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions, Priority, timeout};
 
 use crate::shard::context::Inner;
@@ -127,7 +127,7 @@ impl Inner {
                     let _logged = tail.restore().await;
                 }
                 // The copy had got the engine's name when the process ended, and its record has not followed.
-                Err(Errno::NOT_FOUND) if tail.state.borrow().copy.promised.node == self.node => {
+                Err(Errno::NOT_FOUND) if self.has_opened(&tail) => {
                     tail.state.borrow_mut().is_writer = true;
                 }
                 // A file at the path is that of a former engine, and has other bytes.
@@ -146,6 +146,13 @@ impl Inner {
         }
         self.tails.all.borrow_mut().insert(record.path, Rc::clone(&tail));
         Ok(Some(tail))
+    }
+
+    /// Returns whether this node has opened the file and has had a copy. After a mere promise, the file at the path is
+    /// another one, such as a deleted segment.
+    fn has_opened(&self, tail: &Tail) -> bool {
+        let copy = &tail.state.borrow().copy;
+        copy.promised.node == self.node && copy.history != History::default()
     }
 
     /// Gives up a copy whose record is damaged or missing. Its bytes may be the last ones, so they are set aside.

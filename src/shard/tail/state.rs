@@ -251,6 +251,10 @@ impl Tails {
 impl Inner {
     /// Returns the folder of the copies, and creates it if there is none.
     pub(super) async fn tails_folder(&self) -> Result<Dir, TailError> {
+        // The files of a stopped shard may be about to be deleted.
+        if self.stopped.get() {
+            return Err(TailError::Stopped);
+        }
         let known = self.tails.folder.borrow().clone();
         let folder = match known {
             Some(folder) => folder,
@@ -355,8 +359,8 @@ impl Tail {
         self.state.borrow().listing.is_some_and(|listing| listing.is_owned)
     }
 
-    /// Returns whether this copy is the file of the last engine, and can stay so with another copy's history. That engine
-    /// then finds the bytes again that only its own file has.
+    /// Returns whether this copy is the file of the last engine, and can stay so with another copy's history. That
+    /// engine then finds the bytes again that only its own file has.
     pub(super) fn serves_as(&self, other: &History) -> bool {
         let state = self.state.borrow();
         state.is_writer && state.file.is_some() && state.copy.history.is_continued_by(other)
@@ -387,8 +391,8 @@ impl Tail {
         self.state.borrow().heard.is_some_and(|at| Core::current().now().since(at) < TAIL_SILENCE)
     }
 
-    /// Returns the epoch of this node's engine if the claim is that of a completion. The engine then keeps its file, and
-    /// opens it again by itself.
+    /// Returns the epoch of this node's engine if the claim is that of a completion. The engine then keeps its file,
+    /// and opens it again by itself.
     pub(super) fn keeps_engine_from(&self, claim: &Claim) -> Option<u64> {
         let writing =
             self.live_writer().filter(|writing| claim.is_completion && !writing.claim.get().is_completion)?;

@@ -122,8 +122,8 @@ impl Survey {
         }
     }
 
-    /// Returns whether a member gives an entry to a file from before level 10: the first one with the furthest copy does.
-    /// Only the file's writer knew on how many copies it counted, so every voter has to answer.
+    /// Returns whether a member gives an entry to a file from before level 10: the first one with the furthest copy
+    /// does. Only the file's writer knew on how many copies it counted, so every voter has to answer.
     pub(super) fn adopts(
         &self,
         node: NodeId,

@@ -219,8 +219,8 @@ impl Inner {
         false
     }
 
-    /// Lets the listed files move to the future voters. Returns the problems of those that are not there yet. A node that
-    /// gets a vote has the files first, as it has the segments. A lost file keeps no change waiting.
+    /// Lets the listed files move to the future voters. Returns the problems of those that are not there yet. A node
+    /// that gets a vote has the files first, as it has the segments. A lost file keeps no change waiting.
     async fn move_listed(
         &self,
         Asked { survey, present, future, .. }: &Asked<'_>,

@@ -345,7 +345,8 @@ fn watch_group<M: Machine>(core: &Core, node: NodeId, id: GroupId, group: Group<
 
 async fn watch_shard(node: NodeId, life: u32, shard: Shard, checks: SharedChecks) {
     loop {
-        {
+        // A node deletes the segments of a shard that it has stopped and given up.
+        if !shard.is_stopped() {
             let mut checks = checks.borrow_mut();
             observe(node, life, &shard, &mut checks);
             let budget = checks.budgets.entry((node, shard.id().group())).or_default();

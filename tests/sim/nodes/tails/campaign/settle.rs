@@ -59,14 +59,16 @@ impl Run {
         self.soon(|run| Ok(run.calls.first().map(|_| found("answers", "a call has no answer".to_owned()))))?;
         if let Some(node) = self.away {
             let address = self.cluster.config(node).listen;
-            self.insist("a node returns", |engine| {
-                engine.add_member(node, address, MemberRole::Voter, secs(3))
-            })?;
+            let add = |engine: &Engine| engine.add_member(node, address, MemberRole::Voter, secs(3));
+            self.insist("a node returns", add)?;
             if self.drained != Some(node) {
                 self.insist("a node is not drained", |engine| {
                     engine.plan_member(node, PlanChange::Drained(false), secs(3))
                 })?;
             }
+            // A removal that was under way may have ended only now.
+            self.work(secs(2))?;
+            self.insist("a node returns", add)?;
             self.away = None;
         }
         // A copy is complete a moment before its node counts on it.
@@ -104,7 +106,18 @@ impl Run {
 
     /// Returns the nodes that run the shard.
     pub fn holders(&self) -> Vec<NodeId> {
-        self.cluster.nodes().into_iter().filter(|node| self.cluster.shard(*node, SHARD).is_some()).collect()
+        self.placed_nodes().filter(|node| self.cluster.shard(*node, SHARD).is_some()).collect()
+    }
+
+    /// Returns the nodes except those that have left, have returned with segments, and have not got the shard again.
+    /// Such a node keeps its files for the operator, and says so.
+    fn placed_nodes(&self) -> impl Iterator<Item = NodeId> {
+        let keeps =
+            |engine: &Engine| engine.problems().iter().any(|one| one.message.contains("files of its own"));
+        self.cluster
+            .nodes()
+            .into_iter()
+            .filter(move |node| !self.cluster.host(*node).engine().is_some_and(keeps))
     }
 
     fn changing_voters(&mut self) -> Result<Option<Found>, Found> {
@@ -196,7 +209,7 @@ impl Run {
 
     /// Finds a copy or a record of a file that has ended.
     fn ended_copy(&mut self) -> Result<Option<Found>, Found> {
-        for node in self.cluster.nodes() {
+        for node in self.placed_nodes().collect::<Vec<_>>() {
             let listed = self.listed_on(node)?;
             let growing = self.growing();
             let names = self.cluster.sim.host(node).disk.paths(&tails_folder());
@@ -212,11 +225,7 @@ impl Run {
 
     fn problem(&self) -> Option<Found> {
         let of = |node| self.cluster.host(node).engine().map(Engine::problems).unwrap_or_default();
-        let all = self
-            .cluster
-            .nodes()
-            .into_iter()
-            .flat_map(|node| of(node).into_iter().map(move |one| (node, one)));
+        let all = self.placed_nodes().flat_map(|node| of(node).into_iter().map(move |one| (node, one)));
         let is_due = |(node, problem): &(NodeId, Problem)| {
             let is_copy = problem.path.as_ref().is_some_and(|path| path.rsplit('.').next() == Some("data"));
             problem.kind.name() == "appends_set_aside" && is_copy && self.without_records.contains(node)
