@@ -63,7 +63,9 @@ impl StoppedShard {
             let Some(mut record) = read_record(&tails, name).await.map_err(&failed)? else { continue };
             let carried = std::mem::take(&mut record.last_bytes).len() as u64;
             // The copy had got the engine's name when the process ended, and its record has not followed.
-            record.is_writer |= self.node == Some(record.copy.promised.node)
+            // An owned file gets that name when its seal begins.
+            let is_owned = record.listing.is_some_and(|listing| listing.is_owned);
+            record.is_writer |= (is_owned || self.node == Some(record.copy.promised.node))
                 && matches!(tails.stat_name(&data(name)).await, Err(Errno::NOT_FOUND));
             let mut copy =
                 StoppedCopy { shard: self.clone(), record, is_whole: false, name: name.to_owned() };

@@ -5,17 +5,18 @@
 //! - A file must not have been cut since the barrier of the version. The engine may have moved the bytes into a segment
 //!   that the version lacks.
 //! - A log has records in a file only when the files that were opened before it are complete. So a first survey finds
-//!   the last file with bytes, and later files count as empty. The ends of the others come from later surveys.
+//!   each folder's last file with bytes, and later files count as empty. The other ends come from later surveys.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::ids::{LogIndex, Nanos};
-use crate::tail::{History, Reach, TailPlace, Term};
+use crate::tail::{History, Reach, TailPlace, Term, is_log_file};
 use crate::uring::{Core, sleep};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::tail::elect::no_quorum;
 use crate::shard::tail::end::sealed_history;
+use crate::shard::tail::mend::LogUnchecked;
 use crate::shard::tail::survey::{ANSWER, Survey};
 use crate::shard::tail::types::TailError;
 
@@ -135,13 +136,21 @@ impl Shard {
     pub async fn growing_ends(&self, mut at: GrowingAt, version: LogIndex) -> (Vec<String>, Vec<GrowingEnd>) {
         let (inner, until) = (&self.0, Core::current().now().plus(CATCH_UP));
         at.files.retain(|file| self.version_path(version, &file.path).is_none());
-        let mut filled = usize::MAX;
+        let mut blank = BTreeSet::new();
         if !at.is_stale && at.files.iter().filter(|file| file.id.is_some()).count() > 1 {
             inner.find_goals(&mut at.files, until).await;
             let is_empty = |file: &Wanted| {
                 matches!(file.goal, Ok((_, 0))) && file.id.is_some() && inner.entry_at(&file.path).is_some()
             };
-            filled = at.files.iter().rposition(|file| !is_empty(file)).map_or(0, |last| last + 1);
+            let mut filled = BTreeSet::new();
+            for file in at.files.iter().rev() {
+                let folder = file.path.rsplit_once('/').map_or("", |(folder, _)| folder);
+                if !is_empty(file) {
+                    filled.insert(folder);
+                } else if !filled.contains(folder) {
+                    blank.insert(file.path.clone());
+                }
+            }
             at.files.iter_mut().for_each(|file| file.goal = Err(UNKNOWN));
         }
         loop {
@@ -156,8 +165,23 @@ impl Shard {
             };
             let is_over = at.is_stale || inner.stopped.get() || Core::current().now() >= until;
             if is_over || !at.files.iter().any(|file| file.end.is_none() && may_come(file)) {
-                return inner.collect_ends(at, filled, &survey);
+                let (paths, mut ends) = inner.collect_ends(at, &blank, &survey);
+                self.check_logs(&mut ends).await;
+                return (paths, ends);
             }
+        }
+    }
+
+    /// Verifies and repairs the files of logs. A restore would give a damaged record to every node.
+    async fn check_logs(&self, ends: &mut [GrowingEnd]) {
+        for end in ends.iter_mut().filter(|end| end.place.offset > 0 && is_log_file(&end.path)) {
+            end.absent = match self.check_log(&end.path).await {
+                Ok(_) | Err(LogUnchecked::Gone) => None,
+                Err(LogUnchecked::Damaged { offset }) => {
+                    Some(format!("the record at offset {offset} is damaged"))
+                }
+                Err(LogUnchecked::Disk { why }) => Some(why),
+            };
         }
     }
 }
@@ -235,21 +259,28 @@ impl Inner {
         })
     }
 
-    /// Returns the result of `growing_ends`. Only the first `filled` files have bytes in the backup.
-    fn collect_ends(&self, at: GrowingAt, filled: usize, survey: &Survey) -> (Vec<String>, Vec<GrowingEnd>) {
+    /// Returns the result of `growing_ends`. The files in `blank` count as empty.
+    fn collect_ends(
+        &self,
+        at: GrowingAt,
+        blank: &BTreeSet<String>,
+        survey: &Survey,
+    ) -> (Vec<String>, Vec<GrowingEnd>) {
         let mut paths: Vec<String> = at.files.iter().map(|file| file.path.clone()).collect();
         if !self.group().machine().borrow().lists_growing() {
             paths.extend(survey.files.keys().filter(|path| survey.furthest(path).1 > 0).cloned());
         }
         paths.sort_unstable();
         paths.dedup();
-        let end = |(number, Wanted { path, id, goal, end }): (usize, Wanted)| match (end, goal) {
-            (Some(end), _) if number >= filled => Some(GrowingEnd { place: TailPlace::default(), ..end }),
+        let end = |Wanted { path, id, goal, end }: Wanted| match (end, goal) {
+            (Some(end), _) if blank.contains(&path) => {
+                Some(GrowingEnd { place: TailPlace::default(), ..end })
+            }
             (Some(end), _) => Some(end),
             (None, _) if id.is_none() && !self.lists_tails() => None,
             (None, Ok(_)) => Some(GrowingEnd::absent(&path, "the node's copy lacks acknowledged appends")),
             (None, Err(error)) => Some(GrowingEnd::absent(&path, error)),
         };
-        (paths, at.files.into_iter().enumerate().filter_map(end).collect())
+        (paths, at.files.into_iter().filter_map(end).collect())
     }
 }
