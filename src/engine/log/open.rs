@@ -88,8 +88,8 @@ async fn open(
     if let Some(anchor) = anchor {
         files.shard.remove_tail(anchor.path(), left(until)).await?;
     }
-    ended.into_iter().for_each(|tail| spawn_seal(shard, tail, options));
     let log = Log::new(files, options, tail, end);
+    ended.into_iter().for_each(|tail| spawn_seal(shard, tail, log.shared()));
     spawn_rotation(shard, log.shared());
     Ok(log)
 }

@@ -14,7 +14,7 @@ use crate::shard::{self, CheckedLog, LogUnchecked, TailError, TailOptions};
 use crate::tail::encode_log_end;
 use crate::uring::{Core, Priority, sleep, timeout};
 
-use crate::engine::log::types::{LogError, LogOptions, LogPosition};
+use crate::engine::log::types::{LogError, LogPosition};
 use crate::engine::log::writer::{Held, Shared};
 use crate::engine::tail::Tail;
 use crate::engine::types::change::{ChangeOptions, NewSegment};
@@ -47,9 +47,10 @@ pub(super) fn spawn_rotation(shard: &shard::Shard, shared: Arc<Shared>) {
     }));
 }
 
-/// Seals a file that has its end mark. The task ends with the file's writer, and the next writer seals the file then.
-pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, options: LogOptions) {
-    let (shard, tail) = (shard.clone(), tail.into());
+/// Seals a file that has its end mark. If another writer takes that file, the log's writer ends too, and the next one
+/// seals the file.
+pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, shared: Arc<Shared>) {
+    let (shard, tail, options) = (shard.clone(), tail.into(), shared.options);
     drop(Core::current().spawn(Priority::Urgent, async move {
         let seal = async || {
             check(&shard, &tail).await?;
@@ -57,7 +58,14 @@ pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, optio
                 ChangeOptions::default().within(options.call_timeout.max(ChangeOptions::default().timeout));
             Ok(tail.seal(NewSegment::at(tail.path()), ask).await?)
         };
-        let _left_to_the_next_writer = Box::pin(insist(&shard, &tail, "sealed", seal)).await;
+        let sealed = Box::pin(insist(&shard, &tail, "sealed", seal)).await;
+        let machine = shard.group().machine();
+        let is_taken =
+            machine.borrow().growing(tail.path()).is_some_and(|file| file.engine_epoch != tail.epoch());
+        if let (Err(error), true) = (sealed, is_taken) {
+            let mut state = shared.lock();
+            (state.tail, state.wake) = (Err(error), None);
+        }
     }));
 }
 
@@ -70,7 +78,7 @@ pub(super) async fn check(shard: &shard::Shard, tail: &Tail) -> Result<CheckedLo
     })
 }
 
-async fn rotate_when_due(shard: &shard::Shard, shared: &Shared) -> Result<(), LogError> {
+async fn rotate_when_due(shard: &shard::Shard, shared: &Arc<Shared>) -> Result<(), LogError> {
     loop {
         let (wake, woken) = reply();
         let (tail, is_due, is_dropped) = {
@@ -94,7 +102,7 @@ async fn rotate_when_due(shard: &shard::Shard, shared: &Shared) -> Result<(), Lo
     }
 }
 
-async fn rotate(shard: &shard::Shard, shared: &Shared, tail: Arc<Tail>) -> Result<(), LogError> {
+async fn rotate(shard: &shard::Shard, shared: &Arc<Shared>, tail: Arc<Tail>) -> Result<(), LogError> {
     let (files, number) = (&shared.files, shared.lock().number + 1);
     let open = async || {
         let options = TailOptions::default().owned().next_to(tail.epoch());
@@ -104,6 +112,7 @@ async fn rotate(shard: &shard::Shard, shared: &Shared, tail: Arc<Tail>) -> Resul
     shared.lock().held = Some(Held::default());
     end_file(shared, &tail).await?;
     let mut state = shared.lock();
+    state.tail.as_ref().map_err(LogError::clone)?;
     let Held { bytes, calls } = state.held.take().unwrap_or_default();
     (state.number, state.bytes, state.tail) = (number, bytes.len() as u64, Ok(Arc::clone(&next)));
     if !bytes.is_empty() {
@@ -118,7 +127,7 @@ async fn rotate(shard: &shard::Shard, shared: &Shared, tail: Arc<Tail>) -> Resul
         shard.append_tail(writer, bytes, shared.options.call_timeout, Box::new(acknowledge));
     }
     state.rotations.drain(..).for_each(|call| call.answer(Ok(LogPosition::new(number, 0))));
-    spawn_seal(shard, tail, shared.options);
+    spawn_seal(shard, tail, Arc::clone(shared));
     Ok(())
 }
 

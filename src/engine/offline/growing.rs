@@ -59,8 +59,15 @@ impl StoppedShard {
         for name in tails.list().await.map_err(&failed)? {
             let name = std::str::from_utf8(&name.bytes).ok().and_then(|name| name.strip_suffix(".record"));
             let Some(name) = name else { continue };
-            // A first record that is torn has made no promise.
-            let Some(mut record) = read_record(&tails, name).await.map_err(&failed)? else { continue };
+            let Some(mut record) = read_record(&tails, name).await.map_err(&failed)? else {
+                let folder = self.tails();
+                tracing::warn!(
+                    ?folder,
+                    name,
+                    "the record of a growing file is damaged, so its copy is not compared"
+                );
+                continue;
+            };
             let carried = std::mem::take(&mut record.last_bytes).len() as u64;
             // The copy had got the engine's name when the process ended, and its record has not followed.
             // An owned file gets that name when its seal begins.
