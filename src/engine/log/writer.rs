@@ -104,7 +104,7 @@ impl Log {
         Reply::of(async move { Ok(LogPosition::new(file, durable.await?)) })
     }
 
-    /// Returns a reader of the records after a position that the log had when it was opened.
+    /// Returns a reader of the records after a position, up to the end that the log had when it was opened.
     #[must_use]
     pub fn replay(&self, from: LogPosition) -> LogReader {
         LogReader::new(self.shared.files.clone(), from, Some(self.opened_at))
@@ -125,10 +125,13 @@ impl Log {
     }
 
     /// Removes the files before the one of this position, on all nodes. A reader can still begin at the position. The
-    /// present file always stays, so call [`rotate`](Self::rotate) first to remove every record.
+    /// present file always stays, so call [`rotate`](Self::rotate) first to remove every record. A position
+    /// in a later file is refused.
     pub fn trim(&self, before: LogPosition) -> Reply<(), LogError> {
-        let (before, timeout) =
-            (before.file.min(self.shared.lock().number), self.shared.options.call_timeout);
+        if before.file > self.shared.lock().number {
+            return Reply::of(std::future::ready(Err(LogError::Position { position: before })));
+        }
+        let (before, timeout) = (before.file, self.shared.options.call_timeout);
         let shared = self.shared();
         let writer = move || shared.lock().tail.as_ref().map(|tail| tail.epoch()).map_err(LogError::clone);
         self.shared.files.on_core(move |files, shard, _| async move {

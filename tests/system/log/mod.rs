@@ -100,7 +100,9 @@ fn w1_records_of_many_threads_are_read_on_every_node_across_files_until_they_are
     // A trim of everything leaves no file on any node, and the next writer still goes on at the same position.
     let end = log.rotate().wait().expect("a majority runs");
     assert_eq!(log.rotate().wait(), Ok(end), "an empty file stays");
-    log.trim(LogPosition::new(u64::MAX, 0)).wait().expect("a majority runs");
+    let position = LogPosition::new(u64::MAX, 0);
+    assert_eq!(log.trim(position).wait(), Err(LogError::Position { position }));
+    log.trim(log.rotate().wait().expect("a majority runs")).wait().expect("a majority runs");
     let is_gone = |node, number| !nodes.shard(node).directory().join(log_path(NAME, number)).exists();
     until("the files are gone", || (1..=3).all(|node| (1..end.file).all(|number| is_gone(node, number))));
     let next = open(&nodes.shard(2), options());
