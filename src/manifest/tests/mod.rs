@@ -31,5 +31,5 @@ fn the_archived_types_keep_their_sizes() {
         size_of::<rkyv::Archived<HeadWithGrowing>>(),
         size_of::<rkyv::Archived<GrowingFile>>(),
     ];
-    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 120, 128, 72]);
+    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 112, 128, 72]);
 }

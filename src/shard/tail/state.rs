@@ -282,6 +282,8 @@ impl Inner {
             return Err(disk("the copy that this node may have cannot be read"));
         }
         let tail = Tail::new(self, path.clone(), name, folder);
+        // Readers wait for the shard until there is a copy.
+        self.changed.notify();
         // Another task may have created it meanwhile.
         let mut all = self.tails.all.borrow_mut();
         Ok(Rc::clone(all.entry(path.as_str().to_owned()).or_insert(tail)))

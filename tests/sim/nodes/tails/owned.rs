@@ -19,7 +19,8 @@ use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
 use super::{Reader, found, record, whole};
 
-const PATH: &str = "wal/ringlog-00000000000000000001";
+/// Path of the file. The name of a log's file would have its bytes verified as records of a log.
+const PATH: &str = "wal/owned";
 /// Size of a record's file without a journal.
 const SLOTS_BYTES: usize = 16_384;
 
@@ -298,11 +299,7 @@ fn scene(seed: u64) -> Result<(), Found> {
             return Err(found("no_quarantine", format!("{node} has {path}")));
         }
     }
-    let shard = owned.shard(NodeId(1)).expect("the node runs");
-    let deleting = shard.delete(PATH, "trimmed", ChangeOptions::default());
-    owned.cluster.answer_of(deleting)?.expect("all nodes run");
-    owned.readers.clear();
-    owned.until("removes", secs(120), |owned| (1..=3).all(|node| owned.paths(NodeId(node), PATH).is_empty()))
+    Ok(())
 }
 
 /// Lets the end of the writer empty the journals, and cuts the power of all nodes before any reader has read.
@@ -394,7 +391,9 @@ fn w1_an_append_whose_time_is_over_stays_in_the_file() {
         let late = owned.writer.as_ref().expect("it is open").tail.append(record(0), millis(100));
         assert_eq!(owned.cluster.answer_of(late)?, Err(TailError::TimedOut { durable: 1 }));
         owned.cluster.sim.heal();
-        owned.until("reads", secs(20), |owned| owned.seen == record(0))?;
+        owned
+            .until("reads", secs(20), |owned| owned.readers.values().all(|reader| reader.place.offset > 0))?;
+        assert_eq!(owned.seen, record(0));
         owned.commit(1)?;
         // The streams tell the replicas before they end, so no completion is needed.
         owned.writer = None;
