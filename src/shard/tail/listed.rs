@@ -74,6 +74,8 @@ impl Shard {
             let file =
                 inner.entry_at(path).filter(|file| file.id == id).ok_or_else(|| inner.why_ended(path))?;
             let survey = inner.survey_tails(&file.voters.iter().map(|(node, _)| *node).collect()).await;
+            // The voters may have ended their copies for an entry that this node has not applied.
+            inner.be_current(until).await?;
             let found = survey.furthest_of(&file);
             // A busy writer is always ahead of its replicas, so the first answer stays the goal.
             due = due.into_iter().chain(found.clone().ok()).min();
