@@ -162,7 +162,7 @@ fn step(state: &mut State, seed: u64) -> Outcome {
     let path = ["a", "a/b", "a.x", "a/b/c", "d"][chance.below(5) as usize];
     let known = state.growing(path).map_or((0, LogIndex(0)), |file| (file.epoch, file.changed_at));
     let (epoch, seen) = if chance.below(4) == 0 { (known.0 + 1, next(state)) } else { known };
-    let some = voters(&[&[1][..], &[1, 2, 3], &[2, 3, 4, 5], &[], &[3, 1]][chance.below(5) as usize]);
+    let some = voters([&[1][..], &[1, 2, 3], &[2, 3, 4, 5], &[], &[3, 1]][chance.below(5) as usize]);
     match chance.below(9) {
         0 | 1 => open(state, path, ENGINE),
         2 => open(state, path, Opener::Completion { seen: epoch }),

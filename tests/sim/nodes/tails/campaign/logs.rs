@@ -243,11 +243,8 @@ impl Run {
     /// Fails for an error that no fault of the campaign may cause.
     fn log_error(&self, process: Process, error: &LogError) -> Result<(), Found> {
         self.tell(format_args!("{process:?} log: {error}"));
-        match error {
-            LogError::Trimmed { .. } | LogError::Position { .. } | LogError::Damaged { .. } => {
-                Err(found("log_records", format!("{process:?}: {error}")))
-            }
-            _ => Ok(()),
-        }
+        let is_loss =
+            matches!(error, LogError::Trimmed { .. } | LogError::Position { .. } | LogError::Damaged { .. });
+        if is_loss { Err(found("log_records", format!("{process:?}: {error}"))) } else { Ok(()) }
     }
 }

@@ -116,7 +116,7 @@ impl Run {
         if self.plan.is_placed {
             let mut change = PlacementChange::default();
             (change.copies, change.replace_after_seconds) = (Some(3), Some(4));
-            self.insist("the shard is placed", |engine| engine.set_placement(change.clone(), secs(5)))?;
+            self.insist("the shard is placed", |engine| engine.set_placement(change, secs(5)))?;
         }
         (0..self.plan.events).try_for_each(|_| self.event())?;
         self.settle()
