@@ -32,9 +32,9 @@ impl Level {
     /// Level of every new cluster, and of the first release.
     pub const FIRST: Self = Self(1);
     /// Highest level of this build.
-    pub const BUILD: Self = Self(9);
+    pub const BUILD: Self = Self(10);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(9);
+    pub const READ: Self = Self(10);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
