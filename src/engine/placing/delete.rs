@@ -72,6 +72,7 @@ pub(super) async fn delete(node: &CoreNode, id: ShardId, shard: Option<&Shard>) 
     if let Ok(private) = private.open_dir(PRIVATE_FOLDER).await {
         remove_all_but(&private, &[QUARANTINE, TRASH_FOLDER]).await.map_err(errno)?;
         let _not_empty = private.remove_dir(QUARANTINE).await;
+        private.sync().await.map_err(errno)?;
     }
     let _not_empty = private.remove_dir(PRIVATE_FOLDER).await;
     let own = segments.file_name().and_then(|name| name.to_str()).unwrap_or_default();

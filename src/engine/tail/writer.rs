@@ -175,8 +175,8 @@ impl Tail {
         self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Append(self.id(), bytes, timeout, replier)))
     }
 
-    /// Tells that the engine has cut its file to `len` bytes, which may be 0 if it uses the file again. Call this
-    /// before the next append. Readers that had read more are told.
+    /// Tells that the engine has cut its file to `len` bytes, which may be 0 if it uses the file again. Flush the
+    /// file first, and call this before the next append. Readers that had read more are told.
     pub fn cut(&self, len: u64) -> Reply<TailPlace, TailError> {
         self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Cut(self.id(), len, replier)))
     }

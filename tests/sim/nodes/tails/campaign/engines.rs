@@ -222,7 +222,10 @@ impl Run {
         writer.len = bytes_of(&writer.records).len() as u64;
         self.tell(format_args!("{:?} cuts to {}", writer.id, writer.len));
         let mut host = self.cluster.sim.host(writer.id.node);
-        host.disk.content(writer.inode).expect("the file is open").truncate(writer.len);
+        let content = host.disk.content(writer.inode).expect("the file is open");
+        content.truncate(writer.len);
+        // After a power cut, a file could otherwise have its former size, with zeros in the block of the cut.
+        content.synced(content.sync_point());
         writer.stage = Stage::Cutting(writer.tail.cut(writer.len));
     }
 
