@@ -242,7 +242,7 @@ impl fmt::Display for LogError {
             Self::TimedOut => f.write_str("the time is over; if the call was a change, its outcome is unknown"),
             Self::NotWriter { why } => write!(f, "this node does not write the log: {why}"),
             Self::Trimmed { first } => write!(f, "the log was trimmed, and begins at position {first}"),
-            Self::Position { position } => write!(f, "position {position} is not the end of a record, or is beyond the end of the log or replay"),
+            Self::Position { position } => write!(f, "no record of this log or replay ends at position {position}"),
             Self::Damaged { path, offset } => write!(
                 f,
                 "{path:?} is damaged at offset {offset}, and no member that answers has a sound copy"
