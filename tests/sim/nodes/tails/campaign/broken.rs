@@ -69,7 +69,7 @@ fn the_checker_finds_bytes_of_a_removed_file_in_the_next_one() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_what_stays_undone_after_the_last_fault() {
-    finds("ended_copies", Broken::TailEndIgnored, 8, &[Event::Call(Call::Remove)]);
+    finds("ended_copies", Broken::TailEndIgnored, 6, &[Event::Call(Call::Remove)]);
     let after = |loss: Loss| {
         move |seed| {
             let (mut run, _, others) = written(seed)?;
