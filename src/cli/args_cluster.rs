@@ -46,10 +46,10 @@ pub(crate) enum ClusterCommand {
     Replicas(Replicas),
     /// Show which nodes hold each shard, the shards that move, and what they wait for.
     Shards(Reading),
-    /// Let the voters of a shard change although the new ones lack a growing file that has no writer.
+    /// Let a growing file go on with the copies that answer; below level 10, let the voters change without it.
     ///
     /// Acknowledged appends of that file may then be lost. Ask the node that reports the problem `growing_file_behind`.
-    /// An engine that opens the file ends the problem too, and loses nothing.
+    /// Starting the voters that are down may end the problem too, and loses nothing.
     AcceptLoss(super::args_follow::AcceptLoss),
     /// Remove a growing file that no engine will seal, with all of its appends.
     ///
