@@ -33,6 +33,15 @@ impl Run {
         (self.deletes, self.rests_until) = (false, Nanos(0));
         self.paths().into_iter().chain([LOG]).for_each(|path| self.abandon(path, Nanos(u64::MAX)));
         self.calm()?;
+        // A fault may have kept an earlier drain from being undone.
+        let (drained, away) = (self.drained, self.away);
+        for node in self.cluster.nodes() {
+            if self.plan.is_placed && drained.is_some_and(|last| last != node) && away != Some(node) {
+                self.insist("a node is not drained", |engine| {
+                    engine.plan_member(node, PlanChange::Drained(false), secs(3))
+                })?;
+            }
+        }
         self.until_whole()?;
         self.soon(|run| Ok(run.ended_copy()?.or_else(|| run.problem())))?;
         self.soon(|run| {
