@@ -34,7 +34,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(10);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(10);
+    pub const READ: Self = Self(11);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
@@ -61,6 +61,8 @@ impl Level {
     pub const FOUNDING: Self = Self(9);
     /// Level from which on a growing file is an entry of the manifest.
     pub const GROWING: Self = Self(10);
+    /// Level from which on a single shard can have a generation, leases and pins of its own.
+    pub const SHARDS: Self = Self(11);
 }
 
 impl Default for Level {

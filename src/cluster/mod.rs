@@ -9,6 +9,7 @@
 //! says which formats the members may use. `last_copy` says which files need a copy that is to go.
 
 mod command;
+mod command_v11;
 mod directory;
 mod duties;
 #[cfg(test)]
@@ -28,6 +29,7 @@ mod placement;
 #[cfg(test)]
 mod placement_tests;
 mod replicas;
+mod shard_generation;
 mod snapshot;
 mod state;
 #[cfg(test)]
@@ -35,6 +37,7 @@ mod tests;
 mod validate;
 
 pub use command::{Bootstrap, Command, Limit, NodeRecord, Replicas, Role};
+pub use command_v11::CommandV11;
 pub use directory::NodeDirectory;
 pub use duties::{CommandV5, Duties};
 pub use duty::{Capability, Duty, NodePlan, PRIORITY_DEFAULT, Unfit};
@@ -51,5 +54,6 @@ pub use outcome::{Change, Effect, NodeReason, Outcome, Refusal};
 pub use replicas::{
     CommandV6, MoveReason, PlacementRules, Placements, Replica, ReplicaChange, ReplicaState, ShardReplicas,
 };
+pub use shard_generation::{GenerationCommand, ShardGeneration, ShardGenerations, TakenLog};
 pub use snapshot::{SNAPSHOT_VERSION, SnapshotError};
 pub use state::{Admission, ClusterState, Node};

@@ -409,11 +409,30 @@ impl ClusterState {
     /// node lacks, so they stay and are completed.
     pub(super) fn placement_begins_anew(&mut self, index: LogIndex, node: NodeId) {
         let begun = Replica { state: ReplicaState::Copying, since: index, reason: MoveReason::Rules };
+        let nodes: Vec<NodeId> = self.nodes.keys().copied().collect();
         for replicas in self.placements.shards_mut().values_mut() {
-            replicas.retain(|_, replica| replica.state.is_open());
+            replicas.retain(|other, replica| replica.state.is_open() && nodes.contains(other));
             replicas.values_mut().for_each(|replica| *replica = begun);
             replicas.insert(node, begun);
         }
+    }
+
+    /// Leaves a recovered shard with one complete copy. Holders that answer complete theirs, and the others lose them.
+    pub(super) fn recovered_in_placement(
+        &mut self,
+        index: LogIndex,
+        shard: ShardId,
+        source: NodeId,
+        answering: &[NodeId],
+    ) {
+        let Some(replicas) = Arc::make_mut(&mut self.placements.shards).get_mut(&shard) else { return };
+        let replica = |state| Replica { state, since: index, reason: MoveReason::Rules };
+        replicas.retain(|node, _| self.nodes.contains_key(node));
+        for (node, known) in replicas.iter_mut() {
+            let stays = known.state.is_open() && answering.contains(node);
+            *known = replica(if stays { ReplicaState::Copying } else { ReplicaState::Deleting });
+        }
+        replicas.insert(source, replica(ReplicaState::Present));
     }
 }
 

@@ -14,9 +14,10 @@ use super::duties::{Duties, DutiesRecord};
 use super::level::Level;
 use super::outcome::NodeReason;
 use super::replicas::{Placements, PlacementsRecord};
+use super::shard_generation::ShardGeneration;
 use super::state::{ClusterState, Founded, Node, Retired, limit_is_valid};
 use super::validate;
-use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId};
+use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId, ShardId};
 use crate::limits::{INCARNATIONS_RETIRED_MAX, NODES_MAX, SHARDS_MAX, SNAPSHOT_ARCHIVE_BYTES_MAX};
 use crate::wire::aligned;
 use crate::wire::archive::{
@@ -33,6 +34,8 @@ const SNAPSHOT_VERSION_3: u16 = 3;
 const SNAPSHOT_VERSION_4: u16 = 4;
 /// Format version of a snapshot with the id of the founding, which exists from level 9 on.
 const SNAPSHOT_VERSION_5: u16 = 5;
+/// Format version of a snapshot from level 11 on.
+const SNAPSHOT_VERSION_6: u16 = 6;
 
 /// Reason why a snapshot is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -98,6 +101,20 @@ pub(super) struct StateRecordV5 {
     founding: ClusterId,
 }
 
+/// State from level 11 on.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct StateRecordV6 {
+    rest: StateRecordV4,
+    founding: Option<ClusterId>,
+    shards: ShardsRecord,
+}
+
+/// State of single shards.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+struct ShardsRecord {
+    generations: Vec<(ShardId, ShardGeneration)>,
+}
+
 #[derive(Debug, Archive, Serialize, Deserialize)]
 struct FoundedRecord {
     cluster: ClusterId,
@@ -121,7 +138,12 @@ impl ClusterState {
             limits: self.limits.iter().map(|(limit, value)| (*limit, *value)).collect(),
         };
         let (level, buffer) = (self.level.0, archive_buffer(0));
-        let (version, bytes) = if let Some(founding) = self.founding {
+        let (version, bytes) = if self.level >= Level::SHARDS {
+            let (duties, placements) = (self.duties.record(), self.placements.record());
+            let rest = StateRecordV4 { state: record, level, duties, placements };
+            let record = StateRecordV6 { rest, founding: self.founding, shards: self.shards_record() };
+            (SNAPSHOT_VERSION_6, rkyv::api::high::to_bytes_in::<_, rancor::Error>(&record, buffer))
+        } else if let Some(founding) = self.founding {
             let (duties, placements) = (self.duties.record(), self.placements.record());
             let record =
                 StateRecordV5 { rest: StateRecordV4 { state: record, level, duties, placements }, founding };
@@ -153,15 +175,15 @@ impl ClusterState {
     pub fn install(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let open = |version| open_archive(bytes, ArchiveKind::Cluster, version, SNAPSHOT_ARCHIVE_BYTES_MAX);
         let opened = match open(SNAPSHOT_VERSION) {
-            Err(ArchiveError::Version { found: SNAPSHOT_VERSION_5, .. }) => open(SNAPSHOT_VERSION_5),
-            Err(ArchiveError::Version { found: SNAPSHOT_VERSION_4, .. }) => open(SNAPSHOT_VERSION_4),
-            Err(ArchiveError::Version { found: SNAPSHOT_VERSION_3, .. }) => open(SNAPSHOT_VERSION_3),
+            Err(ArchiveError::Version { found: found @ SNAPSHOT_VERSION_3..=SNAPSHOT_VERSION_6, .. }) => {
+                open(found)
+            }
             Err(ArchiveError::Version { .. }) => open(SNAPSHOT_VERSION_2),
             opened => opened,
         };
         let (header, payload) = opened.map_err(SnapshotError::Archive)?;
         let mut scratch = AlignedVec::new();
-        let Parts { state, level, duties, placements, founding } =
+        let Parts { state, level, duties, placements, founding, shards } =
             Parts::read(header.version, aligned(payload, &mut scratch))
                 .map_err(|error| SnapshotError::Payload { why: error.to_string() })?;
         check(header.ordinal == 0 && header.last, "a cluster's snapshot has one part")?;
@@ -174,7 +196,20 @@ impl ClusterState {
         let Some(duties) = duties else { return Ok(state) };
         let state = Self { duties: Duties::restore(duties, &state).map_err(broken)?, ..state };
         let Some(placements) = placements else { return Ok(state) };
-        Ok(Self { placements: Placements::restore(placements, &state).map_err(broken)?, ..state })
+        let state = Self { placements: Placements::restore(placements, &state).map_err(broken)?, ..state };
+        let Some(shards) = shards else { return Ok(state) };
+        check(state.level >= Level::SHARDS, "the format follows from the level")?;
+        state.with_shards(shards).map_err(broken)
+    }
+
+    fn shards_record(&self) -> ShardsRecord {
+        let generations = self.generations.iter().map(|(shard, one)| (*shard, one.clone())).collect();
+        ShardsRecord { generations }
+    }
+
+    fn with_shards(mut self, record: ShardsRecord) -> Result<Self, &'static str> {
+        self.generations = self.restore_generations(record.generations)?;
+        Ok(self)
     }
 }
 
@@ -185,44 +220,47 @@ struct Parts {
     duties: Option<DutiesRecord>,
     placements: Option<PlacementsRecord>,
     founding: Option<ClusterId>,
+    shards: Option<ShardsRecord>,
 }
 
 impl Parts {
+    fn of_v4(record: StateRecordV4, founding: Option<ClusterId>, shards: Option<ShardsRecord>) -> Self {
+        let StateRecordV4 { state, level, duties, placements } = record;
+        Self { state, level, duties: Some(duties), placements: Some(placements), founding, shards }
+    }
+
     fn read(version: u16, payload: &[u8]) -> Result<Self, rancor::Error> {
-        let (duties, placements, founding) = (None, None, None);
+        let (duties, placements, founding, shards) = (None, None, None, None);
         Ok(match version {
             SNAPSHOT_VERSION => {
                 let archived = rkyv::access::<ArchivedStateRecord, rancor::Error>(payload)?;
                 let state = rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self { state, level: Level::FIRST.0, duties, placements, founding }
+                Self { state, level: Level::FIRST.0, duties, placements, founding, shards }
+            }
+            SNAPSHOT_VERSION_6 => {
+                let archived = rkyv::access::<ArchivedStateRecordV6, rancor::Error>(payload)?;
+                let StateRecordV6 { rest, founding, shards } =
+                    rkyv::deserialize::<_, rancor::Error>(archived)?;
+                Self::of_v4(rest, founding, Some(shards))
             }
             SNAPSHOT_VERSION_5 => {
                 let archived = rkyv::access::<ArchivedStateRecordV5, rancor::Error>(payload)?;
                 let StateRecordV5 { rest, founding } = rkyv::deserialize::<_, rancor::Error>(archived)?;
-                let StateRecordV4 { state, level, duties, placements } = rest;
-                Self {
-                    state,
-                    level,
-                    duties: Some(duties),
-                    placements: Some(placements),
-                    founding: Some(founding),
-                }
+                Self::of_v4(rest, Some(founding), None)
             }
             SNAPSHOT_VERSION_4 => {
                 let archived = rkyv::access::<ArchivedStateRecordV4, rancor::Error>(payload)?;
-                let StateRecordV4 { state, level, duties, placements } =
-                    rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self { state, level, duties: Some(duties), placements: Some(placements), founding }
+                Self::of_v4(rkyv::deserialize::<_, rancor::Error>(archived)?, None, None)
             }
             SNAPSHOT_VERSION_3 => {
                 let archived = rkyv::access::<ArchivedStateRecordV3, rancor::Error>(payload)?;
                 let StateRecordV3 { state, level, duties } = rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self { state, level, duties: Some(duties), placements, founding }
+                Self { state, level, duties: Some(duties), placements, founding, shards }
             }
             _ => {
                 let archived = rkyv::access::<ArchivedStateRecordV2, rancor::Error>(payload)?;
                 let StateRecordV2 { state, level } = rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self { state, level, duties, placements, founding }
+                Self { state, level, duties, placements, founding, shards }
             }
         })
     }

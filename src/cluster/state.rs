@@ -10,6 +10,7 @@ use super::duties::Duties;
 use super::level::{CommandV2, Level};
 use super::outcome::{Change, Effect, NodeReason, Refusal};
 use super::replicas::{Placements, ReplicaState, present};
+use super::shard_generation::ShardGenerations;
 use super::validate;
 use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId, ShardId};
 use crate::limits::{INCARNATIONS_RETIRED_MAX, NODES_MAX, SERVES_MAX, SHARDS_MAX};
@@ -27,6 +28,7 @@ pub struct ClusterState {
     pub(super) duties: Duties,
     pub(super) placements: Placements,
     pub(super) founding: Option<ClusterId>,
+    pub(super) generations: ShardGenerations,
 }
 
 /// Properties that the bootstrap fixed for good.
@@ -130,6 +132,7 @@ impl ClusterState {
         let before = std::mem::replace(&mut known.record.incarnation, incarnation);
         (known.record.role, known.changed, self.nodes_changed) = (Role::Voter, index, index);
         self.placement_begins_anew(index, node);
+        self.generations_begin_anew();
         self.retire(before, Retired { node, at: index });
     }
 

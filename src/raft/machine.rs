@@ -114,8 +114,8 @@ impl Machine for State {
     fn apply(&mut self, index: LogIndex, command: &CommandBytes) -> manifest::Effect {
         match command.format() {
             CommandFormat::V1 => Self::apply(self, index, command),
-            // Levels 2 and 6 have no command for a shard. No bytes are no command, which is refused.
-            CommandFormat::V2 | CommandFormat::V6 => Self::apply(self, index, &[]),
+            // Levels 2, 6 and 11 have no command for a shard. No bytes are no command, which is refused.
+            CommandFormat::V2 | CommandFormat::V6 | CommandFormat::V11 => Self::apply(self, index, &[]),
             CommandFormat::V3 => self.apply_v3(index, command),
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V7 => self.apply_v7(index, command),
@@ -210,6 +210,7 @@ impl Machine for ClusterState {
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V6 => self.apply_v6(index, command),
             CommandFormat::V9 => self.apply_v9(index, command),
+            CommandFormat::V11 => self.apply_v11(index, command),
         }
     }
 

@@ -39,6 +39,8 @@ pub enum CommandFormat {
     V9Inline,
     /// Command that exists from level 10 of the cluster on.
     V10,
+    /// Command that exists from level 11 of the cluster on.
+    V11,
 }
 
 #[derive(Clone)]

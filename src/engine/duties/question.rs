@@ -5,7 +5,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cluster::{ClusterState, CommandV5, CommandV6, Outcome};
+use crate::cluster::{ClusterState, CommandV5, CommandV6, CommandV11, Outcome};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
@@ -45,6 +45,8 @@ pub(crate) enum Question {
     Copies(Vec<u8>),
     /// Question about the member's trash, which only reads. Exists from level 9 on.
     Trash(Vec<u8>),
+    /// Asks the leader to commit a `CommandV11`. Exists from level 11 on.
+    ProposeV11(Vec<u8>),
 }
 
 /// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.
@@ -147,6 +149,15 @@ pub(in crate::engine) async fn propose_v6(
     propose_as(group, (CommandFormat::V6, &command.encode()), until).await
 }
 
+/// Makes the leader commit a command of level 11, as `propose` does with one of level 5.
+pub(in crate::engine) async fn propose_v11(
+    group: &Group<ClusterState>,
+    command: &CommandV11,
+    until: Nanos,
+) -> Result<Outcome, NoOutcome> {
+    propose_as(group, (CommandFormat::V11, &command.encode()), until).await
+}
+
 async fn propose_as(
     group: &Group<ClusterState>,
     command: (CommandFormat, &[u8]),
@@ -184,6 +195,7 @@ async fn ask_leader(
     let Some(member) = group.agreed_members().remove(&leader) else { return Attempt::NotTaken(None) };
     let question = match format {
         CommandFormat::V6 => Question::ProposeV6(command.to_vec()),
+        CommandFormat::V11 => Question::ProposeV11(command.to_vec()),
         CommandFormat::V1
         | CommandFormat::V2
         | CommandFormat::V3

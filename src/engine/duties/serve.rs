@@ -95,6 +95,13 @@ impl DutyKeeper {
                 let (status, bytes) = commit_as(&self.group, (CommandFormat::V6, &command)).await.encode();
                 Ok([&[status], &bytes[..]].concat())
             }
+            Question::ProposeV11(_) if self.group.machine().borrow().level() < Level::SHARDS => {
+                Err("the cluster's level is too low for this command".to_owned())
+            }
+            Question::ProposeV11(command) => {
+                let (status, bytes) = commit_as(&self.group, (CommandFormat::V11, &command)).await.encode();
+                Ok([&[status], &bytes[..]].concat())
+            }
             Question::Copies(bytes) => answer_about_copy(&self.cores, &self.config, &bytes).await,
             Question::Report => Ok(self.report().await.encode()),
             Question::Problems => Ok(problems::encode(self.problems.list())),

@@ -82,10 +82,12 @@ pub(in crate::raft) enum Kind {
     CommandV9Inline,
     /// Entry with a command that exists from level 10 of the cluster on.
     CommandV10,
+    /// Entry with a command that exists from level 11 of the cluster on.
+    CommandV11,
 }
 
 impl Kind {
-    const ALL: [Self; 20] = [
+    const ALL: [Self; 21] = [
         Self::Head,
         Self::Batch,
         Self::Blank,
@@ -106,6 +108,7 @@ impl Kind {
         Self::CommandV9,
         Self::CommandV9Inline,
         Self::CommandV10,
+        Self::CommandV11,
     ];
 
     fn number(self) -> u8 {
@@ -130,6 +133,7 @@ impl Kind {
             Self::CommandV9 => 18,
             Self::CommandV9Inline => 19,
             Self::CommandV10 => 20,
+            Self::CommandV11 => 21,
         }
     }
 

@@ -144,6 +144,7 @@ impl Replay {
             | Kind::CommandV9
             | Kind::CommandV9Inline
             | Kind::CommandV10
+            | Kind::CommandV11
             | Kind::Members => self.entry(file, offset, record, point)?,
             Kind::Vote => {
                 let granted = match record.payload {

@@ -38,6 +38,7 @@ impl Shape {
                     CommandFormat::V9 => Kind::CommandV9,
                     CommandFormat::V9Inline => Kind::CommandV9Inline,
                     CommandFormat::V10 => Kind::CommandV10,
+                    CommandFormat::V11 => Kind::CommandV11,
                 };
                 Self { kind, content: Content::Command(bytes.clone()) }
             }
@@ -79,6 +80,7 @@ pub(in crate::raft) fn entry_of(
             EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V9Inline))
         }
         Kind::CommandV10 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V10)),
+        Kind::CommandV11 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V11)),
         Kind::Members => {
             let members = read_members_payload(record.payload, own, record.index);
             EntryPayload::Membership(members.map_err(|_| Fault::Content)?)

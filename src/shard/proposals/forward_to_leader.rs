@@ -150,9 +150,11 @@ impl Inner {
             CommandFormat::V7 => CommandV7::proposer(&command),
             CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::proposer(&command),
             CommandFormat::V10 => CommandV10::proposer(&command, peer),
-            CommandFormat::V1 | CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 => {
-                Command::proposer(&command)
-            }
+            CommandFormat::V1
+            | CommandFormat::V2
+            | CommandFormat::V5
+            | CommandFormat::V6
+            | CommandFormat::V11 => Command::proposer(&command),
         };
         if proposer.is_ok_and(|proposer| proposer == Some(peer)) {
             return Attempt::of(self.group().propose(command, PROPOSE_TIMEOUT).await);

@@ -62,9 +62,11 @@ impl Forwarder {
             CommandFormat::V7 => self.sender.send(ProposeV7 { id, bytes }).await,
             CommandFormat::V9 | CommandFormat::V9Inline => self.sender.send(ProposeV9 { id, bytes }).await,
             CommandFormat::V10 => self.sender.send(ProposeV10 { id, bytes }).await,
-            CommandFormat::V1 | CommandFormat::V2 | CommandFormat::V5 | CommandFormat::V6 => {
-                self.sender.send(Propose { id, bytes }).await
-            }
+            CommandFormat::V1
+            | CommandFormat::V2
+            | CommandFormat::V5
+            | CommandFormat::V6
+            | CommandFormat::V11 => self.sender.send(Propose { id, bytes }).await,
         }
     }
 
