@@ -110,6 +110,9 @@ pub(crate) struct Lease {
     /// Choice of the holder.
     #[arg(long, value_enum)]
     pub(crate) mode: ModeName,
+    /// Shard that gets a rule of its own; with `--mode off` it has the cluster's rule again.
+    #[arg(long)]
+    pub(crate) shard: Option<u32>,
     /// Silence in milliseconds after which the holder has lost the lease.
     #[arg(long, value_name = "MILLIS")]
     pub(crate) silence: Option<u32>,
@@ -129,6 +132,9 @@ pub(crate) struct HandOver {
     /// Lease to hand over.
     #[arg(value_enum)]
     pub(crate) lease: LeaseName,
+    /// Shard whose lease alone is handed over.
+    #[arg(long)]
+    pub(crate) shard: Option<u32>,
     /// Number of the next holder. Without it, the best node is chosen.
     #[arg(long)]
     pub(crate) to: Option<u64>,

@@ -25,6 +25,8 @@ const COMMIT_MILLIS: u64 = 30_000;
 const ANSWER_TIME: Duration = Duration::from_secs(5);
 /// Interval between two looks with `--watch`.
 const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Level of the cluster from which on a shard can have a lease of its own.
+const SHARD_LEASES_LEVEL: u32 = 11;
 /// Clears the terminal and moves to its first line.
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
@@ -104,6 +106,7 @@ fn write_report(out: &mut dyn Write, report: &ClusterReport) -> io::Result<()> {
         writeln!(out, "{}", line.trim_end())?;
     }
     report.leases.iter().filter(|lease| lease.mode != "off").try_for_each(|lease| write_lease(out, lease))?;
+    write_shard_leases(out, &report.shard_leases)?;
     report.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
     write_problems(out, report)
 }
@@ -147,6 +150,26 @@ fn write_lease(out: &mut dyn Write, lease: &LeaseStatus) -> io::Result<()> {
     }
 }
 
+/// Writes one line for all shards with the same holder, or with the same reason for having none.
+fn write_shard_leases(out: &mut dyn Write, leases: &[LeaseStatus]) -> io::Result<()> {
+    let mut lines: Vec<(&str, String, Vec<String>)> = Vec::new();
+    for status in leases {
+        let shard = status.shard.unwrap_or_default();
+        let state = match (&status.vacancy, status.holder) {
+            (None, Some(holder)) => format!("node {holder} ({})", status.mode),
+            (why, _) => format!("none, because {}", why.as_deref().unwrap_or("no node holds the lease")),
+        };
+        match lines.iter_mut().find(|line| line.0 == status.lease && line.1 == state) {
+            Some(line) => line.2.push(shard.to_string()),
+            None => lines.push((&status.lease, state, vec![shard.to_string()])),
+        }
+    }
+    lines.iter().try_for_each(|(lease, state, shards)| {
+        let plural = if shards.len() == 1 { "" } else { "s" };
+        writeln!(out, "{lease} of shard{plural} {}: {state}", shards.join(","))
+    })
+}
+
 fn name(value: impl ValueEnum) -> String {
     value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }
@@ -154,6 +177,16 @@ fn name(value: impl ValueEnum) -> String {
 fn post(asked: &Steered, body: &DutyBody) -> Result<Done, Failure> {
     let within = Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME;
     Ok(steered_within(asked, within)?.post("/v1/duties", &token(&asked.secret_file)?, body)?)
+}
+
+/// Refuses a change of one shard's lease below level 11. A node of an older build would change the cluster's lease.
+fn check_level(asked: &Steered, shard: Option<u32>) -> Result<(), Failure> {
+    if shard.is_none() || steered(asked)?.get::<ClusterReport>("/v1/cluster")?.level >= SHARD_LEASES_LEVEL {
+        return Ok(());
+    }
+    Err(Failure::failed(format!(
+        "leases of single shards need level {SHARD_LEASES_LEVEL}; upgrade all members, then raise the level"
+    )))
 }
 
 fn plan(asked: Plan, output: Output) -> Result<(), Failure> {
@@ -168,18 +201,35 @@ fn lease(asked: &Lease, output: Output) -> Result<(), Failure> {
     let body = DutyBody::Lease {
         lease: lease.clone(),
         mode: mode.clone(),
+        shard: asked.shard,
         silence_millis: asked.silence,
         cool_down_millis: asked.cool_down,
         hand_over_millis: asked.hand_over,
         timeout_millis: COMMIT_MILLIS,
     };
-    print(output, &post(&asked.asked, &body)?, |out| writeln!(out, "the {lease} lease is {mode}"))
+    check_level(&asked.asked, asked.shard)?;
+    print(output, &post(&asked.asked, &body)?, |out| match asked.shard {
+        Some(shard) if mode == "off" => {
+            writeln!(out, "shard {shard} has the cluster's rule for the {lease} lease")
+        }
+        Some(shard) => writeln!(out, "the {lease} lease of shard {shard} is {mode}"),
+        None => writeln!(out, "the {lease} lease is {mode}"),
+    })
 }
 
 fn hand_over(asked: &HandOver, output: Output) -> Result<(), Failure> {
     let lease = name(asked.lease);
-    let body = DutyBody::HandOver { lease: lease.clone(), to: asked.to, timeout_millis: COMMIT_MILLIS };
-    print(output, &post(&asked.asked, &body)?, |out| writeln!(out, "the {lease} lease has another holder"))
+    let body = DutyBody::HandOver {
+        lease: lease.clone(),
+        shard: asked.shard,
+        to: asked.to,
+        timeout_millis: COMMIT_MILLIS,
+    };
+    check_level(&asked.asked, asked.shard)?;
+    let of = asked.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
+    print(output, &post(&asked.asked, &body)?, |out| {
+        writeln!(out, "the {lease} lease{of} has another holder")
+    })
 }
 
 #[derive(Serialize)]

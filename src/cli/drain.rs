@@ -113,5 +113,9 @@ fn led_by(status: &NodeStatus) -> impl Iterator<Item = u32> {
 
 fn holds_lease(endpoint: &Endpoint, node: u64) -> Result<bool, Failure> {
     let report: ClusterReport = endpoint.get("/v1/cluster")?;
-    Ok(report.leases.iter().any(|lease| lease.mode != "off" && lease.holder == Some(node)))
+    Ok(report
+        .leases
+        .iter()
+        .chain(&report.shard_leases)
+        .any(|lease| lease.mode != "off" && lease.holder == Some(node)))
 }

@@ -2,6 +2,7 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::grants::LeaseCommand;
 use super::level::Level;
 use super::outcome::{Effect, Refusal};
 use super::shard_generation::GenerationCommand;
@@ -13,6 +14,8 @@ use crate::wire::{DecodeError, ValueBytes, decode_value, encode_value};
 /// changes, because an archived value is found from its end, by the size of its type.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
 pub enum CommandV11 {
+    /// Change of the leases of shards.
+    Leases(LeaseCommand),
     /// Step of the recovery of a shard.
     Generation(GenerationCommand),
 }
@@ -43,6 +46,7 @@ impl ClusterState {
         Effect::of(match CommandV11::decode(command) {
             Ok(_) if self.founded.is_none() => Err(Refusal::NotBootstrapped),
             Ok(_) if self.level < Level::SHARDS => Err(Refusal::Undecodable),
+            Ok(CommandV11::Leases(command)) => self.change_leases(command),
             Ok(CommandV11::Generation(command)) => self.change_generation(index, command),
             Err(_) => Err(Refusal::Undecodable),
         })

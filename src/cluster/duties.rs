@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::duty::{NodePlan, Unfit};
-use super::lease::{Holder, Lease, LeaseKind, LeaseMode, LeaseRule};
+use super::grants::ShardLease;
+use super::lease::{Lease, LeaseId, LeaseKind, LeaseRule};
 use super::outcome::{Change, Effect, Refusal};
 use super::state::ClusterState;
 use crate::ids::{LogIndex, NodeId};
@@ -59,6 +60,8 @@ pub struct Duties {
     plans: BTreeMap<NodeId, (NodePlan, LogIndex)>,
     writer: Lease,
     compactor: Lease,
+    /// Leases that shards have for themselves, from level 11 on.
+    pub(super) shards: BTreeMap<LeaseId, ShardLease>,
 }
 
 /// Archived form of `Duties` in a snapshot.
@@ -92,7 +95,7 @@ impl Duties {
         self.plans.get(&node).cloned().unwrap_or_default()
     }
 
-    /// Returns a lease.
+    /// Returns a lease of the cluster.
     #[must_use]
     pub fn lease(&self, kind: LeaseKind) -> &Lease {
         match kind {
@@ -104,10 +107,10 @@ impl Duties {
     /// Returns whether a lease is in use.
     #[must_use]
     pub fn has_leases(&self) -> bool {
-        self.writer.is_on() || self.compactor.is_on()
+        self.writer.is_on() || self.compactor.is_on() || self.shards.values().any(|own| own.lease.is_on())
     }
 
-    fn lease_mut(&mut self, kind: LeaseKind) -> &mut Lease {
+    pub(super) fn lease_mut(&mut self, kind: LeaseKind) -> &mut Lease {
         match kind {
             LeaseKind::Writer => &mut self.writer,
             LeaseKind::Compactor => &mut self.compactor,
@@ -117,8 +120,8 @@ impl Duties {
     /// Forgets a node that was removed. A lease that it holds stays with it until it is granted to another one.
     pub(super) fn removed(&mut self, node: NodeId) {
         self.plans.remove(&node);
-        for kind in LeaseKind::ALL {
-            let lease = self.lease_mut(kind);
+        let of_shards = self.shards.values_mut().map(|own| &mut own.lease);
+        for lease in of_shards.chain([&mut self.writer, &mut self.compactor]) {
             lease.successor = lease.successor.filter(|successor| *successor != node);
         }
     }
@@ -131,7 +134,7 @@ impl Duties {
     /// Returns the state of a record, or the rule that the record breaks.
     pub(super) fn restore(record: DutiesRecord, state: &ClusterState) -> Result<Self, &'static str> {
         let DutiesRecord { plans, writer, compactor } = record;
-        let mut duties = Self { plans: BTreeMap::new(), writer, compactor };
+        let mut duties = Self { writer, compactor, ..Self::default() };
         for (node, plan, changed) in plans {
             if let Some(rule) = plan.fault() {
                 return Err(rule);
@@ -144,8 +147,7 @@ impl Duties {
             }
             duties.plans.insert(node, (plan, changed));
         }
-        let is_valid = |lease: &Lease| lease.rule.is_valid() && (lease.is_on() || lease.holder.is_none());
-        if [writer, compactor].iter().all(is_valid) {
+        if writer.is_valid() && compactor.is_valid() {
             Ok(duties)
         } else {
             Err("a lease has a valid rule, and no holder while it is off")
@@ -160,21 +162,6 @@ impl ClusterState {
         &self.duties
     }
 
-    /// Returns the holder of a lease. Returns `None` if nobody holds it, or if its holder was removed or has returned
-    /// with another data root.
-    #[must_use]
-    pub fn holder(&self, kind: LeaseKind) -> Option<NodeId> {
-        let holder = self.duties.lease(kind).holder?;
-        let node = self.node(holder.node)?;
-        (node.record.incarnation == holder.incarnation).then_some(holder.node)
-    }
-
-    /// Returns the reason why a node cannot hold a lease, if there is one.
-    #[must_use]
-    pub fn unfit(&self, node: NodeId, kind: LeaseKind) -> Option<Unfit> {
-        self.duties.plan(node).0.unfit(self.node(node), kind.work())
-    }
-
     /// Applies a command of level 5.
     ///
     /// # Panics
@@ -186,8 +173,10 @@ impl ClusterState {
             Ok(_) if self.cluster().is_none() => Err(Refusal::NotBootstrapped),
             Ok(CommandV5::SetPlan { node, plan, seen }) => self.set_plan(index, node, plan, seen),
             Ok(CommandV5::SetLease { lease, rule }) => self.set_lease(lease, rule),
-            Ok(CommandV5::Grant { lease, to, seen, by_silence }) => self.grant(lease, to, seen, by_silence),
-            Ok(CommandV5::HandOver { lease, to, seen }) => self.hand_over(lease, to, seen),
+            Ok(CommandV5::Grant { lease, to, seen, by_silence }) => {
+                self.grant(lease.into(), to, (seen, self.last_epoch(lease) + 1), by_silence)
+            }
+            Ok(CommandV5::HandOver { lease, to, seen }) => self.hand_over(lease.into(), to, seen, false),
         };
         Effect::of(changed.map(|changed| changed.then_some(Change::Duties)))
     }
@@ -214,56 +203,5 @@ impl ClusterState {
         }
         self.duties.plans.insert(node, (plan, index));
         Ok(true)
-    }
-
-    fn set_lease(&mut self, kind: LeaseKind, rule: LeaseRule) -> Result<bool, Refusal> {
-        let lease = self.duties.lease_mut(kind);
-        if lease.rule == rule {
-            return Ok(false);
-        }
-        if !rule.is_valid() {
-            return Err(Refusal::LeaseRule);
-        }
-        if lease.is_on() && rule.mode == LeaseMode::Off {
-            // The shards take writes of every node again only under a newer epoch than that of the last holder.
-            *lease = Lease { epoch: lease.epoch + 1, ..Lease::default() };
-        }
-        lease.rule = rule;
-        Ok(true)
-    }
-
-    fn grant(&mut self, kind: LeaseKind, to: NodeId, seen: u64, by_silence: bool) -> Result<bool, Refusal> {
-        self.check_lease(kind, Some(to), seen)?;
-        let before = self.holder(kind);
-        if before == Some(to) {
-            return Ok(false);
-        }
-        let incarnation = self.node(to).map(|node| node.record.incarnation).unwrap_or_default();
-        let lease = self.duties.lease_mut(kind);
-        let lost_by = before.filter(|_| by_silence);
-        let holder = Some(Holder { node: to, incarnation });
-        *lease = Lease { rule: lease.rule, epoch: lease.epoch + 1, holder, successor: None, lost_by };
-        Ok(true)
-    }
-
-    fn hand_over(&mut self, kind: LeaseKind, to: Option<NodeId>, seen: u64) -> Result<bool, Refusal> {
-        self.check_lease(kind, to, seen)?;
-        let to = to.filter(|to| self.holder(kind) != Some(*to));
-        let before = std::mem::replace(&mut self.duties.lease_mut(kind).successor, to);
-        Ok(before != to)
-    }
-
-    fn check_lease(&self, kind: LeaseKind, to: Option<NodeId>, seen: u64) -> Result<(), Refusal> {
-        let lease = self.duties.lease(kind);
-        if !lease.is_on() {
-            return Err(Refusal::LeaseOff);
-        }
-        if lease.epoch != seen {
-            return Err(Refusal::LeaseMoved { epoch: lease.epoch });
-        }
-        match to.and_then(|node| Some((node, self.unfit(node, kind)?))) {
-            Some((node, reason)) => Err(Refusal::Unfit { node, reason }),
-            None => Ok(()),
-        }
     }
 }

@@ -68,6 +68,10 @@ pub enum Unfit {
     Never,
     /// The node is drained.
     Drained,
+    /// The node has no complete copy of the shard. Exists from level 11 on, like the reason below.
+    NoCopy,
+    /// The shard has the holder of the cluster's lease, which is another node.
+    NotPrimary,
 }
 
 /// Priority of a node without a plan.
@@ -188,6 +192,10 @@ impl fmt::Display for Unfit {
             Self::Duty => "the duty of its engine does not include this work",
             Self::Never => "its priority is 0, which means never",
             Self::Drained => "it is drained",
+            Self::NoCopy => "it has no complete copy of the shard",
+            Self::NotPrimary => {
+                "without placement, a shard has the cluster's lease; switch the lease on for this shard first"
+            }
         })
     }
 }

@@ -4,7 +4,8 @@
 use std::cmp::Reverse;
 
 use super::duty::Duty;
-use super::lease::{LeaseKind, LeaseMode};
+use super::lease::{LeaseId, LeaseKind, LeaseMode};
+use super::replicas::ReplicaState;
 use super::state::ClusterState;
 use crate::ids::{Nanos, NodeId};
 
@@ -13,6 +14,8 @@ use crate::ids::{Nanos, NodeId};
 pub struct LeaseSigns {
     /// Whether the holder has been silent for as long as the lease allows.
     pub is_silent: bool,
+    /// Whether the holder's replica of the shard is about to leave.
+    pub is_leaving: bool,
     /// Time since the leader first saw the present successor.
     pub successor_for: Nanos,
 }
@@ -27,6 +30,8 @@ pub enum Step {
     },
     /// Asks the holder to hand the lease over to the best candidate.
     Replace,
+    /// Asks the holder of a shard's lease to hand it over to the holder of the cluster's, if that node is a candidate.
+    Prefer,
     /// Grants the lease to the successor without the holder's help.
     Force {
         /// The successor.
@@ -41,7 +46,7 @@ pub enum Step {
 pub struct Candidate {
     /// The node.
     pub node: NodeId,
-    /// Sum of the log indexes up to which the node has installed the shards.
+    /// Sum of the log indexes up to which the node has installed the shards of the lease.
     pub installed: u64,
     /// Whether the node lost the lease a short time ago.
     pub is_avoided: bool,
@@ -49,41 +54,54 @@ pub struct Candidate {
 
 /// Returns the step that is due for a lease, if any.
 #[must_use]
-pub fn due(state: &ClusterState, kind: LeaseKind, signs: LeaseSigns) -> Option<Step> {
-    let lease = state.duties().lease(kind);
+pub fn due(state: &ClusterState, id: impl Into<LeaseId>, signs: LeaseSigns) -> Option<Step> {
+    let id = id.into();
+    let lease = state.lease(id);
     if !lease.is_on() {
         return None;
     }
-    // The first holder has no predecessor, and a holder that was removed has lost its rights with its membership.
-    let Some(holder) = state.holder(kind) else { return Some(Step::Elect { by_silence: false }) };
+    // The first holder has no predecessor, and a holder that was removed has lost its rights with its membership. One
+    // without a complete copy is not waited for either: the shard may have been recovered from another node.
+    let has_copy = |holder: &NodeId| {
+        let is_whole = |copy| matches!(copy, Some(ReplicaState::Present | ReplicaState::Leaving));
+        id.shard.is_none_or(|shard| is_whole(state.copy(*holder, shard)))
+    };
+    let Some(holder) = state.holder(id).filter(has_copy) else {
+        return Some(Step::Elect { by_silence: false });
+    };
     let by_silence = signs.is_silent;
-    if let Some(to) = lease.successor.filter(|to| state.unfit(*to, kind).is_none()) {
+    if let Some(to) = state.successor(id) {
         let is_late = signs.successor_for >= lease.rule.hand_over();
         return (by_silence || is_late).then_some(Step::Force { to, by_silence });
     }
     if by_silence && lease.rule.mode == LeaseMode::Automatic {
         return Some(Step::Elect { by_silence });
     }
-    state.unfit(holder, kind).map(|_| Step::Replace)
+    if signs.is_leaving || state.unfit(holder, id).is_some() {
+        return Some(Step::Replace);
+    }
+    state.preferred(id).filter(|node| *node != holder && !by_silence).map(|_| Step::Prefer)
 }
 
-/// Returns the best candidate for a lease. In this order, these decide: whether the node lost the lease recently, its
-/// priority, its duty, and the data that it has installed.
+/// Returns the best candidate for a lease. In this order, these decide: whether the node holds the cluster's lease,
+/// whether it lost this lease recently, its priority, its duty, and the data that it has installed.
 #[must_use]
-pub fn choose(state: &ClusterState, kind: LeaseKind, candidates: &[Candidate]) -> Option<NodeId> {
-    let holder = state.holder(kind);
-    let writer = state.holder(LeaseKind::Writer);
+pub fn choose(state: &ClusterState, id: impl Into<LeaseId>, candidates: &[Candidate]) -> Option<NodeId> {
+    let id = id.into();
+    let (holder, primary) = (state.holder(id), state.leading(id.kind).filter(|_| id.shard.is_some()));
+    let writer = state.holder(LeaseId { kind: LeaseKind::Writer, ..id });
     let fit = candidates
         .iter()
-        .filter(|candidate| Some(candidate.node) != holder && state.unfit(candidate.node, kind).is_none());
+        .filter(|candidate| Some(candidate.node) != holder && state.unfit(candidate.node, id).is_none());
     let rank = |candidate: &&Candidate| {
-        let (plan, _) = state.duties().plan(candidate.node);
-        // Compaction would slow the primary writer down.
-        let suits = match kind {
+        let Candidate { node, installed, is_avoided } = **candidate;
+        let (plan, _) = state.duties().plan(node);
+        // Compaction would slow the writer down.
+        let suits = match id.kind {
             LeaseKind::Writer => plan.duty == Duty::Writer,
-            LeaseKind::Compactor => plan.duty == Duty::Compactor || writer != Some(candidate.node),
+            LeaseKind::Compactor => plan.duty == Duty::Compactor || writer != Some(node),
         };
-        (!candidate.is_avoided, plan.priority, suits, candidate.installed, Reverse(candidate.node))
+        (primary == Some(node), !is_avoided, plan.priority, suits, installed, Reverse(node))
     };
     fit.max_by_key(rank).map(|best| best.node)
 }

@@ -1,12 +1,12 @@
-//! Leases: work that only one node of the cluster may do at a time. Each grant has an epoch of its own, and the epochs
-//! of a lease only rise. The logs of the shards enforce them (`manifest::Fence`).
+//! Leases: work that only one node may do at a time, in the cluster or in one shard. The epoch of a lease rises with
+//! each grant. The logs of the shards enforce them (`manifest::Fence`).
 
 use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::duty::Capability;
-use crate::ids::{Incarnation, Nanos, NodeId};
+use crate::ids::{Incarnation, Nanos, NodeId, ShardId};
 
 /// Work that a lease is for.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Archive, Serialize, Deserialize)]
@@ -16,6 +16,15 @@ pub enum LeaseKind {
     Writer,
     /// Compaction.
     Compactor,
+}
+
+/// Name of a lease: the cluster's, or that of one shard.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Archive, Serialize, Deserialize)]
+pub struct LeaseId {
+    /// Work that the lease is for.
+    pub kind: LeaseKind,
+    /// Shard of the lease. `None` for the cluster's.
+    pub shard: Option<ShardId>,
 }
 
 /// Choice of the holder.
@@ -96,6 +105,20 @@ impl LeaseKind {
     }
 }
 
+impl LeaseId {
+    /// Returns the name of a shard's lease.
+    #[must_use]
+    pub fn of_shard(kind: LeaseKind, shard: ShardId) -> Self {
+        Self { kind, shard: Some(shard) }
+    }
+}
+
+impl From<LeaseKind> for LeaseId {
+    fn from(kind: LeaseKind) -> Self {
+        Self { kind, shard: None }
+    }
+}
+
 impl LeaseMode {
     /// Parses the text that `Display` writes.
     #[must_use]
@@ -136,6 +159,10 @@ impl Lease {
     #[must_use]
     pub fn is_on(&self) -> bool {
         self.rule.mode != LeaseMode::Off
+    }
+
+    pub(super) fn is_valid(&self) -> bool {
+        self.rule.is_valid() && (self.is_on() || self.holder.is_none())
     }
 }
 

@@ -4,7 +4,7 @@
 //!
 //! Read `state` first. `command` and `outcome` define the log entries and their results. `replicas` has the placement
 //! of the shards, `placement` chooses the nodes, and `moves` plans the way there. `duty`, `lease` and `duties` say what
-//! each storage engine does, `health` judges the members, and
+//! each storage engine does, `grants` moves the leases, `health` judges the members, and
 //! `failover` chooses the holders of leases. `generation` describes recoveries after the loss of a majority. `level`
 //! says which formats the members may use. `last_copy` says which files need a copy that is to go.
 
@@ -18,6 +18,9 @@ mod duty;
 mod failover;
 mod founding;
 mod generation;
+mod grants;
+#[cfg(test)]
+mod grants_tests;
 mod health;
 mod holders;
 mod last_copy;
@@ -44,10 +47,11 @@ pub use duty::{Capability, Duty, NodePlan, PRIORITY_DEFAULT, Unfit};
 pub use failover::{Candidate, LeaseSigns, Step, choose, due};
 pub use founding::CommandV9;
 pub use generation::{Generation, Lineage, LogEnd, Relation, Standing};
+pub use grants::{LeaseChange, LeaseCommand, Way};
 pub use health::{Health, HealthChange, HealthMonitor, HealthRules, MemberHealth};
 pub use holders::Holders;
 pub use last_copy::{Evidence, Fate, Has, Holding, HoldingBuilder, Witness};
-pub use lease::{Holder, Lease, LeaseKind, LeaseMode, LeaseRule};
+pub use lease::{Holder, Lease, LeaseId, LeaseKind, LeaseMode, LeaseRule};
 pub use level::{CommandV2, Level};
 pub use moves::{MovePlan, Wait};
 pub use outcome::{Change, Effect, NodeReason, Outcome, Refusal};

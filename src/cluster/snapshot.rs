@@ -11,6 +11,8 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::command::{Limit, NodeRecord, Replicas, Role};
 use super::duties::{Duties, DutiesRecord};
+use super::grants::ShardLease;
+use super::lease::LeaseId;
 use super::level::Level;
 use super::outcome::NodeReason;
 use super::replicas::{Placements, PlacementsRecord};
@@ -112,6 +114,7 @@ pub(super) struct StateRecordV6 {
 /// State of single shards.
 #[derive(Debug, Archive, Serialize, Deserialize)]
 struct ShardsRecord {
+    leases: Vec<(LeaseId, ShardLease)>,
     generations: Vec<(ShardId, ShardGeneration)>,
 }
 
@@ -204,10 +207,11 @@ impl ClusterState {
 
     fn shards_record(&self) -> ShardsRecord {
         let generations = self.generations.iter().map(|(shard, one)| (*shard, one.clone())).collect();
-        ShardsRecord { generations }
+        ShardsRecord { leases: self.leases_record(), generations }
     }
 
     fn with_shards(mut self, record: ShardsRecord) -> Result<Self, &'static str> {
+        self.restore_leases(record.leases)?;
         self.generations = self.restore_generations(record.generations)?;
         Ok(self)
     }

@@ -132,6 +132,7 @@ impl ClusterState {
         let before = std::mem::replace(&mut known.record.incarnation, incarnation);
         (known.record.role, known.changed, self.nodes_changed) = (Role::Voter, index, index);
         self.placement_begins_anew(index, node);
+        self.leases_begin_anew();
         self.generations_begin_anew();
         self.retire(before, Retired { node, at: index });
     }

@@ -34,6 +34,9 @@ pub(crate) enum DutyBody {
         lease: String,
         /// `off`, `manual` or `automatic`.
         mode: String,
+        /// Shard that gets a rule of its own. `None` for the cluster's lease.
+        #[serde(default)]
+        shard: Option<u32>,
         #[serde(default)]
         silence_millis: Option<u32>,
         #[serde(default)]
@@ -45,6 +48,9 @@ pub(crate) enum DutyBody {
     /// Hands a lease over.
     HandOver {
         lease: String,
+        /// Shard of the lease. `None` for the cluster's lease.
+        #[serde(default)]
+        shard: Option<u32>,
         /// Next holder. `None` for the best one.
         #[serde(default)]
         to: Option<u64>,
@@ -109,13 +115,18 @@ pub(super) fn change(engine: &Engine, asked: DutyBody) -> Result<(), Refusal> {
         DutyBody::Lease {
             lease,
             mode,
+            shard,
             silence_millis,
             cool_down_millis,
             hand_over_millis,
             timeout_millis,
         } => {
             let mode = LeaseMode::parse(&mode).ok_or((400, format!("{mode:?} is no mode")))?;
-            let known = cluster(engine)?.leases.into_iter().find(|known| known.lease == lease);
+            let (kind, shard, report) = (kind(&lease)?, shard.map(ShardId), cluster(engine)?);
+            let known = match shard {
+                Some(shard) => report.lease_of(kind, shard),
+                None => report.leases.iter().find(|known| known.lease == lease),
+            };
             let known = known.ok_or((400, format!("{lease:?} is no lease")))?;
             let rule = LeaseRule {
                 mode,
@@ -124,11 +135,19 @@ pub(super) fn change(engine: &Engine, asked: DutyBody) -> Result<(), Refusal> {
                 hand_over_millis: hand_over_millis.unwrap_or(known.hand_over_millis),
             };
             let timeout = Nanos::from_millis(timeout_millis);
-            engine.set_lease(kind(&lease)?, rule, timeout).wait().map_err(refused)
+            let set = match shard {
+                Some(shard) => engine.set_shard_lease(shard, kind, rule, timeout),
+                None => engine.set_lease(kind, rule, timeout),
+            };
+            set.wait().map_err(refused)
         }
-        DutyBody::HandOver { lease, to, timeout_millis } => {
-            let timeout = Nanos::from_millis(timeout_millis);
-            engine.hand_lease_over(kind(&lease)?, to.map(NodeId), timeout).wait().map_err(refused)
+        DutyBody::HandOver { lease, shard, to, timeout_millis } => {
+            let (kind, to, timeout) = (kind(&lease)?, to.map(NodeId), Nanos::from_millis(timeout_millis));
+            let handed = match shard {
+                Some(shard) => engine.hand_shard_lease_over(ShardId(shard), kind, to, timeout),
+                None => engine.hand_lease_over(kind, to, timeout),
+            };
+            handed.wait().map_err(refused)
         }
     }
 }

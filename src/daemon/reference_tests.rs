@@ -124,6 +124,7 @@ fn duty_fields() -> BTreeSet<String> {
             timeout_millis: 1,
         },
         DutyBody::Lease {
+            shard: Some(1),
             lease: String::new(),
             mode: String::new(),
             silence_millis: Some(1),
@@ -131,7 +132,7 @@ fn duty_fields() -> BTreeSet<String> {
             hand_over_millis: Some(1),
             timeout_millis: 1,
         },
-        DutyBody::HandOver { lease: String::new(), to: Some(1), timeout_millis: 1 },
+        DutyBody::HandOver { lease: String::new(), shard: Some(1), to: Some(1), timeout_millis: 1 },
     ];
     let duties = duties.iter().flat_map(|body| fields(&serde_json::to_value(body).expect("plain data")));
     let optional = [

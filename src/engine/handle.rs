@@ -64,6 +64,7 @@ pub struct Shard {
     id: ShardId,
     core: MailSender<Request>,
     segments: PathBuf,
+    pub(super) duties: Arc<DutyBoard>,
 }
 
 /// Segment whose verified file is stored on this node.
@@ -148,7 +149,7 @@ impl Engine {
             return Err(NoSuchShard { shard: id, count });
         }
         let segments = self.0.config.segments_dir(id);
-        Ok(Shard { id, core: self.core_of(id.group()).clone(), segments })
+        Ok(Shard { id, core: self.core_of(id.group()).clone(), segments, duties: Arc::clone(&self.0.duties) })
     }
 
     /// Returns all shards of the node.

@@ -26,6 +26,7 @@ impl Shard {
     /// # Errors
     /// - `Full` at once, if the queue holds 65,536 changes or 8 MiB
     /// - `Invalid` for a path, label or reason that no manifest accepts
+    /// - `NotHolder` if the writer lease is on, and this node does not hold it for the shard
     /// - `Disk` if this node's disk refuses
     pub fn enqueue(&self, change: Change) -> Reply<Ticket, EnqueueError> {
         self.registrar_ask(|replier| RegistrarRequest::Enqueue(change, None, replier))

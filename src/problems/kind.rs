@@ -57,7 +57,7 @@ kinds! {
     CertificateEnds = "certificate_ends" after 0,
     /// The node cannot use its configuration or a renewed certificate.
     ConfigNotInForce = "config_not_in_force" after 0,
-    /// A lease is on, and no node holds it, or none that has the shard.
+    /// A lease is on, and no node can use it, in the cluster or in one shard.
     LeaseVacant = "lease_vacant" after 10,
     /// The copies of a shard are not where the rules of placement want them.
     PlacementWaits = "placement_waits" after 60,

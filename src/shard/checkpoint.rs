@@ -90,7 +90,8 @@ impl Shard {
         let reason = || "checkpoint".to_owned();
         asked.extend(deleted.into_iter().map(|path| Change::Delete { path, reason: reason() }));
         let (conditions, changes, captured) = (Vec::new(), asked, names);
-        self.perform(BatchRequest { conditions, changes, captured, durability, timeout }).await
+        self.perform(BatchRequest { conditions, changes, captured, durability, timeout, compacts: false })
+            .await
     }
 
     /// Returns the counters of the shard's checkpoints.

@@ -7,14 +7,15 @@ use std::cell::{Cell, OnceCell};
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
-use crate::ids::{LogIndex, Nanos, SessionId};
+use crate::ids::{LogIndex, Nanos, NodeId, SessionId};
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::manifest::{CommandV5, Fence, Refusal, State};
+use crate::manifest::{CommandV5, Fence, Refusal, Right, State};
 use crate::raft::{CommandBytes, CommandFormat, GroupRole};
 use crate::uring::{Core, Priority, deadline, timeout};
 
 use super::context::{Inner, Shard};
 use super::proposals::error::ProposalError;
+use super::proposals::session_numbers::ProposalId;
 use super::registrar::state::Registrar;
 
 /// Pause before the leader is looked for again.
@@ -34,6 +35,8 @@ pub(super) struct Fencing {
     losses: Cell<u64>,
     /// Number of the last change that was queued when this node lost a right.
     queued: Cell<u64>,
+    /// Log index at which this node's session was opened.
+    session_since: Cell<LogIndex>,
 }
 
 impl Shard {
@@ -92,9 +95,10 @@ impl Inner {
         let has_ended = open.is_some_and(|open| state.session(open).is_none());
         if has_ended || !state.fence().allows(self.node) {
             self.fencing.losses.set(self.fencing.losses.get() + 1);
-            if let Some(registrar) = self.queue.registrar.get() {
-                self.fencing.queued.set(registrar.queue.done() + registrar.queue.figures().changes);
-            }
+        }
+        let writes = [NodeId(0), self.node].contains(&state.fence().writer.holder);
+        if let Some(registrar) = self.queue.registrar.get().filter(|_| has_ended || !writes) {
+            self.fencing.queued.set(registrar.queue.done() + registrar.queue.figures().changes);
         }
         open.filter(|_| has_ended).into_iter().for_each(|session| self.forget_session(session));
         self.tell_fence(state.fence());
@@ -112,6 +116,41 @@ impl Inner {
         }
         let fence = self.group().machine().borrow().fence().writer;
         Err(ProposalError::Refused(Refusal::Fenced { epoch: fence.epoch, holder: fence.holder }))
+    }
+
+    /// Notes the log index at which this node's session was opened.
+    pub(super) fn session_opened(&self, index: LogIndex) {
+        self.fencing.session_since.set(index);
+    }
+
+    /// Returns the number for a proposal, if this node has the right for it. The manifest lets the compactor have a
+    /// session, and cannot tell a compaction from other batches. So the proposer refuses the others.
+    ///
+    /// The fence at the session's opening decides, because a fence that takes a right away ends the session.
+    pub(super) async fn ticket_for(
+        self: &Rc<Self>,
+        compacts: bool,
+        until: Nanos,
+    ) -> Result<ProposalId, ProposalError> {
+        let fence = || self.group().machine().borrow().fence();
+        loop {
+            let ticket = self.ticket(until).await?;
+            let has_compactor = fence().compactor.epoch.max(self.fencing.wanted.get().compactor.epoch) > 0;
+            if compacts || !has_compactor || broken::is(Broken::FenceIgnored) {
+                return Ok(ticket);
+            }
+            let is_known = || self.group().machine().borrow().applied() >= self.fencing.session_since.get();
+            let Right { epoch, holder } = fence().writer;
+            if is_known() && (holder == NodeId(0) || holder == self.node) {
+                return Ok(ticket);
+            }
+            self.finish((ticket.session, ticket.number));
+            if is_known() {
+                return Err(ProposalError::Refused(Refusal::Fenced { epoch, holder }));
+            }
+            let known = Box::pin(deadline(until, self.changed.until(|| is_known().then_some(())))).await;
+            known.map_err(|_| ProposalError::NoLeader { last: self.group().leader() })?;
+        }
     }
 
     /// Gives up a session that a fence has ended, once this node has applied the log up to the refusal. Before that,

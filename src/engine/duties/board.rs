@@ -6,9 +6,11 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zeroize::Zeroizing;
 
 use crate::auth::Secret;
-use crate::cluster::{Duty, HealthRules, LeaseKind};
+use crate::cluster::{
+    ClusterState, Duty, HealthRules, LeaseId, LeaseKind, ReplicaChange, ReplicaState, ShardReplicas,
+};
 use crate::ids::{Nanos, NodeId, ShardId};
-use crate::manifest::{Fence, Right};
+use crate::manifest::Fence;
 use crate::uring::boot_time;
 
 use crate::engine::types::duties::EngineStats;
@@ -25,16 +27,30 @@ pub(crate) struct DutyBoard {
 struct State {
     /// Secret of the cluster, for nodes that join.
     secret: Option<Secret>,
-    writer: Tenure,
-    compactor: Tenure,
-    /// Fence that each shard has applied on this node.
-    fences: BTreeMap<ShardId, Fence>,
-    changes: usize,
+    /// Leases in the order of `slot`. Empty while none is on.
+    tenures: Vec<Tenure>,
+    /// Epoch of each lease of the cluster under which this node has waited for the fences of its shards.
+    ready: [u64; 2],
+    /// Age of the last confirmation by a majority, and the time at which it had that age. The time is that of the clock
+    /// that also runs while the system is suspended.
+    confirmed: Option<(Nanos, Nanos)>,
+    shards: Vec<ShardState>,
+    replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
+    /// Replicas that are about to leave, in ascending order, if this node leads the cluster group.
+    leavers: Vec<(ShardId, NodeId)>,
     duty: Duty,
     client_address: String,
     stats: EngineStats,
     health: HealthRules,
     first_copies: u32,
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct ShardState {
+    /// Fence that the shard has applied on this node. `None` until the shard is opened.
+    fence: Option<Fence>,
+    /// Number of changes that are under way under a lease.
+    changes: usize,
 }
 
 /// A lease, as this node knows it.
@@ -46,19 +62,32 @@ pub(in crate::engine) struct Tenure {
     pub(in crate::engine) epoch: u64,
     /// Present holder.
     pub(in crate::engine) holder: Option<NodeId>,
-    /// Whether this node takes changes under the lease. A holder that hands the lease over still does.
-    pub(in crate::engine) takes_changes: bool,
-    /// Time until which this node holds the lease, by the clock of the system that also runs while it is suspended.
-    pub(in crate::engine) held_until: Option<Nanos>,
+    /// Whether this node is the holder. A holder that hands the lease over still takes changes.
+    pub(super) is_ours: bool,
+    /// Time for which this node holds the lease after a confirmation. 0 if it is to begin no new work.
+    pub(super) lasts: Nanos,
 }
 
-/// Change that is under way under a lease. Its holder hands the lease over once there is none.
+/// Change that is under way under a lease. Its holder hands the lease over once the shard has none.
 #[derive(Debug)]
-pub(in crate::engine) struct ChangeUnderLease(Arc<DutyBoard>);
+pub(in crate::engine) struct ChangeUnderLease(Arc<DutyBoard>, ShardId);
 
 impl Drop for ChangeUnderLease {
     fn drop(&mut self) {
-        self.0.lock().changes -= 1;
+        self.0.lock().shard(self.1).changes -= 1;
+    }
+}
+
+/// Returns the place of a lease in a list of all leases: the cluster's two, and then those of each shard.
+fn slot(id: LeaseId) -> usize {
+    id.shard.map_or(0, |shard| shard.0 as usize + 1) * 2 + id.kind as usize
+}
+
+/// Returns the lease at a place of such a list.
+pub(super) fn lease_at(slot: usize) -> LeaseId {
+    LeaseId {
+        kind: LeaseKind::ALL[slot % 2],
+        shard: (slot / 2).checked_sub(1).map(|shard| ShardId(shard as u32)),
     }
 }
 
@@ -110,69 +139,135 @@ impl DutyBoard {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns the epoch under which this node holds a lease now.
-    pub(in crate::engine) fn held(&self, kind: LeaseKind) -> Option<u64> {
-        let tenure = *self.lock().tenure(kind);
-        let until = tenure.held_until?;
-        (self.is_simulated || boot_time() < until).then_some(tenure.epoch)
+    /// Returns the age of the last confirmation by a majority.
+    fn age(&self, state: &State) -> Option<Nanos> {
+        let (age, at) = state.confirmed?;
+        Some(if self.is_simulated { age } else { age.plus(boot_time().since(at)) })
     }
 
-    /// Notes the state of a lease. Returns the previous one.
-    pub(in crate::engine) fn set(&self, kind: LeaseKind, tenure: Tenure) -> Tenure {
-        std::mem::replace(self.lock().tenure(kind), tenure)
+    /// Returns the epoch under which this node holds a lease now.
+    pub(in crate::engine) fn held(&self, id: LeaseId) -> Option<u64> {
+        let state = self.lock();
+        state.held(id, self.age(&state))
+    }
+
+    /// Returns the answers of `held` for all leases, in the order of `lease_at`.
+    pub(super) fn all_held(&self) -> Vec<Option<u64>> {
+        let state = self.lock();
+        let age = self.age(&state);
+        (0..state.tenures.len()).map(|slot| state.held(lease_at(slot), age)).collect()
+    }
+
+    /// Notes all leases, in the order of `lease_at`, and the replicas of the shards.
+    pub(super) fn set(&self, tenures: Vec<Tenure>, replicas: Arc<BTreeMap<ShardId, ShardReplicas>>) {
+        let mut state = self.lock();
+        (state.tenures, state.replicas) = (tenures, replicas);
+    }
+
+    /// Notes the age of the last confirmation by a majority.
+    pub(super) fn confirmed(&self, age: Option<Nanos>) {
+        self.lock().confirmed = age.map(|age| (age, boot_time()));
+    }
+
+    /// Notes that this node waits for no more fences before it holds a lease of the cluster under this epoch.
+    pub(super) fn ready(&self, kind: LeaseKind, epoch: u64) {
+        self.lock().ready[kind as usize] = epoch;
     }
 
     /// Returns a lease as this node knows it.
-    pub(in crate::engine) fn tenure(&self, kind: LeaseKind) -> Tenure {
-        *self.lock().tenure(kind)
+    pub(in crate::engine) fn tenure(&self, id: LeaseId) -> Tenure {
+        self.lock().tenure(id)
+    }
+
+    /// Returns whether a node has a complete copy of a shard.
+    pub(super) fn has_copy(&self, node: NodeId, shard: ShardId) -> bool {
+        let is_present =
+            |all: &ShardReplicas| all.get(&node).is_some_and(|one| one.state == ReplicaState::Present);
+        self.lock().replicas.get(&shard).is_none_or(is_present)
+    }
+
+    /// Notes that a shard was opened. Its manifest may be another one than before.
+    pub(in crate::engine) fn opened(&self, shard: ShardId) {
+        self.applied(shard, Fence::default());
+    }
+
+    /// Returns whether this process has opened a shard.
+    pub(super) fn was_opened(&self, shard: ShardId) -> bool {
+        self.lock().shard(shard).fence.is_some()
     }
 
     /// Notes the fence that a shard has applied.
     pub(in crate::engine) fn applied(&self, shard: ShardId, fence: Fence) {
-        self.lock().fences.insert(shard, fence);
+        self.lock().shard(shard).fence = Some(fence);
     }
 
-    /// Returns whether every one of these shards takes changes of this node under this epoch.
-    pub(in crate::engine) fn is_fenced(
-        &self,
-        kind: LeaseKind,
-        right: Right,
-        mut shards: impl Iterator<Item = ShardId>,
-    ) -> bool {
-        let state = self.lock();
-        let has = |shard| {
-            state.fences.get(&shard).is_some_and(|fence| match kind {
-                LeaseKind::Writer => fence.writer == right,
-                LeaseKind::Compactor => fence.compactor == right,
-            })
-        };
-        shards.all(has)
+    /// Returns whether a lease is this node's, and the fences that it needs are applied here.
+    pub(super) fn is_fenced(&self, id: LeaseId) -> bool {
+        self.lock().is_fenced(id)
     }
 
-    /// Admits a change. `compacts` says whether it belongs to a compaction.
+    /// Admits a change of a shard. `compacts` says whether it belongs to a compaction.
     ///
     /// # Errors
-    /// The lease that this node lacks.
+    /// The lease that this node lacks. It names no holder while this node itself waits for the shard's fence.
     pub(in crate::engine) fn admit(
         self: &Arc<Self>,
+        shard: ShardId,
         compacts: bool,
     ) -> Result<Option<ChangeUnderLease>, Tenure> {
         let mut state = self.lock();
-        let (writer, compactor) = (state.writer, state.compactor);
-        let needed = if compacts && compactor.is_on { compactor } else { writer };
-        if needed.is_on && !needed.takes_changes {
-            return Err(needed);
+        let [writer, compactor] = LeaseKind::ALL.map(|kind| LeaseId::of_shard(kind, shard));
+        let has_compactor = state.tenure(compactor).is_on;
+        let needed = if compacts && has_compactor { compactor } else { writer };
+        let tenure = state.tenure(needed);
+        if tenure.is_on && !state.is_fenced(needed) {
+            return Err(Tenure { holder: tenure.holder.filter(|_| !tenure.is_ours), ..tenure });
         }
-        if !writer.is_on && !compactor.is_on {
+        if !tenure.is_on && !has_compactor {
             return Ok(None);
         }
-        state.changes += 1;
-        Ok(Some(ChangeUnderLease(Arc::clone(self))))
+        state.shard(shard).changes += 1;
+        Ok(Some(ChangeUnderLease(Arc::clone(self), shard)))
     }
 
-    /// Returns the number of changes that are under way under a lease.
-    pub(in crate::engine) fn changes(&self) -> usize {
-        self.lock().changes
+    /// Returns whether one of these shards has a change under way under a lease.
+    pub(super) fn has_changes(&self, shards: &[ShardId]) -> bool {
+        let mut state = self.lock();
+        shards.iter().any(|shard| state.shard(*shard).changes > 0)
+    }
+
+    /// Takes those changes out of a plan that let a replica leave whose node has a lease of the shard. The leader hands
+    /// these leases over, so that no call is refused, and a later plan lets the replicas leave.
+    pub(in crate::engine) fn defer_leaving(&self, state: &ClusterState, changes: &mut Vec<ReplicaChange>) {
+        let leaves = |change: &ReplicaChange| {
+            change.to == Some(ReplicaState::Leaving)
+                && state.copy(change.node, change.shard) == Some(ReplicaState::Present)
+        };
+        let mut leavers: Vec<_> =
+            changes.iter().filter(|one| leaves(one)).map(|one| (one.shard, one.node)).collect();
+        leavers.sort_unstable();
+        let is_awaited = |change: &ReplicaChange, kind| {
+            let id = LeaseId::of_shard(kind, change.shard);
+            let succeeds = |node| {
+                leavers.binary_search(&(change.shard, node)).is_err() && state.unfit(node, id).is_none()
+            };
+            state.is_separate(id)
+                && state.holder(id) == Some(change.node)
+                && state.replicas(change.shard).any(|node| succeeds(node.record.id))
+        };
+        changes.retain(|change| {
+            !leaves(change) || !LeaseKind::ALL.into_iter().any(|kind| is_awaited(change, kind))
+        });
+        self.set_leavers(leavers);
+    }
+
+    pub(super) fn set_leavers(&self, leavers: Vec<(ShardId, NodeId)>) {
+        self.lock().leavers = leavers;
+    }
+
+    /// Returns the replicas that are about to leave, in ascending order.
+    pub(super) fn leavers(&self) -> Vec<(ShardId, NodeId)> {
+        self.lock().leavers.clone()
     }
 
     /// Notes the duty of this node's engine.
@@ -203,50 +298,72 @@ impl DutyBoard {
 }
 
 impl State {
-    fn tenure(&mut self, kind: LeaseKind) -> &mut Tenure {
-        match kind {
-            LeaseKind::Writer => &mut self.writer,
-            LeaseKind::Compactor => &mut self.compactor,
-        }
+    fn shard(&mut self, shard: ShardId) -> &mut ShardState {
+        let place = shard.0 as usize;
+        self.shards.resize(self.shards.len().max(place + 1), ShardState::default());
+        &mut self.shards[place]
+    }
+
+    fn tenure(&self, id: LeaseId) -> Tenure {
+        self.tenures.get(slot(id)).copied().unwrap_or_default()
+    }
+
+    fn is_fenced(&self, id: LeaseId) -> bool {
+        let Tenure { epoch, is_ours, .. } = self.tenure(id);
+        let Some(shard) = id.shard else { return is_ours && self.ready[id.kind as usize] == epoch };
+        let fence = self.shards.get(shard.0 as usize).and_then(|shard| shard.fence);
+        is_ours && fence.is_some_and(|fence| [fence.writer, fence.compactor][id.kind as usize].epoch == epoch)
+    }
+
+    fn held(&self, id: LeaseId, age: Option<Nanos>) -> Option<u64> {
+        let tenure = self.tenure(id);
+        (age? < tenure.lasts && self.is_fenced(id)).then_some(tenure.epoch)
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::manifest::Right;
 
-    fn held(until: Nanos) -> Tenure {
-        Tenure {
-            is_on: true,
-            epoch: 3,
-            holder: Some(NodeId(1)),
-            takes_changes: true,
-            held_until: Some(until),
-        }
+    const FENCE: Fence = Fence {
+        writer: Right { epoch: 3, holder: NodeId(1) },
+        compactor: Right { epoch: 0, holder: NodeId(0) },
+    };
+
+    /// Returns a board whose node has the writer lease of two shards, and the fence of the first.
+    fn board(lasts: Nanos, has_compactor: bool) -> Arc<DutyBoard> {
+        let writer = Tenure { is_on: true, epoch: 3, holder: Some(NodeId(1)), is_ours: true, lasts };
+        let board = Arc::new(DutyBoard::default());
+        board.set([writer, Tenure { is_on: has_compactor, ..Tenure::default() }].repeat(3), Arc::default());
+        board.applied(ShardId(0), FENCE);
+        board
     }
 
     #[test]
     fn k3_a_lease_ends_by_the_clock_whoever_forgets_to_end_it() {
-        let board = DutyBoard::default();
-        assert_eq!(board.held(LeaseKind::Writer), None);
-        board.set(LeaseKind::Writer, held(boot_time().plus(Nanos::from_secs(60))));
-        assert_eq!(board.held(LeaseKind::Writer), Some(3));
-        board.set(LeaseKind::Writer, held(boot_time()));
-        assert_eq!(board.held(LeaseKind::Writer), None);
+        let (id, minute) = (LeaseId::of_shard(LeaseKind::Writer, ShardId(0)), Nanos::from_secs(60));
+        let board = board(minute, false);
+        assert_eq!(board.held(id), None);
+        board.confirmed(Some(Nanos(0)));
+        assert_eq!((board.held(id), board.all_held()[slot(id)], lease_at(slot(id))), (Some(3), Some(3), id));
+        board.confirmed(Some(Nanos(minute.0 - 1)));
+        std::thread::sleep(std::time::Duration::from_millis(1));
+        assert_eq!(board.held(id), None);
     }
 
     #[test]
-    fn k3_changes_need_the_lease_only_while_it_is_on() {
-        let board = Arc::new(DutyBoard::default());
-        assert!(board.admit(false).expect("no lease").is_none());
-        board.set(LeaseKind::Writer, Tenure { is_on: true, ..Tenure::default() });
-        assert!(board.admit(false).is_err());
-        board.set(LeaseKind::Writer, held(Nanos(0)));
-        let change = board.admit(false).expect("it holds the lease");
-        assert_eq!(board.changes(), 1);
+    fn k3_a_change_needs_the_fence_of_its_own_shard_while_the_lease_is_on() {
+        let (first, second) = (ShardId(0), ShardId(1));
+        assert!(Arc::new(DutyBoard::default()).admit(first, false).expect("no lease").is_none());
+        let board = board(Nanos(0), true);
+        assert!(board.admit(second, false).is_err());
+        let change = board.admit(first, false).expect("it holds the lease");
+        assert_eq!((board.has_changes(&[first]), board.has_changes(&[second])), (true, false));
         drop(change);
-        assert_eq!(board.changes(), 0);
-        board.set(LeaseKind::Compactor, Tenure { is_on: true, ..Tenure::default() });
-        assert!(board.admit(true).is_err(), "compaction has a lease of its own");
+        assert!(!board.has_changes(&[first]));
+        assert!(board.admit(first, true).is_err(), "compaction has a lease of its own");
+        board.opened(first);
+        assert!(board.admit(first, false).is_err(), "the shard may have another manifest now");
     }
 }

@@ -1,7 +1,7 @@
 //! Calls of the engine about duties, leases and the cluster as a whole.
 
-use crate::cluster::{Capability, LeaseKind, LeaseRule};
-use crate::ids::{Nanos, NodeId};
+use crate::cluster::{Capability, LeaseId, LeaseKind, LeaseRule};
+use crate::ids::{Nanos, NodeId, ShardId};
 
 use super::router::RouteError;
 use crate::engine::handle::{Engine, Shard};
@@ -19,15 +19,17 @@ impl Engine {
     /// The answer may be outdated when the caller uses it: the process may be paused in between. The manifest refuses
     /// the changes of a node that has lost the lease. A job with effects outside of Ringway has to pass the epoch on,
     /// so that its target can refuse an older one.
+    ///
+    /// Where shards are placed, the primary writes the shards that it holds. [`Shard::writer`] answers for one shard.
     #[must_use]
     pub fn primary_writer(&self) -> Option<u64> {
-        self.duties().held(LeaseKind::Writer)
+        self.duties().held(LeaseKind::Writer.into())
     }
 
     /// Returns the epoch under which this node is the one that compacts, or `None` if it is not.
     #[must_use]
     pub fn active_compactor(&self) -> Option<u64> {
-        self.duties().held(LeaseKind::Compactor)
+        self.duties().held(LeaseKind::Compactor.into())
     }
 
     /// Checks that the duty of this node's engine includes some work.
@@ -62,7 +64,7 @@ impl Engine {
     }
 
     /// Returns the first event after number `after`, with its own number, and waits until there is one. Begin with 0.
-    /// The node keeps the last 1024 events since its start.
+    /// The node keeps the last 1024 events since its start, and eight more for each shard.
     pub fn cluster_event(&self, after: u64) -> Reply<(u64, ClusterEvent)> {
         self.ask_duties(|replier| DutyRequest::Event(after, replier))
     }
@@ -87,18 +89,42 @@ impl Engine {
         rule: LeaseRule,
         timeout: impl Into<Nanos>,
     ) -> Reply<(), DutyError> {
-        self.change_duties(DutyChange::Rule(lease, rule), timeout.into())
+        self.change_duties(DutyChange::Rule(lease.into(), rule), timeout.into())
     }
 
     /// Hands a lease over to a member, or to the best one. The present holder first completes the changes that it has
-    /// begun. The call answers when the next holder has the lease.
+    /// begun. The call answers when the next holder has the lease, also in the shards that it holds.
     pub fn hand_lease_over(
         &self,
         lease: LeaseKind,
         to: Option<NodeId>,
         timeout: impl Into<Nanos>,
     ) -> Reply<(), DutyError> {
-        self.change_duties(DutyChange::HandOver(lease, to), timeout.into())
+        self.change_duties(DutyChange::HandOver(lease.into(), to), timeout.into())
+    }
+
+    /// Gives the lease of one shard a rule of its own, whether the cluster's lease is on or off. With the mode `Off`,
+    /// the shard has the cluster's rule again. Needs level 11 of the cluster.
+    pub fn set_shard_lease(
+        &self,
+        shard: ShardId,
+        lease: LeaseKind,
+        rule: LeaseRule,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), DutyError> {
+        self.change_duties(DutyChange::Rule(LeaseId::of_shard(lease, shard), rule), timeout.into())
+    }
+
+    /// Hands the lease of one shard over to another of its holders, or to the best one. The lease stays there, even if
+    /// the primary holds the shard too. The shard must be placed, or have a rule of its own. Needs level 11.
+    pub fn hand_shard_lease_over(
+        &self,
+        shard: ShardId,
+        lease: LeaseKind,
+        to: Option<NodeId>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), DutyError> {
+        self.change_duties(DutyChange::HandOver(LeaseId::of_shard(lease, shard), to), timeout.into())
     }
 
     /// Returns the next request that a [`Router`](crate::engine::Router) on another node has sent to this node's
@@ -141,6 +167,22 @@ impl Engine {
 }
 
 impl Shard {
+    /// Returns the epoch under which this node holds the writer lease in this shard. Returns `None` if it does not, or
+    /// if the lease is off. The node has applied every change of the earlier writers by then.
+    ///
+    /// The answer may be outdated, as that of [`Engine::primary_writer`]. The events
+    /// [`ClusterEvent::ShardLeaseGained`] and [`ClusterEvent::ShardLeaseLost`] report its changes.
+    #[must_use]
+    pub fn writer(&self) -> Option<u64> {
+        self.duties.held(LeaseId::of_shard(LeaseKind::Writer, self.id()))
+    }
+
+    /// Returns the epoch under which this node holds the compactor lease in this shard, or `None` if it does not.
+    #[must_use]
+    pub fn compactor(&self) -> Option<u64> {
+        self.duties.held(LeaseId::of_shard(LeaseKind::Compactor, self.id()))
+    }
+
     /// Replaces segments by their compaction: registers the new files and deletes the sources, as one log entry. The
     /// reason of the deletions is `compaction:` and the job. The call answers after the commit.
     ///

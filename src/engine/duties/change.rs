@@ -1,10 +1,14 @@
 //! Changes of duties and leases by an operator or an engine.
 
-use crate::cluster::{CommandV5, Lease, LeaseKind, Level, NodePlan, Outcome, Refusal, Unfit};
+use crate::cluster::{
+    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level, NodePlan, Outcome, Refusal, Unfit, Way,
+};
 use crate::ids::{Nanos, NodeId};
+use crate::raft::CommandFormat;
 use crate::uring::{Core, deadline};
+use crate::wire::ValueBytes;
 
-use super::question::propose;
+use super::question::{lease_command, propose_as};
 use crate::engine::membership::cluster_rpc::NoOutcome;
 use crate::engine::membership::reach_level;
 use crate::engine::node::core_node::CoreNode;
@@ -18,24 +22,41 @@ pub(in crate::engine) async fn change_duties(
 ) -> Result<(), DutyError> {
     let until = Core::current().now().plus(within);
     let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
-    reach_level(seat, Level::DUTIES, until).await?;
+    let shard = match change {
+        DutyChange::Rule(lease, _) | DutyChange::HandOver(lease, _) => lease.shard,
+        DutyChange::Plan(..) | DutyChange::Depart(_) => None,
+    };
+    if let Some(shard) = shard.filter(|shard| shard.0 >= node.parts.config.shards) {
+        return Err(DutyError::Refused { why: format!("there is no shard {shard}") });
+    }
+    reach_level(seat, if shard.is_some() { Level::SHARDS } else { Level::DUTIES }, until).await?;
+    let v5 = |command: CommandV5| (CommandFormat::V5, command.encode());
     match change {
         DutyChange::Plan(of, change) => {
             let planned = || {
                 let machine = seat.group().machine();
                 let (plan, seen) = machine.borrow().duties().plan(of);
-                CommandV5::SetPlan { node: of, plan: with(plan, &change), seen }
+                v5(CommandV5::SetPlan { node: of, plan: with(plan, &change), seen })
             };
-            commit(node, planned, until).await
+            commit(node, &planned, until).await
         }
         DutyChange::Depart(of) => {
             let planned = || {
                 let (plan, seen) = seat.group().machine().borrow().duties().plan(of);
-                CommandV5::SetPlan { node: of, plan: plan.departing(), seen }
+                v5(CommandV5::SetPlan { node: of, plan: plan.departing(), seen })
             };
-            commit(node, planned, until).await
+            commit(node, &planned, until).await
         }
-        DutyChange::Rule(lease, rule) => commit(node, || CommandV5::SetLease { lease, rule }, until).await,
+        DutyChange::Rule(LeaseId { kind, shard }, rule) => {
+            let ruled = || match shard {
+                None => v5(CommandV5::SetLease { lease: kind, rule }),
+                Some(shard) => (
+                    CommandFormat::V11,
+                    CommandV11::Leases(LeaseCommand::SetRule { kind, shard, rule }).encode(),
+                ),
+            };
+            commit(node, &ruled, until).await
+        }
         DutyChange::HandOver(lease, to) => hand_over(node, lease, to, until).await,
     }
 }
@@ -49,37 +70,49 @@ fn with(plan: NodePlan, change: &PlanChange) -> NodePlan {
     }
 }
 
-/// Asks the holder to hand its lease over, and waits until another node has it.
+/// Asks the holder to hand its lease over, and waits until another node has it. The shards that go along with the
+/// cluster's lease are waited for too.
 async fn hand_over(
     node: &CoreNode,
-    kind: LeaseKind,
+    lease: LeaseId,
     to: Option<NodeId>,
     until: Nanos,
 ) -> Result<(), DutyError> {
     let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
-    let group = seat.group();
-    let lease = || -> (Lease, Option<NodeId>) {
-        let machine = group.machine();
-        let state = machine.borrow();
-        (*state.duties().lease(kind), state.holder(kind))
-    };
+    let (group, machine) = (seat.group(), seat.group().machine());
     let to = match to {
         Some(to) => to,
-        None => seat.duties().best_successor(kind).await.ok_or(DutyError::NoSuccessor)?,
+        None => match seat.duties().best_successors(&[lease]).await.pop() {
+            Some(change) => change.to,
+            None if lease.shard.is_some() && machine.borrow().follows_cluster(lease) => {
+                return Err(DutyError::Refused { why: Unfit::NotPrimary.to_string() });
+            }
+            None => return Err(DutyError::NoSuccessor),
+        },
     };
-    let (Lease { epoch: seen, .. }, holder) = lease();
+    let (seen, holder) = (machine.borrow().lease(lease).epoch, machine.borrow().holder(lease));
     if holder == Some(to) {
         return Ok(());
     }
-    commit(node, || CommandV5::HandOver { lease: kind, to: Some(to), seen }, until).await?;
-    let is_done = || (lease().0.epoch > seen).then_some(());
+    let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
+    commit(node, &|| lease_command(vec![change]), until).await?;
+    let is_done = || {
+        let state = machine.borrow();
+        let is_coming = |id| lease.shard.is_none() && state.successor(id) == Some(to);
+        (state.lease(lease).epoch > seen && !state.shard_leases(lease.kind).any(is_coming)).then_some(())
+    };
     deadline(until, group.changed().until(is_done)).await.map_err(|_| DutyError::OutcomeUnknown)
 }
 
-async fn commit(node: &CoreNode, make: impl Fn() -> CommandV5, until: Nanos) -> Result<(), DutyError> {
+async fn commit(
+    node: &CoreNode,
+    make: &dyn Fn() -> (CommandFormat, ValueBytes),
+    until: Nanos,
+) -> Result<(), DutyError> {
     let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
     loop {
-        return match propose(seat.group(), &make(), until).await {
+        let (format, command) = make();
+        return match propose_as(seat.group(), (format, &command), until).await {
             Ok(Outcome::Applied | Outcome::Unchanged) => Ok(()),
             Ok(Outcome::Refused(Refusal::Stale { changed })) => {
                 let applied = || (seat.group().machine().borrow().applied() >= changed).then_some(());

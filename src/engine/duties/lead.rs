@@ -3,16 +3,16 @@
 use std::collections::BTreeMap;
 
 use crate::cluster::{
-    Candidate, CommandV5, Health, HealthMonitor, HealthRules, LeaseKind, LeaseSigns, Outcome, Step, choose,
-    due,
+    Candidate, ClusterState, Health, HealthMonitor, HealthRules, LeaseChange, LeaseId, LeaseKind, LeaseSigns,
+    Outcome, Step, Way, choose, due,
 };
-use crate::ids::{Nanos, NodeId};
+use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
 use crate::raft::Member;
 use crate::shard::Attempt;
 use crate::uring::{Core, Priority};
 
 use super::keeper::DutyKeeper;
-use super::question::{MemberReport, Verdict, commit, report_of};
+use super::question::{MemberReport, Verdict, commit_as, lease_command, report_of};
 use crate::engine::types::duties::ClusterEvent;
 
 /// Time-out of a candidate's answer.
@@ -21,41 +21,144 @@ const ANSWER_TIMEOUT: Nanos = Nanos::from_millis(300);
 const ANSWERS_WITHIN: Nanos = Nanos::from_secs(1);
 /// Time after its election for which a new leader waits for all members before it grants a lease for the first time.
 const GATHERS_FOR: Nanos = Nanos::from_millis(1500);
+/// Pause before the leases are looked at again, while a step is under way or has no candidate.
+const RETRY: Nanos = Nanos::from_millis(200);
 
 /// Observations of one leader since its election.
 pub(super) struct Leading {
     monitor: HealthMonitor,
     begun: Nanos,
-    /// Successor that each lease has, with the epoch, and the time at which this leader first saw it.
-    successors: BTreeMap<LeaseKind, (u64, NodeId, Nanos)>,
-    /// Present epoch of each lease, and the time at which this leader first saw it.
-    epochs: BTreeMap<LeaseKind, (u64, Nanos)>,
+    /// Epoch and successor of each lease, each with the time at which this leader first saw it.
+    seen: BTreeMap<LeaseId, Seen>,
     /// Time since which each silent member is known to be silent.
     silent_since: BTreeMap<NodeId, Nanos>,
+    /// Facts on which the last look at the leases rested. There may be thousands of leases, so the next look waits for
+    /// a change of these.
+    basis: Basis,
 }
+
+#[derive(Clone, Copy)]
+struct Seen {
+    epoch: (u64, Nanos),
+    successor: (Option<NodeId>, Nanos),
+}
+
+#[derive(Default)]
+struct Basis {
+    applied: LogIndex,
+    leavers: Vec<(ShardId, NodeId)>,
+    /// Holders, each with a threshold and with whether it was silent for that long.
+    silent: Vec<(NodeId, Nanos, bool)>,
+    /// Time of the next look, if a step was due or under way.
+    again: Option<Nanos>,
+}
+
+/// Nodes that answer, with the data that they have installed: of all shards, and then of each shard that they run.
+struct Answers(Vec<Vec<(NodeId, u64)>>);
 
 impl Leading {
     pub(super) fn new(rules: HealthRules, now: Nanos) -> Self {
         let monitor = HealthMonitor::new(rules, now);
-        let (successors, epochs, silent_since) = Default::default();
-        Self { monitor, begun: now, successors, epochs, silent_since }
+        let (seen, silent_since, basis) = Default::default();
+        Self { monitor, begun: now, seen, silent_since, basis }
     }
 
-    fn sees(&mut self, kind: LeaseKind, epoch: u64, now: Nanos) {
-        if self.epochs.get(&kind).is_none_or(|(known, _)| *known != epoch) {
-            self.epochs.insert(kind, (epoch, now));
+    /// Returns whether the leases need a look, and begins one then.
+    fn begins_look(&mut self, applied: LogIndex, leavers: Vec<(ShardId, NodeId)>, now: Nanos) -> bool {
+        let Self { basis, monitor, .. } = self;
+        let is_due = (basis.applied, &basis.leavers) != (applied, &leavers)
+            || basis.again.is_some_and(|again| now >= again)
+            || basis.silent.iter().any(|(node, after, was)| monitor.is_silent(*node, now, *after) != *was);
+        if is_due {
+            *basis = Basis { applied, leavers, ..Basis::default() };
         }
+        is_due
     }
 
-    fn successor_for(&mut self, kind: LeaseKind, now: Nanos, successor: Option<(u64, NodeId)>) -> Nanos {
-        let Some((epoch, node)) = successor else {
-            self.successors.remove(&kind);
-            return Nanos(0);
+    fn is_silent(&mut self, node: NodeId, threshold: Nanos, now: Nanos) -> bool {
+        let known = self.basis.silent.iter().find(|known| (known.0, known.1) == (node, threshold));
+        known.map(|known| known.2).unwrap_or_else(|| {
+            let is_silent = self.monitor.is_silent(node, now, threshold);
+            self.basis.silent.push((node, threshold, is_silent));
+            is_silent
+        })
+    }
+
+    fn leaves(&self, id: LeaseId, node: NodeId) -> bool {
+        id.shard.is_some_and(|shard| self.basis.leavers.binary_search(&(shard, node)).is_ok())
+    }
+
+    /// Returns the step that is due for a lease. `own` is this node.
+    fn due(&mut self, state: &ClusterState, id: LeaseId, own: NodeId, now: Nanos) -> Option<Step> {
+        let lease = Some(state.lease(id)).filter(|lease| lease.is_on() && state.is_separate(id))?;
+        let (holder, successor) = (state.holder(id), state.successor(id));
+        let new = Seen { epoch: (lease.epoch, now), successor: (successor, now) };
+        let seen = self.seen.entry(id).or_insert(new);
+        if seen.epoch.0 != lease.epoch {
+            *seen = new;
+        } else if seen.successor.0 != successor {
+            seen.successor = new.successor;
+        }
+        let signs = LeaseSigns {
+            successor_for: now.since(seen.successor.1),
+            is_silent: holder
+                .is_some_and(|node| node != own && self.is_silent(node, lease.rule.silence(), now)),
+            is_leaving: holder.is_some_and(|node| self.leaves(id, node)),
         };
-        let known = self.successors.get(&kind).filter(|known| (known.0, known.1) == (epoch, node));
-        let since = known.map_or(now, |known| known.2);
-        self.successors.insert(kind, (epoch, node, since));
-        now.since(since)
+        let step = due(state, id, signs);
+        if step.is_some() || successor.is_some() {
+            self.basis.again = Some(now.plus(RETRY));
+        }
+        step
+    }
+
+    /// Returns the change that takes a step, if the step has a candidate.
+    fn change(
+        &self,
+        state: &ClusterState,
+        id: LeaseId,
+        step: Step,
+        answers: &Answers,
+    ) -> Option<LeaseChange> {
+        let (lease, now) = (state.lease(id), Core::current().now());
+        let since = self.seen.get(&id).map_or(now, |seen| seen.epoch.1);
+        let avoided = lease.lost_by.filter(|_| now.since(since) < lease.rule.cool_down());
+        let best = || {
+            let mut candidates = answers.candidates(id, avoided);
+            candidates.retain(|candidate| !self.leaves(id, candidate.node));
+            choose(state, id, &candidates)
+        };
+        let (to, way) = match step {
+            Step::Force { to, by_silence } => (to, Way::Grant { by_silence }),
+            Step::Elect { by_silence } => (best()?, Way::Grant { by_silence }),
+            Step::Replace => (best()?, Way::HandOver { is_chosen: false }),
+            Step::Prefer => {
+                (best().filter(|to| state.preferred(id) == Some(*to))?, Way::HandOver { is_chosen: false })
+            }
+        };
+        Some(LeaseChange { lease: id, to, seen: lease.epoch, way })
+    }
+}
+
+impl Answers {
+    fn of(reports: &BTreeMap<NodeId, MemberReport>, shards: u32) -> Self {
+        let mut all = vec![Vec::new(); shards as usize + 1];
+        for (node, report) in reports {
+            all[0].push((*node, report.installed()));
+            for group in &report.groups {
+                let of_shard =
+                    GroupId(group.group).shard().and_then(|shard| all.get_mut(shard.0 as usize + 1));
+                of_shard.into_iter().for_each(|nodes| nodes.push((*node, group.installed)));
+            }
+        }
+        Self(all)
+    }
+
+    fn candidates(&self, id: LeaseId, avoided: Option<NodeId>) -> Vec<Candidate> {
+        let nodes = self.0.get(id.shard.map_or(0, |shard| shard.0 as usize + 1)).into_iter().flatten();
+        nodes
+            .map(|&(node, installed)| Candidate { node, installed, is_avoided: avoided == Some(node) })
+            .collect()
     }
 }
 
@@ -87,90 +190,82 @@ impl DutyKeeper {
         }
         let verdicts = answered.keys().filter_map(|node| verdict(&leading.monitor, *node, now));
         self.verdicts.replace(verdicts.collect());
-        for kind in LeaseKind::ALL {
-            if let Some(step) = self.due(leading, kind, now) {
-                self.take(leading, kind, step).await;
+        let applied = self.group.machine().borrow().applied();
+        if leading.begins_look(applied, self.board.leavers(), now) {
+            self.grant_leases(leading, now).await;
+        }
+    }
+
+    /// Takes the steps that are due, with one entry for all shards of a kind. The cluster's leases come first and the
+    /// writers before the compactors, because each choice counts in the later ones.
+    async fn grant_leases(&self, leading: &mut Leading, now: Nanos) {
+        let (machine, own) = (self.group.machine(), self.group.node());
+        let of_cluster = LeaseKind::ALL.map(|kind| vec![LeaseId::from(kind)]);
+        let of_shards = LeaseKind::ALL.map(|kind| machine.borrow().shard_leases(kind).collect::<Vec<_>>());
+        if !of_cluster
+            .iter()
+            .chain(&of_shards)
+            .flatten()
+            .any(|id| leading.due(&machine.borrow(), *id, own, now).is_some())
+        {
+            return;
+        }
+        let reports = self.reports(|node| !leading.monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
+        let answers = Answers::of(&reports, self.config.shards);
+        let gathers =
+            reports.len() < machine.borrow().nodes().len() && now.since(leading.begun) < GATHERS_FOR;
+        for leases in of_cluster.iter().chain(&of_shards) {
+            let change = |id: &LeaseId| {
+                let state = machine.borrow();
+                let step = leading.due(&state, *id, own, now)?;
+                leading.change(&state, *id, step, &answers).filter(|change| change.seen > 0 || !gathers)
+            };
+            let changes: Vec<LeaseChange> = leases.iter().filter_map(change).collect();
+            if !changes.is_empty() {
+                self.take(changes).await;
             }
         }
     }
 
-    fn due(&self, leading: &mut Leading, kind: LeaseKind, now: Nanos) -> Option<Step> {
-        let machine = self.group.machine();
-        let state = machine.borrow();
-        let lease = state.duties().lease(kind);
-        let is_silent = |holder: NodeId| {
-            holder != self.group.node() && leading.monitor.is_silent(holder, now, lease.rule.silence())
-        };
-        let is_silent = state.holder(kind).is_some_and(is_silent);
-        leading.sees(kind, lease.epoch, now);
-        let successor = lease.successor.map(|node| (lease.epoch, node));
-        let successor_for = leading.successor_for(kind, now, successor);
-        due(&state, kind, LeaseSigns { is_silent, successor_for })
-    }
-
-    async fn take(&self, leading: &Leading, kind: LeaseKind, step: Step) {
-        let (lease, holder) = {
-            let machine = self.group.machine();
-            let state = machine.borrow();
-            (*state.duties().lease(kind), state.holder(kind))
-        };
-        let (to, by_silence) = match step {
-            Step::Force { to, by_silence } => (Some(to), by_silence),
-            Step::Replace => (self.successor(leading, kind).await, false),
-            Step::Elect { by_silence } => (self.successor(leading, kind).await, by_silence),
-        };
-        let Some(to) = to else { return };
-        let seen = lease.epoch;
-        let command = match step {
-            Step::Replace => CommandV5::HandOver { lease: kind, to: Some(to), seen },
-            Step::Elect { .. } | Step::Force { .. } => CommandV5::Grant { lease: kind, to, seen, by_silence },
-        };
-        self.tell(ClusterEvent::FailoverStarted { lease: kind, from: holder });
-        let attempt = commit(&self.group, &command.encode()).await;
-        let is_granted = matches!(command, CommandV5::Grant { .. })
-            && matches!(&attempt, Attempt::Applied(_, bytes) if Outcome::decode(bytes) == Ok(Outcome::Applied));
-        if is_granted {
-            let epoch = seen + 1;
-            tracing::warn!(lease = %kind, %to, from = ?holder, epoch, by_silence, "the lease has a new holder");
-            self.tell(ClusterEvent::FailoverCompleted { lease: kind, to, epoch });
-        } else {
-            tracing::debug!(lease = %kind, ?attempt, "a step for the lease has ended");
+    /// Commits changes of one lease of the cluster, or of the leases of shards.
+    async fn take(&self, changes: Vec<LeaseChange>) {
+        let (LeaseChange { lease, to, way, .. }, count) = (changes[0], changes.len());
+        let (kind, from) = (lease.kind, self.group.machine().borrow().holder(lease));
+        if lease.shard.is_none() {
+            self.tell(ClusterEvent::FailoverStarted { lease: kind, from });
+        }
+        let (format, command) = lease_command(changes);
+        let attempt = commit_as(&self.group, (format, &command)).await;
+        let is_applied =
+            matches!(&attempt, Attempt::Applied(_, bytes) if Outcome::decode(bytes) == Ok(Outcome::Applied));
+        match (lease.shard, way) {
+            (None, Way::Grant { by_silence }) if is_applied => {
+                let epoch = self.group.machine().borrow().lease(lease).epoch;
+                tracing::warn!(lease = %kind, %to, ?from, epoch, by_silence, "the lease has a new holder");
+                self.tell(ClusterEvent::FailoverCompleted { lease: kind, to, epoch });
+            }
+            (Some(_), _) if is_applied => {
+                tracing::info!(lease = %kind, count, "leases of shards go to other nodes")
+            }
+            _ => tracing::debug!(lease = %kind, ?attempt, "a step for the lease has ended"),
         }
     }
 
-    /// Returns the best successor of the present holder, if one answers.
-    async fn successor(&self, leading: &Leading, kind: LeaseKind) -> Option<NodeId> {
-        let now = Core::current().now();
-        let reports = self.reports(|node| !leading.monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
+    /// Returns the hand-over to the best node for each of these leases that has one, judged by this node alone.
+    pub(super) async fn best_successors(&self, leases: &[LeaseId]) -> Vec<LeaseChange> {
+        let answers = Answers::of(&self.reports(|_| true).await, self.config.shards);
         let machine = self.group.machine();
         let state = machine.borrow();
-        let is_complete = reports.len() == state.nodes().len();
-        if state.duties().lease(kind).epoch == 0 && !is_complete && now.since(leading.begun) < GATHERS_FOR {
-            return None;
-        }
-        let lease = state.duties().lease(kind);
-        let since = leading.epochs.get(&kind).map_or(now, |(_, since)| *since);
-        let is_avoided = |node| lease.lost_by == Some(node) && now.since(since) < lease.rule.cool_down();
-        let candidates: Vec<Candidate> = reports
-            .iter()
-            .map(|(node, report)| {
-                let (node, installed) = (*node, report.installed());
-                Candidate { node, installed, is_avoided: is_avoided(node) }
+        let change = |&lease: &LeaseId| {
+            let to = choose(&state, lease, &answers.candidates(lease, None))?;
+            Some(LeaseChange {
+                lease,
+                to,
+                seen: state.lease(lease).epoch,
+                way: Way::HandOver { is_chosen: false },
             })
-            .collect();
-        choose(&state, kind, &candidates)
-    }
-
-    /// Returns the best node to take a lease over, judged by this node alone.
-    pub(super) async fn best_successor(&self, kind: LeaseKind) -> Option<NodeId> {
-        let reports = self.reports(|_| true).await;
-        let candidate = |(node, report): (&NodeId, &MemberReport)| Candidate {
-            node: *node,
-            installed: report.installed(),
-            is_avoided: false,
         };
-        let candidates: Vec<Candidate> = reports.iter().map(candidate).collect();
-        choose(&self.group.machine().borrow(), kind, &candidates)
+        leases.iter().filter_map(change).collect()
     }
 
     /// Asks this node and those of the other members that `is_asked` about themselves. Returns the answers.

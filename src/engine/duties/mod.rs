@@ -2,18 +2,20 @@
 //!
 //! 1. The cluster group holds the plans and the leases (`cluster::Duties`). [`change`] commits changes by an operator.
 //! 2. [`keeper`] runs on every node. On the leader of the cluster group, [`lead`] judges the members' health and grants
-//!    the leases.
+//!    the leases. [`hold`] follows the leases of this node, and hands them over.
 //! 3. Each shard's log enforces the leases (`shard::Shard::demand_fence`).
-//! 4. [`board`] tells every core and the engine's threads which leases this node holds.
+//! 4. [`board`] tells every core and the engine's threads which leases this node holds, and [`admit`] admits changes.
 //! 5. [`question`] has the questions that members ask each other, and [`serve`] answers them. [`report`] gathers the
-//!    answers of all members.
+//!    answers of all members, and [`vacancy`] says why no node can use a lease.
 //! 6. [`placed`] reports changes of the shards' placement.
 //! 7. [`calls`] is the engine's side. [`router`] sends the engine's requests to the right node, by
 //!    [`send`](self::send()).
 
+mod admit;
 mod board;
 mod calls;
 mod change;
+mod hold;
 mod keeper;
 mod lead;
 mod placed;
@@ -23,9 +25,10 @@ mod report;
 mod router;
 mod send;
 mod serve;
+mod vacancy;
 
+pub(super) use admit::admitted;
 pub(crate) use board::DutyBoard;
-pub(super) use board::{ChangeUnderLease, Tenure};
 pub(super) use change::change_duties;
 pub(super) use keeper::{DutyKeeper, KeeperParts};
 pub(super) use question::{ask_about_copy, commit_as, propose_v6, propose_v11};

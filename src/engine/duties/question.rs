@@ -5,13 +5,15 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cluster::{ClusterState, CommandV5, CommandV6, CommandV11, Outcome};
+use crate::cluster::{
+    ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Outcome, Way,
+};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
 use crate::shard::Attempt;
 use crate::uring::{Core, sleep};
-use crate::wire::{DecodeError, ProposeReply, decode_value, encode_value};
+use crate::wire::{DecodeError, ProposeReply, ValueBytes, decode_value, encode_value};
 
 use crate::engine::membership::cluster_rpc::NoOutcome;
 use crate::engine::types::duties::GroupReport;
@@ -131,16 +133,19 @@ pub(in crate::engine) async fn commit_as(
     Attempt::of(group.propose(command, PROPOSE_TIMEOUT).await)
 }
 
-/// Makes the leader commit a command, and returns its outcome. The command may be committed twice, and allows that.
-pub(in crate::engine) async fn propose(
-    group: &Group<ClusterState>,
-    command: &CommandV5,
-    until: Nanos,
-) -> Result<Outcome, NoOutcome> {
-    propose_as(group, (CommandFormat::V5, &command.encode()), until).await
+/// Returns the command for changes of leases: of one lease of the cluster, or of any number of shards.
+pub(super) fn lease_command(changes: Vec<LeaseChange>) -> (CommandFormat, ValueBytes) {
+    let [LeaseChange { lease: LeaseId { kind: lease, shard: None }, to, seen, way }] = changes[..] else {
+        return (CommandFormat::V11, CommandV11::Leases(LeaseCommand::Change(changes)).encode());
+    };
+    let command = match way {
+        Way::Grant { by_silence } => CommandV5::Grant { lease, to, seen, by_silence },
+        Way::HandOver { .. } => CommandV5::HandOver { lease, to: Some(to), seen },
+    };
+    (CommandFormat::V5, command.encode())
 }
 
-/// Makes the leader commit a command of level 6, as `propose` does with one of level 5.
+/// Makes the leader commit a command of level 6, as `propose_as` does.
 pub(in crate::engine) async fn propose_v6(
     group: &Group<ClusterState>,
     command: &CommandV6,
@@ -149,7 +154,7 @@ pub(in crate::engine) async fn propose_v6(
     propose_as(group, (CommandFormat::V6, &command.encode()), until).await
 }
 
-/// Makes the leader commit a command of level 11, as `propose` does with one of level 5.
+/// Makes the leader commit a command of level 11, as `propose_as` does.
 pub(in crate::engine) async fn propose_v11(
     group: &Group<ClusterState>,
     command: &CommandV11,
@@ -158,7 +163,8 @@ pub(in crate::engine) async fn propose_v11(
     propose_as(group, (CommandFormat::V11, &command.encode()), until).await
 }
 
-async fn propose_as(
+/// Makes the leader commit a command, and returns its outcome. The command may be committed twice, and allows that.
+pub(super) async fn propose_as(
     group: &Group<ClusterState>,
     command: (CommandFormat, &[u8]),
     until: Nanos,

@@ -3,11 +3,12 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Capability, ClusterState, Lease, LeaseKind, Node, Role};
-use crate::ids::{Nanos, NodeId};
+use crate::cluster::{Capability, ClusterState, Lease, LeaseId, LeaseKind, Node, Role};
+use crate::ids::{GroupId, Nanos, NodeId, ShardId};
 use crate::uring::Core;
 
 use super::question::{MemberReport, Verdict};
+use super::vacancy::{shown_leases, vacancy};
 use crate::engine::node::core_node::{CoreNode, Presence};
 use crate::engine::types::duties::{ClusterMember, ClusterReport, EngineStats, LeaseStatus};
 
@@ -44,7 +45,8 @@ pub(in crate::engine) async fn report_cluster(node: &CoreNode) -> ClusterReport 
         leader: leader.map(|leader| leader.0),
         level: state.level().0,
         members,
-        leases: LeaseKind::ALL.map(|kind| lease_of(&state, kind)).to_vec(),
+        leases: LeaseKind::ALL.map(|kind| lease_of(&state, kind.into())).to_vec(),
+        shard_leases: shard_leases(&state, &reports),
         warnings,
     }
 }
@@ -146,17 +148,37 @@ fn health(known: &Known<'_>) -> (&'static str, u64) {
     }
 }
 
-fn lease_of(state: &ClusterState, kind: LeaseKind) -> LeaseStatus {
-    let Lease { rule, epoch, successor, .. } = *state.duties().lease(kind);
+fn shard_leases(state: &ClusterState, reports: &BTreeMap<NodeId, MemberReport>) -> Vec<LeaseStatus> {
+    let mut is_led = vec![false; state.shards().count()];
+    for group in reports.values().flat_map(|report| &report.groups).filter(|group| group.leads) {
+        let shard = GroupId(group.group).shard();
+        shard
+            .and_then(|shard| is_led.get_mut(shard.0 as usize))
+            .into_iter()
+            .for_each(|is_led| *is_led = true);
+    }
+    let status = |(id, shard): (LeaseId, ShardId)| {
+        let vacancy = vacancy(state, (id, shard), &|node| reports.contains_key(&node)).map(|(why, _)| why);
+        let leaderless = (!is_led[shard.0 as usize]).then(|| "the shard has no leader".to_owned());
+        LeaseStatus { vacancy: vacancy.or(leaderless), ..lease_of(state, id) }
+    };
+    shown_leases(state).into_iter().map(status).collect()
+}
+
+fn lease_of(state: &ClusterState, id: LeaseId) -> LeaseStatus {
+    let Lease { rule, epoch, .. } = *state.lease(id);
     LeaseStatus {
-        lease: kind.to_string(),
+        lease: id.kind.to_string(),
         mode: rule.mode.to_string(),
-        holder: state.holder(kind).map(|holder| holder.0),
+        holder: state.holder(id).map(|holder| holder.0),
         epoch,
-        successor: successor.map(|node| node.0),
+        successor: state.successor(id).map(|node| node.0),
         silence_millis: rule.silence_millis,
         cool_down_millis: rule.cool_down_millis,
         hand_over_millis: rule.hand_over_millis,
+        shard: id.shard.map(|shard| shard.0),
+        has_own_rule: state.has_own_rule(id),
+        vacancy: None,
     }
 }
 

@@ -9,8 +9,8 @@ use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use crate::cluster::{Capability, Duty, LeaseKind};
-use crate::ids::{Nanos, NodeId};
+use crate::cluster::{Capability, Duty, LeaseId, LeaseKind};
+use crate::ids::{Nanos, NodeId, ShardId};
 
 use crate::engine::handle::Engine;
 use crate::engine::types::duties::{ClusterMember, ClusterReport, SendError};
@@ -88,6 +88,7 @@ pub struct Router {
     strategy: Strategy,
     timeout: Nanos,
     attempts: usize,
+    shard: Option<ShardId>,
     state: Arc<Mutex<State>>,
 }
 
@@ -115,7 +116,7 @@ impl Router {
     #[must_use]
     pub fn new(engine: &Engine, strategy: Strategy) -> Self {
         let (engine, timeout) = (engine.clone(), Nanos::from_secs(5));
-        Self { engine, strategy, timeout, attempts: 3, state: Arc::default() }
+        Self { engine, strategy, timeout, attempts: 3, shard: None, state: Arc::default() }
     }
 
     /// Sets the time limit of a request.
@@ -128,6 +129,13 @@ impl Router {
     #[must_use]
     pub fn attempts(self, attempts: usize) -> Self {
         Self { attempts, ..self }
+    }
+
+    /// Returns a router for the requests about one shard, with the same settings and counters. Work under a lease goes
+    /// to the node that holds the lease in that shard, and other work to a node that has the shard.
+    #[must_use]
+    pub fn for_shard(&self, shard: ShardId) -> Self {
+        Self { shard: Some(shard), ..self.clone() }
     }
 
     /// Returns the counters of the router.
@@ -190,15 +198,26 @@ impl Router {
         }
     }
 
+    /// Returns the lease that some work needs, if that is on.
+    fn lease(&self, work: Capability) -> Option<LeaseId> {
+        let kind = LeaseKind::ALL.into_iter().find(|kind| kind.work() == work)?;
+        Some(LeaseId { kind, shard: self.shard }).filter(|lease| self.engine.duties().tenure(*lease).is_on)
+    }
+
+    /// Returns whether a node holds the lease that the work needs, or else has the shard.
+    fn may(&self, node: NodeId, work: Capability) -> bool {
+        let duties = self.engine.duties();
+        match self.lease(work) {
+            Some(lease) => duties.tenure(lease).holder == Some(node),
+            None => self.shard.is_none_or(|shard| duties.has_copy(node, shard)),
+        }
+    }
+
     /// Returns whether this node answers such requests itself.
     fn is_able(&self, work: Capability) -> bool {
         let duties = self.engine.duties();
-        let kind = match work {
-            Capability::Ingest => LeaseKind::Writer,
-            Capability::Compact => LeaseKind::Compactor,
-            Capability::Query | Capability::Coordinate => return duties.duty().can(work),
-        };
-        duties.duty().can(work) && (!duties.tenure(kind).is_on || duties.held(kind).is_some())
+        let is_held = self.lease(work).is_none_or(|lease| duties.held(lease).is_some());
+        duties.duty().can(work) && self.may(self.engine.config().node, work) && is_held
     }
 
     async fn report(&self) -> Result<Arc<ClusterReport>, RouteError> {
@@ -215,7 +234,7 @@ impl Router {
     fn ranked<'a>(&self, report: &'a ClusterReport, work: Capability) -> Vec<&'a ClusterMember> {
         let mut state = self.lock();
         state.turn = state.turn.wrapping_add(1);
-        rank(report, work, self.strategy, (state.turn, &state.stats.active))
+        rank(report, work, (self.strategy, &|node| self.may(node, work)), (state.turn, &state.stats.active))
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {
@@ -227,17 +246,11 @@ impl Router {
 fn rank<'a>(
     report: &'a ClusterReport,
     work: Capability,
-    strategy: Strategy,
+    (strategy, may): (Strategy, &dyn Fn(NodeId) -> bool),
     (turn, active): (usize, &BTreeMap<NodeId, u64>),
 ) -> Vec<&'a ClusterMember> {
-    let is_on = |lease: &str| report.leases.iter().any(|one| one.lease == lease && one.mode != "off");
-    let may = |member: &&ClusterMember| match work {
-        Capability::Ingest => !is_on("writer") || member.writer == "primary",
-        Capability::Compact => !is_on("compactor") || member.is_compactor,
-        Capability::Query | Capability::Coordinate => true,
-    };
     let others = report.able(work).filter(|member| member.node != report.node);
-    let mut all: Vec<&ClusterMember> = others.filter(may).collect();
+    let mut all: Vec<&ClusterMember> = others.filter(|member| may(NodeId(member.node))).collect();
     match strategy {
         Strategy::RoundRobin if !all.is_empty() => {
             let by = turn % all.len();
@@ -300,7 +313,6 @@ impl std::error::Error for RouteError {}
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::engine::types::duties::LeaseStatus;
 
     fn member(node: u64, duty: Duty, connections: u64, lag: u64) -> ClusterMember {
         let mut member = ClusterMember::default();
@@ -309,7 +321,7 @@ mod tests {
         member
     }
 
-    fn report(mode: &str) -> ClusterReport {
+    fn report() -> ClusterReport {
         let mut members = vec![
             member(1, Duty::Writer, 9, 0),
             member(2, Duty::Writer, 1, 5),
@@ -318,21 +330,21 @@ mod tests {
             member(5, Duty::Compactor, 0, 0),
         ];
         members[1].writer = "primary".to_owned();
-        let lease =
-            LeaseStatus { lease: "writer".to_owned(), mode: mode.to_owned(), ..LeaseStatus::default() };
         let mut report = ClusterReport::default();
-        (report.node, report.members, report.leases) = (1, members, vec![lease]);
+        (report.node, report.members) = (1, members);
         report
     }
 
     fn ranked(report: &ClusterReport, work: Capability, strategy: Strategy, turn: usize) -> Vec<u64> {
         let active = BTreeMap::from([(NodeId(4), 5)]);
-        rank(report, work, strategy, (turn, &active)).into_iter().map(|member| member.node).collect()
+        let may =
+            |node| work != Capability::Ingest || report.primary().is_some_and(|one| NodeId(one.node) == node);
+        rank(report, work, (strategy, &may), (turn, &active)).into_iter().map(|member| member.node).collect()
     }
 
     #[test]
     fn k6_each_strategy_has_its_order_and_queries_prefer_readers() {
-        let all = report("off");
+        let all = report();
         let query = |strategy, turn| ranked(&all, Capability::Query, strategy, turn);
         assert_eq!(query(Strategy::RoundRobin, 0), [3, 4, 2]);
         assert_eq!(query(Strategy::RoundRobin, 2), [4, 3, 2]);
@@ -344,11 +356,11 @@ mod tests {
 
     #[test]
     fn k6_writes_go_to_the_primary_and_never_to_a_node_that_is_down() {
-        let mut all = report("automatic");
+        let mut all = report();
         assert_eq!(ranked(&all, Capability::Ingest, Strategy::RoundRobin, 0), [2]);
         all.members[1].state = "dead".to_owned();
         assert_eq!(ranked(&all, Capability::Ingest, Strategy::RoundRobin, 0), [0; 0]);
         assert_eq!(ranked(&all, Capability::Query, Strategy::RoundRobin, 0), [3, 4]);
-        assert_eq!(ranked(&report("off"), Capability::Compact, Strategy::RoundRobin, 0), [5]);
+        assert_eq!(ranked(&report(), Capability::Compact, Strategy::RoundRobin, 0), [5]);
     }
 }

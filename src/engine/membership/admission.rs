@@ -182,7 +182,7 @@ mod tests {
             shards: 1,
             founder: None,
             level: Level::FIRST,
-            fence: Default::default(),
+            fences: Default::default(),
             replicas: Arc::default(),
             departing: BTreeMap::new(),
         })

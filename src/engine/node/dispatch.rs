@@ -14,9 +14,7 @@ use crate::shard::{
 use crate::uring::{Core, Priority, deadline};
 
 use crate::engine::checkpoint::CheckpointError;
-use crate::engine::duties::{
-    ChangeUnderLease, DutyBoard, Tenure, change_duties, check_member, read_at, report_cluster, send,
-};
+use crate::engine::duties::{admitted, change_duties, check_member, read_at, report_cluster, send};
 use crate::engine::generation::log_ends;
 use crate::engine::membership::bootstrap;
 use crate::engine::membership::change_members;
@@ -62,7 +60,7 @@ pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
                 drop(core.spawn(Priority::Urgent, answer_tail(shard, duties, request, dispatch)));
             } else if let ShardRequest::Log(work) = request {
                 work(Ok(shard));
-            } else if let Some((request, under_way)) = admitted(&node.parts.duties, request) {
+            } else if let Some((request, under_way)) = admitted(&node.parts.duties, id, request) {
                 let change = changes(&request).then(|| shard.begin_change());
                 drop(core.spawn(Priority::Urgent, async move {
                     let _until_answered = (under_way, change);
@@ -253,33 +251,6 @@ async fn answer_duties(node: Rc<CoreNode>, request: DutyRequest) {
     }
 }
 
-/// Returns a request if this node may perform it, with a guard for as long as it is under way. A change needs the lease
-/// for its work if that is on.
-fn admitted(
-    duties: &Arc<DutyBoard>,
-    request: ShardRequest,
-) -> Option<(ShardRequest, Option<ChangeUnderLease>)> {
-    let compacts = matches!(request, ShardRequest::Compact(..));
-    let registers = matches!(
-        request,
-        ShardRequest::Change(..) | ShardRequest::Checkpoint(CheckpointRequest::Register(..))
-    );
-    if !compacts && !registers {
-        return Some((request, None));
-    }
-    let Tenure { epoch, holder, .. } = match duties.admit(compacts) {
-        Ok(under_way) => return Some((request, under_way)),
-        Err(tenure) => tenure,
-    };
-    if let ShardRequest::Compact(_, _, _, replier)
-    | ShardRequest::Change(_, _, _, replier)
-    | ShardRequest::Checkpoint(CheckpointRequest::Register(_, _, _, replier)) = request
-    {
-        replier.answer(Err(ChangeError::NotHolder { epoch, holder }));
-    }
-    None
-}
-
 /// Returns the state of the shards' groups on this core.
 fn groups(node: &CoreNode) -> Vec<GroupReport> {
     let group = |shard: Shard| {
@@ -294,12 +265,14 @@ fn groups(node: &CoreNode) -> Vec<GroupReport> {
 /// Answers a request to a shard. Many changes run at the same time, so their futures should be small. Rarer requests
 /// with larger futures are boxed.
 async fn answer_shard(shard: Shard, request: ShardRequest) {
+    let compacts = matches!(request, ShardRequest::Compact(..));
     match request {
         ShardRequest::Change(Preconditions { conditions, token }, changes, ask, replier)
         | ShardRequest::Compact(Preconditions { conditions, token }, changes, ask, replier) => {
             let recognition = recognition(token, &conditions, &replier);
             let ChangeOptions { durability, timeout } = ask;
-            let request = BatchRequest { conditions, changes, captured: Vec::new(), durability, timeout };
+            let request =
+                BatchRequest { conditions, changes, captured: Vec::new(), durability, timeout, compacts };
             replier.answer(shard.perform_once(request, recognition).await.map_err(change_error));
         }
         ShardRequest::AreRegistered(paths, within, replier) => {

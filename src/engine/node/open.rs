@@ -218,7 +218,7 @@ impl CoreNode {
         begin_shard(&self.parts, &self.admission, &shard);
         if let Some(placement) = self.admission.placement() {
             shard.has_level(placement.level);
-            shard.demand_fence(placement.fence);
+            shard.demand_fence(placement.fence_of(id));
         }
         self.shards.insert(shard);
         Ok(())
@@ -242,6 +242,7 @@ impl CoreNode {
 /// Connects an open shard with the leases and with the members of the cluster.
 fn begin_shard(parts: &CoreParts, admission: &Rc<PeerAdmission>, shard: &Shard) {
     let (id, duties) = (shard.id(), Arc::clone(&parts.duties));
+    duties.opened(id);
     shard.on_fence(Rc::new(move |fence| duties.applied(id, fence)));
     let (known, own) = (Rc::clone(admission), parts.config.node);
     shard.serve_holdings(Box::new(move || known.placement().is_some_and(|now| now.refuses_changes(own, id))));

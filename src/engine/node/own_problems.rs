@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use crate::cluster::{LeaseKind, Role};
+use crate::cluster::Role;
 use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::{Group, Machine, MemberState};
@@ -147,14 +147,7 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
             "it votes when it has caught up; the problems of the leaders tell what else they wait for";
         problems.push(Problem::new(ProblemKind::NotVoting, what, remedy));
     }
-    let is_vacant = |kind: &LeaseKind| state.duties().lease(*kind).is_on() && state.holder(*kind).is_none();
-    let vacant: Vec<_> =
-        LeaseKind::ALL.iter().filter(|kind| is_vacant(kind)).map(ToString::to_string).collect();
-    if !vacant.is_empty() {
-        let what = format!("no node holds the {} lease", vacant.join(" and the "));
-        let remedy = "give a node the duty and a priority above 0 with `ringway cluster plan`";
-        problems.push(Problem::new(ProblemKind::LeaseVacant, what, remedy));
-    }
+    problems.extend(seat.duties().vacancies());
 }
 
 fn of_shard(shard: &Shard, problems: &mut Vec<Problem>) {

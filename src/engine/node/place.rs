@@ -27,7 +27,7 @@ impl CoreNode {
         self.placed.notify();
         self.shards.values().for_each(|shard| {
             shard.has_level(placement.level);
-            shard.demand_fence(placement.fence);
+            shard.demand_fence(placement.fence_of(shard.id()));
         });
         tell_refill(self);
         let is_known = |node, life| self.admission.knows(node, life).is_ok();

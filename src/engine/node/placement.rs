@@ -6,7 +6,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::{
-    ClusterState, LeaseKind, Level, NodeDirectory, NodeRecord, Replica, ReplicaState, Role, ShardReplicas,
+    ClusterState, LeaseId, LeaseKind, Level, NodeDirectory, NodeRecord, Replica, ReplicaState, Role,
+    ShardReplicas,
 };
 use crate::ids::{Incarnation, NodeId, ShardId};
 use crate::manifest::{Fence, Right};
@@ -52,8 +53,8 @@ pub(crate) struct Placement {
     pub(crate) founder: Option<(NodeId, Incarnation)>,
     /// Level of the cluster.
     pub(crate) level: Level,
-    /// Fence that the leases demand of every shard.
-    pub(crate) fence: Fence,
+    /// Fence that the leases demand of each shard.
+    pub(crate) fences: Arc<[Fence]>,
     /// Replicas of each shard. Empty while every node holds every shard.
     pub(crate) replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
     /// Nodes that are about to be removed, each with whether shards still have to move away from it.
@@ -79,11 +80,19 @@ impl Placement {
         let leaving = leaving.map(|(node, member)| (*node, member.incarnation)).collect();
         // A node that came back or joined later lacks the groups' history. It would found a second one.
         let founder = state.founder().map(|first| (first.id, first.incarnation));
-        let fence =
-            Fence { writer: right(state, LeaseKind::Writer), compactor: right(state, LeaseKind::Compactor) };
+        let fence = |shard| {
+            let [writer, compactor] = LeaseKind::ALL.map(|kind| right(state, LeaseId::of_shard(kind, shard)));
+            Fence { writer, compactor }
+        };
+        let fences = state.shards().map(fence).collect();
         let replicas = Arc::clone(state.placements().shards());
         let departing = state.departing().map(|node| (node, state.copies_to_move(node) > 0)).collect();
-        Some(Self { nodes, leaving, shards, founder, level: state.level(), fence, replicas, departing })
+        Some(Self { nodes, leaving, shards, founder, level: state.level(), fences, replicas, departing })
+    }
+
+    /// Returns the fence that the leases demand of a shard.
+    pub(in crate::engine) fn fence_of(&self, shard: ShardId) -> Fence {
+        self.fences.get(shard.0 as usize).copied().unwrap_or_default()
     }
 
     /// Returns whether a node runs a shard: it has a copy, is fetching one, or has to leave the group. A node that
@@ -153,8 +162,8 @@ impl Placement {
 }
 
 /// Returns the right that follows from a lease. A node that was removed keeps it until another one has the lease.
-fn right(state: &ClusterState, kind: LeaseKind) -> Right {
-    let lease = state.duties().lease(kind);
+fn right(state: &ClusterState, id: LeaseId) -> Right {
+    let lease = state.lease(id);
     Right { epoch: lease.epoch, holder: lease.holder.map_or(NodeId(0), |holder| holder.node) }
 }
 

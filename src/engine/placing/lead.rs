@@ -50,7 +50,8 @@ pub(in crate::engine) async fn lead_placement(group: Group<ClusterState>, board:
         if settled.as_ref() == Some(&seen) {
             continue;
         }
-        let plan = group.machine().borrow().plan_moves(&seen.1);
+        let mut plan = group.machine().borrow().plan_moves(&seen.1);
+        board.defer_leaving(&group.machine().borrow(), &mut plan.changes);
         if plan.changes.is_empty() {
             settled = Some(seen);
             continue;

@@ -1,13 +1,13 @@
 //! Problems of the placement: shards whose copies are not where the rules want them, and a removal that has begun.
 
-use crate::cluster::{LeaseKind, Wait};
+use crate::cluster::Wait;
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
 
 use super::report::silent;
 use crate::engine::node::core_node::CoreNode;
 
-/// Returns the shards that wait for a move or have no writer. Only the cluster group's leader has these problems.
+/// Returns the shards that wait for a move. Only the cluster group's leader has these problems.
 pub(in crate::engine) fn placement_problems(node: &CoreNode) -> Vec<Problem> {
     let leads = node.cluster.as_ref().filter(|seat| seat.group().watermarks().role == GroupRole::Leader);
     let Some(seat) = leads else { return Vec::new() };
@@ -28,14 +28,7 @@ pub(in crate::engine) fn placement_problems(node: &CoreNode) -> Vec<Problem> {
         let what = format!("the copies are not where the rules want them: {wait}");
         Problem::new(ProblemKind::PlacementWaits, what, remedy).in_shard(shard)
     });
-    let holder = state.holder(LeaseKind::Writer);
-    let unwritable = state.placements().shards().iter().filter_map(|(shard, replicas)| {
-        let holder = holder.filter(|holder| !replicas.contains_key(holder))?;
-        let what = "that node has the writer lease and no copy of the shard, so the shard takes no change";
-        let remedy = "hand the lease to a node with every shard, or run `ringway cluster replicas all`";
-        Some(Problem::new(ProblemKind::LeaseVacant, what, remedy).in_shard(*shard).of_node(holder))
-    });
-    waits.chain(unwritable).collect()
+    waits.collect()
 }
 
 /// Returns the problem of a node whose removal has begun. It lasts until that is completed or cancelled.

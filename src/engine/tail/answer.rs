@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures_util::future::try_join;
 
-use crate::cluster::{Capability, LeaseKind};
-use crate::ids::{Nanos, NodeId};
+use crate::cluster::{Capability, LeaseId, LeaseKind};
+use crate::ids::Nanos;
 use crate::shard::{
     Advanced, FollowError, FollowRequest, MayWrite, OpenedTail, Shard, ShardTails, TailBytes, TailError,
     TailOptions,
@@ -60,7 +60,7 @@ pub(in crate::engine) async fn answer_tail(
 ) {
     match request {
         TailRequest::Open(path, options, replier) => {
-            let may_write = may_write(duties, shard.group().node());
+            let may_write = may_write(duties, &shard);
             let is_wanted = || !replier.is_abandoned();
             let opened = Box::pin(shard.open_tail(&path, options, may_write, &is_wanted)).await;
             replier.answer(opened);
@@ -80,12 +80,10 @@ pub(in crate::engine) async fn answer_tail(
         TailRequest::Seal(epoch, handle, new, ask, replier) => {
             replier.answer(Box::pin(seal(&shard, (epoch, &handle), *new, ask, dispatch)).await);
         }
-        TailRequest::Remove(path, by_engine, within, replier) => {
-            match may_write(duties, shard.group().node())() {
-                Ok(()) => replier.answer(Box::pin(shard.remove_tail(&path, by_engine, within)).await),
-                Err(refusal) => replier.answer(Err(refusal)),
-            }
-        }
+        TailRequest::Remove(path, by_engine, within, replier) => match may_write(duties, &shard)() {
+            Ok(()) => replier.answer(Box::pin(shard.remove_tail(&path, by_engine, within)).await),
+            Err(refusal) => replier.answer(Err(refusal)),
+        },
         TailRequest::List(within, replier) => replier.answer(Box::pin(shard.growing_files(within)).await),
         TailRequest::CatchUp(path, within, replier) => {
             replier.answer(Box::pin(shard.catch_up_tail(&path, within)).await);
@@ -134,12 +132,13 @@ async fn seal(
     }
 }
 
-/// Returns the callback that tells whether this node may append: its duty includes writing, and it holds the writer
-/// lease unless that is off.
-fn may_write(duties: Arc<DutyBoard>, node: NodeId) -> MayWrite {
+/// Returns the callback that tells whether this node may append: its duty includes writing, and it holds the shard's
+/// writer lease unless that is off.
+fn may_write(duties: Arc<DutyBoard>, shard: &Shard) -> MayWrite {
+    let (node, lease) = (shard.group().node(), LeaseId::of_shard(LeaseKind::Writer, shard.id()));
     Arc::new(move || {
-        let (duty, tenure) = (duties.duty(), duties.tenure(LeaseKind::Writer));
-        match tenure.is_on && duties.held(LeaseKind::Writer).is_none() {
+        let (duty, tenure) = (duties.duty(), duties.tenure(lease));
+        match tenure.is_on && duties.held(lease).is_none() {
             _ if !duty.can(Capability::Ingest) => Err(TailError::Duty { duty }),
             // This node may be about to get the lease, or have lost it a moment ago.
             true => Err(TailError::NotHolder { holder: tenure.holder.filter(|holder| *holder != node) }),

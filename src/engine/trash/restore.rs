@@ -104,7 +104,7 @@ impl Restore<'_> {
             let Some(way) = self.way(file, now, growing.contains(&file.path)) else { continue };
             // No file is placed that this node may not register.
             if way != Way::Return
-                && let Err(lease) = engine.duties().admit(false)
+                && let Err(lease) = engine.duties().admit(self.shard.id(), false)
             {
                 return Err(ChangeError::NotHolder { epoch: lease.epoch, holder: lease.holder }.into());
             }

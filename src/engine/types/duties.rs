@@ -4,7 +4,7 @@ use std::fmt;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cluster::{Capability, Duty, LeaseKind, LeaseRule, MoveReason, ReplicaState};
+use crate::cluster::{Capability, Duty, LeaseId, LeaseKind, LeaseRule, MoveReason, ReplicaState};
 use crate::ids::{NodeId, ShardId};
 use crate::problems::Problem;
 
@@ -29,6 +29,10 @@ pub struct ClusterReport {
     pub members: Vec<ClusterMember>,
     /// Leases, also those that are off.
     pub leases: Vec<LeaseStatus>,
+    /// Leases of single shards that are on: of every placed shard, and of shards with a rule of their own. The other
+    /// shards have the cluster's.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub shard_leases: Vec<LeaseStatus>,
     /// Warnings for the operator.
     pub warnings: Vec<String>,
 }
@@ -131,6 +135,15 @@ pub struct LeaseStatus {
     pub cool_down_millis: u32,
     /// Longest time of a switchover in milliseconds.
     pub hand_over_millis: u32,
+    /// Shard of the lease. `None` for the cluster's.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub shard: Option<u32>,
+    /// Whether the shard has a rule of its own, and not the cluster's.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub has_own_rule: bool,
+    /// Reason why no node can do the work in the shard now.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub vacancy: Option<String>,
 }
 
 /// Event of the cluster, as one node has noticed it.
@@ -172,6 +185,24 @@ pub enum ClusterEvent {
     LeaseLost {
         /// The lease.
         lease: LeaseKind,
+        /// Epoch of the grant that has ended.
+        epoch: u64,
+    },
+    /// This node may do the work of a lease in one shard from now on, and has every change of its predecessor there.
+    ShardLeaseGained {
+        /// The lease.
+        lease: LeaseKind,
+        /// The shard.
+        shard: ShardId,
+        /// Epoch of the grant.
+        epoch: u64,
+    },
+    /// This node holds a lease in one shard no longer, or is about to hand it over.
+    ShardLeaseLost {
+        /// The lease.
+        lease: LeaseKind,
+        /// The shard.
+        shard: ShardId,
         /// Epoch of the grant that has ended.
         epoch: u64,
     },
@@ -230,9 +261,9 @@ pub(crate) enum DutyChange {
     /// Notes that a node is about to be removed.
     Depart(NodeId),
     /// Sets the rule of a lease.
-    Rule(LeaseKind, LeaseRule),
+    Rule(LeaseId, LeaseRule),
     /// Hands a lease over, to this node or to the best one.
-    HandOver(LeaseKind, Option<NodeId>),
+    HandOver(LeaseId, Option<NodeId>),
 }
 
 /// State of a Raft group on a member.
@@ -403,6 +434,13 @@ impl ClusterReport {
         self.members.iter().find(|member| member.writer == "primary")
     }
 
+    /// Returns the lease of a shard, which may be the cluster's.
+    #[must_use]
+    pub fn lease_of(&self, lease: LeaseKind, shard: ShardId) -> Option<&LeaseStatus> {
+        let own = self.shard_leases.iter().filter(|own| own.shard == Some(shard.0));
+        own.chain(&self.leases).find(|status| LeaseKind::parse(&status.lease) == Some(lease))
+    }
+
     /// Returns the healthy standbys of the primary writer.
     pub fn standbys(&self) -> impl Iterator<Item = &ClusterMember> {
         self.in_state("healthy").filter(|member| member.writer == "standby")
@@ -445,7 +483,7 @@ impl fmt::Display for DutyError {
         match self {
             Self::NotFounded => f.write_str("there is no cluster yet; found it first"),
             Self::LevelTooLow => f.write_str(
-                "the cluster's level is too low for duties and leases; upgrade all members, then raise the level",
+                "the cluster's level is too low for this change of duties or leases; upgrade all members, then raise the level",
             ),
             Self::Refused { why } => write!(f, "the cluster refuses: {why}"),
             Self::Unknown { node } => write!(f, "node {node} is not a member"),

@@ -37,6 +37,8 @@ impl fmt::Display for EnqueueError {
                 f.write_str("the queue is full; try again when the shard has a leader and has caught up")
             }
             Self::Disk { why } => write!(f, "the registrar's queue: {why}"),
+            Self::NotHolder { holder: Some(holder) } => write!(f, "node {holder} holds the writer lease"),
+            Self::NotHolder { holder: None } => f.write_str("this node does not hold the writer lease"),
             Self::Stopped => NoAnswer::Stopped.fmt(f),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }

@@ -43,6 +43,8 @@ pub struct BatchRequest {
     pub durability: Durability,
     /// Time-out, which begins when the files have been read.
     pub timeout: Nanos,
+    /// Whether the batch is a compaction, which needs no right to write.
+    pub compacts: bool,
 }
 
 impl Shard {
@@ -63,7 +65,7 @@ impl Shard {
         request: BatchRequest,
         recognition: Recognition,
     ) -> Result<Committed, ProposalError> {
-        let BatchRequest { conditions, changes: asked, captured, durability, timeout } = request;
+        let BatchRequest { conditions, changes: asked, captured, durability, timeout, compacts } = request;
         let inner = &self.0;
         let has_token = matches!(recognition, Recognition::Token(_));
         let level = if has_token { Level::RECEIPTS } else { CONDITIONS_LEVEL };
@@ -84,7 +86,10 @@ impl Shard {
             inner.check_right(lost_before)?;
             // The time limit begins here, because digesting files may take any time.
             let until = Core::current().now().plus(timeout);
-            inner.propose_once(prepared, (&conditions, &recognition), until).await.map(|done| (done, until))
+            inner
+                .propose_once(prepared, (&conditions, &recognition, compacts), until)
+                .await
+                .map(|done| (done, until))
         };
         let mut proposed = proposed.await;
         for task in keeping {
@@ -152,13 +157,13 @@ impl Inner {
     async fn propose_once(
         self: &Rc<Self>,
         prepared: Prepared,
-        (conditions, recognition): (&[Condition], &Recognition),
+        (conditions, recognition, compacts): (&[Condition], &Recognition, bool),
         until: Nanos,
     ) -> Result<Performed, ProposalError> {
         let (begun, mut name) = (Core::current().now(), self.name_of(recognition, conditions, &prepared));
         let Prepared { mut operations, mut files, seal, .. } = prepared;
         loop {
-            let id @ ProposalId { session, number, low_water } = self.ticket(until).await?;
+            let id @ ProposalId { session, number, low_water } = self.ticket_for(compacts, until).await?;
             let proposed_at = Core::current().wall();
             let batch = Batch { session, number, low_water, proposed_at, operations };
             let (bytes, format, batch, kept) = encode(batch, conditions, files, name, seal);
@@ -187,7 +192,7 @@ impl Inner {
         until: Nanos,
     ) -> Result<Performed, ProposalError> {
         loop {
-            let id @ ProposalId { session, number, low_water } = self.ticket(until).await?;
+            let id @ ProposalId { session, number, low_water } = self.ticket_for(false, until).await?;
             let bytes = command(Ticket { session, number, low_water }).encode();
             if let Some(performed) = self.propose_numbered(id, Encoded::v10(&bytes), until).await? {
                 return Ok(performed);

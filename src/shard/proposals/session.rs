@@ -117,6 +117,7 @@ impl Inner {
                 Outcome::SessionOpened if !self.is_current(session, first, opened.index).await => {}
                 Outcome::SessionOpened => {
                     self.proposals.session.replace(Some(Session::new(session, first, record.reserved)));
+                    self.session_opened(opened.index);
                     self.retire_soon();
                     return Ok(());
                 }

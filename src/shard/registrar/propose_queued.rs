@@ -180,7 +180,7 @@ impl Inner {
             return BatchOutcome::Refused;
         }
         let until = Core::current().now().plus(PROPOSE_TIMEOUT);
-        let ProposalId { session, number, low_water } = match self.ticket(until).await {
+        let ProposalId { session, number, low_water } = match self.ticket_for(false, until).await {
             Ok(ticket) => ticket,
             Err(ProposalError::Refused(Refusal::Fenced { .. })) => {
                 self.refuse_fenced(registrar, &numbers, true).await;
@@ -238,7 +238,7 @@ impl Inner {
     }
 
     /// Notes that the outcome of this number will not be asked for again.
-    fn finish(&self, (session, number): (SessionId, u64)) {
+    pub(in crate::shard) fn finish(&self, (session, number): (SessionId, u64)) {
         if let Some(open) = self.proposals.session.borrow_mut().as_mut().filter(|open| open.id() == session) {
             open.finish(number);
         }

@@ -123,7 +123,12 @@ impl Shard {
             Ok(_) => figures.enqueued += 1,
             Err(EnqueueError::Full) => figures.full += 1,
             Err(EnqueueError::Disk { .. }) => figures.errors += 1,
-            Err(EnqueueError::Invalid { .. } | EnqueueError::Stopped | EnqueueError::Busy) => {}
+            Err(
+                EnqueueError::Invalid { .. }
+                | EnqueueError::NotHolder { .. }
+                | EnqueueError::Stopped
+                | EnqueueError::Busy,
+            ) => {}
         });
         put
     }

@@ -1,5 +1,7 @@
 //! State of a registrar, and the reason why it did not take a change. The embedding API has the same types.
 
+use crate::ids::NodeId;
+
 /// State of a shard's registrar on a node. The first five figures are counted since the node started.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -38,6 +40,11 @@ pub enum EnqueueError {
     Disk {
         /// Error of the disk.
         why: String,
+    },
+    /// The writer lease is on, and this node does not hold it for the shard.
+    NotHolder {
+        /// Node that holds the lease.
+        holder: Option<NodeId>,
     },
     /// The shard or the node has stopped.
     Stopped,

@@ -124,26 +124,7 @@ impl Leases {
                 }
             }
         }
-        self.check()
-    }
-
-    /// Checks that the epochs of the files never fall in any shard's log.
-    fn check(&self) -> Result<(), Found> {
-        let checks = self.cluster.checks.borrow();
-        let mut latest: BTreeMap<GroupId, u64> = BTreeMap::new();
-        for ((group, index), facts) in &checks.log {
-            for fact in facts {
-                let epoch = fact.path.strip_prefix("epoch-").and_then(|rest| rest.split_once('/'));
-                let epoch: u64 = epoch.and_then(|(epoch, _)| epoch.parse().ok()).expect("every file has one");
-                let before = latest.insert(*group, epoch).unwrap_or(0);
-                if epoch < before {
-                    let what =
-                        format!("group {group} has a write of epoch {epoch} at {index}, after {before}");
-                    return Err(Found { checker: "one_epoch", what });
-                }
-            }
-        }
-        Ok(())
+        check_epochs(&self.cluster)
     }
 
     /// Waits until a write is accepted that was begun from now on, and returns the time that it took.
@@ -199,6 +180,24 @@ impl Leases {
     }
 }
 
+/// Checks that the epochs of the files never fall in any shard's log.
+pub(super) fn check_epochs(cluster: &Cluster) -> Result<(), Found> {
+    let checks = cluster.checks.borrow();
+    let mut latest: BTreeMap<GroupId, u64> = BTreeMap::new();
+    for ((group, index), facts) in &checks.log {
+        for fact in facts {
+            let epoch = fact.path.strip_prefix("epoch-").and_then(|rest| rest.split_once('/'));
+            let epoch: u64 = epoch.and_then(|(epoch, _)| epoch.parse().ok()).expect("every file has one");
+            let before = latest.insert(*group, epoch).unwrap_or(0);
+            if epoch < before {
+                let what = format!("group {group} has a write of epoch {epoch} at {index}, after {before}");
+                return Err(Found { checker: "one_epoch", what });
+            }
+        }
+    }
+    Ok(())
+}
+
 fn scene(seed: u64) -> Result<(), Found> {
     let mut leases = Leases::begin(seed)?;
     for _ in 0..4 {
@@ -217,7 +216,7 @@ fn k3_two_epochs_never_both_write() {
 #[test]
 fn one_epoch_finds_a_manifest_that_ignores_its_fence() {
     seeds::campaign(Seeds::one_of(1..=2), scene);
-    found_by("one_epoch", Broken::FenceIgnored, 8, scene);
+    found_by("one_epoch", Broken::FenceIgnored, 4, scene);
 }
 
 #[test]

@@ -50,6 +50,7 @@ mod rotten_logs;
 mod rotten_marks;
 mod seeds;
 mod settle;
+mod shard_leases;
 mod shares;
 mod spread;
 mod stuck;

@@ -143,8 +143,19 @@ impl Asked {
         durability: &str,
         within: Duration,
     ) -> Result<(), Unacknowledged> {
+        self.register_in(number, (0, path), durability, within)
+    }
+
+    /// Registers a file of any shard, as `register_to` does.
+    pub fn register_in(
+        &self,
+        number: u64,
+        (shard, path): (u64, &str),
+        durability: &str,
+        within: Duration,
+    ) -> Result<(), Unacknowledged> {
         let body = json!({
-            "shard": 0, "kind": "register", "paths": [path], "reason": "", "durability": durability,
+            "shard": shard, "kind": "register", "paths": [path], "reason": "", "durability": durability,
             "timeout_millis": u64::try_from(within.as_millis()).expect("short"),
         });
         let none = |error: io::Error| Unacknowledged { status: 0, why: error.to_string() };

@@ -27,6 +27,7 @@ mod returns;
 mod seven;
 mod space;
 mod trash;
+mod two_of_five;
 mod watched;
 mod without_io_uring;
 mod writers;

@@ -111,8 +111,8 @@ impl Plan {
             cores: 1 + u16::from(rng.below(5) == 0),
             snapshot_entries: if rng.coin() { 16 } else { 1000 },
             is_placed,
-            // The holder of the lease need not hold a placed shard, and then no engine writes.
-            has_lease: !is_placed && rng.below(3) == 0,
+            // A generator of its own leaves the other choices of the recorded seeds as they are.
+            has_lease: if is_placed { Rng::new(seed ^ 0x1ea5e).below(3) } else { rng.below(3) } == 0,
             upgrade_after: (rng.below(6) == 0).then(|| rng.below(8)),
             files: (0..rng.within(1..=3)).map(|_| survives_on(&mut rng)).collect(),
             kinds,

@@ -215,8 +215,7 @@ impl Run {
 
     /// Returns a node, which mostly believes that it may write.
     pub fn any_writing_node(&self) -> NodeId {
-        let holds =
-            |node: &NodeId| self.cluster.host(*node).engine().and_then(Engine::primary_writer).is_some();
+        let holds = |node: &NodeId| self.handle(*node).is_some_and(|(_, shard)| shard.writer().is_some());
         let tries = if self.plan.has_lease { 12 } else { 0 };
         (0..tries).map(|_| self.any_node()).find(holds).unwrap_or_else(|| self.any_node())
     }

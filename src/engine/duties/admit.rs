@@ -1,0 +1,42 @@
+//! Admission of requests by the leases of their shard.
+
+use std::sync::Arc;
+
+use crate::ids::ShardId;
+
+use super::board::{ChangeUnderLease, DutyBoard, Tenure};
+use crate::engine::types::change::ChangeError;
+use crate::engine::types::registrar::EnqueueError;
+use crate::engine::types::request::{CheckpointRequest, RegistrarRequest, ShardRequest};
+
+/// Returns a request if this node may perform it, with a guard for as long as it is under way, and answers it
+/// otherwise. A change needs the shard's lease for its work if that is on.
+pub(in crate::engine) fn admitted(
+    duties: &Arc<DutyBoard>,
+    shard: ShardId,
+    request: ShardRequest,
+) -> Option<(ShardRequest, Option<ChangeUnderLease>)> {
+    let compacts = matches!(request, ShardRequest::Compact(..));
+    let writes = matches!(
+        request,
+        ShardRequest::Change(..)
+            | ShardRequest::Checkpoint(CheckpointRequest::Register(..))
+            | ShardRequest::Registrar(RegistrarRequest::Enqueue(..))
+    );
+    if !compacts && !writes {
+        return Some((request, None));
+    }
+    let Tenure { epoch, holder, .. } = match duties.admit(shard, compacts) {
+        Ok(under_way) => return Some((request, under_way)),
+        Err(tenure) => tenure,
+    };
+    if let ShardRequest::Compact(_, _, _, replier)
+    | ShardRequest::Change(_, _, _, replier)
+    | ShardRequest::Checkpoint(CheckpointRequest::Register(_, _, _, replier)) = request
+    {
+        replier.answer(Err(ChangeError::NotHolder { epoch, holder }));
+    } else if let ShardRequest::Registrar(RegistrarRequest::Enqueue(_, _, replier)) = request {
+        replier.answer(Err(EnqueueError::NotHolder { holder }));
+    }
+    None
+}

@@ -1,0 +1,436 @@
+//! Leases of single shards in simulation, together with placement. An engine writes a shard only while its node holds
+//! that shard's lease, directly or through the queue, and names each file after the epoch that it knew.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringway::broken::Broken;
+use ringway::cluster::{ClusterState, LeaseId, Level, ReplicaState};
+use ringway::engine::{
+    Capability, Change, ChangeError, ChangeOptions, ClusterEvent, Committed, Durability, DutyError, Engine,
+    EnqueueError, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlacementChange, PlanChange, ProblemKind,
+    Reply, Route, Router, Shard, Strategy, Ticket,
+};
+use ringway::ids::{Nanos, NodeId, ShardId};
+use support::seeds::Seeds;
+
+use crate::simulator::SimOptions;
+
+use super::broken::found_by;
+use super::campaign::three;
+use super::checks::Found;
+use super::cluster::Cluster;
+use super::host::{Shape, poll};
+use super::leases::check_epochs;
+use super::workload::content;
+use super::{millis, secs, seeds};
+
+const WRITER: LeaseKind = LeaseKind::Writer;
+/// Longest time after a fault until a shard with a majority takes a write.
+const WRITES_WITHIN: Nanos = secs(10);
+
+fn rule(mode: LeaseMode) -> LeaseRule {
+    LeaseRule { mode, ..LeaseRule::default() }
+}
+
+/// Cluster whose engines write under the leases of the shards.
+struct Run {
+    cluster: Cluster,
+    outstanding: Vec<(NodeId, ShardId, Reply<Committed, ChangeError>)>,
+    queued: Vec<Reply<Ticket, EnqueueError>>,
+    /// Commands whose outcome does not matter.
+    commands: Vec<Reply<(), DutyError>>,
+    next: u64,
+    refused: Vec<String>,
+    drained: Option<NodeId>,
+}
+
+impl Run {
+    /// Founds a cluster whose builds have this level, or the newest.
+    fn found(seed: u64, (nodes, shards): (u64, u32), level: Option<Level>) -> Result<Self, Found> {
+        let cores = 1 + u16::from(seed.is_multiple_of(5));
+        let snapshot_entries = if seed.is_multiple_of(4) { 30 } else { 1000 };
+        let shape = Shape { nodes, shards, cores, snapshot_entries, has_placement: true, ..three() };
+        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
+        cluster.working = false;
+        cluster.hosts.iter_mut().for_each(|host| host.held_at = level);
+        cluster.until(secs(20), |cluster| cluster.is_founded())?;
+        let (outstanding, queued, commands, refused) = Default::default();
+        Ok(Self { cluster, outstanding, queued, commands, next: 0, refused, drained: None })
+    }
+
+    fn draw(&self, below: u64) -> u64 {
+        self.cluster.sim.draw(below)
+    }
+
+    fn running(&self) -> Vec<NodeId> {
+        self.cluster.hosts.iter().filter(|host| host.engine().is_some()).map(|host| host.node).collect()
+    }
+
+    fn engine(&self, node: NodeId) -> Engine {
+        self.cluster.host(node).engine().expect("it runs").clone()
+    }
+
+    fn shard(&self, node: NodeId, shard: ShardId) -> Shard {
+        self.engine(node).shard(shard).expect("it exists")
+    }
+
+    /// Returns the newest state of the cluster that a node has.
+    fn state(&self) -> ClusterState {
+        let of = |node: NodeId| {
+            let seats = self.cluster.host(node).seats.borrow();
+            seats.iter().find_map(|seat| Some(seat.cluster()?.machine()))
+        };
+        let machines = self.running().into_iter().filter_map(of);
+        machines
+            .max_by_key(|machine| machine.borrow().applied())
+            .map(|one| one.borrow().clone())
+            .unwrap_or_default()
+    }
+
+    /// Returns the nodes whose engines take their node for the writer of a shard, with the epoch.
+    fn writers(&self, shard: ShardId) -> Vec<(NodeId, u64)> {
+        self.running()
+            .into_iter()
+            .filter_map(|node| Some((node, self.shard(node, shard).writer()?)))
+            .collect()
+    }
+
+    fn primary(&self) -> Option<NodeId> {
+        self.running().into_iter().find(|node| self.engine(*node).primary_writer().is_some())
+    }
+
+    /// Repeats a command until it succeeds, while the engines write.
+    fn insist<T>(&mut self, ask: &dyn Fn(&Engine) -> Reply<T, DutyError>) -> Result<(), Found> {
+        let mut last = None;
+        for _ in 0..20 {
+            let running = self.running();
+            let (mut reply, mut answer) =
+                (ask(&self.engine(running[self.draw(running.len() as u64) as usize])), None);
+            self.until("a command is answered", secs(20), &mut |_| {
+                answer = poll(&mut reply);
+                answer.is_some()
+            })?;
+            last = answer.and_then(Result::err);
+            if last.is_none() {
+                return Ok(());
+            }
+            self.work(millis(300))?;
+        }
+        Err(Found { checker: "answers", what: format!("a command fails: {last:?}") })
+    }
+
+    fn until(&mut self, what: &str, limit: Nanos, holds: &mut dyn FnMut(&Self) -> bool) -> Result<(), Found> {
+        let end = self.cluster.sim.now().plus(limit);
+        while !holds(self) {
+            if self.cluster.sim.now() > end {
+                let state = self.state();
+                let leases: Vec<_> =
+                    state.shard_leases(WRITER).map(|id| (state.holder(id), state.successor(id))).collect();
+                let what = format!("not in time: {what}; {leases:?}; {:?}", state.placements().shards());
+                return Err(Found { checker: "writes_resume", what });
+            }
+            self.work(millis(20))?;
+        }
+        Ok(())
+    }
+
+    fn place(&mut self, copies: u32) -> Result<(), Found> {
+        let mut change = PlacementChange::default();
+        change.copies = Some(copies);
+        self.insist(&|engine| engine.set_placement(change, secs(5)))
+    }
+
+    /// Waits until every shard has three replicas. `look` sees the states on the way.
+    fn settle(&mut self, look: &dyn Fn(&ClusterState)) -> Result<(), Found> {
+        self.until("the shards are placed", secs(60), &mut |run| {
+            let state = run.state();
+            look(&state);
+            let all = state.placements().shards();
+            !all.is_empty()
+                && all.iter().all(|(id, nodes)| nodes.len() == 3 && state.owners(*id).count() == 3)
+        })
+    }
+
+    fn file(&mut self, node: NodeId, shard: ShardId, epoch: u64) -> NewSegment {
+        self.next += 1;
+        let path = format!("epoch-{epoch}/{}", self.next);
+        let bytes = content(self.next, 9 + self.draw(5000) as usize);
+        self.cluster.seal_bytes(node, shard, path.clone(), &bytes, false);
+        NewSegment::at(path)
+    }
+
+    /// Lets the engines write for this long.
+    fn work(&mut self, length: Nanos) -> Result<(), Found> {
+        let end = self.cluster.sim.now().plus(length);
+        while self.cluster.sim.now() < end {
+            for shard in self.cluster.shards() {
+                for (node, epoch) in self.writers(shard) {
+                    let busy =
+                        self.outstanding.iter().filter(|call| (call.0, call.1) == (node, shard)).count();
+                    if busy >= 3 || self.draw(8) != 0 {
+                        continue;
+                    }
+                    let (new, handle) = (self.file(node, shard, epoch), self.shard(node, shard));
+                    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(8) };
+                    match self.draw(4) {
+                        0 => self.queued.push(handle.enqueue(Change::Register(new))),
+                        _ => self.outstanding.push((node, shard, handle.register(new, ask))),
+                    }
+                }
+            }
+            self.cluster.go_on(millis(20))?;
+            let (running, refused) = (self.running(), &mut self.refused);
+            self.outstanding.retain_mut(|(node, _, reply)| {
+                let answer =
+                    poll(reply).map(|answer| refused.extend(answer.err().map(|why| why.to_string())));
+                answer.is_none() && running.contains(node)
+            });
+            self.queued.retain_mut(|reply| {
+                poll(reply).map(|answer| refused.extend(answer.err().map(|why| why.to_string()))).is_none()
+            });
+        }
+        Ok(())
+    }
+
+    /// Returns the numbers of the files in the logs of these shards.
+    fn applied(&self, shards: &[ShardId]) -> BTreeSet<u64> {
+        let checks = self.cluster.checks.borrow();
+        let entries =
+            checks.log.iter().filter(|((group, _), _)| group.shard().is_some_and(|id| shards.contains(&id)));
+        entries
+            .flat_map(|(_, facts)| facts)
+            .filter_map(|fact| fact.path.rsplit('/').next()?.parse().ok())
+            .collect()
+    }
+
+    /// Waits until each of these shards has applied a write that was begun from now on.
+    fn takes_writes(&mut self, shards: &[ShardId]) -> Result<(), Found> {
+        let first = self.next;
+        self.until(&format!("shards {shards:?} take a write"), WRITES_WITHIN, &mut |run| {
+            shards.iter().all(|shard| run.applied(&[*shard]).last() > Some(&first))
+        })?;
+        check_epochs(&self.cluster)
+    }
+
+    /// Kills two nodes, and checks the shards that keep a majority.
+    fn lose_two(&mut self, lost: [NodeId; 2]) -> Result<(), Found> {
+        self.work(secs(6))?;
+        let state = self.state();
+        lost.into_iter().for_each(|node| self.cluster.kill(node, secs(3600)));
+        let keeps = |shard: &ShardId| {
+            let replicas = state.placements().shards().get(shard).map_or(5, BTreeMap::len);
+            2 * state.owners(*shard).filter(|node| !lost.contains(node)).count() > replicas
+        };
+        let shards: Vec<ShardId> = state.shards().filter(keeps).collect();
+        if state.level() >= Level::SHARDS {
+            self.takes_writes(&shards)?;
+            self.until("there is a primary", WRITES_WITHIN, &mut |run| run.primary().is_some())?;
+        }
+        lost.into_iter().for_each(|node| self.cluster.kill(node, millis(10)));
+        Ok(())
+    }
+
+    /// Lets a fault strike the writer of a shard, or gives a command.
+    fn event(&mut self) -> Result<(), Found> {
+        let (shard, other) =
+            (ShardId(self.draw(self.cluster.shape.shards.into()) as u32), NodeId(1 + self.draw(5)));
+        let node = self.writers(shard).first().map_or(other, |writer| writer.0);
+        let (length, running) = (millis(200 + self.draw(5000)), self.running());
+        let Some(engine) = running.first().map(|node| self.engine(*node)) else { return self.work(secs(1)) };
+        let to = (self.draw(2) == 0).then_some(other);
+        match self.draw(12) {
+            0 => self.cluster.kill(node, length),
+            1 => self.cluster.power_cut(node, length),
+            2 | 3 if running.contains(&node) => self.cluster.sim.pause(node, length),
+            2..=4 => {
+                let (apart, rest): (Vec<_>, Vec<_>) =
+                    self.cluster.nodes().into_iter().partition(|one| *one == node || Some(*one) == to);
+                self.cluster.sim.partition(&apart, &rest);
+                self.work(length)?;
+                self.cluster.sim.heal();
+            }
+            5 => self.lose_two([node, NodeId((node.0 + self.draw(4)) % 5 + 1)])?,
+            6 => self.commands.push(engine.hand_lease_over(WRITER, to, secs(5))),
+            7 => self.commands.push(engine.hand_shard_lease_over(shard, WRITER, to, secs(5))),
+            8 => self.place([0, 3, 3, 4][self.draw(4) as usize])?,
+            9 => {
+                let mode = if to.is_some() { LeaseMode::Automatic } else { LeaseMode::Off };
+                self.commands.push(engine.set_shard_lease(shard, WRITER, rule(mode), secs(5)));
+            }
+            _ => self.vacate(self.drained.is_none().then_some(node))?,
+        }
+        self.work(millis(self.draw(3000)))?;
+        check_epochs(&self.cluster)
+    }
+
+    /// Moves the shards away from a node, or lets them return.
+    fn vacate(&mut self, node: Option<NodeId>) -> Result<(), Found> {
+        let Some(planned) = std::mem::replace(&mut self.drained, node).or(node) else { return Ok(()) };
+        let priority = if node.is_some() { 0 } else { 100 };
+        self.insist(&|engine| engine.plan_member(planned, PlanChange::Drained(node.is_some()), secs(5)))?;
+        self.insist(&|engine| engine.plan_member(planned, PlanChange::Priority(priority), secs(5)))
+    }
+
+    fn upgrade(&mut self) -> Result<(), Found> {
+        for node in self.cluster.nodes() {
+            self.cluster.host_mut(node).held_at = None;
+            self.cluster.kill(node, millis(50));
+            self.work(millis(200 + self.draw(1500)))?;
+        }
+        let mut asked = None;
+        self.until("the level rises", secs(60), &mut |run| {
+            if asked.as_mut().is_none_or(|reply| poll(reply).is_some()) {
+                asked = run.running().first().map(|node| run.engine(*node).raise_level(secs(5)));
+            }
+            run.state().level() >= Level::SHARDS
+        })
+    }
+
+    /// Returns the shards for which the problems of some node say that they have no writer, with the messages.
+    fn vacancies(&self) -> BTreeMap<u32, String> {
+        let problems = self.running().into_iter().flat_map(|node| self.engine(node).problems());
+        let vacant = problems.filter(|problem| problem.kind == ProblemKind::LeaseVacant);
+        vacant.filter_map(|problem| Some((problem.shard?, problem.message))).collect()
+    }
+}
+
+fn scene(seed: u64) -> Result<(), Found> {
+    let is_old = seed.is_multiple_of(3);
+    let mut run = Run::found(seed, (5, 3), is_old.then_some(Level::GROWING))?;
+    run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
+    if seed.is_multiple_of(2) {
+        run.insist(&|engine| engine.set_lease(LeaseKind::Compactor, rule(LeaseMode::Automatic), secs(5)))?;
+    }
+    run.place(3)?;
+    for event in 0..6 {
+        if is_old && event == 2 {
+            run.upgrade()?;
+        }
+        run.event()?;
+    }
+    let shards = run.cluster.shards();
+    // A pause or a restart may last for five more seconds.
+    run.work(secs(5))?;
+    run.takes_writes(&shards)
+}
+
+#[test]
+fn k3_placed_shards_have_one_writer_at_a_time_and_soon_another_one() {
+    seeds::campaign(Seeds::one_of(1..=24), scene);
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_one_epoch_finds_a_placed_shard_that_ignores_its_fence() {
+    found_by("one_epoch", Broken::FenceIgnored, 1, scene);
+}
+
+#[test]
+fn k3_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
+    seeds::campaign(Seeds::one_of(1..=8), |seed| {
+        let mut run = Run::found(seed, (4, 4), None)?;
+        let shards = run.cluster.shards();
+        run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
+        run.takes_writes(&shards)?;
+        run.place(3)?;
+        run.settle(&|state| {
+            let holder = |shard| state.holder(LeaseId::of_shard(WRITER, shard)).expect("it is granted");
+            assert!(
+                state.shards().all(|shard| state.copy(holder(shard), shard) != Some(ReplicaState::Leaving))
+            );
+        })?;
+        let (before, state) = (run.primary().expect("it has stayed"), run.state());
+        let to = NodeId(before.0 % 4 + 1);
+        run.insist(&|engine| engine.hand_lease_over(WRITER, Some(to), secs(5)))?;
+        run.until("the successor is the primary", secs(1), &mut |run| run.primary() == Some(to))?;
+        for shard in state.shards_of(to) {
+            assert!(run.shard(to, shard).writer().is_some(), "the primary writes its shards at once");
+        }
+        let shard = state.shards_of(to).next().expect("every node has some");
+        run.insist(&|engine| engine.hand_shard_lease_over(shard, WRITER, None, secs(5)))?;
+        run.work(secs(1))?;
+        let [(writer, epoch)] = run.writers(shard)[..] else { panic!("the shard has one writer") };
+        assert_ne!(writer, to);
+        for node in run.running() {
+            let router = Router::new(&run.engine(node), Strategy::RoundRobin).for_shard(shard);
+            let there = Route::There { node: writer, client_address: String::new() };
+            let route = run.cluster.answer_of(router.route(Capability::Ingest))?;
+            assert_eq!(route, Ok(if node == writer { Route::Here } else { there }));
+        }
+        let (gained, mut after) = (ClusterEvent::ShardLeaseGained { lease: WRITER, shard, epoch }, (0, None));
+        while after.1 != Some(gained) {
+            let event = run.engine(writer).cluster_event(after.0);
+            after =
+                run.cluster.answer_of(event)?.map(|(number, event)| (number, Some(event))).expect("it runs");
+        }
+        let begun = run.next;
+        run.vacate(Some(writer))?;
+        run.until("the drained node writes nothing", secs(2), &mut |run| {
+            shards.iter().all(|shard| run.writers(*shard).iter().any(|now| now.0 != writer))
+        })?;
+        let last = run.next.max(begun);
+        run.until("every write is applied", secs(2), &mut |run| {
+            run.applied(&shards).range(..=last).count() as u64 == last
+        })?;
+        assert_eq!(run.refused, [""; 0]);
+        check_epochs(&run.cluster)
+    });
+}
+
+#[test]
+fn k3_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let mut run = Run::found(seed, (4, 4), Some(Level::GROWING))?;
+        run.place(3)?;
+        run.settle(&|_| {})?;
+        run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Manual), secs(5)))?;
+        let state = run.state();
+        let lacking = run.running().into_iter().find(|node| state.shards_of(*node).count() < 4);
+        run.insist(&|engine| engine.hand_lease_over(WRITER, lacking, secs(5)))?;
+        run.until("there is a problem", secs(20), &mut |run| !run.vacancies().is_empty())?;
+        assert!(run.vacancies().values().all(|why| why.contains("level 11")), "{:?}", run.vacancies());
+        let refused =
+            run.engine(NodeId(1)).set_shard_lease(ShardId(0), WRITER, rule(LeaseMode::Manual), secs(1));
+        assert_eq!(run.cluster.answer_of(refused)?, Err(DutyError::LevelTooLow));
+        run.upgrade()?;
+        run.takes_writes(&run.cluster.shards())?;
+        run.until("the problem ends", secs(5), &mut |run| run.vacancies().is_empty())
+    });
+}
+
+/// The fence lets the compactor open a session, and its engine registered and deleted anything through the queue.
+#[test]
+fn k4_one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let mut run = Run::found(seed, (3, 2), None)?;
+        let (shard, free, manual) = (ShardId(1), ShardId(0), rule(LeaseMode::Manual));
+        run.insist(&|engine| engine.set_shard_lease(shard, LeaseKind::Compactor, manual, secs(5)))?;
+        let holder =
+            |run: &Run| run.running().into_iter().find(|node| run.shard(*node, shard).compactor().is_some());
+        run.until("a node compacts", secs(5), &mut |run| holder(run).is_some())?;
+        let compactor = holder(&run).expect("a node compacts");
+        let (handle, others) =
+            (run.shard(compactor, shard), [1, 2].map(|by| NodeId((compactor.0 + by - 1) % 3 + 1)));
+        // The compactor queues a change before it hears that the writer lease is on.
+        run.cluster.sim.partition(&[compactor], &others);
+        let early = Change::Register(run.file(compactor, shard, 0));
+        assert!(run.cluster.answer_of(handle.enqueue(early))?.is_ok());
+        let switched = run.engine(others[0]).set_shard_lease(shard, WRITER, manual, secs(20));
+        assert_eq!(run.cluster.answer_of(switched)?, Ok(()));
+        run.takes_writes(&[shard])?;
+        run.cluster.sim.heal();
+        assert_eq!(run.cluster.answer_of(handle.drain(secs(20)))?, Ok(0));
+        run.work(secs(2))?;
+        assert!(!run.applied(&[shard]).contains(&1));
+        let late = Change::Register(run.file(compactor, shard, 0));
+        assert!(matches!(run.cluster.answer_of(handle.enqueue(late))?, Err(EnqueueError::NotHolder { .. })));
+        let (ask, merged) = (ChangeOptions::default(), run.file(compactor, shard, u64::MAX));
+        assert!(run.cluster.answer_of(handle.compact("1", vec![merged], Vec::new(), ask))?.is_ok());
+        for node in run.running() {
+            let new = run.file(node, free, 0);
+            let registered = run.shard(node, free).register(new, ask);
+            assert!(run.cluster.answer_of(registered)?.is_ok(), "the other shard has no lease");
+        }
+        Ok(())
+    });
+}
