@@ -51,7 +51,7 @@ pub unsafe extern "C" fn ringway_events_now(
 ) -> RingwayResult {
     call(|| {
         required("cursor", cursor)?;
-        let now = borrowed("engine", engine)?.shard(shard)?.events_now().wait()?;
+        let now = borrowed("engine", engine)?.shard(shard)?.events_now().or_elsewhere().wait()?;
         store(cursor, c_text(&now.to_string()).into_raw());
         Ok(())
     })

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use super::pointers::{borrowed, changed, freed, handle, required, store, text};
 use super::{Fault, RingwayResult, c_text, call};
-use crate::engine::{BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard};
+use crate::engine::{BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard, ShardError};
 use crate::ids::{ClusterId, NodeId, ShardId};
 
 /// Description of a node that is not open yet.
@@ -25,6 +25,17 @@ impl From<NoAnswer> for Fault {
         let result = match error {
             NoAnswer::Stopped => RingwayResult::Stopped,
             NoAnswer::Busy => RingwayResult::Retry,
+        };
+        Self::new(result, error)
+    }
+}
+
+impl From<ShardError> for Fault {
+    fn from(error: ShardError) -> Self {
+        let result = match error {
+            ShardError::Elsewhere(_) => RingwayResult::Elsewhere,
+            ShardError::Stopped => RingwayResult::Stopped,
+            ShardError::Busy => RingwayResult::Retry,
         };
         Self::new(result, error)
     }

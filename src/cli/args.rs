@@ -146,11 +146,11 @@ pub(crate) enum Command {
     Seal(Seal),
     /// Unseal the copy of a moved root, so that its node starts there.
     Take(Take),
-    /// Replace the damaged log or snapshot of a stopped node by its peers'.
+    /// Replace the damaged log or snapshot of a node by its peers'.
     ///
     /// The command moves the damaged files aside; the next start fetches the log, but not the segments that the disk
     /// has. The node stays a member and votes again when it has caught up. The other members need a majority without
-    /// this node, so this does not work in a cluster of two.
+    /// this node, so this does not work in a cluster of two. For a shard that it cannot open, the node may keep running.
     Rejoin(Rejoin),
     /// Make an authority and the certificates of nodes, and renew those that end soon.
     ///

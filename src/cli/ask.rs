@@ -1,13 +1,14 @@
 //! Client of a running node, and the commands `status`, `segments` and `transfer-leader`.
 
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
-    ConnectionStatus, CountStatus, MemberStatus, NodeError, NodeStatus, Problem, Sent, ShardHealth,
-    ShardStatus, TailStatus,
+    ConnectionStatus, CountStatus, MemberStatus, NodeError, NodeStatus, Problem, ProblemKind, Sent,
+    ShardHealth, ShardStatus, TailStatus,
 };
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -230,6 +231,15 @@ impl Endpoint {
     /// Returns the status of the node.
     pub(super) fn status(&self) -> Result<NodeStatus, Trouble> {
         self.get("/v1/status")
+    }
+
+    /// Returns the shards that the node has open, or cannot open.
+    pub(super) fn shards(&self) -> Result<Vec<u32>, Trouble> {
+        let StatusReport { status, problems, .. } = self.get("/v1/status")?;
+        let unopened = problems.iter().filter(|problem| problem.kind == ProblemKind::ShardUnopened);
+        let open = status.shards.iter().map(|shard| shard.shard);
+        let shards: BTreeSet<u32> = open.chain(unopened.filter_map(|problem| problem.shard)).collect();
+        Ok(shards.into_iter().collect())
     }
 
     /// Returns a page of a shard's manifest.

@@ -35,7 +35,7 @@ pub(crate) fn scrub(asked: &Scrub, output: Output, quiet: bool) -> Result<(), Fa
     let shards = match asked.shard {
         Some(shard) => vec![shard],
         None if !asked.paths.is_empty() => vec![0],
-        None => endpoint.status()?.shards.iter().map(|shard| shard.shard).collect(),
+        None => endpoint.shards()?,
     };
     let one = |shard: u32| {
         let within = Duration::from_secs(asked.within.into());

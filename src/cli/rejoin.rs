@@ -1,4 +1,4 @@
-//! `ringway rejoin`: sets damaged groups of a stopped node aside, so that its next start gets them from its peers.
+//! `ringway rejoin`: sets damaged groups of a node aside, so that it gets them from its peers.
 
 use ringway::engine::{RejoinError, rejoin};
 use ringway::ids::{GroupId, ShardId};
@@ -22,7 +22,7 @@ struct Line {
     path: String,
 }
 
-/// Sets groups of a stopped node aside.
+/// Sets groups of a stopped node aside, or shards that a running node cannot open.
 pub(crate) fn run(asked: &args::Rejoin, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(&asked.config).map_err(|error| Failure::new(Exit::Config, error))?;
     let mut groups: Vec<GroupId> = asked.shard.iter().map(|shard| ShardId(*shard).group()).collect();
@@ -38,7 +38,7 @@ pub(crate) fn run(asked: &args::Rejoin, output: Output) -> Result<(), Failure> {
         for line in &report.aside {
             writeln!(out, "{} is set aside as {}", line.group, line.path)?;
         }
-        writeln!(out, "start the node: its peers send it what was set aside")
+        writeln!(out, "start the node unless it runs: its peers send it what was set aside")
     })
 }
 

@@ -35,7 +35,7 @@ pub(crate) fn run(asked: &Sync, output: Output, quiet: bool) -> Result<(), Failu
     let token = token(&asked.node.secret_file)?;
     let shards = match asked.shard {
         Some(shard) => vec![shard],
-        None => endpoint.status()?.shards.iter().map(|shard| shard.shard).collect(),
+        None => endpoint.shards()?,
     };
     let one = |shard| sync_shard(asked, shard, &token);
     let lines = each_shard(&shards, quiet, one, || tell(&endpoint, asked.to, &shards))?;

@@ -50,6 +50,7 @@ pub use generation::{Generation, Lineage, LogEnd, Relation, Standing};
 pub use grants::{LeaseChange, LeaseCommand, Way};
 pub use health::{Health, HealthChange, HealthMonitor, HealthRules, MemberHealth};
 pub use holders::Holders;
+pub(crate) use holders::NotHere;
 pub use last_copy::{Evidence, Fate, Has, Holding, HoldingBuilder, Witness};
 pub use lease::{Holder, Lease, LeaseId, LeaseKind, LeaseMode, LeaseRule};
 pub use level::{CommandV2, Level};

@@ -45,8 +45,8 @@ struct OfShard {
 
 /// Returns the refusal of a request to this node. If other nodes hold the shard, the refusal names them.
 pub(super) fn named(engine: &Engine, body: &str, refused: Refusal) -> Refusal {
-    let nodes = shard_of("", body).and_then(|shard| placement::elsewhere(engine, shard));
-    nodes.map_or(refused, |nodes| placement::names(&nodes))
+    let found = shard_of("", body).and_then(|shard| placement::elsewhere(engine, shard));
+    found.map_or(refused, |(_, refusal)| refusal)
 }
 
 /// Answers a request that reads a shard, here or by another node.
@@ -56,11 +56,11 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
         Err(refused) => refused,
     };
     let Some(shard) = shard_of(target, &body) else { return Err(refused) };
-    let Some(mut nodes) = placement::elsewhere(engine, shard) else { return Err(refused) };
+    let Some((mut nodes, (code, absence))) = placement::elsewhere(engine, shard) else { return Err(refused) };
     let request = PassedOn { target: target.to_owned(), body };
     let request = serde_json::to_vec(&request).map_err(|error| (400, error.to_string()))?;
     // The reason of a node that answers says more than the silence of another one.
-    let (mut refusal, mut silence) = (None, placement::names(&nodes));
+    let (mut refusal, mut silence) = (None, (code, absence.clone()));
     views.prefer_answering(shard, &mut nodes);
     for node in nodes {
         match engine.read_at(NodeId(node), request.clone(), PASS_TIME).wait() {
@@ -72,7 +72,9 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
                 Err(refused) => refusal = Some(refused),
             },
             Err(error) => {
-                silence = (503, format!("node {node} holds the shard and does not answer: {error}"))
+                // A program that embeds Ringway serves no reads.
+                silence =
+                    (503, format!("{absence}; node {node} holds the shard and does not answer: {error}"));
             }
         }
     }

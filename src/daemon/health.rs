@@ -1,7 +1,7 @@
 //! Routes about damaged segments: scrubs, and files that somebody has changed.
 
 use ringway::engine::{
-    Engine, LocateError, NoAnswer, ScrubReport, SegmentPage, SegmentStatus, Shard, ShardHealth, TailStatus,
+    Engine, LocateError, ScrubReport, SegmentPage, SegmentStatus, Shard, ShardError, ShardHealth, TailStatus,
     block_on,
 };
 use ringway::ids::{Nanos, ShardId};
@@ -55,12 +55,16 @@ pub(crate) struct SegmentRows {
 }
 
 /// Returns a page of a manifest, with the times of verification.
-pub(super) fn segments(shard: &Shard, after: Option<String>, limit: usize) -> Result<SegmentRows, NoAnswer> {
+pub(super) fn segments(
+    shard: &Shard,
+    after: Option<String>,
+    limit: usize,
+) -> Result<SegmentRows, ShardError> {
     // A file that is sealed between the two requests is among the segments.
     let growing = if after.is_none() { shard.tails().wait()?.tails } else { Vec::new() };
-    let SegmentPage { segments, next } = shard.segments(after, limit).wait()?;
+    let SegmentPage { segments, next } = shard.segments(after, limit).or_elsewhere().wait()?;
     let paths = segments.iter().map(|segment| segment.path.clone()).collect();
-    let verified = shard.verified_at(paths).wait()?;
+    let verified = shard.verified_at(paths).or_elsewhere().wait()?;
     let rows = segments.into_iter().zip(verified).map(|(segment, verified)| SegmentRow { segment, verified });
     Ok(SegmentRows { segments: rows.collect(), next, growing })
 }
@@ -84,11 +88,10 @@ pub(super) fn restore(engine: &Engine, asked: RestoreBody) -> Result<RestoreRepo
 /// Returns the health of all shards on the node.
 pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
     let asked: Vec<_> = (0..engine.config().shards)
-        .filter_map(|shard| engine.shard(ShardId(shard)).ok().map(|shard| shard.health()))
+        .filter_map(|shard| engine.shard(ShardId(shard)).ok().map(|shard| shard.health().or_elsewhere()))
         .collect();
     let answered = asked.into_iter().filter_map(|health| match block_on(health) {
-        // Other nodes hold the shard.
-        Err(NoAnswer::Stopped) => None,
+        Err(ShardError::Elsewhere(_)) => None,
         health => Some(health.map_err(|error| (503, error.to_string()))),
     });
     answered.collect()

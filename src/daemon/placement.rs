@@ -1,6 +1,8 @@
 //! Requests about the placement of the shards at the admin endpoint.
 
-use ringway::engine::{DutyError, Engine, PlacementChange, PlacementReport};
+use ringway::engine::{
+    DutyError, Engine, PlacementChange, PlacementReport, Problem, ProblemKind, ShardError,
+};
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
@@ -24,18 +26,22 @@ pub(crate) struct PlacementBody {
     pub(crate) timeout_millis: u64,
 }
 
-/// Returns the nodes that have a complete copy of a shard, if this node has none.
-pub(super) fn elsewhere(engine: &Engine, shard: ShardId) -> Option<Vec<u64>> {
-    let report = show(engine).ok()?;
-    let nodes: Vec<u64> = report.nodes_of(shard).map(|node| node.0).collect();
+/// Returns the nodes that have a complete copy of a shard if this node has none open, and the refusal that says so.
+pub(super) fn elsewhere(engine: &Engine, shard: ShardId) -> Option<(Vec<u64>, Refusal)> {
+    if let Err(ShardError::Elsewhere(holders)) = engine.shard(shard).ok()?.check_open().wait() {
+        let is_cause = |one: &Problem| one.kind == ProblemKind::ShardUnopened && one.shard == Some(shard.0);
+        let why = match engine.problems().into_iter().find(is_cause).filter(|_| holders.is_unopened()) {
+            Some(problem) => format!("{holders}. {problem}"),
+            None => holders.to_string(),
+        };
+        let code = if holders.is_opening() { 503 } else { 409 };
+        return Some((holders.nodes().map(|node| node.0).collect(), (code, why)));
+    }
+    let nodes: Vec<u64> = show(engine).ok()?.nodes_of(shard).map(|node| node.0).collect();
+    let names: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     let is_here = nodes.is_empty() || nodes.contains(&engine.config().node.0);
-    (!is_here).then_some(nodes)
-}
-
-/// Returns the refusal of a request about a shard that these nodes hold.
-pub(super) fn names(nodes: &[u64]) -> Refusal {
-    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
-    (409, format!("the shard is elsewhere, on these nodes: {}", nodes.join(", ")))
+    (!is_here)
+        .then(|| (nodes, (409, format!("the shard is elsewhere, on these nodes: {}", names.join(", ")))))
 }
 
 pub(super) fn show(engine: &Engine) -> Result<PlacementReport, Refusal> {

@@ -2,7 +2,7 @@
 //! goes on.
 
 use ringway::engine::{
-    Engine, FollowError, NoAnswer, NodeError, Shard, ShardTails, TailBytes, TailError, TailPlace, block_on,
+    Engine, FollowError, NodeError, Shard, ShardError, ShardTails, TailBytes, TailError, TailPlace, block_on,
 };
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
@@ -132,9 +132,8 @@ pub(super) fn follow(engine: &Engine, asked: TailBody) -> Result<(TailHead, Vec<
 pub(super) fn all(engine: &Engine) -> Result<ShardTails, Refusal> {
     let mut all = ShardTails::default();
     for shard in engine.shards() {
-        let ShardTails { tails, readers, .. } = match shard.tails().wait() {
-            // The node has not opened the shard yet.
-            Err(NoAnswer::Stopped) => continue,
+        let ShardTails { tails, readers, .. } = match shard.tails().or_elsewhere().wait() {
+            Err(ShardError::Elsewhere(_)) => continue,
             told => told.map_err(|error| (503, error.to_string()))?,
         };
         all.tails.extend(tails);

@@ -85,7 +85,7 @@ impl DirectoryAdapter {
     /// file that this node is still fetching does not count as deleted.
     ///
     /// # Errors
-    /// The node did not answer.
+    /// The node did not answer, or the shard is not open on it. [`Shard::check_open`] then says where the shard is.
     pub async fn of(shard: &Shard, rule: SealRule) -> Result<Self, NoAnswer> {
         let (mut known, mut after) = (BTreeMap::new(), None);
         loop {
@@ -196,7 +196,7 @@ impl DirectoryAdapter {
             self.spared.clear();
             return Ok(());
         }
-        let verified = shard.verified_at(paths.clone()).await?;
+        let verified = shard.verified_at(paths.clone()).or_elsewhere().await?;
         let mut spared = BTreeSet::new();
         for ((path, is_registered), verified) in paths.into_iter().zip(registered).zip(verified) {
             // A file may have landed since the cut was taken.

@@ -33,6 +33,7 @@ use super::node::open::{self, Opened};
 use super::root::boot_id::boot_id;
 use super::root::running::Running;
 use super::types::error::OpenError;
+use super::types::presence::Presences;
 use super::types::reply::reply;
 use super::types::request::Request;
 
@@ -280,7 +281,8 @@ impl Builder {
     /// no leader then.
     ///
     /// # Errors
-    /// The first problem that was found. Nothing runs in that case.
+    /// The first problem that was found. Nothing runs in that case. A shard that cannot be opened is an error only if
+    /// no shard can be. Otherwise it is the problem `shard_unopened`, and the node tries it again.
     pub fn open(self) -> Result<Engine, OpenError> {
         let Prepared { config, senders, duties, problems, cores } = self.prepare()?;
         let (mut threads, mut first) = (Vec::new(), None);
@@ -291,9 +293,8 @@ impl Builder {
             threads.push(thread);
             first.get_or_insert(opened);
         }
-        let Opened { identity, address } = first.expect("a node has at least one core");
-        let address = address.unwrap_or(config.listen);
-        Ok(Engine::new(config, identity, address, (senders, duties, problems), Hosts::Pinned(threads)))
+        let first = first.expect("a node has at least one core");
+        Ok(Engine::new(config, first, (senders, duties, problems), Hosts::Pinned(threads)))
     }
 
     /// Checks the configuration and the secret, creates the directories, and returns the arguments of each core.
@@ -322,7 +323,7 @@ impl Builder {
         let gate = WriteScheduler::new();
         let limits = Limits::new(&config.transfer.rates, config.shards);
         let signs = Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER));
-        let problems = Problems::default();
+        let (problems, presences) = (Problems::default(), Presences::new(config.shards));
         let trash = self.trash.map(TrashIndex::new);
         let parts = |index: usize| CoreParts {
             config: Arc::clone(&config),
@@ -340,6 +341,7 @@ impl Builder {
             duties: Arc::clone(&duties),
             signs: Arc::clone(&signs),
             problems: problems.clone(),
+            presences: presences.clone(),
             trash: trash.clone(),
             cores: senders.clone(),
             host: HOST_PINNED,
@@ -389,10 +391,15 @@ fn make_directories(config: &NodeConfig) -> Result<(), OpenError> {
         make_durably(path).map_err(|error| OpenError::root(path, is_full(&error), &error))
     };
     make(&config.root)?;
-    (0..config.shards).map(ShardId).try_for_each(|shard| {
-        make(&config.shard_dir(shard))?;
-        make(&config.segments_dir(shard))
-    })
+    let of_shard = |shard| make(&config.shard_dir(shard)).and_then(|()| make(&config.segments_dir(shard)));
+    let mut errors: Vec<OpenError> =
+        (0..config.shards).filter_map(|id| of_shard(ShardId(id)).err()).collect();
+    if errors.len() == config.shards as usize && !errors.is_empty() {
+        return Err(errors.swap_remove(0));
+    }
+    // The opening of such a shard fails, and reports the problem.
+    errors.iter().for_each(|error| tracing::warn!(%error, "the directory of a shard cannot be created"));
+    Ok(())
 }
 
 /// Creates a directory and its missing parents. Each name is durable in its parent before the next one is created.

@@ -176,7 +176,8 @@ fn pull_boxed(
 }
 
 /// Sets groups of a stopped node aside: the named ones, or the damaged ones if none is named. After the next start, the
-/// leader of each group admits the node's new log, and its peers send it the group again.
+/// leader of each group admits the node's new log, and its peers send it the group again. A shard that a running node
+/// cannot open is set aside too, and the node then opens it by itself.
 ///
 /// # Errors
 /// `RejoinError`. Nothing was set aside then, unless the disk refused an operation in between.

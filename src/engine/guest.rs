@@ -247,15 +247,8 @@ impl StartOrder {
 
     fn finish(self) {
         let Self { config, senders, duties, problems, leave, first, engine } = self;
-        let Opened { identity, address } = first.expect("a core has just been opened");
-        let address = address.unwrap_or(config.listen);
-        engine.answer(Ok(Engine::new(
-            config,
-            identity,
-            address,
-            (senders, duties, problems),
-            Hosts::Guests(leave),
-        )));
+        let first = first.expect("a core has just been opened");
+        engine.answer(Ok(Engine::new(config, first, (senders, duties, problems), Hosts::Guests(leave))));
     }
 }
 

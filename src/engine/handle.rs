@@ -15,6 +15,7 @@ use crate::uring::{MailSender, Pinned, SendError, block_on};
 
 use super::duties::DutyBoard;
 use super::generation::LeftBehind;
+use super::node::open::Opened;
 use super::open_verified::open_verified;
 use super::root::identity;
 use super::root::running::Running;
@@ -24,6 +25,7 @@ use super::types::error::{
     BootstrapError, EventsError, LocateError, NoSuchShard, RatesError, TransferLeaderError, WaitError,
 };
 use super::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
+use super::types::presence::{AbsenceWatch, Presences, ShardError, ShardFailure, ShardPresence};
 use super::types::reply::{NoAnswer, Replier, Reply, reply};
 use super::types::request::{
     ClusterRequest, Located, MemberChange, Preconditions, Request, SegmentRef, ShardRequest, ask,
@@ -46,6 +48,7 @@ struct Shared {
     cores: Vec<MailSender<Request>>,
     duties: Arc<DutyBoard>,
     problems: Problems,
+    presences: Presences,
     hosts: Mutex<Option<(Hosts, Running)>>,
 }
 
@@ -65,6 +68,7 @@ pub struct Shard {
     core: MailSender<Request>,
     segments: PathBuf,
     pub(super) duties: Arc<DutyBoard>,
+    presence: Arc<ShardPresence>,
 }
 
 /// Segment whose verified file is stored on this node.
@@ -110,12 +114,11 @@ impl PinnedSegment {
 impl Engine {
     pub(crate) fn new(
         config: Arc<NodeConfig>,
-        identity: identity::Identity,
-        address: std::net::SocketAddr,
+        Opened { identity, address, presences }: Opened,
         (cores, duties, problems): (Vec<MailSender<Request>>, Arc<DutyBoard>, Problems),
         hosts: Hosts,
     ) -> Self {
-        let running = Running::on(&config.root);
+        let (running, address) = (Running::on(&config.root), address.unwrap_or(config.listen));
         Self(Arc::new(Shared {
             config,
             identity,
@@ -123,6 +126,7 @@ impl Engine {
             cores,
             duties,
             problems,
+            presences,
             hosts: Mutex::new(Some((hosts, running))),
         }))
     }
@@ -149,7 +153,9 @@ impl Engine {
             return Err(NoSuchShard { shard: id, count });
         }
         let segments = self.0.config.segments_dir(id);
-        Ok(Shard { id, core: self.core_of(id.group()).clone(), segments, duties: Arc::clone(&self.0.duties) })
+        let duties = Arc::clone(&self.0.duties);
+        let presence = Arc::clone(self.0.presences.of(id));
+        Ok(Shard { id, core: self.core_of(id.group()).clone(), segments, duties, presence })
     }
 
     /// Returns all shards of the node.
@@ -165,8 +171,7 @@ impl Engine {
         for (id, reply) in asked {
             match reply.await {
                 Ok(done) => all.synced.push((id, done)),
-                // Other nodes hold the shard.
-                Err(SyncError::NotAMember { node }) if node == self.0.config.node => {}
+                Err(SyncError::Elsewhere(holders)) if holders.is_away() => {}
                 Err(error) => all.failed.push((id, error)),
             }
         }
@@ -403,11 +408,22 @@ impl Shard {
         &self.segments
     }
 
-    pub(super) fn ask<T, E: From<NoAnswer>>(
+    pub(super) fn ask<T, E: ShardFailure>(
         &self,
         make: impl FnOnce(Replier<Result<T, E>>) -> ShardRequest,
     ) -> Reply<T, E> {
-        ask(&self.core, |replier| Request::Shard(self.id, make(replier)))
+        let watch = self.watch_absence();
+        ask(&self.core, |replier| Request::Shard(self.id, make(replier))).of_shard(watch)
+    }
+
+    pub(super) fn watch_absence(&self) -> AbsenceWatch {
+        self.presence.watch()
+    }
+
+    /// Checks that the shard is open on this node. If it is not, the error says why, and names the holders.
+    pub fn check_open(&self) -> Reply<(), ShardError> {
+        let asked = self.registrar().or_elsewhere();
+        Reply::of(async move { asked.await.map(drop) })
     }
 
     /// Sends a request that has no answer. Returns false if the core did not take it.
@@ -443,7 +459,14 @@ impl Shard {
         timeout: impl Into<Nanos>,
     ) -> Reply<Vec<bool>, ChangeError> {
         let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::AreRegistered(paths, timeout, replier))
+        let watch = self.watch_absence();
+        let asked = self.ask(|replier| ShardRequest::AreRegistered(paths, timeout, replier));
+        // The call changes nothing, so its outcome is never in doubt.
+        let explained = move |error| match watch.holders() {
+            Some(holders) if error == ChangeError::OutcomeUnknown => ChangeError::Elsewhere(holders),
+            Some(_) | None => error,
+        };
+        Reply::of(async move { asked.await.map_err(explained) })
     }
 
     /// Performs changes as one log entry: either all of them or none.

@@ -159,6 +159,7 @@ pub use types::members::{ClusterLevel, HeardStatus, LevelError, LowMember, Membe
 pub use types::placement::{
     Holders, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
 };
+pub use types::presence::ShardError;
 pub use types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
 pub use types::reply::{NoAnswer, Reply};
 pub use types::request::SegmentRef;

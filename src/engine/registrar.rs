@@ -7,8 +7,9 @@ use crate::uring::Core;
 
 use super::handle::Shard;
 use super::types::change::Change;
+use super::types::presence::ShardFailure;
 use super::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
-use super::types::reply::{NoAnswer, Replier, Reply};
+use super::types::reply::{Replier, Reply};
 use super::types::request::{RegistrarRequest, ShardRequest};
 
 impl Shard {
@@ -61,7 +62,7 @@ impl Shard {
         self.registrar_ask(|replier| RegistrarRequest::Drain(within, replier))
     }
 
-    fn registrar_ask<T, E: From<NoAnswer>>(
+    fn registrar_ask<T, E: ShardFailure>(
         &self,
         make: impl FnOnce(Replier<Result<T, E>>) -> RegistrarRequest,
     ) -> Reply<T, E> {

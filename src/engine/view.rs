@@ -11,7 +11,8 @@ use crate::shard::{AbsentFile, GrowingEnd, HeldVersion};
 use super::handle::{Segment, Shard};
 use super::types::error::LocateError;
 use super::types::lookup::{FindCursor, FoundSegments, SegmentFilter};
-use super::types::reply::{NoAnswer, Reply};
+use super::types::presence::ShardFailure;
+use super::types::reply::Reply;
 use super::types::request::{SegmentRef, ShardRequest, ViewRequest, Wanted};
 use super::types::view_error::ViewError;
 
@@ -128,7 +129,7 @@ impl Shard {
         Box::pin(next)
     }
 
-    fn view_ask<T, E: From<NoAnswer>>(
+    fn view_ask<T, E: ShardFailure>(
         &self,
         make: impl FnOnce(super::types::reply::Replier<Result<T, E>>) -> ViewRequest,
     ) -> Reply<T, E> {

@@ -68,6 +68,7 @@ impl Shard {
             SyncError::NoLeader { .. }
             | SyncError::Late(_)
             | SyncError::NotAMember { .. }
+            | SyncError::Elsewhere(_)
             | SyncError::Busy => ProposalError::NoLeader { last: self.group().live_leader() },
         })?;
         let mut names = Vec::with_capacity(files.len());

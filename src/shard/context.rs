@@ -14,7 +14,7 @@ use crate::segment::{RelativePath, Store, Want};
 use crate::stats::CheckpointStats;
 use crate::transfer::ServeLimiter;
 use crate::transport::Transport;
-use crate::uring::{Dir, Notify, WriteScheduler};
+use crate::uring::{Dir, Notify, Task, WriteScheduler};
 
 use super::copies::state::Copies;
 use super::events::ShardEvents;
@@ -61,6 +61,8 @@ pub(super) struct Inner {
     /// Marks the checkpoint under way, if there is one.
     pub(super) checkpoint: RefCell<Weak<()>>,
     pub(super) checkpoints: Arc<CheckpointStats>,
+    /// Tasks that end when the shard is closed. Some of them may have ended.
+    pub(super) tasks: RefCell<Vec<Task<()>>>,
     /// Notified after every change that a task may wait for: watermarks, announcements, roles.
     pub(super) changed: Notify,
     pub(super) stopped: Cell<bool>,

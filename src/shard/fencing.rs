@@ -11,7 +11,7 @@ use crate::ids::{LogIndex, Nanos, NodeId, SessionId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::manifest::{CommandV5, Fence, Refusal, Right, State};
 use crate::raft::{CommandBytes, CommandFormat, GroupRole};
-use crate::uring::{Core, Priority, deadline, timeout};
+use crate::uring::{Priority, deadline, timeout};
 
 use super::context::{Inner, Shard};
 use super::proposals::error::ProposalError;
@@ -50,7 +50,7 @@ impl Shard {
     pub fn demand_fence(&self, wanted: Fence) {
         let fencing = &self.0.fencing;
         if fencing.wanted.replace(wanted) != wanted && !fencing.is_running.replace(true) {
-            drop(Core::current().spawn(Priority::Urgent, Rc::clone(&self.0).commit_fence()));
+            self.0.spawn(Priority::Urgent, Rc::clone(&self.0).commit_fence());
         }
     }
 }

@@ -84,6 +84,7 @@ impl Shard {
             readers_stored: RefCell::default(),
             checkpoint: RefCell::default(),
             checkpoints: Arc::default(),
+            tasks: RefCell::default(),
             changed: Notify::default(),
             stopped: Cell::new(false),
         })))
@@ -233,20 +234,19 @@ impl Shard {
 
 impl Inner {
     fn begin_tasks(self: &Rc<Self>, driver: Rc<Driver>) {
-        let core = Core::current();
-        drop(core.spawn(Priority::Urgent, Rc::clone(self).announce_forever()));
-        drop(core.spawn(Priority::Urgent, Rc::clone(self).catch_up()));
-        drop(core.spawn(Priority::Bulk, driver.run()));
-        drop(core.spawn(Priority::Bulk, Rc::clone(self).land_from_log_forever()));
-        drop(core.spawn(Priority::Bulk, Rc::clone(self).derive_forever()));
-        drop(core.spawn(Priority::Bulk, Rc::clone(self).watch_readers()));
-        drop(core.spawn(Priority::Bulk, Rc::clone(self).scrub_forever()));
-        drop(core.spawn(Priority::Bulk, Rc::clone(self).write_times_forever()));
-        drop(core.spawn(Priority::Bulk, Rc::clone(self).heal_found()));
-        drop(core.spawn(Priority::Bulk, Rc::clone(self).look_forever()));
-        drop(core.spawn(Priority::Urgent, Rc::clone(self).keep_tails()));
+        self.spawn(Priority::Urgent, Rc::clone(self).announce_forever());
+        self.spawn(Priority::Urgent, Rc::clone(self).catch_up());
+        drop(Core::current().spawn(Priority::Bulk, driver.run()));
+        self.spawn(Priority::Bulk, Rc::clone(self).land_from_log_forever());
+        self.spawn(Priority::Bulk, Rc::clone(self).derive_forever());
+        self.spawn(Priority::Bulk, Rc::clone(self).watch_readers());
+        self.spawn(Priority::Bulk, Rc::clone(self).scrub_forever());
+        self.spawn(Priority::Bulk, Rc::clone(self).write_times_forever());
+        self.spawn(Priority::Bulk, Rc::clone(self).heal_found());
+        self.spawn(Priority::Bulk, Rc::clone(self).look_forever());
+        self.spawn(Priority::Urgent, Rc::clone(self).keep_tails());
         if !self.store.knows_pins() {
-            drop(core.spawn(Priority::Bulk, Rc::clone(self).remove_left_pins()));
+            self.spawn(Priority::Bulk, Rc::clone(self).remove_left_pins());
         }
     }
 }

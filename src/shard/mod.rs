@@ -31,6 +31,7 @@ mod registrar;
 mod replication;
 mod status;
 mod tail;
+mod tasks;
 
 pub use checkpoint::{Captured, CheckpointPlace};
 pub use context::Shard;
@@ -53,7 +54,7 @@ pub use readers::versions::HeldVersion;
 pub use readers::view::VersionPage;
 pub use registrar::status::{EnqueueError, RegistrarStatus};
 pub use replication::absence::{Absence, AbsentFile};
-pub use replication::delete_files::Pin;
+pub use replication::delete_files::{LeftPins, Pin};
 pub use replication::sync::{Behind, SyncError, Synced};
 pub use replication::watermark::{Installed, MissingSegment, ReplicationLag, Watermarks};
 pub(crate) use tail::sealed_history;

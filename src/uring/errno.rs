@@ -51,6 +51,8 @@ impl Errno {
     pub const NAME_TOO_LONG: Self = Self(libc::ENAMETOOLONG);
     /// The file has too many hard links.
     pub const TOO_MANY_LINKS: Self = Self(libc::EMLINK);
+    /// The process has as many open files as it may.
+    pub const TOO_MANY_FILES: Self = Self(libc::EMFILE);
     /// A signal interrupted the call before it did anything.
     pub const INTERRUPTED: Self = Self(libc::EINTR);
 

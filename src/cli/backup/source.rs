@@ -82,7 +82,7 @@ impl BackupSource for Source {
             placed => placed?.shards,
         };
         let shards = match placed.is_empty() {
-            true => status.shards.iter().map(|shard| ShardId(shard.shard)).collect(),
+            true => self.endpoint.shards()?.into_iter().map(ShardId).collect(),
             false => placed.iter().map(|shard| ShardId(shard.shard)).collect(),
         };
         Ok(SourceCluster::new(status, founding, shards))

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, MissingFiles, NoAnswer, PathFilter, SegmentStatus, Shard};
+use ringway::engine::{Engine, MissingFiles, PathFilter, SegmentStatus, Shard, ShardError};
 use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
@@ -181,18 +181,17 @@ fn discard_within(
         }
     });
     match listed {
-        // Other nodes hold the shard.
-        Err(NoAnswer::Stopped) => return Ok(MissingFiles::default()),
+        Err(ShardError::Elsewhere(holders)) if holders.is_away() => return Ok(MissingFiles::default()),
         listed => listed.map_err(|error| (503, error.to_string()))?,
     }
     shard.restore_missing_files(paths, within).wait().map_err(|error| (503, error.to_string()))
 }
 
 /// Calls `take` with each segment of the manifest.
-pub(super) fn each_segment(shard: &Shard, take: &mut dyn FnMut(SegmentStatus)) -> Result<(), NoAnswer> {
+pub(super) fn each_segment(shard: &Shard, take: &mut dyn FnMut(SegmentStatus)) -> Result<(), ShardError> {
     let mut after = None;
     loop {
-        let page = shard.segments(after, PAGE).wait()?;
+        let page = shard.segments(after, PAGE).or_elsewhere().wait()?;
         page.segments.into_iter().for_each(&mut *take);
         after = page.next;
         if after.is_none() {

@@ -11,9 +11,9 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
     Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, PathFilter, Problem,
-    ProblemKind, ProblemReporter, Shard, SkipReason, ViewError, is_log_file, walk_readable,
+    ProblemKind, ProblemReporter, Shard, ShardError, SkipReason, is_log_file, walk_readable,
 };
-use ringway::ids::{LogIndex, Nanos, ShardId};
+use ringway::ids::{Nanos, ShardId};
 
 use super::deletions::{Directory, Hold, each_segment, is_file};
 use super::mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
@@ -132,7 +132,7 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
         };
         let (engine, reporter) = (engine.clone(), engine.problem_reporter());
         let run = move || {
-            // A shard also answers `Stopped` while it moves, so only the node's answer counts.
+            // A shard that is not open may come back, so only the node's answer counts.
             while !matches!(engine.heard().wait(), Err(NoAnswer::Stopped)) {
                 let problems = watcher.look();
                 reporter.set(problems.into_iter().map(|problem| problem.in_shard(ShardId(id))));
@@ -163,7 +163,7 @@ impl Watcher {
 
     /// Lists the directory. Returns `None` if its files say nothing about the shard now.
     fn scan(&mut self, problems: &mut Vec<Problem>) -> Option<Scan> {
-        if let Err(ViewError::Elsewhere(holders)) = self.shard.view_from(LogIndex(0), Nanos(0)).wait() {
+        if let Err(ShardError::Elsewhere(holders)) = self.shard.check_open().wait() {
             // The node removes the files that it had fetched.
             self.missing.clear();
             problems.push(nothing_registered(&ChangeError::Elsewhere(holders)));
@@ -535,7 +535,9 @@ fn not_registered(why: &str, remedy: &str) -> Problem {
 
 /// Returns the problem for an error that keeps all files from being registered.
 fn nothing_registered(error: &ChangeError) -> Problem {
-    let remedy = if matches!(error, ChangeError::Elsewhere(_)) {
+    let remedy = if matches!(error, ChangeError::Elsewhere(holders) if !holders.is_away()) {
+        "the node registers the changes when the shard is open"
+    } else if matches!(error, ChangeError::Elsewhere(_)) {
         "run the engine and `[register.N]` on a node that holds the shard, or raise the number of copies"
     } else if matches!(error, ChangeError::NotHolder { .. }) {
         "hand the writer lease over to this node with `ringway cluster hand-over writer --shard N`, or stop its engine"

@@ -4,7 +4,7 @@ use std::fmt;
 use std::time::Duration;
 
 use crate::engine::types::change::ChangeError;
-use crate::engine::types::reply::NoAnswer;
+use crate::engine::types::reply::{NODE_STOPPED, NoAnswer};
 
 /// Error of a checkpoint: there is none, or its outcome is unknown. The engine is thawed in every case. If `freeze`
 /// itself has not returned yet, the engine is thawed as soon as it does.
@@ -124,7 +124,7 @@ impl fmt::Display for CheckpointError {
             Self::Disk { why } => f.write_str(why),
             Self::Change(error) => error.fmt(f),
             Self::TooMany => NoAnswer::Busy.fmt(f),
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::ids::{Nanos, NodeId, ShardId};
 
 use crate::engine::handle::Engine;
 use crate::engine::types::duties::{ClusterMember, ClusterReport, SendError};
-use crate::engine::types::reply::{NoAnswer, Reply};
+use crate::engine::types::reply::{NODE_STOPPED, NoAnswer, Reply};
 use crate::engine::types::request::DutyRequest;
 
 /// Time for which a report on the cluster is used.
@@ -302,7 +302,7 @@ impl fmt::Display for RouteError {
             Self::OutcomeUnknown => {
                 f.write_str("a node has not answered in time, and may have done the work")
             }
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }

@@ -9,7 +9,7 @@ use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::{SafePath, State};
 use crate::shard::{self, TailError};
 use crate::tail::{log_path, log_prefix, parse_log_path};
-use crate::uring::{Core, Priority};
+use crate::uring::Core;
 
 use crate::engine::handle::Shard;
 use crate::engine::log::types::LogError;
@@ -59,8 +59,8 @@ impl Files {
         self.shard.ask(|replier| {
             ShardRequest::Log(Box::new(move |shard| match shard {
                 Ok(shard) => {
-                    let work = Box::pin(work(files, shard, &replier));
-                    drop(Core::current().spawn(Priority::Urgent, async move { replier.answer(work.await) }));
+                    let work = Box::pin(work(files, shard.clone(), &replier));
+                    shard.spawn_call(async move { replier.answer(work.await) });
                 }
                 Err(holders) => replier.answer(Err(LogError::Elsewhere(holders))),
             }))

@@ -12,12 +12,13 @@ use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::problems::{Problem, ProblemKind};
 use crate::shard::{self, CheckedLog, LogUnchecked, TailError, TailOptions};
 use crate::tail::encode_log_end;
-use crate::uring::{Core, Priority, sleep, timeout};
+use crate::uring::{sleep, timeout};
 
 use crate::engine::log::types::{LogError, LogPosition};
 use crate::engine::log::writer::{Held, Shared};
 use crate::engine::tail::Tail;
 use crate::engine::types::change::{ChangeOptions, NewSegment};
+use crate::engine::types::presence::AbsenceWatch;
 use crate::engine::types::reply::reply;
 
 /// Interval at which held appends are compared with their time-out.
@@ -26,10 +27,17 @@ const TICK: Nanos = Nanos::from_millis(20);
 const FOR_EVER: Nanos = Nanos(u64::MAX / 4);
 
 /// Ends the writer when its task ends, also when the core drops the task.
-struct Ending(Arc<Shared>, LogError);
+struct Ending(Arc<Shared>, LogError, AbsenceWatch);
 
 impl Drop for Ending {
     fn drop(&mut self) {
+        if let Some(holders) = self.2.holders() {
+            // This writer does not come back with the shard, so its error must not invite a repetition.
+            let error = if holders.is_opening() { TailError::Stopped } else { TailError::Elsewhere(holders) };
+            if matches!(self.1, LogError::Stopped | LogError::Elsewhere(_)) {
+                self.1 = error.into();
+            }
+        }
         let mut state = self.0.lock();
         state.tail = Err(self.1.clone());
         let appends = state.held.take().unwrap_or_default().calls.into_iter().map(|(_, _, call)| call);
@@ -38,20 +46,21 @@ impl Drop for Ending {
 }
 
 pub(super) fn spawn_rotation(shard: &shard::Shard, shared: Arc<Shared>) {
-    let (shard, mut ending) = (shard.clone(), Ending(shared, LogError::Stopped));
-    drop(Core::current().spawn(Priority::Urgent, async move {
+    let watch = shared.files.shard.watch_absence();
+    let (own, mut ending) = (shard.clone(), Ending(shared, LogError::Stopped, watch));
+    shard.spawn_call(async move {
         let ending = &mut ending;
-        if let Err(error) = Box::pin(rotate_when_due(&shard, &ending.0)).await {
+        if let Err(error) = Box::pin(rotate_when_due(&own, &ending.0)).await {
             ending.1 = error;
         }
-    }));
+    });
 }
 
 /// Seals a file that has its end mark. If another writer takes that file, the log's writer ends too, and the next one
 /// seals the file.
 pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, shared: Arc<Shared>) {
     let (shard, tail, options) = (shard.clone(), tail.into(), shared.options);
-    drop(Core::current().spawn(Priority::Urgent, async move {
+    shard.clone().spawn_call(async move {
         let seal = async || {
             check(&shard, &tail).await?;
             let ask =
@@ -66,7 +75,7 @@ pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, share
             let mut state = shared.lock();
             (state.tail, state.wake) = (Err(error), None);
         }
-    }));
+    });
 }
 
 /// Verifies this node's copy of a growing file, and repairs it.

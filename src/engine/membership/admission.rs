@@ -123,7 +123,7 @@ impl PeerAdmission {
         &self.returning
     }
 
-    /// Notes the voters of a shard's group.
+    /// Notes the voters of a shard's group. An empty set means that the group exists, and its voters are unknown.
     pub(in crate::engine) fn has_voters(&self, group: GroupId, voters: BTreeSet<NodeId>) {
         self.voters.borrow_mut().insert(group, voters);
         self.knocked.notify();
@@ -143,7 +143,7 @@ impl PeerAdmission {
     /// whose log it lost.
     pub(in crate::engine) fn may_vote(&self, node: NodeId, shards: usize) -> bool {
         let voters = self.voters.borrow();
-        voters.len() < shards || voters.values().any(|voters| voters.contains(&node))
+        voters.len() < shards || voters.values().any(|voters| voters.is_empty() || voters.contains(&node))
     }
 
     /// Waits until a node that the configuration does not name has called, before this node knew a cluster.

@@ -206,7 +206,7 @@ const BUSY: u8 = 6;
 fn encode_handed(done: &Result<(), TransferLeaderError>) -> Vec<u8> {
     let (code, leader) = match done {
         Ok(()) => (DONE, None),
-        Err(TransferLeaderError::NoSuchGroup) => (NO_SUCH_GROUP, None),
+        Err(TransferLeaderError::NoSuchGroup | TransferLeaderError::Elsewhere(_)) => (NO_SUCH_GROUP, None),
         Err(TransferLeaderError::NotLeader { leader }) => (NOT_LEADER, *leader),
         Err(TransferLeaderError::NotAVoter { .. }) => (NOT_A_VOTER, None),
         Err(TransferLeaderError::TimedOut) => (TIMED_OUT, None),

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
-use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::ids::{GroupId, Incarnation, Nanos, NodeId, ShardId};
 use crate::limits::{BOOTSTRAP_TIMEOUT, DIAL_BACKOFF_MAX};
 use crate::raft::Member;
 use crate::transport::{Peer, RefusedCode};
@@ -54,6 +54,14 @@ pub(in crate::engine) async fn bootstrap(node: Rc<CoreNode>, within: Nanos) -> R
         lives.insert(*member, life.map_err(|why| not_reached(*member, why))?);
     }
     let refused = |why: &dyn fmt::Display| BootstrapError::Refused { why: why.to_string() };
+    let unopened = (0..config.shards).map(ShardId).find(|id| node.parts.presences.is_unopened(*id));
+    if let Some(id) = unopened.filter(|_| seat.group().members().is_empty()) {
+        // The level and the members of a cluster cannot change before the groups of all shards exist.
+        let problem = node.parts.problems.list().into_iter().find(|problem| problem.shard == Some(id.0));
+        return Err(refused(
+            &problem.map_or_else(|| format!("shard {id} is not open"), |one| one.to_string()),
+        ));
+    }
     let addresses = node.addresses.borrow().clone();
     let members = lives.iter().map(|(member, incarnation)| {
         let address = addresses[member].to_string();

@@ -51,7 +51,7 @@ impl CoreNode {
             return;
         }
         let Some(shard) = group.shard().and_then(|id| self.shards.get(&id)) else {
-            if self.admission.placement().is_some_and(|placement| !placement.replicas.is_empty()) {
+            if group.shard().is_some_and(|id| id.0 < self.parts.config.shards) {
                 tracing::debug!(peer = %node, %group, "a peer called a shard that is not open here");
                 return;
             }

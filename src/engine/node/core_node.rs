@@ -15,7 +15,7 @@ use crate::segment::Trash;
 use crate::shard::Addresses;
 use crate::transfer::{ContentLookup, HelpRequest, Helper, ServeLimiter};
 use crate::transport::Transport;
-use crate::uring::{Core, Dir, Notify, Priority};
+use crate::uring::{Core, Dir, File, Notify, Priority};
 
 use crate::engine::generation::GenerationSeat;
 use crate::engine::membership::{ClusterSeat, PeerAdmission};
@@ -63,6 +63,8 @@ pub(crate) struct CoreNode {
     pub(in crate::engine) cluster: Option<ClusterSeat>,
     pub(super) desk: Rc<ServeLimiter>,
     pub(in crate::engine) root: Dir,
+    /// Lock of the data root; on core 0. The locks of the stores do not suffice, because no shard may be open.
+    pub(super) _lock: Option<File>,
     pub(super) hooks: Hooks,
     /// Notified of every placement of the shards.
     pub(in crate::engine) placed: Notify,

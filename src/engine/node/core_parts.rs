@@ -16,6 +16,7 @@ use crate::transfer::{Limits, Resolver};
 use crate::uring::{Congestion, MailSender, WriteScheduler};
 
 use crate::engine::duties::DutyBoard;
+use crate::engine::types::presence::Presences;
 use crate::engine::types::request::Request;
 
 /// Name in `status` of a core that has its own thread.
@@ -48,6 +49,8 @@ pub(crate) struct CoreParts {
     pub(crate) signs: Arc<NodeSigns>,
     /// Problems of the node, shared by all cores.
     pub(crate) problems: Problems,
+    /// Notes on the shards that are not open, shared by all cores.
+    pub(crate) presences: Presences,
     /// Table of the trash, shared by all cores. `None` if the node has no trash.
     pub(crate) trash: Option<TrashIndex>,
     pub(crate) cores: Vec<MailSender<Request>>,

@@ -21,6 +21,7 @@ use crate::engine::membership::change_members;
 use crate::engine::membership::cluster_rpc;
 use crate::engine::membership::confirm;
 use crate::engine::membership::raise_level;
+use crate::engine::node::absent::answer_absent;
 use crate::engine::node::access::answer_access;
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::node::find::{answer_view, chunks, find, locate};
@@ -33,39 +34,35 @@ use crate::engine::tail::answer_tail;
 use crate::engine::trash::answer_trash;
 use crate::engine::types::change::{ChangeError, ChangeOptions};
 use crate::engine::types::duties::GroupReport;
-use crate::engine::types::error::{EventsError, LocateError, TransferLeaderError, WaitError};
-use crate::engine::types::placement::Holders;
-use crate::engine::types::registrar::EnqueueError;
+use crate::engine::types::error::{EventsError, TransferLeaderError, WaitError};
 use crate::engine::types::reply::{NoAnswer, Replier};
 use crate::engine::types::request::{
-    CheckpointRequest, ClusterRequest, DutyRequest, HealthRequest, Preconditions, RegistrarRequest, Request,
-    ShardRequest, ViewRequest,
+    CheckpointRequest, ClusterRequest, DutyRequest, Preconditions, RegistrarRequest, Request, ShardRequest,
 };
 use crate::engine::types::status::{SegmentPage, SegmentStatus};
 use crate::engine::types::sync::SyncError;
-use crate::engine::types::view_error::ViewError;
 
 /// Handles a request.
 pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
     let core = Core::current();
     match request {
         Request::Shard(id, request) => {
-            let Some(shard) = node.shards.get(&id).filter(|_| !leaves(node, id) || !changes(&request)) else {
-                return answer_elsewhere(node, id, request);
+            let Some(shard) = node.shards.get(&id).filter(|_| !is_refused(node, id, &request)) else {
+                return answer_absent(node, id, request);
             };
             if let ShardRequest::Tail(request) = request {
                 let duties = Arc::clone(&node.parts.duties);
                 let node = Rc::clone(node);
                 let dispatch = move |request| answer(&node, Request::Shard(id, request));
-                drop(core.spawn(Priority::Urgent, answer_tail(shard, duties, request, dispatch)));
+                shard.spawn_call(answer_tail(shard.clone(), duties, request, dispatch));
             } else if let ShardRequest::Log(work) = request {
                 work(Ok(shard));
             } else if let Some((request, under_way)) = admitted(&node.parts.duties, id, request) {
                 let change = changes(&request).then(|| shard.begin_change());
-                drop(core.spawn(Priority::Urgent, async move {
+                shard.clone().spawn_call(async move {
                     let _until_answered = (under_way, change);
                     answer_shard(shard, request).await;
-                }));
+                });
             }
         }
         Request::Cluster(request) => answer_cluster(node, request),
@@ -171,61 +168,10 @@ fn changes(request: &ShardRequest) -> bool {
     ) || matches!(request, ShardRequest::Tail(request) if request.is_change())
 }
 
-/// Answers a request to a shard that is not open on this node. Requests whose errors have no words for that are
-/// dropped, which their callers get as `NoAnswer::Stopped`.
-fn answer_elsewhere(node: &CoreNode, id: ShardId, request: ShardRequest) {
-    let Some(placement) =
-        node.admission.placement().filter(|now| !now.replicas.is_empty() || leaves(node, id))
-    else {
-        return;
-    };
-    let is_other = |holder: &NodeId| *holder != node.parts.config.node || !leaves(node, id);
-    let departs = placement.departing.contains_key(&node.parts.config.node) && node.shards.get(&id).is_some();
-    let holders = Holders::new(placement.holders(id).into_iter().filter(is_other)).departing(departs);
-    match request {
-        ShardRequest::Change(_, _, _, replier)
-        | ShardRequest::Compact(_, _, _, replier)
-        | ShardRequest::Checkpoint(CheckpointRequest::Register(_, _, _, replier)) => {
-            replier.answer(Err(ChangeError::Elsewhere(holders)));
-        }
-        ShardRequest::AreRegistered(_, _, replier) => replier.answer(Err(ChangeError::Elsewhere(holders))),
-        ShardRequest::Log(work) => work(Err(holders)),
-        ShardRequest::Pin(_, replier) => replier.answer(Err(LocateError::Elsewhere(holders))),
-        ShardRequest::Locate(_, replier) | ShardRequest::Health(HealthRequest::Bring(_, _, replier)) => {
-            replier.answer(Err(LocateError::Elsewhere(holders)));
-        }
-        ShardRequest::Chunks(_, replier) => replier.answer(Err(LocateError::Elsewhere(holders))),
-        ShardRequest::Health(HealthRequest::Scrub(_, _, replier)) => {
-            replier.answer(Err(LocateError::Elsewhere(holders)));
-        }
-        ShardRequest::Health(HealthRequest::RestoreMissing(_, _, replier)) => {
-            replier.answer(Err(LocateError::Elsewhere(holders)));
-        }
-        ShardRequest::WaitInstalled(_, _, replier) => replier.answer(Err(WaitError::Elsewhere(holders))),
-        ShardRequest::Events(_, _, replier) => replier.answer(Err(EventsError::Elsewhere(holders))),
-        ShardRequest::Registrar(RegistrarRequest::Enqueue(_, _, replier)) => {
-            replier.answer(Err(EnqueueError::Invalid { why: holders.to_string() }));
-        }
-        ShardRequest::Sync(_, replier) => {
-            replier.answer(Err(SyncError::NotAMember { node: node.parts.config.node }));
-        }
-        ShardRequest::View(ViewRequest::Hold(_, _, on_held)) => on_held(Err(ViewError::Elsewhere(holders))),
-        ShardRequest::View(ViewRequest::HoldWithEnds(_, _, replier)) => {
-            replier.answer(Err(ViewError::Elsewhere(holders)));
-        }
-        ShardRequest::SyncMember(_, _, replier) => {
-            replier.answer(Err(SyncError::NotAMember { node: node.parts.config.node }));
-        }
-        ShardRequest::Tail(request) => request.answer_elsewhere(holders),
-        ShardRequest::Segments(..)
-        | ShardRequest::Copies(..)
-        | ShardRequest::Find(..)
-        | ShardRequest::EventsNow(_)
-        | ShardRequest::View(ViewRequest::Find(..) | ViewRequest::Locate(..))
-        | ShardRequest::Registrar(_)
-        | ShardRequest::Checkpoint(CheckpointRequest::Begin(_))
-        | ShardRequest::Health(_) => {}
-    }
+/// Returns whether this node refuses a request to an open shard, because it gives the shard up.
+fn is_refused(node: &CoreNode, shard: ShardId, request: &ShardRequest) -> bool {
+    (changes(request) && leaves(node, shard))
+        || (matches!(request, ShardRequest::Pin(..)) && node.is_deleting(shard))
 }
 
 /// Answers a request about duties and leases.
@@ -451,6 +397,9 @@ async fn transfer_leader(node: &CoreNode, group: GroupId, to: NodeId) -> Result<
         (None, None) => None,
         (Some(id), _) => match node.shards.get(&id) {
             Some(shard) => Some(shard.group().transfer_leader(to, PROPOSE_TIMEOUT).await),
+            None if id.0 < node.parts.config.shards => {
+                return Err(TransferLeaderError::Elsewhere(node.holders_of(id)));
+            }
             None => None,
         },
     };

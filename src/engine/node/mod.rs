@@ -1,7 +1,9 @@
 //! One core of a running node. `open` opens its shards and runs it, and `core_node` has its state. `accept`
 //! takes the streams of peers, `dispatch` answers requests from the handles, and `place` applies what the cluster has
 //! agreed on. `status_report` describes the state, and `observe` logs changes and warns the operator.
+//! `unopened` records a shard that cannot be opened, and `absent` answers the calls to a shard that is not open.
 
+mod absent;
 mod accept;
 mod access;
 pub(super) mod core_node;
@@ -21,3 +23,4 @@ pub(super) mod sim;
 mod sleeping;
 pub(super) mod status_report;
 pub(super) mod test_hooks;
+mod unopened;

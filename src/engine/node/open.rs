@@ -1,6 +1,10 @@
 //! Opens a core of a node: recovers its shards, begins to listen, and answers requests until the node stops.
+//!
+//! A shard that cannot be opened is left out, and `placing::follow` tries it again. The start fails only for a cause
+//! that concerns the whole node, or if no shard can be opened.
 
 use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::rc::Rc;
@@ -11,12 +15,14 @@ use futures_util::future::join;
 use crate::cluster::Lineage;
 use crate::config::{Direction, NodeConfig, Work};
 use crate::ids::ShardId;
+use crate::journal::{LogMark, LogMarkError};
+use crate::manifest::State;
 use crate::raft::{Group, GroupOptions, StoredGroup};
-use crate::segment::{Ownership, StoreOptions, Trash};
+use crate::segment::{LockedStore, OpenError as StoreError, Ownership, StoreOptions, Trash, take_lock};
 use crate::shard::{Addresses, HealthOptions, Shard, ShardParts};
 use crate::transfer::{Helper, ServeLimiter};
 use crate::transport::Transport;
-use crate::uring::{Core, Dir, MailReceiver, Notify, Priority, release_freed_memory};
+use crate::uring::{Core, Dir, File, MailReceiver, Notify, Priority, release_freed_memory};
 
 use crate::engine::capabilities;
 use crate::engine::generation::{GenerationSeat, enter, watch};
@@ -32,13 +38,15 @@ use crate::engine::node::observe::observe;
 use crate::engine::node::open_shards::OpenShards;
 use crate::engine::node::sleeping::look_after_sleep;
 use crate::engine::node::test_hooks::Hooks;
-use crate::engine::placing::{follow_placement, is_elsewhere};
+use crate::engine::node::unopened::ShardOpenError;
+use crate::engine::placing::{follow_placement, is_elsewhere, is_here};
 use crate::engine::root::identity::{Identity, IdentityError};
 use crate::engine::root::layout::{beside, folder, group_place, text};
 use crate::engine::trash::{keep_trash, open_trash};
 use crate::engine::types::error::OpenError;
+use crate::engine::types::presence::Presences;
 use crate::engine::types::reply::Replier;
-use crate::engine::types::request::Request;
+use crate::engine::types::request::{ClusterRequest, Request};
 
 /// Segments of a core from which the memory is released that its start has freed. That is about 40 bytes a segment.
 const LARGE_START_SEGMENTS: u64 = 100_000;
@@ -49,6 +57,7 @@ pub struct Opened {
     pub(crate) identity: Identity,
     /// Address on which core 0 listens.
     pub(crate) address: Option<SocketAddr>,
+    pub(crate) presences: Presences,
 }
 
 /// Opens a core and serves it until it is told to stop.
@@ -74,7 +83,7 @@ pub(in crate::engine) async fn run_watched(
         Ok(open) => open,
         Err(error) => return opened.answer(Err(error)),
     };
-    opened.answer(Ok(Opened { identity: node.identity, address }));
+    opened.answer(Ok(Opened { identity: node.identity, address, presences: node.parts.presences.clone() }));
     let node = Rc::new(node);
     hooks.opened(&node);
     drop(Core::current().spawn(Priority::Urgent, Rc::clone(&node).accept_forever()));
@@ -104,21 +113,15 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     let trash = Box::pin(open_trash(&parts)).await?;
     let is_root_new = matches!(Identity::load(&root).await, Ok(None));
     let (identity, lineage) = identify(&config, &root, hooks).await?;
+    let lock = lock_root(&parts, &root).await?;
     let addresses: Addresses = Rc::new(RefCell::new(config.members.clone()));
     let admission = Rc::new(PeerAdmission::new(config.members.keys().copied().collect()));
     let transport = transport(&parts, (&identity, &lineage), &admission, hooks);
     remember_tls_peers(&root, &transport).await;
     let desk = Rc::<ServeLimiter>::default();
     let shards = Rc::<OpenShards>::default();
-    for id in (0..config.shards).map(ShardId).filter(|id| config.core_of(id.group()) == parts.index) {
-        if is_elsewhere(&root, id).await {
-            continue;
-        }
-        let shared = (&transport, &addresses, &desk, trash.as_ref());
-        let shard = open_shard(&parts, &root, id, &identity, shared, hooks).await?;
-        begin_shard(&parts, &admission, &shard);
-        shards.insert(shard);
-    }
+    let shared = (&transport, &addresses, &desk, trash.as_ref(), &*shards);
+    open_shards(&parts, &root, (&identity, &admission), shared, hooks).await?;
     release_after_large_start(&shards);
     let own = Rc::clone(&shards);
     let fetches = move || own.values().any(|shard| shard.is_fetching());
@@ -145,6 +148,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
         desk,
         helper,
         root: root.clone(),
+        _lock: lock,
         hooks: hooks.clone(),
         placed: Notify::default(),
         trash,
@@ -152,19 +156,79 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     let mut address = None;
     if node.parts.index == 0 {
         node.cluster = Some(ClusterSeat::open(seat_parts(&node, &root, hooks)).await?);
-        let listen = node.parts.config.listen;
-        let listening = node.transport.listen(listen).await;
-        let bound =
-            listening.map_err(|error| OpenError::Listen { address: listen, why: error.to_string() })?;
-        address = Some(bound);
-        // With port 0, the system has chosen the port at which other nodes reach this one.
-        let mut addresses = node.addresses.borrow_mut();
-        if let Some(own) = addresses.get_mut(&node.parts.config.node).filter(|own| own.port() == 0) {
-            own.set_port(bound.port());
-            node.own_address.set(Some(*own));
-        }
+        address = Some(listen(&node).await?);
     }
     Ok((node, address))
+}
+
+/// Begins to listen, and returns the address.
+async fn listen(node: &CoreNode) -> Result<SocketAddr, OpenError> {
+    let listen = node.parts.config.listen;
+    let listening = node.transport.listen(listen).await;
+    let bound = listening.map_err(|error| OpenError::Listen { address: listen, why: error.to_string() })?;
+    // With port 0, the system has chosen the port at which other nodes reach this one.
+    let mut addresses = node.addresses.borrow_mut();
+    if let Some(own) = addresses.get_mut(&node.parts.config.node).filter(|own| own.port() == 0) {
+        own.set_port(bound.port());
+        node.own_address.set(Some(*own));
+    }
+    Ok(bound)
+}
+
+/// Locks the data root against other processes, if this is the first core.
+async fn lock_root(parts: &CoreParts, root: &Dir) -> Result<Option<File>, OpenError> {
+    if parts.index > 0 {
+        return Ok(None);
+    }
+    let path = &parts.config.root;
+    let lock = take_lock(root, &text(path)?).await;
+    lock.map(Some).map_err(|error| OpenError::files(path, error.is_disk_full(), &error))
+}
+
+/// Opens the core's shards at a start, and records those that cannot be opened.
+async fn open_shards(
+    parts: &CoreParts,
+    root: &Dir,
+    (identity, admission): (&Identity, &Rc<PeerAdmission>),
+    shared @ (.., shards): Shared<'_>,
+    hooks: &Hooks,
+) -> Result<(), OpenError> {
+    let (all, mut first) = ((0..parts.config.shards).map(ShardId), None);
+    for id in all.clone().filter(|id| parts.config.core_of(id.group()) == parts.index) {
+        if is_elsewhere(root, id).await {
+            continue;
+        }
+        let begun = Core::current().now();
+        match open_shard(parts, root, id, identity, shared, hooks).await {
+            Ok(shard) => {
+                begin_shard(parts, admission, &shard);
+                shards.insert(parts, shard);
+            }
+            Err(ShardOpenError { error, concerns_node: true }) => return Err(error),
+            Err(ShardOpenError { error, .. }) => {
+                shards.fail(parts, id, &error, begun);
+                tell_founded(parts, root, id).await;
+                first.get_or_insert(error);
+            }
+        }
+    }
+    // The cores open one after the other, so the last one with a shard knows about all.
+    first.filter(|_| all.clone().all(|id| parts.presences.is_unopened(id))).map_or(Ok(()), Err)
+}
+
+/// Tells the first core that the group of an unopened shard exists, if this node has taken part in it. Changes of the
+/// members and of the level wait until all groups exist.
+async fn tell_founded(parts: &CoreParts, root: &Dir, id: ShardId) {
+    let has_taken_part = match LogMark::load(root, id.group()).await {
+        Ok(mark) => mark.is_some_and(|mark| mark.newest_file > 0 || mark.is_lost),
+        Err(error) => error == LogMarkError::Damaged,
+    };
+    if has_taken_part {
+        let (first, unknown) = (parts.cores[0].clone(), ClusterRequest::Voters(id.group(), BTreeSet::new()));
+        drop(Core::current().spawn(Priority::Urgent, async move {
+            let _node_has_stopped = first.send(Request::Cluster(unknown)).await;
+        }));
+    }
 }
 
 /// Releases the memory that a start with many segments has freed.
@@ -206,22 +270,47 @@ fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<St
 }
 
 impl CoreNode {
-    /// Opens a shard that is placed on this node while the node runs.
-    pub(in crate::engine) async fn open_placed(&self, id: ShardId) -> Result<(), OpenError> {
-        let shared = (&self.transport, &self.addresses, &self.desk, self.trash.as_ref());
-        self.hooks.opens_shard(id);
-        let shard = open_shard(&self.parts, &self.root, id, &self.identity, shared, &self.hooks).await?;
+    /// Opens a shard while the node runs, unless the pause after a failed attempt still lasts. Returns whether the shard
+    /// is open. A failure is recorded and reported.
+    pub(in crate::engine) async fn open_placed(&self, id: ShardId) -> bool {
+        if self.shards.rests(id) {
+            return false;
+        }
+        let begun = Core::current().now();
+        let shard = match Box::pin(self.try_open(id)).await {
+            Ok(shard) => shard,
+            Err(ShardOpenError { error, .. }) => {
+                self.shards.fail(&self.parts, id, &error, begun);
+                return false;
+            }
+        };
         if self.is_stopping() {
             shard.stop().await;
-            return Ok(());
+            return false;
         }
         begin_shard(&self.parts, &self.admission, &shard);
         if let Some(placement) = self.admission.placement() {
             shard.has_level(placement.level);
             shard.demand_fence(placement.fence_of(id));
+            if self.shards.is_unopened(id) {
+                self.found_group(&placement, shard.clone());
+            }
         }
-        self.shards.insert(shard);
-        Ok(())
+        self.shards.insert(&self.parts, shard);
+        true
+    }
+
+    async fn try_open(&self, id: ShardId) -> Result<Shard, ShardOpenError> {
+        let (config, path) = (&self.parts.config, self.parts.config.shard_dir(id));
+        is_here(&self.root, id).await.map_err(OpenError::disk(&path))?;
+        // Only a start creates a directory of `[segments]`. Its disk may be unmounted for a repair now.
+        if !config.segments.contains_key(&id) {
+            let dir = folder(&self.root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
+            folder(&dir, "segments").await.map_err(OpenError::disk(&config.segments_dir(id)))?;
+        }
+        let shared = (&self.transport, &self.addresses, &self.desk, self.trash.as_ref(), &*self.shards);
+        self.hooks.opens_shard(id);
+        open_shard(&self.parts, &self.root, id, &self.identity, shared, &self.hooks).await
     }
 
     /// Deletes the segments of a shard that is not open.
@@ -247,25 +336,27 @@ fn begin_shard(parts: &CoreParts, admission: &Rc<PeerAdmission>, shard: &Shard) 
     let (known, own) = (Rc::clone(admission), parts.config.node);
     shard.serve_holdings(Box::new(move || known.placement().is_some_and(|now| now.refuses_changes(own, id))));
     let reconciling = reconcile_shard(shard.clone(), Rc::clone(admission), parts.cores[0].clone());
-    drop(Core::current().spawn(Priority::Urgent, reconciling));
+    shard.spawn_call(reconciling);
 }
 
+/// Parts of a core that all of its shards use.
+type Shared<'a> = (&'a Transport, &'a Addresses, &'a Rc<ServeLimiter>, Option<&'a Trash>, &'a OpenShards);
+
+/// Opens one shard. After a failure, no task runs and no file is open.
 async fn open_shard(
     parts: &CoreParts,
     root: &Dir,
     id: ShardId,
     identity: &Identity,
-    (transport, addresses, desk, trash): (&Transport, &Addresses, &Rc<ServeLimiter>, Option<&Trash>),
+    (transport, addresses, desk, trash, shards): Shared<'_>,
     hooks: &Hooks,
-) -> Result<Shard, OpenError> {
+) -> Result<Shard, ShardOpenError> {
     let config = &parts.config;
     let path = config.shard_dir(id);
     let dir = folder(root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
+    let locked = lock_store(parts, id, hooks).await?;
+    // `ringway rejoin` renames this folder under the store's lock.
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;
-    let segments = config.segments_dir(id);
-    let store = store_options(parts, &segments, hooks)?;
-    let locked = hooks.lock_store(store).await;
-    let locked = locked.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
     let replica = (id.group(), config.node, transport.incarnation());
     let reading = StoredGroup::read(Some(root.clone()), &raft, replica, Some(parts.gate.clone()));
     let (opened, stored) = Box::pin(join(locked.with_trash(trash, id).open(), reading)).await;
@@ -311,11 +402,41 @@ async fn open_shard(
         hook: Some(hooks.on_apply(id, shard.hook())),
         config: hooks.group_config(&shard_times(config)),
     };
+    shards.return_pins(&shard);
     let stored = stored.map_err(OpenError::group(&path))?;
-    let group = Group::open_stored(options, stored).await.map_err(OpenError::group(&path))?;
-    let started = shard.start(group).await;
-    started.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
+    start_shard(&shard, (options, stored), &path).await?;
     Ok(shard)
+}
+
+async fn lock_store(parts: &CoreParts, id: ShardId, hooks: &Hooks) -> Result<LockedStore, ShardOpenError> {
+    let options = store_options(parts, &parts.config.segments_dir(id), hooks)?;
+    hooks.lock_store(options).await.map_err(|why| {
+        let error = OpenError::files(&parts.config.shard_dir(id), why.is_disk_full(), &why);
+        match why {
+            StoreError::Locked { .. } | StoreError::TwoFileSystems { .. } => {
+                ShardOpenError { error, concerns_node: true }
+            }
+            StoreError::Disk(_) => error.into(),
+        }
+    })
+}
+
+/// Opens a shard's group and starts the shard. After a failure, both are stopped.
+async fn start_shard(
+    shard: &Shard,
+    (options, stored): (GroupOptions<State>, StoredGroup<State>),
+    path: &Path,
+) -> Result<(), OpenError> {
+    let error = match Group::open_stored(options, stored).await {
+        Ok(group) => {
+            let Err(error) = shard.start(group.clone()).await else { return Ok(()) };
+            let _failed_already = Box::pin(group.shut_down()).await;
+            OpenError::files(path, error.is_disk_full(), &error)
+        }
+        Err(error) => OpenError::group(path)(error),
+    };
+    Box::pin(shard.close()).await;
+    Err(error)
 }
 
 fn seat_parts<'a>(node: &'a CoreNode, root: &'a Dir, hooks: &Hooks) -> SeatParts<'a> {

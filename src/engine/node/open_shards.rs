@@ -1,16 +1,27 @@
-//! Shards that are open on one core. They change while the node runs.
+//! Shards that are open on one core, and what the core keeps of the others. They change while the node runs.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
 
-use crate::ids::ShardId;
-use crate::shard::Shard;
+use crate::cluster::NotHere;
+use crate::ids::{Nanos, ShardId};
+use crate::shard::{LeftPins, Shard};
 use crate::uring::{Core, Priority, Task};
+
+use crate::engine::node::core_parts::CoreParts;
+use crate::engine::node::unopened::Unopened;
+use crate::engine::types::error::OpenError;
 
 /// Shards that are open on one core.
 #[derive(Default)]
-pub(in crate::engine) struct OpenShards(RefCell<BTreeMap<ShardId, OpenShard>>);
+pub(in crate::engine) struct OpenShards {
+    open: RefCell<BTreeMap<ShardId, OpenShard>>,
+    /// Shards whose last opening has failed.
+    unopened: RefCell<BTreeMap<ShardId, Unopened>>,
+    /// Pins of the shards that were closed.
+    pins: RefCell<BTreeMap<ShardId, LeftPins>>,
+}
 
 struct OpenShard {
     shard: Shard,
@@ -21,22 +32,67 @@ struct OpenShard {
 impl OpenShards {
     /// Returns a shard.
     pub(in crate::engine) fn get(&self, id: &ShardId) -> Option<Shard> {
-        self.0.borrow().get(id).map(|open| open.shard.clone())
+        self.open.borrow().get(id).map(|open| open.shard.clone())
     }
 
     /// Returns all shards, in order of their numbers.
     pub(in crate::engine) fn values(&self) -> impl Iterator<Item = Shard> + use<> {
-        let shards: Vec<Shard> = self.0.borrow().values().map(|open| open.shard.clone()).collect();
+        let shards: Vec<Shard> = self.open.borrow().values().map(|open| open.shard.clone()).collect();
         shards.into_iter()
     }
 
-    pub(in crate::engine) fn insert(&self, shard: Shard) {
-        self.0.borrow_mut().insert(shard.id(), OpenShard { shard, streams: Vec::new() });
+    pub(super) fn insert(&self, parts: &CoreParts, shard: Shard) {
+        let id = shard.id();
+        self.unopened.borrow_mut().remove(&id);
+        self.pins.borrow_mut().remove(&id);
+        parts.presences.of(id).set_unopened(false);
+        self.open.borrow_mut().insert(id, OpenShard { shard, streams: Vec::new() });
+    }
+
+    /// Records that an opening which began at `begun` has failed.
+    pub(super) fn fail(&self, parts: &CoreParts, id: ShardId, error: &OpenError, begun: Nanos) {
+        let mut unopened = self.unopened.borrow_mut();
+        let record = Unopened::after(unopened.remove(&id), (id, error), begun, &parts.problems);
+        unopened.insert(id, record);
+        parts.presences.of(id).set_unopened(true);
+    }
+
+    /// Returns whether the last opening of a shard has failed. The shard may have any files.
+    pub(in crate::engine) fn is_unopened(&self, id: ShardId) -> bool {
+        self.unopened.borrow().contains_key(&id)
+    }
+
+    /// Returns whether the pause after a failed opening still lasts.
+    pub(in crate::engine) fn rests(&self, id: ShardId) -> bool {
+        self.unopened.borrow().get(&id).is_some_and(|record| Core::current().now() < record.next_attempt)
+    }
+
+    pub(super) fn unopened_cause(&self, id: ShardId) -> Option<NotHere> {
+        self.unopened.borrow().get(&id).map(|record| record.cause)
+    }
+
+    /// Returns the shards that cannot be opened, each with the error.
+    pub(super) fn unopened(&self) -> Vec<(ShardId, String)> {
+        self.unopened.borrow().iter().map(|(id, record)| (*id, record.why.clone())).collect()
+    }
+
+    pub(super) fn keep_pins(&self, id: ShardId, pins: LeftPins) {
+        self.pins.borrow_mut().insert(id, pins);
+    }
+
+    /// Gives a shard that is being opened the pins from before it was closed.
+    pub(super) fn return_pins(&self, shard: &Shard) {
+        self.pins.borrow().get(&shard.id()).into_iter().for_each(|pins| shard.adopt_pins(pins));
+    }
+
+    /// Returns the paths of a closed shard that readers still have pinned.
+    pub(in crate::engine) fn pinned(&self, id: ShardId) -> Vec<String> {
+        self.pins.borrow().get(&id).into_iter().flat_map(LeftPins::paths).map(str::to_owned).collect()
     }
 
     /// Serves a peer's stream to a shard, until the stream ends or the shard is removed.
     pub(super) fn serve(&self, id: ShardId, priority: Priority, serving: impl Future<Output = ()> + 'static) {
-        if let Some(open) = self.0.borrow_mut().get_mut(&id) {
+        if let Some(open) = self.open.borrow_mut().get_mut(&id) {
             open.streams.retain(|stream| !stream.is_ended());
             open.streams.push(Core::current().spawn(priority, serving));
         }
@@ -44,14 +100,15 @@ impl OpenShards {
 
     /// Removes a shard, and ends the streams of its peers. They would otherwise go on to call the closed shard, also
     /// after it was opened again.
-    pub(in crate::engine) fn remove(&self, id: &ShardId) {
-        let removed = self.0.borrow_mut().remove(id);
-        removed.into_iter().flat_map(|open| open.streams).for_each(|stream| stream.abort());
+    pub(super) fn remove(&self, id: &ShardId) -> Option<Shard> {
+        let removed = self.open.borrow_mut().remove(id)?;
+        removed.streams.iter().for_each(Task::abort);
+        Some(removed.shard)
     }
 }
 
 impl fmt::Debug for OpenShards {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "OpenShards({:?})", self.0.borrow().keys().collect::<Vec<_>>())
+        write!(f, "OpenShards({:?})", self.open.borrow().keys().collect::<Vec<_>>())
     }
 }

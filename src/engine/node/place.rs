@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use crate::ids::NodeId;
 use crate::raft::Member;
+use crate::shard::Shard;
 use crate::uring::{Core, Priority};
 
 use crate::engine::node::core_node::CoreNode;
@@ -33,18 +34,21 @@ impl CoreNode {
         let is_known = |node, life| self.admission.knows(node, life).is_ok();
         self.transport
             .cut_unless(|info| info.peer.node.is_none_or(|node| is_known(node, info.peer.incarnation)));
+        self.shards.values().for_each(|shard| self.found_group(placement, shard));
+    }
+
+    /// Founds a shard's group if this node is the founder.
+    pub(super) fn found_group(&self, placement: &Placement, shard: Shard) {
         if placement.founder != Some((self.parts.config.node, self.identity.incarnation)) {
             return;
         }
-        for shard in self.shards.values() {
-            let members = placement.nodes.iter().map(|(node, placed)| (*node, placed.member()));
-            let members: BTreeMap<NodeId, Member> = members.collect();
-            let founding = async move {
-                if let Err(error) = shard.group().bootstrap(members).await {
-                    tracing::debug!(%error, shard = %shard.id(), "the shard's group was founded before");
-                }
-            };
-            drop(Core::current().spawn(Priority::Urgent, founding));
-        }
+        let members = placement.nodes.iter().map(|(node, placed)| (*node, placed.member()));
+        let members: BTreeMap<NodeId, Member> = members.collect();
+        let founding = async move {
+            if let Err(error) = shard.group().bootstrap(members).await {
+                tracing::debug!(%error, shard = %shard.id(), "the shard's group was founded before");
+            }
+        };
+        drop(Core::current().spawn(Priority::Urgent, founding));
     }
 }

@@ -29,6 +29,7 @@ use crate::engine::node::test_hooks::{Hooks, Watch};
 use crate::engine::offline::rejoin::{RejoinError, Rejoining, set_aside};
 use crate::engine::offline::seal::{SealError, seal_root, take_seal};
 use crate::engine::types::error::OpenError;
+use crate::engine::types::presence::Presences;
 use crate::engine::types::reply::{Reply, reply};
 use crate::engine::types::request::Request;
 
@@ -49,6 +50,7 @@ pub struct Opening {
     duties: Arc<DutyBoard>,
     signs: Arc<NodeSigns>,
     problems: Problems,
+    presences: Presences,
     trash: Option<TrashIndex>,
     next: u16,
 }
@@ -73,6 +75,7 @@ impl Opening {
         Ok(Self {
             kernel: kernel_of(config.digest)?,
             limits: Limits::new(&config.transfer.rates, config.shards),
+            presences: Presences::new(config.shards),
             config: Arc::new(config),
             secrets: SecretSet::new(secret, None),
             boot,
@@ -112,6 +115,7 @@ impl Opening {
             duties: Arc::clone(&self.duties),
             signs: Arc::clone(&self.signs),
             problems: self.problems.clone(),
+            presences: self.presences.clone(),
             trash: self.trash.clone(),
             kernel: self.kernel,
             cores: self.senders.clone(),
@@ -133,15 +137,7 @@ impl Opening {
     /// Returns the node's handle, as an embedder has it. `first` is the answer of the first core.
     #[must_use]
     pub fn engine(self, first: Opened) -> Engine {
-        let Opened { identity, address } = first;
-        let address = address.unwrap_or(self.config.listen);
-        Engine::new(
-            self.config,
-            identity,
-            address,
-            (self.senders, self.duties, self.problems),
-            Hosts::Pinned(Vec::new()),
-        )
+        Engine::new(self.config, first, (self.senders, self.duties, self.problems), Hosts::Pinned(Vec::new()))
     }
 }
 

@@ -77,6 +77,9 @@ pub(in crate::engine) fn core(node: &CoreNode) -> CoreReport {
         }
         report.not_ready.extend(other_shards(node));
     }
+    let is_placed = |id| node.admission.placement().is_none_or(|now| now.runs(node.parts.config.node, id));
+    let unopened = node.shards.unopened().into_iter().filter(|(id, _)| is_placed(*id));
+    report.not_ready.extend(unopened.map(|(id, why)| format!("shard {id} cannot be opened: {why}")));
     for shard in node.shards.values() {
         report.groups.push(group(shard.id().group(), shard.group()));
         let mut status = shard_status(&shard);

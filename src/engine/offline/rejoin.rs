@@ -15,9 +15,9 @@ use crate::ids::{GroupId, Incarnation, ShardId};
 use crate::journal::{LogMark, LogMarkError};
 use crate::manifest::State;
 use crate::raft::{self, inspect};
-use crate::uring::{Dir, Errno};
+use crate::uring::{Dir, Errno, File};
 
-use crate::engine::offline::stopped_root::{RootError, disk, group_aside, lock_all, open};
+use crate::engine::offline::stopped_root::{RootError, disk, group_aside, lock_all, lock_closed, open};
 use crate::engine::root::identity::Identity;
 use crate::engine::root::layout::group_place;
 
@@ -51,7 +51,8 @@ pub enum RejoinError {
     },
 }
 
-/// Sets the named groups aside, or the damaged ones if none is named. The node must not run.
+/// Sets the named groups aside, or the damaged ones if none is named. If the node runs, only shards that it does not
+/// have open are set aside.
 ///
 /// # Errors
 /// `RejoinError`. If a file cannot be moved, its group may be marked as lost already. A repeated call then continues.
@@ -69,19 +70,7 @@ pub(in crate::engine) async fn set_aside(
     if (identity.cluster, identity.node) != (config.cluster, config.node) {
         return Err(RejoinError::Other { root: config.root.clone() });
     }
-    let _locks = lock_all(config).await?;
-    let mut groups = named.to_vec();
-    if groups.is_empty() {
-        let shards = (0..config.shards).map(|shard| ShardId(shard).group());
-        for group in std::iter::once(GroupId::CLUSTER).chain(shards) {
-            if is_damaged(config, &root, group).await? {
-                groups.push(group);
-            }
-        }
-    }
-    if groups.is_empty() {
-        return Err(RejoinError::NothingDamaged);
-    }
+    let (groups, _locks) = choose(config, &root, named).await?;
     let incarnation = identity.incarnation;
     let now = match broken::is(Broken::RejoinRenews) {
         true => identity.renew(&root).await.map_err(RootError::Identity)?.incarnation,
@@ -97,6 +86,35 @@ pub(in crate::engine) async fn set_aside(
         aside.extend(group_aside(config, group).await?.map(|path| (group, path)));
     }
     Ok(Rejoining { before: incarnation, now, aside })
+}
+
+/// Returns the groups to set aside, and the locks that keep a node from opening them.
+async fn choose(
+    config: &NodeConfig,
+    root: &Dir,
+    named: &[GroupId],
+) -> Result<(Vec<GroupId>, Vec<File>), RejoinError> {
+    let (mut locks, in_use) = match lock_all(config).await {
+        Err(in_use @ RootError::InUse { .. }) => (Vec::new(), Some(RejoinError::Root(in_use))),
+        locks => (locks?, None),
+    };
+    let is_named = !named.is_empty();
+    let shards = (0..config.shards).map(|shard| ShardId(shard).group());
+    let all = std::iter::once(GroupId::CLUSTER).chain(shards);
+    let mut groups = Vec::new();
+    for group in all.filter(|group| !is_named || named.contains(group)) {
+        if let Some(in_use) = &in_use {
+            match lock_closed(config, group, is_named).await {
+                Some(lock) => locks.push(lock),
+                None if is_named => return Err(in_use.clone()),
+                None => continue,
+            }
+        }
+        if is_named || is_damaged(config, root, group).await? {
+            groups.push(group);
+        }
+    }
+    if groups.is_empty() { Err(in_use.unwrap_or(RejoinError::NothingDamaged)) } else { Ok((groups, locks)) }
 }
 
 /// Returns whether nothing of the group was ever written here.

@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, ShardId};
-use crate::segment::{PRIVATE_FOLDER, hold};
+use crate::segment::{PRIVATE_FOLDER, hold, take_lock};
 use crate::uring::{Dir, Errno, File};
 
 use crate::engine::root::identity::IdentityError;
@@ -109,9 +109,13 @@ pub(in crate::engine) fn private_folder(config: &NodeConfig, shard: ShardId) -> 
 /// Takes the locks that a running node holds, so that no node starts until they are dropped.
 pub(in crate::engine) async fn lock_all(config: &NodeConfig) -> Result<Vec<File>, RootError> {
     let mut locks = Vec::new();
-    for shard in (0..config.shards).map(ShardId) {
-        let path = private_folder(config, shard);
+    let stores = (0..config.shards).map(|shard| private_folder(config, ShardId(shard)));
+    for path in std::iter::once(config.root.clone()).chain(stores) {
         let Some(private) = open_if_there(&path).await? else { continue };
+        // Earlier builds lock the stores only. A refused command leaves their roots unchanged.
+        if path == config.root && private.stat_name("lock").await.is_err() {
+            continue;
+        }
         match hold(&private).await {
             Ok(Some(lock)) => locks.push(lock),
             Ok(None) => return Err(RootError::InUse { path }),
@@ -119,6 +123,13 @@ pub(in crate::engine) async fn lock_all(config: &NodeConfig) -> Result<Vec<File>
         }
     }
     Ok(locks)
+}
+
+/// Takes the lock of a shard that a running node does not have open. With `waits`, the call outlasts an attempt of the
+/// node to open it. Returns `None` if the group is in use.
+pub(in crate::engine) async fn lock_closed(config: &NodeConfig, group: GroupId, waits: bool) -> Option<File> {
+    let private = open(&private_folder(config, group.shard()?)).await.ok()?;
+    if waits { take_lock(&private, "").await.ok() } else { hold(&private).await.ok()? }
 }
 
 /// Renames a group's folder to a name that no node reads. Returns the new path, or `None` if there is no such folder.

@@ -29,11 +29,13 @@ pub(in crate::engine) async fn is_elsewhere(root: &Dir, shard: ShardId) -> bool 
 
 /// Returns whether a shard that is not open may still have segments. Its log is marked as lost after the last of them.
 pub(super) async fn may_have_segments(root: &Dir, shard: ShardId) -> bool {
-    matches!(LogMark::load(root, shard.group()).await, Ok(Some(mark)) if mark.newest_file > 0)
+    LogMark::load(root, shard.group())
+        .await
+        .map_or(true, |mark| mark.is_some_and(|mark| mark.newest_file > 0))
 }
 
 /// Lets the node open the shard again at its start.
-pub(super) async fn is_here(root: &Dir, shard: ShardId) -> Result<(), Errno> {
+pub(in crate::engine) async fn is_here(root: &Dir, shard: ShardId) -> Result<(), Errno> {
     let Ok(dir) = root.open_dir(&shard.group().folder()).await else { return Ok(()) };
     dir.remove(MARKER).await?;
     dir.sync().await

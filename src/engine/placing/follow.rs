@@ -4,30 +4,37 @@
 //! only after the cluster's leader has confirmed the placement, because a node that starts goes through earlier states.
 //! The core deletes a shard only after the holders have said that they have its files (decision D32): the node may
 //! have been away for any time since the shard's leader let the copy go.
+//!
+//! Each shard takes its steps in a task of its own, so no shard waits for another one. The task ends when the shard is
+//! as the placement wants it.
 
-use std::collections::BTreeMap;
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+
+use futures_util::FutureExt;
 
 use crate::broken::{self, Broken};
 use crate::cluster::{Level, Replica, ReplicaChange, ReplicaState};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
-use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::raft::Member;
 use crate::shard::Shard;
-use crate::uring::{Core, timeout};
+use crate::uring::{Core, Priority, Semaphore, timeout};
 
-use super::delete::{delete, is_here, may_have_segments};
+use super::delete::{delete, may_have_segments};
 use super::inquiry::Inquiry;
 use crate::engine::membership::confirmed;
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::node::placement::Placement;
-use crate::engine::types::request::{ClusterRequest, PlacementRequest, Request};
+use crate::engine::types::request::{ClusterRequest, PlacementRequest, Request, ask};
 
 /// Interval between two comparisons without a change.
 const LOOK_INTERVAL: Nanos = Nanos::from_secs(5);
 /// Interval while a shard has to be opened, closed or deleted.
 const BUSY_INTERVAL: Nanos = Nanos::from_millis(250);
+/// Interval between two looks at the planned moves, while a reader keeps a copy.
+const PLAN_INTERVAL: Nanos = Nanos::from_secs(2);
 
 /// State of a shard that is not on this node as the placement wants it.
 #[derive(Default)]
@@ -36,37 +43,113 @@ struct Leftover {
     deleted: Option<LogIndex>,
     /// Question before the deletion, with the log index at which that became due.
     inquiry: Option<(LogIndex, Inquiry)>,
-    /// Problem of a shard that this node should hold, and cannot open.
-    unopened: Option<ProblemReporter>,
+    /// Whether the shard was closed and kept for a reader. The holders are asked again before it is deleted.
+    was_pinned: bool,
     /// Whether this process has closed the shard in order to delete it, and so has asked the question.
     is_cleared: bool,
 }
 
 impl Leftover {
-    /// Reports why the copy of a shard that is not open is still here.
-    fn keeps(&mut self, node: &CoreNode, id: ShardId, why: &str) {
+    /// Returns the reporter of the reasons for which the copy of a shard that is not open is still here.
+    fn reporter(&mut self, node: &CoreNode, id: ShardId) -> &Inquiry {
         let new = || (LogIndex(0), Inquiry::new(&node.parts.problems, id, node.parts.config.node));
-        self.inquiry.get_or_insert_with(new).1.keeps(why, "repair the disk; the node tries again");
+        &self.inquiry.get_or_insert_with(new).1
+    }
+
+    /// Returns whether readers have files of a closed shard pinned, and reports these.
+    fn is_pinned(&mut self, node: &CoreNode, id: ShardId) -> bool {
+        let paths = node.shards.pinned(id);
+        if !paths.is_empty() {
+            (self.was_pinned, self.is_cleared) = (true, false);
+            self.reporter(node, id).keeps_pinned(&paths);
+        }
+        !paths.is_empty()
     }
 }
+
+/// Confirmations of the placement. The shards of a core that wait at the same time share one.
+struct Confirmations {
+    turn: Semaphore,
+    /// Number of confirmations that have begun.
+    begun: Cell<u64>,
+    last: RefCell<Option<Arc<Placement>>>,
+    /// Shards that the rules would copy to this node, and the time until which that is not asked again.
+    wanted: RefCell<(BTreeSet<u32>, Nanos)>,
+}
+
+impl Confirmations {
+    /// Returns the placement, if the cluster's leader confirms it after this call has begun.
+    async fn next(&self, node: &CoreNode) -> Option<Arc<Placement>> {
+        let before = self.begun.get();
+        self.turn.room().await;
+        if self.begun.get() == before {
+            let _turn = self.turn.take();
+            self.begun.set(before + 1);
+            let placement = confirmed(&node.parts.cores[0]).await;
+            self.last.replace(placement);
+        }
+        self.last.borrow().clone()
+    }
+
+    /// Returns whether the rules would copy a shard to this node now.
+    async fn is_wanted(&self, node: &CoreNode, id: ShardId) -> bool {
+        let now = Core::current().now();
+        if now >= self.wanted.borrow().1 {
+            self.wanted.replace((BTreeSet::new(), now.plus(PLAN_INTERVAL)));
+            let question =
+                |replier| Request::Cluster(ClusterRequest::Placing(PlacementRequest::Report(None, replier)));
+            let report = ask(&node.parts.cores[0], question).await.ok().filter(|report| !report.held);
+            let moves = report.iter().flat_map(|report| &report.plan);
+            let own = moves.filter(|one| one.to.contains(&node.parts.config.node.0));
+            self.wanted.borrow_mut().0 = own.map(|one| one.shard).collect();
+        }
+        self.wanted.borrow().0.contains(&id.0)
+    }
+}
+
+/// Place of a shard's state between two of its tasks. A task that runs has taken the state out.
+type Slot = Rc<Cell<Option<Leftover>>>;
 
 /// Follows the placement until the node stops.
 pub(in crate::engine) async fn follow_placement(node: Rc<CoreNode>) {
     let config = &node.parts.config;
-    let own: Vec<ShardId> =
-        (0..config.shards).map(ShardId).filter(|id| config.core_of(id.group()) == node.parts.index).collect();
-    let mut leftovers: BTreeMap<ShardId, Leftover> = BTreeMap::new();
+    let own = (0..config.shards).map(ShardId).filter(|id| config.core_of(id.group()) == node.parts.index);
+    let slots: Vec<(ShardId, Slot)> =
+        own.map(|id| (id, Rc::new(Cell::new(Some(Leftover::default()))))).collect();
+    let confirmations = Rc::new(Confirmations {
+        turn: Semaphore::new(1),
+        begun: Cell::new(0),
+        last: RefCell::default(),
+        wanted: RefCell::default(),
+    });
     while !node.is_stopping() {
         let changed = node.placed.notified();
-        let mut is_busy = false;
-        for id in &own {
-            if let Some(placement) = node.admission.placement()
-                && !node.is_stopping()
-            {
-                is_busy |= follow(&node, *id, placement, leftovers.entry(*id).or_default()).await;
-            }
+        for (id, slot) in &slots {
+            let Some(mut leftover) = slot.take() else { continue };
+            let (node, id, slot, confirmations) =
+                (Rc::clone(&node), *id, Rc::clone(slot), Rc::clone(&confirmations));
+            drop(Core::current().spawn(Priority::Bulk, async move {
+                settle(&node, id, &mut leftover, &confirmations).await;
+                slot.set(Some(leftover));
+            }));
         }
-        let _either = timeout(if is_busy { BUSY_INTERVAL } else { LOOK_INTERVAL }, changed).await;
+        let _either = timeout(LOOK_INTERVAL, changed).await;
+    }
+}
+
+/// Takes steps for one shard until none is left.
+async fn settle(node: &Rc<CoreNode>, id: ShardId, leftover: &mut Leftover, confirmations: &Confirmations) {
+    while !node.is_stopping() {
+        let changed = node.placed.notified();
+        let is_busy = match node.admission.placement() {
+            Some(placement) => follow(node, id, placement, leftover, confirmations).await,
+            None => node.shards.is_unopened(id) && !open(node, id).await,
+        };
+        if is_busy {
+            let _either = timeout(BUSY_INTERVAL, changed).await;
+        } else if changed.now_or_never().is_none() {
+            return;
+        }
     }
 }
 
@@ -76,26 +159,31 @@ async fn follow(
     id: ShardId,
     placement: Arc<Placement>,
     leftover: &mut Leftover,
+    confirmations: &Confirmations,
 ) -> bool {
     let own = node.parts.config.node;
-    let shard = node.shards.get(&id);
+    let is_open = node.shards.get(&id).is_some();
     if placement.runs(own, id) {
-        (leftover.inquiry, leftover.is_cleared) = (None, false);
-        return shard.is_none() && !open(node, id, leftover).await;
+        (leftover.inquiry, leftover.is_cleared, leftover.was_pinned) = (None, false, false);
+        return !is_open && !open(node, id).await;
     }
-    leftover.unopened = None;
-    let is_deleting = |placement: &Placement| {
-        placement.replica(own, id).filter(|replica| replica.state == ReplicaState::Deleting)
-    };
-    match is_deleting(&placement) {
-        None if shard.is_none() => return false,
+    match deleting(&placement, own, id) {
+        None if !is_open && !leftover.was_pinned && !node.shards.is_unopened(id) => return false,
         Some(replica) if leftover.deleted == Some(replica.since) => {
             return report(node, id, Some(replica), None);
         }
+        replica if !is_open && leftover.is_pinned(node, id) => {
+            // The leader gives this node no new copy while it has the old one, which may stay for long.
+            if confirmations.is_wanted(node, id).await {
+                report(node, id, replica, Some(ReplicaState::Copying));
+            }
+            return true;
+        }
+        _ if node.shards.rests(id) => return true,
         _ => {}
     }
     // An earlier state of the cluster may have placed the shard elsewhere.
-    let Some(now) = confirmed(&node.parts.cores[0]).await else { return true };
+    let Some(now) = confirmations.next(node).await else { return true };
     if now.runs(own, id)
         || now.admits(own, node.identity.incarnation).is_err()
         || !now.nodes.contains_key(&own)
@@ -103,14 +191,25 @@ async fn follow(
         leftover.inquiry = None;
         return true;
     }
+    node.is_stopping() || Box::pin(give_up(node, id, &now, leftover)).await
+}
+
+/// Returns a node's replica of a shard if it is to be deleted.
+fn deleting(placement: &Placement, node: NodeId, id: ShardId) -> Option<Replica> {
+    placement.replica(node, id).filter(|replica| replica.state == ReplicaState::Deleting)
+}
+
+/// Takes the next step towards the deletion of a shard that the confirmed placement `now` has elsewhere.
+async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut Leftover) -> bool {
+    let own = node.parts.config.node;
+    let (shard, replica) = (node.shards.get(&id), deleting(now, own, id));
     if let Some(shard) = &shard {
-        let replica = is_deleting(&now);
         let since = replica.map_or(LogIndex(0), |replica| replica.since);
         leftover.inquiry.take_if(|(begun, _)| *begun != since);
         let (_, inquiry) =
             leftover.inquiry.get_or_insert_with(|| (since, Inquiry::new(shard.problems(), id, own)));
         match replica {
-            Some(replica) if !may_delete(node, shard, (&now, replica), inquiry) => return true,
+            Some(replica) if !may_delete(node, shard, (now, replica), inquiry) => return true,
             // The node has joined with segments of its own, which no other node may have.
             None if shard.store().next_held(None).is_some() => {
                 let remedy = "register the files that are still needed on a holder of the shard";
@@ -123,53 +222,41 @@ async fn follow(
         if left > 0 {
             // Only a member can register them.
             inquiry.keeps(&format!("its engine has queued {left} changes"), "the node registers them first");
-            report(node, id, is_deleting(&now), Some(ReplicaState::Copying));
+            report(node, id, replica, Some(ReplicaState::Copying));
             return true;
         }
-        node.shards.remove(&id);
-        shard.stop().await;
+        node.close_shard(id).await;
+        if leftover.is_pinned(node, id) {
+            return true;
+        }
         leftover.is_cleared = true;
-    } else if !leftover.is_cleared && may_have_segments(&node.root, id).await {
-        reopen(node, id, leftover).await;
+    } else if !leftover.is_cleared
+        && (leftover.was_pinned || node.shards.is_unopened(id) || may_have_segments(&node.root, id).await)
+    {
+        // Only an open shard can ask the holders about its files.
+        if !node.open_placed(id).await {
+            let why = "the shard cannot be opened to ask the holders about its files";
+            leftover.reporter(node, id).keeps(why, "see the problem `shard_unopened`");
+        }
         return true;
     }
     if let Err(why) = delete(node, id, shard.as_ref()).await {
-        leftover.keeps(node, id, &format!("its files cannot be deleted: {why}"));
+        let why = format!("its files cannot be deleted: {why}");
+        leftover.reporter(node, id).keeps(&why, "repair the disk; the node tries again");
         return true;
     }
     tracing::info!(shard = %id, "other nodes hold the shard; its files were deleted here");
-    *leftover = Leftover { deleted: is_deleting(&now).map(|replica| replica.since), ..Leftover::default() };
-    report(node, id, is_deleting(&now), None)
-}
-
-/// Opens a shard whose deletion an earlier process has begun, so that the holders are asked about the rest of it.
-async fn reopen(node: &CoreNode, id: ShardId, leftover: &mut Leftover) {
-    // The marker goes last, because a shard without one that cannot be opened keeps the node from starting.
-    let opened = match node.open_placed(id).await {
-        Ok(()) => is_here(&node.root, id).await.map_err(|errno| errno.to_string()),
-        Err(error) => Err(error.to_string()),
-    };
-    if let Err(why) = opened {
-        leftover.keeps(node, id, &format!("it cannot be opened to ask the holders about its files: {why}"));
-    }
+    *leftover = Leftover { deleted: replica.map(|replica| replica.since), ..Leftover::default() };
+    report(node, id, replica, None)
 }
 
 /// Opens a shard that is placed on this node. Returns whether it is open now.
-async fn open(node: &CoreNode, id: ShardId, leftover: &mut Leftover) -> bool {
-    let opened = match is_here(&node.root, id).await {
-        Ok(()) => node.open_placed(id).await.map_err(|error| error.to_string()),
-        Err(errno) => Err(errno.to_string()),
-    };
-    if let Err(why) = opened {
-        let message = format!("the shard is placed on this node, and cannot be opened: {why}");
-        let problem =
-            Problem::new(ProblemKind::ShardUnopened, message, "repair its files; the node tries again");
-        leftover.unopened.get_or_insert_with(|| node.parts.problems.reporter()).set([problem.in_shard(id)]);
-        return false;
+async fn open(node: &CoreNode, id: ShardId) -> bool {
+    let is_open = node.open_placed(id).await;
+    if is_open {
+        tracing::info!(shard = %id, "this node holds the shard from now on");
     }
-    leftover.unopened = None;
-    tracing::info!(shard = %id, "this node holds the shard from now on");
-    true
+    is_open
 }
 
 /// Returns whether the holders have just said that they have this node's files. If they need any of them, the node asks

@@ -65,6 +65,14 @@ impl Inquiry {
         self.problems.set([self.problem(why, remedy)]);
     }
 
+    /// Reports that the copy is kept for readers that have these paths pinned.
+    pub(super) fn keeps_pinned(&self, paths: &[String]) {
+        let remedy = "let the program drop its `PinnedSegment`, or restart the node";
+        self.problems.set(
+            paths.iter().map(|path| self.problem("a reader has pinned this file", remedy).at_path(path)),
+        );
+    }
+
     fn report(&self, verdict: &CopyVerdict) {
         let fetches = "the other holders fetch it; if that does not end, see their problems";
         let short = verdict.short.named.iter().map(|(path, good)| {

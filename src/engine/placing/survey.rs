@@ -89,7 +89,7 @@ impl Survey<'_> {
     async fn round(&self, placement: &Placement, shards: Vec<ShardId>) -> Vec<(ShardId, Finding)> {
         let own = self.node.parts.config.node;
         let is_elsewhere =
-            |shard: &ShardId| !placement.runs(own, *shard) && placement.runs(self.question.node, *shard);
+            |shard: &ShardId| !self.is_here(placement, *shard) && placement.runs(self.question.node, *shard);
         let mut living = BTreeSet::new();
         if shards.iter().any(is_elsewhere) {
             let sign = async |node: NodeId| {
@@ -105,6 +105,12 @@ impl Survey<'_> {
         stream::iter(asked).buffered(SHARDS_AT_A_TIME).collect().await
     }
 
+    /// Returns whether this node can ask in a shard.
+    fn is_here(&self, placement: &Placement, shard: ShardId) -> bool {
+        let parts = &self.node.parts;
+        placement.runs(parts.config.node, shard) && !parts.presences.is_unopened(shard)
+    }
+
     async fn find(&self, placement: &Placement, shard: ShardId, living: &BTreeSet<NodeId>) -> Finding {
         let (parts, leaving) = (&self.node.parts, self.question.node);
         let is_dead = self.question.departure == Departure::Dead;
@@ -112,7 +118,7 @@ impl Survey<'_> {
             let deletes = placement.replica(leaving, shard).is_some() && !is_dead;
             return if deletes { Finding::Moves } else { Finding::Verdict(CopyVerdict::default()) };
         }
-        if placement.runs(parts.config.node, shard) {
+        if self.is_here(placement, shard) {
             let verdict = ask_here(&parts.cores, &parts.config, shard, self.question.clone()).await;
             return Finding::Verdict(verdict.unwrap_or_else(|_| CopyVerdict::hindered(Obstacle::NoLeader)));
         }
@@ -134,6 +140,9 @@ impl Survey<'_> {
         match placement.level >= Level::HOLDINGS {
             _ if !has_majority => Finding::Verdict(CopyVerdict::hindered(Obstacle::NoMajority(silent))),
             true => Finding::Verdict(CopyVerdict::hindered(Obstacle::NoLeader)),
+            false if parts.presences.is_unopened(shard) => {
+                Finding::Verdict(CopyVerdict::hindered(Obstacle::Silent))
+            }
             false if is_dead => Finding::Verdict(CopyVerdict::default()),
             false if is_placed => Finding::Moves,
             // A node that never votes has no replica that could move. It runs every shard, so it can ask.

@@ -27,8 +27,8 @@ impl TailRequest {
             Self::Status(replier) => {
                 replier.answer(Ok(ShardTails { elsewhere: Some(holders), ..ShardTails::default() }));
             }
-            // `NoAnswer` has no variant for this cause.
-            Self::AcceptLoss(..) | Self::Advanced(_) | Self::Close(_) => {}
+            Self::AcceptLoss(.., replier) => replier.absent(holders),
+            Self::Advanced(_) | Self::Close(_) => {}
         }
     }
 }

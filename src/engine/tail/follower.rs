@@ -73,12 +73,7 @@ impl Follower {
     /// be yet to come.
     pub async fn next(&mut self, timeout: impl Into<Nanos>) -> Result<TailBytes, FollowError> {
         self.request.wait = timeout.into();
-        let mut read = self.ask().await;
-        if matches!(read, Err(FollowError::Stopped)) {
-            // A shard also stops when it moves away. The node then names its holders.
-            self.request.wait = Nanos::default();
-            read = self.ask().await;
-        }
+        let read = self.ask().await;
         match &read {
             Ok(found) => self.request.place = found.place,
             Err(FollowError::Gap { from }) => self.request.place = *from,

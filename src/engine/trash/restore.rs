@@ -220,5 +220,12 @@ fn registered(shard: &Shard, path: &str) -> Result<Option<SegmentInfo>, TrashErr
 }
 
 fn first_with(shard: &Shard, prefix: &str) -> Result<Option<SegmentInfo>, TrashError> {
-    Ok(shard.find(SegmentFilter::prefix(prefix), None).wait()?.segments.into_iter().next())
+    Ok(shard
+        .find(SegmentFilter::prefix(prefix), None)
+        .or_elsewhere()
+        .wait()
+        .map_err(ChangeError::from)?
+        .segments
+        .into_iter()
+        .next())
 }

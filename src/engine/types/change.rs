@@ -102,10 +102,11 @@ pub enum ChangeError {
         /// Id of the leader last known.
         last: Option<NodeId>,
     },
-    /// The time-out passed after the proposal was sent, so it may or may not be committed. It is safe to repeat the
-    /// same change: a registration that happened is recognized. Conditional deletions need `Shard::apply_once`.
+    /// The time-out passed after the proposal was sent, or the shard was closed on this node meanwhile. The change may
+    /// or may not be committed. It is safe to repeat the same change: a registration that happened is recognized.
+    /// Conditional deletions need `Shard::apply_once`.
     OutcomeUnknown,
-    /// Other nodes hold the shard, or this node is being removed.
+    /// The shard is not open on this node, or is leaving it. The change did not happen.
     Elsewhere(Holders),
     /// The limit on waiting changes is reached. This change was not accepted.
     TooMany,
@@ -132,6 +133,7 @@ impl ChangeError {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::TooMany)
+            || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
     }
 }
 

@@ -10,7 +10,7 @@ use crate::problems::Problem;
 
 use crate::engine::types::error::{OUTCOME_UNKNOWN, no_leader};
 use crate::engine::types::placement::Holders;
-use crate::engine::types::reply::{NoAnswer, Replier};
+use crate::engine::types::reply::{NODE_STOPPED, NoAnswer, Replier};
 
 /// State of the whole cluster, as one node has gathered it. The values are copies.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -490,7 +490,7 @@ impl fmt::Display for DutyError {
             Self::NoSuccessor => f.write_str("no other node that answers can hold the lease"),
             Self::NoLeader { last } => no_leader(f, *last),
             Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }

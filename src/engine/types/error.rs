@@ -10,7 +10,7 @@ use crate::shard::Absence;
 use crate::uring::Errno;
 
 use crate::engine::types::placement::Holders;
-use crate::engine::types::reply::NoAnswer;
+use crate::engine::types::reply::{NODE_STOPPED, NoAnswer};
 use crate::engine::types::sync::SyncError;
 use crate::shard::EventCursor;
 
@@ -175,6 +175,8 @@ impl std::error::Error for NoSuchShard {}
 pub enum TransferLeaderError {
     /// The node does not have this group.
     NoSuchGroup,
+    /// The group's shard is not open on this node. Ask one of its holders.
+    Elsewhere(Holders),
     /// Only the leader can hand over leadership. Ask the node `leader`.
     NotLeader {
         /// Id of the leader, if known.
@@ -197,6 +199,7 @@ impl fmt::Display for TransferLeaderError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::NoSuchGroup => f.write_str("this node has no such group"),
+            Self::Elsewhere(holders) => holders.fmt(f),
             Self::NotLeader { leader: Some(node) } => {
                 write!(f, "only the leader can hand over; it is node {node}")
             }
@@ -249,7 +252,7 @@ pub enum WaitError {
         /// Index up to which all entries are installed.
         installed: LogIndex,
     },
-    /// Other nodes hold the shard.
+    /// The shard is not open on this node.
     Elsewhere(Holders),
     /// The shard or the node has stopped.
     Stopped,
@@ -293,7 +296,7 @@ pub enum LocateError {
         /// Time after which to retry, in milliseconds.
         retry_after_millis: u64,
     },
-    /// Other nodes hold the shard.
+    /// The shard is not open on this node.
     Elsewhere(Holders),
     /// The file cannot be opened, or is not the one that was verified.
     File {
@@ -362,7 +365,7 @@ impl fmt::Display for BootstrapError {
                 write!(f, "node {node} does not answer ({why}); all first members have to be up")
             }
             Self::Refused { why } => write!(f, "the cluster group refuses: {why}"),
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }
@@ -381,7 +384,7 @@ pub enum EventsError {
         /// Cursor to continue from. It was taken before the walk, so that no event is missed.
         now: EventCursor,
     },
-    /// Other nodes hold the shard.
+    /// The shard is not open on this node.
     Elsewhere(Holders),
     /// The shard or the node has stopped.
     Stopped,

@@ -6,7 +6,7 @@ use crate::ids::NodeId;
 
 use crate::engine::types::copies::CopyReport;
 use crate::engine::types::error::{OUTCOME_UNKNOWN, no_leader};
-use crate::engine::types::reply::NoAnswer;
+use crate::engine::types::reply::{NODE_STOPPED, NoAnswer};
 
 /// Role that a member is to have.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -126,7 +126,7 @@ impl fmt::Display for MemberError {
             Self::Refused { why } => write!(f, "the cluster group refuses: {why}"),
             Self::NoLeader { last } => no_leader(f, *last),
             Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }
@@ -241,7 +241,7 @@ impl fmt::Display for LevelError {
             }
             Self::NoLeader { last } => no_leader(f, *last),
             Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }

@@ -8,6 +8,7 @@ pub(super) mod health;
 pub(super) mod lookup;
 pub(super) mod members;
 pub(super) mod placement;
+pub(super) mod presence;
 pub(super) mod registrar;
 pub(super) mod reply;
 pub(super) mod request;

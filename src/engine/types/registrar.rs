@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use crate::engine::types::reply::NoAnswer;
+use crate::engine::types::reply::{NODE_STOPPED, NoAnswer};
 pub use crate::shard::{EnqueueError, RegistrarStatus};
 
 /// Number of a queued change in the shard's queue on this node. Numbers begin at 1 and have no gaps, over all starts.
@@ -39,7 +39,8 @@ impl fmt::Display for EnqueueError {
             Self::Disk { why } => write!(f, "the registrar's queue: {why}"),
             Self::NotHolder { holder: Some(holder) } => write!(f, "node {holder} holds the writer lease"),
             Self::NotHolder { holder: None } => f.write_str("this node does not hold the writer lease"),
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Elsewhere(holders) => holders.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }

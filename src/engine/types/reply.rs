@@ -6,7 +6,13 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll, Waker};
 
+use crate::cluster::Holders;
 use crate::uring::{Core, block_on};
+
+use crate::engine::types::presence::{AbsenceWatch, ShardError, ShardFailure};
+
+/// Message of a node that has stopped.
+pub(crate) const NODE_STOPPED: &str = "the node has stopped";
 
 enum State<T> {
     Waiting(Option<Waker>),
@@ -27,12 +33,15 @@ pub struct Reply<T, E = NoAnswer>(Source<T, E>);
 
 /// Source of an answer.
 enum Source<T, E> {
-    /// The core answers.
-    Core(Arc<Shared<Result<T, E>>>),
+    /// The core answers. A call to a shard also has the means to explain a failure.
+    Core(Arc<Shared<Result<T, E>>>, Option<Explainer<E>>),
     /// The waiting task or thread does the last part of the work itself. Nobody else takes the lock: it only makes the
     /// reply `Sync`.
     Here(Mutex<Work<T, E>>),
 }
+
+/// Watch on a call's shard, and the function that corrects the call's error if the shard was closed.
+type Explainer<E> = (AbsenceWatch, fn(E, Holders) -> E);
 
 type Work<T, E> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 
@@ -42,16 +51,16 @@ pub(crate) struct Replier<T>(Option<Arc<Shared<T>>>);
 /// Reason why no answer will come. The error type of every request includes both reasons.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum NoAnswer {
-    /// The node has stopped.
+    /// The node has stopped, or the shard of the call is not open on it. [`Reply::or_elsewhere`] tells these apart.
     Stopped,
-    /// Too many requests wait for an answer, and this one was not taken.
+    /// The request was not taken: too many requests wait for an answer, or the node is opening the shard of the call.
     Busy,
 }
 
 impl fmt::Display for NoAnswer {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            Self::Stopped => "the node has stopped",
+            Self::Stopped => "the shard is not open on this node, or the node has stopped",
             Self::Busy => "the node is busy and has not taken the request; try again",
         })
     }
@@ -62,7 +71,7 @@ impl std::error::Error for NoAnswer {}
 /// Creates the two ends of an answer.
 pub(crate) fn reply<T, E>() -> (Replier<Result<T, E>>, Reply<T, E>) {
     let shared = Arc::new(Shared(Mutex::new(State::Waiting(None))));
-    (Replier(Some(Arc::clone(&shared))), Reply(Source::Core(shared)))
+    (Replier(Some(Arc::clone(&shared))), Reply(Source::Core(shared, None)))
 }
 
 impl<T> Replier<T> {
@@ -93,6 +102,13 @@ impl<T> Replier<T> {
     }
 }
 
+impl<T, E: ShardFailure> Replier<Result<T, E>> {
+    /// Answers that the shard is not open on this node.
+    pub(crate) fn absent(self, holders: Holders) {
+        self.answer(Err(E::absent(holders)));
+    }
+}
+
 impl<T> Drop for Replier<T> {
     fn drop(&mut self) {
         if let Some(shared) = self.0.take() {
@@ -117,6 +133,31 @@ impl<T, E> Reply<T, E> {
     /// caller sends every request with an effect before this call.
     pub(crate) fn of(work: impl Future<Output = Result<T, E>> + Send + 'static) -> Self {
         Self(Source::Here(Mutex::new(Box::pin(work))))
+    }
+
+    /// Makes this the reply of a call to a shard. The watch has begun before the call.
+    pub(crate) fn of_shard(mut self, watch: AbsenceWatch) -> Self
+    where
+        E: ShardFailure,
+    {
+        if let Source::Core(_, explainer) = &mut self.0 {
+            *explainer = Some((watch, E::interrupted));
+        }
+        self
+    }
+}
+
+impl<T: Send + 'static> Reply<T> {
+    /// Returns the reply with an error that names the holders if the call's shard is not open on this node.
+    pub fn or_elsewhere(self) -> Reply<T, ShardError> {
+        let watch = match &self.0 {
+            Source::Core(_, explainer) => explainer.as_ref().map(|(watch, _)| watch.clone()),
+            Source::Here(_) => None,
+        };
+        let explained = move |why: NoAnswer| {
+            watch.and_then(|watch| watch.holders()).map_or(why.into(), ShardError::Elsewhere)
+        };
+        Reply::of(async move { self.await.map_err(explained) })
     }
 }
 
@@ -153,8 +194,8 @@ impl<T, E: From<NoAnswer>> Future for Reply<T, E> {
     type Output = Result<T, E>;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        let shared = match &mut self.0 {
-            Source::Core(shared) => shared,
+        let (shared, explainer) = match &mut self.0 {
+            Source::Core(shared, explainer) => (shared, explainer),
             Source::Here(work) => {
                 let work = work.get_mut().unwrap_or_else(PoisonError::into_inner);
                 return work.as_mut().poll(context);
@@ -165,7 +206,12 @@ impl<T, E: From<NoAnswer>> Future for Reply<T, E> {
             *place = Some(context.waker().clone());
             return Poll::Pending;
         }
-        Poll::Ready(state.take())
+        Poll::Ready(state.take().map_err(|error| {
+            match explainer.as_ref().and_then(|(watch, explain)| Some((watch.holders()?, explain))) {
+                Some((holders, explain)) => explain(error, holders),
+                None => error,
+            }
+        }))
     }
 }
 

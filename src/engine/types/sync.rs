@@ -5,7 +5,7 @@ use std::fmt;
 use crate::ids::ShardId;
 pub use crate::shard::{Behind, SyncError, Synced};
 
-use crate::engine::types::reply::NoAnswer;
+use crate::engine::types::reply::{NODE_STOPPED, NoAnswer};
 
 /// Result of bringing all shards of a node up to date.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -22,7 +22,8 @@ impl fmt::Display for SyncError {
             Self::NoLeader { why } => write!(f, "it is not known what was committed: {why}"),
             Self::Late(behind) => write!(f, "the time ran out at {behind}"),
             Self::NotAMember { node } => write!(f, "node {node} is no member of the shard's group"),
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Elsewhere(holders) => holders.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }

@@ -5,7 +5,7 @@ use std::fmt;
 use crate::ids::LogIndex;
 
 use crate::engine::types::placement::Holders;
-use crate::engine::types::reply::NoAnswer;
+use crate::engine::types::reply::{NODE_STOPPED, NoAnswer};
 
 const ON_THEIR_WAY: &str = "the missing files are on their way, unless the node's problems name them";
 
@@ -22,7 +22,7 @@ pub enum ViewError {
     Ended,
     /// No leader has confirmed in time what is committed.
     NoLeader,
-    /// Other nodes hold the shard.
+    /// The shard is not open on this node.
     Elsewhere(Holders),
     /// The shard or the node has stopped.
     Stopped,
@@ -51,7 +51,7 @@ impl fmt::Display for ViewError {
             Self::NoLeader => f.write_str("no leader says what is committed; start the nodes that are down"),
             Self::Elsewhere(holders) => holders.fmt(f),
             Self::Ended => f.write_str("files of the view had to go; take a new view"),
-            Self::Stopped => NoAnswer::Stopped.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }

@@ -93,7 +93,9 @@ impl<M: Machine> Group<M> {
         let log = Log::open_stored(log, dir, (group, own.clone()), (gate, config.log_file_bytes)).await?;
         state_store.follows(&log);
         let (purged, snapshot) = (log.ends().0, state_store.applied());
+        // The log has a task from here on, which a failed opening must not leave behind.
         if purged > snapshot {
+            let _nothing_was_written = log.close().await;
             return Err(OpenError::Gap { snapshot: snapshot.index, purged: purged.index });
         }
         let own = (own, log.clone());
@@ -102,6 +104,9 @@ impl<M: Machine> Group<M> {
         let id = RaftId::of(node.0);
         let raft =
             Raft::new(id, Arc::new(openraft), rpc_pool.clone(), log.clone(), state_store.clone()).await;
+        if raft.is_err() {
+            let _failed_already = log.close().await;
+        }
         let raft = raft.map_err(|fatal| OpenError::Start { why: fatal.to_string() })?;
         beats.follow(raft.metrics());
         let sleep = Sleep::new(ticker(raft.clone()), beats, Rc::clone(&changed));

@@ -297,7 +297,11 @@ async fn make(folder: &Dir, name: &str) -> Result<Dir, DiskError> {
     folder.make_dir(name).await.map_err(failed(Doing::Create, name))
 }
 
-async fn take_lock(private: &Dir, path: &str) -> Result<File, OpenError> {
+/// Locks a folder like `hold`, and waits a moment for another holder. `path` names the folder in the error.
+///
+/// # Errors
+/// The folder stays locked, or a disk operation fails.
+pub async fn take_lock(private: &Dir, path: &str) -> Result<File, OpenError> {
     for attempt in 0..STORE_LOCK_ATTEMPTS {
         if attempt > 0 {
             sleep(LOCK_PAUSE).await;

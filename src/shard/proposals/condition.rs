@@ -7,7 +7,7 @@ use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::{FOUNDED_WITHIN, PROPOSE_TIMEOUT};
 use crate::manifest::{self, CommandV3};
 use crate::raft::GroupRole;
-use crate::uring::{Core, Priority, timeout};
+use crate::uring::{Priority, timeout};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::attempt::{Attempt, Encoded};
@@ -90,7 +90,7 @@ impl Shard {
         self.0.changed.notify();
         self.0.tails.wake();
         if before < CONDITIONS_LEVEL && level >= CONDITIONS_LEVEL {
-            drop(Core::current().spawn(Priority::Urgent, Rc::clone(&self.0).begin_conditions()));
+            self.0.spawn(Priority::Urgent, Rc::clone(&self.0).begin_conditions());
         }
     }
 }

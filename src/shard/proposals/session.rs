@@ -180,7 +180,7 @@ impl Inner {
     /// Starts a task that retires the sessions in which no node proposes any more.
     pub(in crate::shard) fn retire_soon(self: &Rc<Self>) {
         if self.group.get().is_some() && !self.proposals.retiring.replace(true) {
-            drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).retire()));
+            self.spawn(Priority::Urgent, Rc::clone(self).retire());
         }
     }
 

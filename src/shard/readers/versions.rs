@@ -369,6 +369,13 @@ impl ReadableVersions {
         self.add_view(applied, Some(OnceLock::new()))
     }
 
+    /// Ends all views. A shard that is opened again does not know their versions.
+    pub(in crate::shard) fn end_all_views(&self) {
+        for view in self.views.iter().filter_map(|(_, view)| view.upgrade()) {
+            view.has_ended.store(true, Ordering::Relaxed);
+        }
+    }
+
     fn add_view(&mut self, index: LogIndex, absent: Option<OnceLock<Vec<AbsentFile>>>) -> Arc<HeldVersion> {
         let view = Arc::new(HeldVersion { index, has_ended: AtomicBool::new(false), absent });
         self.views.retain(|(_, view)| view.strong_count() > 0);

@@ -105,7 +105,7 @@ impl Inner {
         if !self.settle_earlier().await {
             return;
         }
-        drop(Core::current().spawn(Priority::Urgent, Rc::clone(&self).prepare_forever()));
+        self.spawn(Priority::Urgent, Rc::clone(&self).prepare_forever());
         let registrar = Rc::clone(self.registrar());
         let (mut most, mut rest) = (REGISTRAR_BATCH_MAX, REGISTRAR_BACKOFF_FIRST);
         loop {
@@ -212,7 +212,7 @@ impl Inner {
                 self.finish((session, number));
                 registrar.count(|figures| figures.applied += count);
                 let drafts = registrar.settle(last);
-                drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).release_drafts(index, drafts)));
+                self.spawn(Priority::Urgent, Rc::clone(self).release_drafts(index, drafts));
                 BatchOutcome::Applied
             }
             Outcome::Refused(Refusal::Operation { ordinal, reason }) => {

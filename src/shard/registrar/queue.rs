@@ -19,7 +19,7 @@ use crate::limits::{
 };
 use crate::manifest::{Batch, Command, Label, Operation, Refusal, Registration, Tier};
 use crate::segment::DigestError;
-use crate::uring::{Core, Errno, Priority, deadline, timeout};
+use crate::uring::{Errno, Priority, deadline, timeout};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::proposals::error::ProposalError;
@@ -126,6 +126,7 @@ impl Shard {
             Err(
                 EnqueueError::Invalid { .. }
                 | EnqueueError::NotHolder { .. }
+                | EnqueueError::Elsewhere(_)
                 | EnqueueError::Stopped
                 | EnqueueError::Busy,
             ) => {}
@@ -182,7 +183,7 @@ impl Inner {
     }
 
     pub(in crate::shard) fn begin_registering(self: &Rc<Self>) {
-        drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).register_forever()));
+        self.spawn(Priority::Urgent, Rc::clone(self).register_forever());
     }
 
     /// Prepares the changes in the queue, in their order and ahead of the proposals.

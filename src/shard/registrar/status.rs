@@ -1,5 +1,6 @@
 //! State of a registrar, and the reason why it did not take a change. The embedding API has the same types.
 
+use crate::cluster::Holders;
 use crate::ids::NodeId;
 
 /// State of a shard's registrar on a node. The first five figures are counted since the node started.
@@ -46,6 +47,8 @@ pub enum EnqueueError {
         /// Node that holds the lease.
         holder: Option<NodeId>,
     },
+    /// The shard is not open on this node, or is leaving it.
+    Elsewhere(Holders),
     /// The shard or the node has stopped.
     Stopped,
     /// Too many requests wait for an answer, and this one was not taken.
@@ -57,5 +60,6 @@ impl EnqueueError {
     #[must_use]
     pub fn is_retryable(&self) -> bool {
         matches!(self, Self::Full | Self::Disk { .. } | Self::Busy)
+            || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
     }
 }

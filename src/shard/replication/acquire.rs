@@ -67,7 +67,7 @@ impl Inner {
             let may_wait =
                 self.is_inline(entry) && self.replication.pinning.borrow().len() <= PINS_WAITING_MAX;
             let priority = if may_wait { Priority::Bulk } else { Priority::Urgent };
-            drop(Core::current().spawn(priority, Rc::clone(self).pin(Rc::clone(entry), want)));
+            self.spawn(priority, Rc::clone(self).pin(Rc::clone(entry), want));
         }
     }
 

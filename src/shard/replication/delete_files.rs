@@ -7,7 +7,7 @@ use std::sync::{Arc, Weak};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::segment::DiskError;
-use crate::uring::{Core, Priority, release_freed_memory, sleep, timeout};
+use crate::uring::{Core, Priority, release_freed_memory, timeout};
 
 use crate::shard::context::{Inner, Shard};
 
@@ -21,7 +21,37 @@ pub struct Pin {
     _held: Arc<()>,
 }
 
+/// Pins that readers had when their shard was closed, each with its segment's path.
+#[derive(Debug, Default)]
+pub struct LeftPins(Vec<(SegmentId, String, Weak<()>)>);
+
+impl LeftPins {
+    /// Returns the paths that are still pinned.
+    pub fn paths(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().filter(|(.., pin)| pin.strong_count() > 0).map(|(_, path, _)| path.as_str())
+    }
+}
+
 impl Shard {
+    /// Returns the pins of a closed shard.
+    #[must_use]
+    pub fn left_pins(&self) -> LeftPins {
+        let pins = self.0.replication.pins.borrow();
+        let held = pins.iter().filter(|(_, pin)| pin.strong_count() > 0);
+        let path =
+            |id| self.0.store.record(id).map_or_else(|| id.to_string(), |one| one.path.as_str().to_owned());
+        LeftPins(held.map(|(id, pin)| (*id, path(*id), Weak::clone(pin))).collect())
+    }
+
+    /// Takes over the pins from before the shard was closed. Call this before `start`.
+    pub fn adopt_pins(&self, left: &LeftPins) {
+        self.0
+            .replication
+            .pins
+            .borrow_mut()
+            .extend(left.0.iter().map(|(id, _, pin)| (*id, Weak::clone(pin))));
+    }
+
     /// Pins a segment. If the segment is deleted, its file stays until the pin is dropped.
     #[must_use]
     pub fn pin(&self, id: SegmentId) -> Pin {
@@ -35,8 +65,8 @@ impl Shard {
         Pin { _held: pin }
     }
 
-    /// Deletes every segment of a stopped shard, because other nodes hold the shard now. Waits for readers that have
-    /// one pinned. Files of the engine stay, unless the node removes them with their segments.
+    /// Deletes every segment of a stopped shard, because other nodes hold the shard now. No reader may have one pinned.
+    /// Files of the engine stay, unless the node removes them with their segments.
     ///
     /// # Errors
     /// A disk operation fails. A repeated call continues.
@@ -45,11 +75,6 @@ impl Shard {
         inner.move_tails_to_trash().await;
         inner.note_all_for_trash().await;
         while let Some(id) = inner.store.next_held(None) {
-            let is_pinned =
-                || inner.replication.pins.borrow().get(&id).is_some_and(|pin| pin.strong_count() > 0);
-            while is_pinned() {
-                sleep(PIN_LOOK).await;
-            }
             inner.store.remove(id).await?;
         }
         inner.store.remove_kept().await

@@ -31,7 +31,7 @@ impl Inner {
     /// Starts a comparison in a task of its own, because the caller may still borrow the manifest.
     pub(in crate::shard) fn derive_soon(self: &Rc<Self>) {
         if self.replication.driver.get().is_some() {
-            drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).derive()));
+            self.spawn(Priority::Urgent, Rc::clone(self).derive());
         }
     }
 

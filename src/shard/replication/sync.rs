@@ -4,6 +4,7 @@
 use std::fmt;
 use std::rc::Rc;
 
+use crate::cluster::Holders;
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::uring::{Core, deadline, sleep};
 
@@ -69,6 +70,8 @@ pub enum SyncError {
         /// The node.
         node: NodeId,
     },
+    /// The shard is not open on this node.
+    Elsewhere(Holders),
     /// The shard or the node has stopped.
     Stopped,
     /// Too many requests wait for an answer, and this one was not taken.

@@ -16,7 +16,7 @@ use crate::limits::BACKOFF_FIRST;
 use crate::manifest::Entry;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::tail::History;
-use crate::uring::{Core, Priority, sleep};
+use crate::uring::{Priority, sleep};
 
 use crate::shard::context::Inner;
 use crate::shard::tail::end::End;
@@ -81,7 +81,7 @@ impl Inner {
         let ends = &self.tails.doubts;
         ends.count.set(ends.count.get() + 1);
         if !ends.is_settling.replace(true) {
-            drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).settle_all_doubts()));
+            self.spawn(Priority::Urgent, Rc::clone(self).settle_all_doubts());
         }
     }
 

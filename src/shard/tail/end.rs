@@ -11,7 +11,7 @@ use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
 use crate::problems::{Problem, ProblemKind};
 use crate::tail::History;
-use crate::uring::{Core, Errno, Priority, sleep};
+use crate::uring::{Errno, Priority, sleep};
 
 use crate::shard::context::Inner;
 use crate::shard::tail::TAIL_LABEL;
@@ -112,7 +112,7 @@ impl Inner {
                 (End::Removed, Some(writing)) => tail.end(&writing, TailError::Removed),
                 _ => tail.stop_writer(matches!(&end, End::Registered(entry) if entry.origin == self.node)),
             }
-            drop(Core::current().spawn(Priority::Urgent, Rc::clone(self).clear_tail(Rc::clone(tail), end)));
+            self.spawn(Priority::Urgent, Rc::clone(self).clear_tail(Rc::clone(tail), end));
         }
     }
 
@@ -120,7 +120,7 @@ impl Inner {
     pub(super) fn report_appends_set_aside(self: &Rc<Self>) {
         let (shard, number) = (Rc::clone(self), self.tails.reporting.get() + 1);
         self.tails.reporting.set(number);
-        drop(Core::current().spawn(Priority::Bulk, async move {
+        self.spawn(Priority::Bulk, async move {
             let reporter = shard.problems.reporter();
             while !shard.stopped.get() && shard.tails.reporting.get() == number {
                 match shard.store.appends_set_aside().await {
@@ -136,7 +136,7 @@ impl Inner {
                 }
                 sleep(LOOK).await;
             }
-        }));
+        });
     }
 
     async fn clear_tail(self: Rc<Self>, tail: Rc<Tail>, end: End) {

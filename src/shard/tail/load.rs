@@ -8,7 +8,7 @@ use crate::limits::TAIL_JOURNAL_BYTES_MAX;
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::{DiskError, RelativePath};
 use crate::tail::{History, JOURNAL_START, Journal, Listing, TailRecord};
-use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions, Priority, timeout};
+use crate::uring::{Buffer, Dir, Errno, OpenOptions, Priority, timeout};
 
 use crate::shard::context::Inner;
 use crate::shard::tail::folder::MARKER;
@@ -36,7 +36,7 @@ impl Inner {
         self.tails_loaded();
         self.report_appends_set_aside();
         if !problems.is_empty() {
-            drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).load_later(folder, problems)));
+            self.spawn(Priority::Bulk, Rc::clone(self).load_later(folder, problems));
         }
         Ok(())
     }

@@ -211,7 +211,7 @@ impl Inner {
             return true;
         }
         let looked = Core::current().now();
-        drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).forget_change(future.clone(), looked)));
+        self.spawn(Priority::Bulk, Rc::clone(self).forget_change(future.clone(), looked));
         let reporter = before.map_or_else(|| self.problems.reporter(), |before| before.problems);
         reporter.set(problems);
         let waiting = Waiting { targets, looked, problems: reporter };

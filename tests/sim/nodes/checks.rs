@@ -260,17 +260,12 @@ impl Watch for Watcher {
         for shard in seat.shards() {
             watch_group(&core, self.node, shard.id().group(), shard.group().clone(), &self.checks);
             let follower = follow(self.node, shard.clone(), Rc::clone(&self.checks));
-            drop(core.spawn(Priority::Urgent, follower));
+            shard.spawn_call(follower);
             if self.checks.borrow().reads_versions {
                 let reader = read_versions(self.node, shard.clone(), Rc::clone(&self.checks));
-                drop(core.spawn(Priority::Urgent, reader));
+                shard.spawn_call(reader);
             }
-            drop(
-                core.spawn(
-                    Priority::Urgent,
-                    watch_shard(self.node, self.life, shard, Rc::clone(&self.checks)),
-                ),
-            );
+            shard.spawn_call(watch_shard(self.node, self.life, shard.clone(), Rc::clone(&self.checks)));
         }
         self.seats.borrow_mut().push(seat);
     }

@@ -56,6 +56,7 @@ mod spread;
 mod stuck;
 mod synced;
 mod tails;
+mod unopened;
 mod updates;
 mod upgrade;
 mod versions;

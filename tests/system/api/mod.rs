@@ -1,6 +1,7 @@
 //! Tests of the embedding API from an embedder's side: only public items, with real rings, loopback and temporary
 //! directories. The nodes of a cluster run in one process.
 
+mod absent;
 mod adapter;
 mod adopt;
 mod backups;

@@ -28,6 +28,7 @@ mod seven;
 mod space;
 mod trash;
 mod two_of_five;
+mod unopened;
 mod watched;
 mod without_io_uring;
 mod writers;
