@@ -91,6 +91,8 @@ pub enum Broken {
     LevelUnpromised,
     /// A node that missed the recovery joins the recovered cluster although some changes exist only on this node.
     JoinsWithLoss,
+    /// The shards of a node that starts speak before the cluster's leader has confirmed their generations.
+    GenerationUnconfirmed,
     /// A manifest takes changes of nodes that have lost the right to write.
     FenceIgnored,
     /// All generations of a cluster have the same id on the wire.

@@ -46,6 +46,10 @@ pub(crate) enum ClusterCommand {
     Replicas(Replicas),
     /// Show which nodes hold each shard, the shards that move, and what they wait for.
     Shards(Reading),
+    /// Continue one shard that has lost its majority for good, from its furthest survivor. The other shards run on.
+    ///
+    /// Changes that only the lost nodes have are lost. Start those nodes instead if you can: that loses nothing.
+    Recover(super::recover_shard::RecoverShard),
     /// Let a growing file go on with the copies that answer; below level 10, let the voters change without it.
     ///
     /// Acknowledged appends of that file may then be lost. Ask the node that reports the problem `growing_file_behind`.

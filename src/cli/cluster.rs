@@ -43,6 +43,7 @@ pub(crate) fn run(asked: Cluster, output: Output) -> Result<(), Failure> {
         Some(ClusterCommand::HandOver(asked)) => hand_over(&asked, output),
         Some(ClusterCommand::Replicas(asked)) => placement::replicas(&asked, output),
         Some(ClusterCommand::Shards(asked)) => placement::shards(&asked, output),
+        Some(ClusterCommand::Recover(asked)) => super::recover_shard::run(&asked, output),
         Some(ClusterCommand::AcceptLoss(asked)) => super::follow::accept_loss(asked, output),
         Some(ClusterCommand::RemoveGrowing(asked)) => super::follow::remove_growing(asked, output),
         Some(ClusterCommand::Token(asked)) => new_token(&asked, output),

@@ -55,6 +55,7 @@ mod placement;
 mod problems;
 mod progress_bar;
 mod recover;
+mod recover_shard;
 #[cfg(test)]
 mod reference_tests;
 mod rejoin;

@@ -22,6 +22,7 @@ struct Report {
     node: u64,
     done: bool,
     groups: Vec<Group>,
+    waiting: Vec<u32>,
     only_here: Vec<OnlyHere>,
     growing: Vec<Growing>,
     answered: Vec<Answered>,
@@ -79,20 +80,22 @@ pub(crate) fn run(asked: &args::Recover, output: Output) -> Result<(), Failure> 
     let access = access::read(&loaded)?.access()?;
     let mut request = RecoverRequest::new(loaded.node);
     request.roots.clone_from(&asked.root);
-    request.confirmed = asked.yes;
+    (request.confirmed, request.accept_loss) = (asked.yes, asked.accept_loss);
     let report = Report::of(recover_secured(request, access).map_err(failure)?);
     print(output, &report, |out| write_report(out, &report))
 }
 
 impl Report {
     fn of(recovery: Recovery) -> Self {
-        let Recovery { generation, node, groups, only_here, growing, answered, silent, is_done, .. } =
-            recovery;
+        let Recovery {
+            generation, node, groups, waiting, only_here, growing, answered, silent, is_done, ..
+        } = recovery;
         Self {
             generation,
             node: node.0,
             done: is_done,
             groups: groups.into_iter().map(group).collect(),
+            waiting: waiting.into_iter().map(|shard| shard.0).collect(),
             only_here: only_here
                 .into_iter()
                 .map(|(shard, paths)| OnlyHere { shard: shard.0, paths })
@@ -154,7 +157,7 @@ fn write_growing(out: &mut dyn Write, report: &Report) -> io::Result<()> {
     Ok(())
 }
 
-fn list(nodes: &[u64]) -> String {
+pub(super) fn list(nodes: &[u64]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }
 
@@ -164,6 +167,10 @@ fn write_report(out: &mut dyn Write, report: &Report) -> io::Result<()> {
     }
     for found in &report.groups {
         let name = GroupId(found.group).folder();
+        if found.index == 0 {
+            writeln!(out, "{name}: no given root has its log, so it goes on empty")?;
+            continue;
+        }
         let (voters, root) = (list(&found.voters), &found.root);
         writeln!(
             out,
@@ -173,6 +180,13 @@ fn write_report(out: &mut dyn Write, report: &Report) -> io::Result<()> {
         for other in &found.elsewhere {
             writeln!(out, "  node {} has entry {} of term {}", other.node, other.index, other.term)?;
         }
+    }
+    for shard in &report.waiting {
+        writeln!(
+            out,
+            "shard {shard}: no given root has its log. Its holders keep theirs; once the cluster runs, `ringway cluster \
+             recover --shard {shard}` continues it from one of them, or empty"
+        )?;
     }
     writeln!(out, "Whatever other nodes committed after these entries is lost.")?;
     write_growing(out, report)?;

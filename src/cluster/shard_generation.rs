@@ -12,13 +12,17 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::command::Role;
 use super::duty::Unfit;
 use super::lease::Holder;
+use super::level::Level;
 use super::outcome::{Change, Refusal};
 use super::state::ClusterState;
-use crate::ids::{LogIndex, NodeId, ShardId, Term};
+use crate::ids::{GroupId, LogIndex, NodeId, ShardId, Term};
 use crate::limits::{GENERATION_INDEX_LEAP, GENERATION_TERM_LEAP};
 
 /// Number of recoveries of a shard that are remembered one by one.
 const TAKEN_MAX: usize = 8;
+/// Number of leaps that a recovery of the whole cluster takes from level 11 on. Its node may have missed recoveries of
+/// single shards, which take one leap each.
+const CLUSTER_LEAPS: u64 = 16;
 
 /// Step of the recovery of a shard.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
@@ -29,6 +33,8 @@ pub enum GenerationCommand {
         shard: ShardId,
         /// Generation that the proposer saw.
         seen: LogIndex,
+        /// Whether that generation had begun.
+        was_begun: bool,
         /// Node from which the shard continues.
         source: Holder,
         /// Part of the old log that the node has.
@@ -75,6 +81,13 @@ pub struct ShardGeneration {
 pub type ShardGenerations = Arc<BTreeMap<ShardId, ShardGeneration>>;
 
 impl TakenLog {
+    /// Returns whether a log that ends in this term can be compared with the one that was taken over. It cannot if a
+    /// recovery lies between the two.
+    #[must_use]
+    pub fn is_comparable(&self, last: Term) -> bool {
+        self.end.0.0.abs_diff(last.0) < GENERATION_TERM_LEAP / 2
+    }
+
     fn common(self, other: Self) -> Self {
         Self { end: self.end.min(other.end), agreed: self.agreed.min(other.agreed) }
     }
@@ -108,16 +121,29 @@ impl ClusterState {
         self.generations.get(&shard).map_or(LogIndex(0), |generation| generation.id)
     }
 
-    /// Returns the entry after which a shard goes on from a log that ends at `end`. No log of the shard has come that
-    /// far, even if it has seen recoveries that this one has missed: the cluster had `recoveries` of them.
+    /// Returns the entry after which a group goes on in a new generation of the cluster, from a log that ends at `end`.
+    /// The cluster had `recoveries` before.
     #[must_use]
-    pub fn next_start(&self, shard: ShardId, end: (Term, LogIndex), recoveries: u32) -> (Term, LogIndex) {
-        let (term, index) = self.generations.get(&shard).map(|last| last.start).unwrap_or_default();
-        let leap = |end: u64, start: u64, leap: u64| {
-            end.max(start.saturating_add(leap.saturating_mul(recoveries.into()))).saturating_add(leap)
+    pub fn next_start(&self, group: GroupId, end: (Term, LogIndex), recoveries: u32) -> (Term, LogIndex) {
+        let leaps = if self.level() >= Level::SHARDS { CLUSTER_LEAPS } else { 1 };
+        self.start_beyond(group, end, u64::from(recoveries) * leaps, leaps)
+    }
+
+    /// Returns an entry that no log of the group has reached, even one that has taken `missed` leaps without this one.
+    fn start_beyond(
+        &self,
+        group: GroupId,
+        end: (Term, LogIndex),
+        missed: u64,
+        leaps: u64,
+    ) -> (Term, LogIndex) {
+        let last = group.shard().and_then(|shard| self.generations.get(&shard));
+        let (term, index) = last.map(|last| last.start).unwrap_or_default();
+        let beyond = |end: u64, start: u64, leap: u64| {
+            end.max(start.saturating_add(leap.saturating_mul(missed))).saturating_add(leap * leaps)
         };
-        let term = leap(end.0.0, term.0, GENERATION_TERM_LEAP);
-        (Term(term), LogIndex(leap(end.1.0, index.0, GENERATION_INDEX_LEAP)))
+        let term = beyond(end.0.0, term.0, GENERATION_TERM_LEAP);
+        (Term(term), LogIndex(beyond(end.1.0, index.0, GENERATION_INDEX_LEAP)))
     }
 
     pub(super) fn change_generation(
@@ -133,18 +159,22 @@ impl ClusterState {
         if self.generation_of(shard) != seen {
             return Err(Refusal::Stale { changed: self.generation_of(shard) });
         }
-        let GenerationCommand::Recover { source, taken, recoveries, answering, .. } = command else {
+        let GenerationCommand::Recover { was_begun, source, taken, recoveries, answering, .. } = command
+        else {
             let generation = Arc::make_mut(&mut self.generations).get_mut(&shard);
             let begins = generation.is_some_and(|one| !std::mem::replace(&mut one.is_begun, true));
             return Ok(begins.then_some(Change::Placement));
         };
+        if self.generations.get(&shard).is_none_or(|latest| latest.is_begun) != was_begun {
+            return Err(Refusal::Stale { changed: seen });
+        }
         let record = self.node(source.node).map(|node| &node.record);
         let unfit = |reason| Refusal::Unfit { node: source.node, reason };
         let record = record.filter(|record| record.incarnation == source.incarnation);
         if record.ok_or(unfit(Unfit::Unknown))?.role == Role::NonVoter {
             return Err(unfit(Unfit::Never));
         }
-        let start = self.next_start(shard, taken.end, recoveries);
+        let start = self.start_beyond(shard.group(), taken.end, u64::from(recoveries) * CLUSTER_LEAPS, 1);
         let generations = Arc::make_mut(&mut self.generations);
         let mut all = generations.remove(&shard).map(|before| before.taken).unwrap_or_default();
         all.push((index, taken));

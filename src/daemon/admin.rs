@@ -257,6 +257,7 @@ fn methods(path: &str) -> Option<&'static str> {
         | "/v1/tail-restore"
         | "/v1/tail-loss"
         | "/v1/tail-remove"
+        | "/v1/recover"
         | "/v1/restore"
         | "/v1/trash/content"
         | "/v1/trash/empty"
@@ -326,6 +327,7 @@ fn route(
             return trash::route(engine, access, path, request);
         }
         ("POST", "/v1/reload") => access.permitted(request).and_then(|_| access.reload()).map(json),
+        ("POST", "/v1/recover") => super::recovery::recover(engine, &access.permitted(request)?).map(json),
         ("POST", "/v1/level") => raise_level(engine, &access.permitted(request)?),
         ("POST", "/v1/copies") => copies::wait(engine, &access.permitted(request)?),
         ("POST", "/v1/members") => change_members(engine, &access.permitted(request)?),

@@ -36,6 +36,7 @@ mod metrics;
 pub(crate) mod names;
 mod placement;
 pub(crate) mod recent;
+mod recovery;
 #[cfg(test)]
 mod reference_tests;
 #[cfg(test)]
@@ -64,6 +65,7 @@ pub(crate) use file_trash::TrashPart;
 pub(crate) use health::{RestoreBody, RestoreReport, ScrubBody, SegmentRow, SegmentRows};
 pub(crate) use host::{Executors, Host};
 pub(crate) use placement::PlacementBody;
+pub(crate) use recovery::RecoveryBody;
 pub(crate) use stream::https;
 pub(crate) use tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
 pub(crate) use trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};

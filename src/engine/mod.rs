@@ -112,6 +112,7 @@ pub use doctor::{CheckStatus, DoctorError, HostCheck};
 pub use duties::{Route, RouteError, Router, RouterStats, Strategy};
 pub use generation::{
     FurtherCopy, LeftBehind, RecoverError, RecoverRequest, Recovery, RecoveryFile, RecoveryGroup,
+    ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, ShardSurvivor, SurvivingFile,
 };
 pub use guest::{GuestCore, GuestError, GuestNode};
 pub use handle::{Engine, PinnedSegment, Segment, Shard};

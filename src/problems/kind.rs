@@ -53,6 +53,12 @@ kinds! {
     SecretsDiffer = "secrets_differ" after 0,
     /// A member runs as before a recovery of the cluster, or goes on from another one.
     OtherGeneration = "other_generation" after 0,
+    /// The node has started, and its shards wait for the cluster's leader to confirm the placement.
+    PlacementUnconfirmed = "placement_unconfirmed" after 5,
+    /// A shard was recovered, and this node's files of it are still those of the generation before.
+    RecoveryWaits = "recovery_waits" after 5,
+    /// A shard was recovered without changes that this node had. The node keeps their files.
+    FilesOnlyHere = "files_only_here" after 0,
     /// The node's certificate ends soon, or has ended.
     CertificateEnds = "certificate_ends" after 0,
     /// The node cannot use its configuration or a renewed certificate.

@@ -47,7 +47,7 @@ pub use facts::{MemberFacts, TellFacts};
 pub use group::{
     BarrierError, BootstrapError, Group, GroupConfig, GroupFigures, GroupOptions, GroupRole, Inspected,
     MemberState, MembersError, OpenError, ProposeError, StoppedGroup, StoredGroup, TransferError,
-    VotersGuard, Watermarks, commands_after, condense, inspect,
+    VotersGuard, Watermarks, begin_anew, commands_after, condense, inspect,
 };
 pub use level::{MemberLevel, PromiseLevel};
 pub use log::{

@@ -63,7 +63,7 @@ pub use pins::inline::SmallFile;
 pub use pins::table::{DigestError, Digested, PinError};
 pub use private_names::{SegmentVersion, captured_name};
 pub use quarantine::{Gone, Health, Why};
-pub use recovery::forget::forget_from;
+pub use recovery::forget::forget;
 pub use recovery::open::{LockedStore, OpenError, Recovery, hold, take_lock};
 pub use recovery::reconcile::Reconciled;
 pub use reuse::{LinkError, Shared, Sharing, Spare};

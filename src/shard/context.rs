@@ -99,6 +99,12 @@ impl Shard {
         &self.0.store
     }
 
+    /// Returns the transport, which names the generation of the shard's log.
+    #[must_use]
+    pub fn transport(&self) -> &Transport {
+        &self.0.transport
+    }
+
     /// Returns the problems of the node.
     #[must_use]
     pub fn problems(&self) -> &Problems {

@@ -55,6 +55,7 @@ pub use readers::view::VersionPage;
 pub use registrar::status::{EnqueueError, RegistrarStatus};
 pub use replication::absence::{Absence, AbsentFile};
 pub use replication::delete_files::{LeftPins, Pin};
+pub(crate) use replication::stopped_log::land_logged_files;
 pub use replication::sync::{Behind, SyncError, Synced};
 pub use replication::watermark::{Installed, MissingSegment, ReplicationLag, Watermarks};
 pub(crate) use tail::sealed_history;

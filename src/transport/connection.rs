@@ -10,11 +10,11 @@ use std::net::SocketAddr;
 use std::rc::{Rc, Weak};
 
 use crate::auth::{KeyId, SessionKeys, TlsSession};
-use crate::ids::{GroupId, Nanos, StreamId};
+use crate::ids::{GroupId, LogIndex, Nanos, StreamId};
 use crate::limits::{CONNECTION_LOADS_MAX, READ_AHEAD_BYTES, ZERO_COPY_COPIED_MAX};
 use crate::stats::Sent;
 use crate::uring::{Core, Priority, Semaphore, Socket};
-use crate::wire::{Body, Class, Close, Kind, Open, Purpose};
+use crate::wire::{Body, Class, Close, Kind, Open, OpenIn, Purpose};
 
 use super::credit::Budget;
 use super::dial::DialKey;
@@ -208,21 +208,35 @@ impl Connection {
     }
 
     /// Opens a stream. Returns none if there are too many, or if the connection has ended.
-    pub(super) fn open(self: &Rc<Self>, group: GroupId, purpose: Purpose) -> Option<Stream> {
+    pub(super) fn open(
+        self: &Rc<Self>,
+        group: GroupId,
+        purpose: Purpose,
+        generation: LogIndex,
+    ) -> Option<Stream> {
         // The side that dialled opens all streams, and gives them odd numbers.
         let number = self.last_stream.get().checked_add(if self.last_stream.get() == 0 { 1 } else { 2 })?;
         if self.is_cut() || self.is_full() {
             return None;
         }
         let entry = self.enter(StreamId(number), group, purpose);
-        self.push(&entry, &Body::Open(Open { group, purpose })).ok()?;
+        let opening = match generation {
+            LogIndex(0) => Body::Open(Open { group, purpose }),
+            generation => Body::OpenIn(OpenIn { purpose, generation }),
+        };
+        self.push(&entry, &opening).ok()?;
         self.shared.stats.streams_opened.count();
         self.widen(&entry);
         Some(Stream::new(Rc::clone(self), entry))
     }
 
     /// Accepts a stream that the peer opens.
-    pub(super) fn opened(self: &Rc<Self>, id: StreamId, open: &Open) -> Result<(), Cut> {
+    pub(super) fn opened(
+        self: &Rc<Self>,
+        id: StreamId,
+        open: &Open,
+        generation: LogIndex,
+    ) -> Result<(), Cut> {
         if id.0 <= self.last_stream.get() || id.0.is_multiple_of(2) {
             return Err(Cut::StreamReused { stream: id });
         }
@@ -233,7 +247,7 @@ impl Connection {
         let entry = self.enter(id, open.group, open.purpose);
         self.shared.stats.streams_accepted.count();
         let Some(owner) = self.owner.upgrade() else { return Err(Cut::ShutDown) };
-        match owner.incoming(self, &entry) {
+        match owner.incoming(self, &entry, generation) {
             Ok(()) => self.widen(&entry),
             Err(code) => self.reset(&entry, code),
         }
@@ -442,6 +456,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::Ping
         | Kind::Pong
         | Kind::Open
+        | Kind::OpenIn
         | Kind::Credit
         | Kind::Close
         | Kind::Reset => false,

@@ -165,6 +165,8 @@ pub enum DialError {
         /// Limit on connections.
         most: usize,
     },
+    /// The shard's group is silent on this node, because its log may be of an earlier generation.
+    Silent,
     /// The transport was shut down.
     ShutDown,
 }
@@ -186,6 +188,7 @@ impl DialError {
             | Self::Protocol(_)
             | Self::TooManyStreams { .. }
             | Self::TooManyConnections { .. }
+            | Self::Silent
             | Self::ShutDown => false,
         }
     }
@@ -216,6 +219,7 @@ impl DialError {
             | Self::Protocol(_)
             | Self::TooManyStreams { .. }
             | Self::TooManyConnections { .. }
+            | Self::Silent
             | Self::ShutDown => None,
         }
     }
@@ -238,6 +242,7 @@ impl fmt::Display for DialError {
             Self::BackingOff { last, .. } => write!(f, "{last} (it is tried again soon)"),
             Self::TooManyStreams { most } => write!(f, "{most} streams are open on the connection already"),
             Self::TooManyConnections { most } => write!(f, "{most} connections are open already"),
+            Self::Silent => f.write_str("the generation of the shard is not confirmed on this node"),
             Self::ShutDown => f.write_str("the transport was shut down"),
         }
     }

@@ -35,6 +35,7 @@ mod credit;
 mod dial;
 mod entry;
 mod error;
+mod generation;
 mod hand_over;
 mod handshake;
 mod intake;

@@ -165,7 +165,7 @@ impl Outbox {
                 continue;
             }
             self.bytes.set(self.bytes.get() - outgoing.body.len());
-            unheard |= outgoing.kind == Kind::Open;
+            unheard |= matches!(outgoing.kind, Kind::Open | Kind::OpenIn);
             if outgoing.kind == Kind::Close {
                 self.closes.borrow_mut().remove(&stream);
             }
@@ -215,7 +215,10 @@ impl Outbox {
         }
         // A stream's first credit follows its Open, which may still wait in the queue.
         let waiting = |stream: &StreamId| {
-            self.data.borrow().iter().any(|o| o.kind == Kind::Open && o.stream == *stream)
+            self.data
+                .borrow()
+                .iter()
+                .any(|o| matches!(o.kind, Kind::Open | Kind::OpenIn) && o.stream == *stream)
         };
         let mut credits = self.credits.borrow_mut();
         let place = credits.iter().position(|stream| !waiting(stream))?;

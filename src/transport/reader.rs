@@ -5,9 +5,10 @@
 use std::rc::Rc;
 
 use crate::auth::Checker;
+use crate::ids::LogIndex;
 use crate::limits::PAYLOAD_SMALL_BYTES;
 use crate::uring::{Buffer, Core};
-use crate::wire::{Body, FrameError, HEADER_BYTES, Header, TAG_BYTES};
+use crate::wire::{Body, FrameError, HEADER_BYTES, Header, Open, TAG_BYTES};
 
 use super::body::BodyBytes;
 use super::connection::{Connection, is_message};
@@ -87,7 +88,11 @@ impl Reader {
                     let (stream, expected, found) = (header.stream, header.group, open.group);
                     return Err(Cut::OtherGroup { stream, expected, found });
                 }
-                connection.opened(header.stream, &open)?;
+                connection.opened(header.stream, &open, LogIndex(0))?;
+            }
+            Body::OpenIn(open) if !connection.facts.peer.dialled => {
+                let (group, purpose) = (header.group, open.purpose);
+                connection.opened(header.stream, &Open { group, purpose }, open.generation)?;
             }
             Body::Credit(credit) => match connection.entry(header.stream) {
                 Some(entry) => {

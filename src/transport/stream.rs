@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::rc::Rc;
 use std::task::{Context, Poll};
 
-use crate::ids::GroupId;
+use crate::ids::{GroupId, LogIndex};
 use crate::limits::FRAME_PAYLOAD_BYTES_MAX;
 use crate::uring::{Buffer, Extent, OneshotReceiver, Permit, Span};
 use crate::wire::{Body, Class, Purpose};
@@ -65,6 +65,8 @@ pub struct Incoming {
     pub peer: PeerIdentity,
     /// Group that the stream is about.
     pub group: GroupId,
+    /// Generation of the group that the peer has named. The first one is 0.
+    pub generation: LogIndex,
     /// Purpose of the stream.
     pub purpose: Purpose,
     /// Class of the stream's connection.

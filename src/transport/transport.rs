@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 
 use crate::auth::{SecretSet, Tls};
 use crate::config::{ConnectionTimeouts, TlsMode};
-use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::ids::{GroupId, Incarnation, LogIndex, Nanos, NodeId};
 use crate::limits::INCOMING_MAX;
 use crate::stats::{LogThrottle, TransportStats};
 use crate::uring::{Core, Errno, Priority, QueueReceiver, QueueSender, Task, queue, sleep};
@@ -18,6 +18,7 @@ use super::connection::{AuthenticatedSocket, Connection, ConnectionFacts};
 use super::dial::{DialKey, Dials};
 use super::entry::Entry;
 use super::error::{Cut, DialError, ResetCode};
+use super::generation::Generation;
 use super::hand_over::{HandOver, Seats};
 use super::handshake::Ours;
 use super::listen::Unproven;
@@ -29,7 +30,7 @@ use super::stream::{Incoming, Stream};
 ///
 /// Creating a transport starts no task. Dropping the last clone ends all of its connections.
 #[derive(Clone)]
-pub struct Transport(Rc<Inner>);
+pub struct Transport(pub(super) Rc<Inner>, pub(super) Option<Rc<Generation>>);
 
 pub(super) struct Inner {
     pub(super) options: TransportOptions,
@@ -55,22 +56,25 @@ impl Transport {
     pub fn new(options: TransportOptions) -> Self {
         let (sender, receiver) = queue(INCOMING_MAX);
         let shared = Shared { suits_distance: options.suits_distance, ..Shared::default() };
-        Self(Rc::new(Inner {
-            secrets: RefCell::new(options.secrets.clone()),
-            timeouts: Cell::new(options.timeouts),
-            options,
-            shared: Rc::new(shared),
-            dials: Dials::default(),
-            seats: Seats::default(),
-            unproven: Unproven::default(),
-            listeners: RefCell::default(),
-            connections: RefCell::default(),
-            next_id: Cell::new(0),
-            incoming: (sender, RefCell::new(Some(receiver))),
-            shut_down: Cell::new(false),
-            keeper: Cell::new(false),
-            refusal_told: LogThrottle::default(),
-        }))
+        Self(
+            Rc::new(Inner {
+                secrets: RefCell::new(options.secrets.clone()),
+                timeouts: Cell::new(options.timeouts),
+                options,
+                shared: Rc::new(shared),
+                dials: Dials::default(),
+                seats: Seats::default(),
+                unproven: Unproven::default(),
+                listeners: RefCell::default(),
+                connections: RefCell::default(),
+                next_id: Cell::new(0),
+                incoming: (sender, RefCell::new(Some(receiver))),
+                shut_down: Cell::new(false),
+                keeper: Cell::new(false),
+                refusal_told: LogThrottle::default(),
+            }),
+            None,
+        )
     }
 
     /// Returns the incarnation that this side proves.
@@ -99,12 +103,13 @@ impl Transport {
         class: Class,
         purpose: Purpose,
     ) -> Result<Stream, DialError> {
+        let generation = self.named(purpose).ok_or(DialError::Silent)?;
         // A connection that ends at this moment, or that other callers fill, opens no stream. The next round then uses
         // another connection.
         let mut is_full = false;
         for _ in 0..=self.0.options.caps.dialled {
             let connection = self.0.connection(peer, group, class).await?;
-            if let Some(stream) = connection.open(group, purpose) {
+            if let Some(stream) = connection.open(group, purpose, generation) {
                 return Ok(stream);
             }
             is_full = !connection.is_cut();
@@ -286,14 +291,19 @@ impl Inner {
     }
 
     /// Adds a stream that a peer opened to the queue of incoming streams.
-    pub(super) fn incoming(&self, connection: &Rc<Connection>, entry: &Rc<Entry>) -> Result<(), ResetCode> {
+    pub(super) fn incoming(
+        &self,
+        connection: &Rc<Connection>,
+        entry: &Rc<Entry>,
+        generation: LogIndex,
+    ) -> Result<(), ResetCode> {
         if core_of(entry.group, self.options.core_count) != self.options.core_index {
             return Err(ResetCode::WrongCore);
         }
         let stream = Stream::new(Rc::clone(connection), Rc::clone(entry));
         let facts = &connection.facts;
         let (group, purpose) = (entry.group, entry.purpose);
-        let incoming = Incoming { peer: facts.peer, group, purpose, class: facts.class, stream };
+        let incoming = Incoming { peer: facts.peer, group, generation, purpose, class: facts.class, stream };
         self.incoming.0.try_send(incoming).map_err(|refused| {
             refused.stream.give_up(ResetCode::Busy);
             ResetCode::Busy

@@ -146,6 +146,14 @@ bodies! {
         purpose: Purpose,
     }
 
+    /// Opens the stream that the header names, for a recovered shard. Exists from level 11 on.
+    OpenIn {
+        /// Purpose of the stream.
+        purpose: Purpose,
+        /// Generation of the shard's group.
+        generation: LogIndex,
+    }
+
     /// Grants the other side more credit on the stream.
     Credit {
         /// Additional bytes that the other side may send.

@@ -8,7 +8,7 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::cluster::{
     ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Outcome, Way,
 };
-use crate::ids::{Nanos, NodeId};
+use crate::ids::{Nanos, NodeId, ShardId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
 use crate::shard::Attempt;
@@ -49,6 +49,8 @@ pub(crate) enum Question {
     Trash(Vec<u8>),
     /// Asks the leader to commit a `CommandV11`. Exists from level 11 on.
     ProposeV11(Vec<u8>),
+    /// Asks the member for its log of a shard. Exists from level 11 on.
+    ShardLog(ShardId),
 }
 
 /// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.
@@ -117,6 +119,16 @@ pub(in crate::engine) async fn ask_about_copy(
     within: Nanos,
 ) -> Option<Vec<u8>> {
     group.ask_for_content(holder, Question::Copies(question.to_vec()).encode(), within).await.ok()
+}
+
+/// Asks a member for its log of a shard. Returns the bytes of the answer.
+pub(in crate::engine) async fn ask_about_log(
+    group: &Group<ClusterState>,
+    member: (NodeId, &Member),
+    shard: ShardId,
+    within: Nanos,
+) -> Option<Vec<u8>> {
+    group.ask_for_content(member, Question::ShardLog(shard).encode(), within).await.ok()
 }
 
 /// Commits a command as the leader, and returns the bytes of the answer.

@@ -11,6 +11,7 @@ use crate::uring::timeout;
 use super::keeper::DutyKeeper;
 use super::problems;
 use super::question::{MemberReport, Question, commit, commit_as};
+use crate::engine::generation::answer_survey;
 use crate::engine::placing::answer_about_copy;
 use crate::engine::trash::TrashRequest;
 use crate::engine::types::duties::{EngineRequest, GroupReport};
@@ -103,6 +104,7 @@ impl DutyKeeper {
                 Ok([&[status], &bytes[..]].concat())
             }
             Question::Copies(bytes) => answer_about_copy(&self.cores, &self.config, &bytes).await,
+            Question::ShardLog(shard) => answer_survey(&self.cores, &self.config, shard).await,
             Question::Report => Ok(self.report().await.encode()),
             Question::Problems => Ok(problems::encode(self.problems.list())),
             Question::Request { work, bytes } => {

@@ -3,13 +3,14 @@
 //! Its logs and votes belong to the generation before, so they are set aside, and the node gets a new incarnation. Its
 //! segments stay: they are not fetched again. This happens by itself only if nothing is lost by it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use crate::broken::{self, Broken};
-use crate::cluster::{Generation, Lineage};
+use crate::cluster::{Generation, Lineage, TakenLog};
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, LogIndex, ShardId};
+use crate::journal::LogMark;
 use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, State};
 use crate::raft::{CommandBytes, CommandFormat, LogPosition, StoppedGroup, commands_after};
 use crate::uring::Dir;
@@ -84,13 +85,15 @@ pub(super) async fn only_here(
     stored: &RootGeneration,
 ) -> Result<Vec<OnlyHere>, RootError> {
     let mut found = Vec::new();
-    for shard in (0..config.shards).map(ShardId) {
+    for (shard, end) in taken_shards(config, stored) {
         let (above, name) = group_place(config, shard.group());
         let path = above.join(name);
         let Some(dir) = open_if_there(&path).await? else { continue };
-        let read = commands_after(&dir, shard.group(), end_of(stored, shard), changed_paths).await;
-        let paths = read.map_err(|error| RootError::Group { path, why: error.to_string() })?;
-        let paths = match paths {
+        let read = commands_after(&dir, shard.group(), end, &|_, command| changed_paths(command)).await;
+        let (paths, is_complete) = read.map_err(|error| RootError::Group { path, why: error.to_string() })?;
+        let is_comparable =
+            own_manifest(config, shard).await?.is_none_or(|(last, _)| is_comparable(last, end));
+        let paths = match (is_complete && is_comparable).then_some(paths) {
             None => None,
             Some(paths) => match paths.first().map(|(first, _)| *first) {
                 None => continue,
@@ -111,15 +114,13 @@ pub(super) async fn appends_only_here(
     let all = Taken::load(root).await.map_err(disk("read the recovered growing files in", &config.root))?;
     let all = next_generation(stored).and_then(|next| all.of(next.id));
     let mut found = Vec::new();
-    for shard in (0..config.shards).map(ShardId) {
+    for (shard, end) in taken_shards(config, stored) {
         let mut copies = StoppedShard::own(config, shard).copies().await?;
         copies.retain(|copy| !copy.history().is_empty());
         if copies.is_empty() {
             continue;
         }
-        let (end, of_shard) =
-            (end_of(stored, shard), all.into_iter().flatten().filter(|one| one.shard == shard));
-        let of_shard: Vec<&Extent> = of_shard.collect();
+        let of_shard: Vec<&Extent> = all.into_iter().flatten().filter(|one| one.shard == shard).collect();
         let own = own_manifest(config, shard).await?;
         for copy in copies {
             let extent = Extent::of(shard, &copy);
@@ -128,7 +129,8 @@ pub(super) async fn appends_only_here(
             // The generation's log may end in entries that were never committed, and have other ones than the opening.
             let is_listed = |state: &State| state.growing(&extent.path).map(|file| file.id) == extent.id;
             let is_open = own.as_ref().is_some_and(|(last, state)| *last > end && is_listed(state));
-            let known_to = if all.is_none() || is_open { LogIndex(0) } else { end.index };
+            let is_apart = own.as_ref().is_some_and(|(last, _)| !is_comparable(*last, end));
+            let known_to = if all.is_none() || is_open || is_apart { LogIndex(0) } else { end.index };
             if is_further(&extent, taken, known_to, own.as_ref().map(|(_, state)| state)) {
                 found.push(AppendsOnlyHere { shard, copy, taken: taken.map(|taken| taken.history.len()) });
             }
@@ -155,11 +157,22 @@ fn next_generation(stored: &RootGeneration) -> Option<&Generation> {
     stored.lineage.generations.iter().find(|next| next.before == stored.logs)
 }
 
-/// Returns the last entry of a shard that the next generation has taken over.
-fn end_of(stored: &RootGeneration, shard: ShardId) -> LogPosition {
-    let end =
-        next_generation(stored).and_then(|next| next.ends.iter().find(|end| end.group == shard.group()));
-    end.map_or(LogPosition::START, |end| LogPosition { term: end.term, index: end.index })
+/// Returns the shards that a later generation has taken over, each with the last entry that the first of them took. The
+/// other shards wait for a recovery of their own, which may continue from this root's log.
+fn taken_shards(config: &NodeConfig, stored: &RootGeneration) -> BTreeMap<ShardId, LogPosition> {
+    let generations = &stored.lineage.generations;
+    let Some(next) = generations.iter().position(|next| next.before == stored.logs) else {
+        return (0..config.shards).map(|shard| (ShardId(shard), LogPosition::START)).collect();
+    };
+    let ends = generations[next..].iter().rev().flat_map(|later| &later.ends);
+    ends.filter_map(|end| Some((end.group.shard()?, LogPosition { term: end.term, index: end.index })))
+        .collect()
+}
+
+/// Returns whether no recovery of a single shard lies between the end of a log and the end that was taken over.
+fn is_comparable(last: LogPosition, end: LogPosition) -> bool {
+    let taken = TakenLog { end: (end.term, end.index), ..TakenLog::default() };
+    last == LogPosition::START || end == LogPosition::START || taken.is_comparable(last.term)
 }
 
 fn changed_paths(command: &CommandBytes) -> Option<Vec<String>> {
@@ -180,13 +193,17 @@ pub(super) async fn join(
     identity: Identity,
     stored: RootGeneration,
 ) -> Result<(Identity, Lineage), RootError> {
-    for group in
-        std::iter::once(GroupId::CLUSTER).chain((0..config.shards).map(|shard| ShardId(shard).group()))
-    {
+    let taken = taken_shards(config, &stored);
+    for group in std::iter::once(GroupId::CLUSTER).chain(taken.keys().map(|shard| shard.group())) {
         group_aside(config, group).await?;
     }
     let identity = Identity { is_recovered: true, ..identity };
     let identity = identity.renew(root).await.map_err(RootError::Identity)?;
+    // With this mark, the members in a log that stays mean the node's earlier incarnation.
+    let mark = LogMark { incarnation: identity.incarnation, ..LogMark::default() };
+    for shard in (0..config.shards).map(ShardId).filter(|shard| !taken.contains_key(shard)) {
+        mark.store(root, shard.group()).await.map_err(disk("mark a log in", &config.root))?;
+    }
     let lineage = stored.lineage;
     let present = RootGeneration {
         phase: Phase::Present,

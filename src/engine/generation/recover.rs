@@ -7,18 +7,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use crate::auth::SecretSet;
-use crate::cluster::{ClusterState, Generation, Lineage, LogEnd, Standing};
+use crate::cluster::{ClusterState, Generation, Level, Lineage, LogEnd, Standing};
 use crate::config::NodeConfig;
 use crate::ids::{ClusterId, GroupId, Incarnation, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::journal::LogMark;
-use crate::limits::{GENERATION_INDEX_LEAP, GENERATION_TERM_LEAP};
 use crate::manifest::State;
 use crate::raft::{self, LogPosition, Machine, Member, StoppedGroup};
-use crate::segment::forget_from;
-use crate::transport::Peer;
+use crate::shard::land_logged_files;
+use crate::transport::{Peer, Transport};
 use crate::uring::{Core, Dir};
 
 use super::ask::{COPIES, NoStanding, ask, ask_growing, asking_transport};
@@ -26,10 +25,11 @@ use super::file::{Phase, RootGeneration};
 use super::growing::{FurtherCopy, LEFT, Plan, RecoveryFile};
 use super::join::{OnlyHere, appends_only_here, join, only_here};
 use super::recover_error::RecoverError;
-use super::taken::{Extent, Taken};
-use crate::engine::offline::stopped_root::{
-    RootError, disk, lock_all, open, open_if_there, private_folder, set_aside,
+use super::rewrite::{
+    finish_rename, forget_segments, group_error, open_store, read_group, stopped_store_options, write_group,
 };
+use super::taken::{Extent, Taken};
+use crate::engine::offline::stopped_root::{RootError, disk, lock_all, open, open_if_there};
 use crate::engine::root::identity::{Identity, IdentityError};
 use crate::engine::root::layout::group_place;
 
@@ -49,13 +49,15 @@ pub struct RecoverRequest {
     pub roots: Vec<PathBuf>,
     /// Changes the root. Otherwise the report says what would be done.
     pub confirmed: bool,
+    /// Lets a shard go on empty if no given root has its log.
+    pub accept_loss: bool,
 }
 
 impl RecoverRequest {
     /// Returns a request that only reports what a recovery on this node would do.
     #[must_use]
     pub fn new(config: NodeConfig) -> Self {
-        Self { config, roots: Vec::new(), confirmed: false }
+        Self { config, roots: Vec::new(), confirmed: false, accept_loss: false }
     }
 }
 
@@ -69,6 +71,9 @@ pub struct Recovery {
     pub node: NodeId,
     /// Groups that the generation takes over. Empty if the root joins a generation that began on another node.
     pub groups: Vec<RecoveryGroup>,
+    /// Shards of which no given root has a log. They wait for
+    /// [`Engine::recover_shard`](crate::engine::Engine::recover_shard), and their holders keep their logs.
+    pub waiting: Vec<ShardId>,
     /// Paths with changes that only this root has, by shard, if it joins such a generation. `None` if the log no longer
     /// says which.
     pub only_here: Vec<(ShardId, Option<Vec<String>>)>,
@@ -89,7 +94,7 @@ pub struct Recovery {
 pub struct RecoveryGroup {
     /// Id of the group.
     pub group: GroupId,
-    /// Last entry that is taken over.
+    /// Last entry that is taken over. Its index is 0 for a shard that goes on empty.
     pub last: LogEnd,
     /// Root with that entry.
     pub root: PathBuf,
@@ -105,6 +110,8 @@ struct Found {
     last: LogPosition,
     /// Root and directory of the log that reaches furthest.
     place: (PathBuf, PathBuf),
+    /// Directories of all logs that can be read. A shard that goes on empty has none.
+    logs: Vec<PathBuf>,
     voter_sets: Vec<BTreeSet<NodeId>>,
 }
 
@@ -122,7 +129,7 @@ pub(in crate::engine) async fn recover_root(
         let sealed = IdentityError::UnknownVersion { found: identity.version() };
         return Err(RootError::Identity(sealed).into());
     }
-    let _locks = lock_all(config).await?;
+    let locks = lock_all(config).await?;
     let stored = RootGeneration::load(&root).await;
     let stored = stored.map_err(|error| RecoverError::Generation { why: error.to_string() })?;
     if let Some(stored) = stored.clone().filter(|stored| stored.phase == Phase::Next) {
@@ -131,7 +138,7 @@ pub(in crate::engine) async fn recover_root(
     let begun = stored.clone().filter(|stored| stored.phase == Phase::Recovering);
     let groups = survey(&request, begun.as_ref()).await?;
     let members = members(config, &groups[0]).await?;
-    let (answers, answered_copies) = ask_all(config, &members, secrets).await;
+    let (answers, answered_copies) = ask_all(config, &members, secrets.clone()).await;
     if begun.is_none() {
         refuse_majority(config.node, &groups, &answers)?;
     }
@@ -142,6 +149,10 @@ pub(in crate::engine) async fn recover_root(
         generation: begun.lineage.number(),
         node: config.node,
         groups: groups.iter().map(|found| report(found, &answers)).collect(),
+        waiting: all_groups(config)
+            .filter(|one| groups.iter().all(|found| found.group != *one))
+            .filter_map(GroupId::shard)
+            .collect(),
         only_here: Vec::new(),
         growing: survey_growing(&request, &begun, &groups, &answered_copies).await?,
         answered: answers.iter().map(|(node, told)| (*node, told.as_ref().map(generation_of))).collect(),
@@ -149,7 +160,13 @@ pub(in crate::engine) async fn recover_root(
         is_done: request.confirmed,
     };
     if request.confirmed {
-        take_over(&request, &root, identity, begun, &groups).await?;
+        begun.store(&root).await.map_err(disk("store the generation in", &config.root))?;
+        // From now on no node starts on the root. Each shard's files are locked again while they are written.
+        drop(locks);
+        let transport = asking_transport(secrets);
+        let done = take_over((&request, &transport), &root, identity, begun, &groups).await;
+        transport.shut_down();
+        done?;
     }
     Ok(report)
 }
@@ -171,7 +188,7 @@ async fn survey(
             let folder = root.join(group.folder());
             (root.clone(), if group == GroupId::CLUSTER { folder } else { folder.join(name) })
         }));
-        let mut best: Option<Found> = None;
+        let (mut best, mut logs): (Option<Found>, _) = (None, Vec::new());
         for place in places {
             let Some(dir) = open_if_there(&place.1).await? else { continue };
             let read = match group.shard() {
@@ -184,13 +201,24 @@ async fn survey(
                 Err(error) if error.is_damage() => continue,
                 Err(error) => return Err(group_error(&place.1, &error).into()),
             };
+            logs.push(place.1.clone());
             if last > best.as_ref().map_or(LogPosition::START, |best| best.last) {
-                best = Some(Found { group, last, place, voter_sets });
+                best = Some(Found { group, last, place, logs: Vec::new(), voter_sets });
             }
         }
-        match best {
-            Some(best) => groups.push(best),
-            None => return Err(no_log(group, groups.first()).await),
+        // An interrupted recovery has decided which shards it takes over.
+        let ends = begun.and_then(|begun| begun.lineage.generations.last()).map(|last| &last.ends);
+        let decided = ends.map(|ends| ends.iter().find(|end| end.group == group));
+        let is_empty = decided.map_or(request.accept_loss, |end| end.is_some_and(|end| end.index.0 == 0));
+        match (best, groups.first()) {
+            _ if decided == Some(None) => {}
+            (Some(best), _) => groups.push(Found { logs, ..best }),
+            (None, Some(_)) if is_empty => {
+                let (last, place) = (LogPosition::START, (config.root.clone(), above.join(name)));
+                groups.push(Found { group, last, place, logs: Vec::new(), voter_sets: Vec::new() });
+            }
+            (None, Some(cluster)) if decided.is_none() && can_wait(cluster).await? => {}
+            (None, cluster) => return Err(no_log(group, cluster).await),
         }
     }
     Ok(groups)
@@ -206,7 +234,7 @@ async fn survey_growing(
     let mut files = Vec::new();
     for found in groups {
         let Some(shard) = found.group.shard() else { continue };
-        let (mut state, end) = (read_again::<State>(found).await?.into_machine(), end_of(begun, found)?);
+        let (mut state, end) = (read_again::<State>(found).await?, end_of(begun, found)?);
         let plan = Plan::new((&request.config, &request.roots), (shard, end.index), &mut state, answered);
         files.extend(plan.await?.report());
     }
@@ -219,18 +247,23 @@ fn end_of(begun: &RootGeneration, found: &Found) -> Result<LogEnd, RecoverError>
     ends.find(|end| end.group == found.group).copied().ok_or(RecoverError::NoLog { group: found.group })
 }
 
-async fn read_again<M: Machine>(found: &Found) -> Result<StoppedGroup<M>, RootError> {
-    let path = &found.place.1;
-    StoppedGroup::<M>::read(&open(path).await?, found.group).await.map_err(|error| group_error(path, &error))
+/// Returns the state at the end of the log that reaches furthest.
+async fn read_again<M: Machine>(found: &Found) -> Result<M, RootError> {
+    match found.logs.is_empty() {
+        true => Ok(M::empty()),
+        false => Ok(read_group(&found.place.1, found.group).await?.into_machine()),
+    }
+}
+
+/// Returns whether the cluster can recover a single shard later.
+async fn can_wait(cluster: &Found) -> Result<bool, RootError> {
+    Ok(read_again::<ClusterState>(cluster).await?.level() >= Level::SHARDS)
 }
 
 /// Returns the error for a group that no root has. If other nodes hold its shard, the error names them.
 async fn no_log(group: GroupId, cluster: Option<&Found>) -> RecoverError {
     let holders = async {
-        let (shard, place) = (group.shard()?, &cluster?.place.1);
-        let stopped = StoppedGroup::<ClusterState>::read(&open(place).await.ok()?, GroupId::CLUSTER).await;
-        let machine = stopped.ok()?.machine();
-        let state = machine.borrow();
+        let (shard, state) = (group.shard()?, read_again::<ClusterState>(cluster?).await.ok()?);
         let replicas = state.placements().shards().get(&shard)?;
         Some(replicas.keys().copied().collect::<Vec<_>>()).filter(|nodes| !nodes.is_empty())
     };
@@ -252,13 +285,9 @@ async fn read<M: Machine>(
     Ok((stopped.last(), stopped.voter_sets()))
 }
 
-fn group_error(path: &Path, error: &raft::OpenError) -> RootError {
-    RootError::Group { path: path.to_owned(), why: error.to_string() }
-}
-
 /// Returns the other members and their addresses, by the cluster's state and the configuration.
 async fn members(config: &NodeConfig, cluster: &Found) -> Result<BTreeMap<NodeId, SocketAddr>, RecoverError> {
-    let state = read_again::<ClusterState>(cluster).await?.into_machine();
+    let state = read_again::<ClusterState>(cluster).await?;
     if state.node(config.node).is_none() {
         return Err(RecoverError::NotAMember { node: config.node });
     }
@@ -310,12 +339,13 @@ fn refuse_majority(
         None => false,
     };
     let is_majority = |found: &Found, with_own: bool| {
-        found.voter_sets.iter().all(|voters| {
-            let there = voters
-                .iter()
-                .filter(|voter| if **voter == own { with_own } else { has_log(voter, found.group) });
-            there.count() * 2 > voters.len()
-        })
+        !found.voter_sets.is_empty()
+            && found.voter_sets.iter().all(|voters| {
+                let there = voters
+                    .iter()
+                    .filter(|voter| if **voter == own { with_own } else { has_log(voter, found.group) });
+                there.count() * 2 > voters.len()
+            })
     };
     let answering: Vec<NodeId> = answers.keys().copied().collect();
     if let Some(found) = groups.iter().find(|found| is_majority(found, false)) {
@@ -363,113 +393,57 @@ fn begin(config: &NodeConfig, lineage: Option<Lineage>, groups: &[Found]) -> Roo
 
 /// Writes every group anew, and then the root's identity and generation.
 async fn take_over(
-    request: &RecoverRequest,
+    (request, transport): (&RecoverRequest, &Transport),
     root: &Dir,
     identity: Identity,
     begun: RootGeneration,
     groups: &[Found],
 ) -> Result<(), RecoverError> {
-    let config = &request.config;
+    let (config, incarnation) = (&request.config, begun.incarnation);
     let failed = disk("store the generation in", &config.root);
-    begun.store(root).await.map_err(&failed)?;
     // From now on older versions refuse the root.
     let identity = identity.recovered(root, identity.incarnation).await.map_err(RootError::Identity)?;
-    let (mut own, mut growing) = (None, Vec::new());
+    let mut cluster = read_again::<ClusterState>(&groups[0]).await?;
+    let address = cluster.node(config.node).map(|node| node.record.address.clone());
+    let own = Member { address: address.ok_or(RecoverError::NotAMember { node: config.node })?, incarnation };
+    let mut growing = Vec::new();
     for found in groups {
         let end = end_of(&begun, found)?;
-        let at = LogPosition {
-            term: Term(end.term.0 + GENERATION_TERM_LEAP),
-            index: LogIndex(end.index.0 + GENERATION_INDEX_LEAP),
-        };
-        let own = match (found.group.shard(), &own) {
-            (None, _) => &*own.insert(begin_cluster(config, found, at, begun.incarnation).await?),
-            (Some(_), Some(own)) => own,
-            (Some(_), None) => return Err(RecoverError::NoLog { group: GroupId::CLUSTER }),
-        };
+        let (term, index) =
+            cluster.next_start(found.group, (end.term, end.index), begun.lineage.number() - 1);
+        let at = LogPosition { term, index };
         if let Some(shard) = found.group.shard() {
-            let stopped = read_again::<State>(found).await?;
-            let mut state = stopped.machine().replace(State::empty());
+            let mut state = read_again::<State>(found).await?;
+            if end.index == LogIndex(0) {
+                forget_segments(config, shard, end.index..LogIndex(u64::MAX)).await?;
+            }
+            let store =
+                open_store((config, root), shard, stopped_store_options(config, shard)?, None).await?;
+            for path in &found.logs {
+                let log = (&open(path).await?, LogPosition::START);
+                let landed = land_logged_files((shard, config.node), (&store, transport), log, &state).await;
+                landed.map_err(|why| RootError::Group { path: path.clone(), why })?;
+            }
             let plan = Plan::new((config, &request.roots), (shard, end.index), &mut state, &[]).await?;
             growing.extend(plan.carry_out().await?);
             if found.last < at {
-                state.recover_growing(config.node, begun.incarnation);
-                stopped.machine().replace(state);
-                write(config, found, stopped, at, own).await?;
+                state.recover_growing(config.node, incarnation);
+                write_group(config, (found.group, at), state, &own).await?;
             }
+        } else if found.last < at {
+            cluster.begin_anew(at.index, config.node, incarnation);
+            write_group(config, (found.group, at), cluster.clone(), &own).await?;
         }
-        let mark = LogMark { incarnation: begun.incarnation, ..LogMark::default() };
+        let mark = LogMark { incarnation, ..LogMark::default() };
         mark.store(root, found.group).await.map_err(disk("mark the new log in", &config.root))?;
     }
     let logs = begun.lineage.wire_id(config.cluster);
     let mut taken = Taken::load(root).await.map_err(&failed)?;
     taken.add(logs, growing);
     taken.store(root).await.map_err(&failed)?;
-    identity.recovered(root, begun.incarnation).await.map_err(RootError::Identity)?;
+    identity.recovered(root, incarnation).await.map_err(RootError::Identity)?;
     RootGeneration { phase: Phase::Present, logs, ..begun }.store(root).await.map_err(&failed)?;
     Ok(())
-}
-
-/// Begins the cluster's group anew, and returns this node as a member of all groups.
-async fn begin_cluster(
-    config: &NodeConfig,
-    found: &Found,
-    at: LogPosition,
-    incarnation: Incarnation,
-) -> Result<Member, RecoverError> {
-    let stopped = read_again::<ClusterState>(found).await?;
-    let own = {
-        let machine = stopped.machine();
-        let mut state = machine.borrow_mut();
-        if found.last < at {
-            state.begin_anew(at.index, config.node, incarnation);
-        }
-        state.node(config.node).map(|node| node.record.address.clone())
-    };
-    let address = own.ok_or(RecoverError::NotAMember { node: config.node })?;
-    let own = Member { address, incarnation };
-    if found.last < at {
-        write(config, found, stopped, at, &own).await?;
-    }
-    Ok(own)
-}
-
-/// Writes the new group and puts it in the place of the old one.
-async fn write<M: Machine>(
-    config: &NodeConfig,
-    found: &Found,
-    stopped: StoppedGroup<M>,
-    at: LogPosition,
-    own: &Member,
-) -> Result<(), RecoverError> {
-    let (above, name) = group_place(config, found.group);
-    let failed = disk("write the new log in", &above);
-    let to = open(&above).await?.make_dir(&new_name(name)).await.map_err(&failed)?;
-    for left in to.list().await.map_err(&failed)? {
-        to.remove(&String::from_utf8_lossy(&left.bytes)).await.map_err(&failed)?;
-    }
-    let written = stopped.begin_anew(&to, (found.group, at), (config.node, own.clone())).await;
-    written.map_err(|error| group_error(&above.join(name), &error))?;
-    to.sync().await.map_err(disk("flush the new log in", &above))?;
-    set_aside(&above, name).await?;
-    finish_rename(&above, name).await?;
-    Ok(())
-}
-
-fn new_name(name: &str) -> String {
-    format!("{name}.recovered")
-}
-
-/// Gives the new group its name, if the old one was set aside already.
-async fn finish_rename(above: &Path, name: &str) -> Result<(), RootError> {
-    let Some(dir) = open_if_there(above).await? else { return Ok(()) };
-    let failed = disk("name the new log in", above);
-    let names = dir.list().await.map_err(&failed)?;
-    let has = |name: &str| names.iter().any(|found| found.bytes == name.as_bytes());
-    if has(name) || !has(&new_name(name)) {
-        return Ok(());
-    }
-    dir.rename(&new_name(name), &dir, name).await.map_err(&failed)?;
-    dir.sync().await.map_err(&failed)
 }
 
 /// Lets a root join a generation that lacks changes of this root. The files of those changes stay where they are.
@@ -498,6 +472,7 @@ async fn join_late(
         generation: stored.lineage.number(),
         node: next,
         groups: Vec::new(),
+        waiting: Vec::new(),
         only_here: paths.into_iter().collect(),
         growing,
         answered: Vec::new(),
@@ -509,21 +484,11 @@ async fn join_late(
             one.copy.set_aside(LEFT).await?;
         }
         for one in &only_here {
-            forget(config, one).await?;
+            // If the log no longer says which segments only this node has, all are digested again.
+            let first = one.paths.as_ref().map_or(LogIndex(0), |(first, _)| *first);
+            forget_segments(config, one.shard, first..LogIndex(u64::MAX)).await?;
         }
         join(config, root, identity, stored).await?;
     }
     Ok(report)
-}
-
-/// Forgets the segments that only this node has. If the log no longer says which they are, all are forgotten, and their
-/// files are digested again.
-async fn forget(config: &NodeConfig, one: &OnlyHere) -> Result<(), RecoverError> {
-    let path = private_folder(config, one.shard);
-    let (private, segments) =
-        (open_if_there(&path).await?, open_if_there(&config.segments_dir(one.shard)).await?);
-    let (Some(private), Some(segments)) = (private, segments) else { return Ok(()) };
-    let first = one.paths.as_ref().map_or(LogIndex(0), |(first, _)| *first);
-    let forgotten = forget_from(&private, &segments, first).await;
-    forgotten.map_err(|error| RootError::Group { path, why: error.to_string() }.into())
 }

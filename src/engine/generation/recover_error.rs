@@ -58,7 +58,7 @@ impl From<RootError> for RecoverError {
     }
 }
 
-fn list(nodes: &[NodeId]) -> String {
+pub(super) fn list(nodes: &[NodeId]) -> String {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
     format!("{} {}", if nodes.len() == 1 { "node" } else { "nodes" }, nodes.join(", "))
 }
@@ -71,12 +71,13 @@ impl fmt::Display for RecoverError {
             Self::NoLog { group } => write!(
                 f,
                 "the root has no log of {}; run the command on a node that has one, or name a copy of that node's \
-                 root with --root",
+                 root with --root, or let a shard go on empty with --accept-loss",
                 group.folder()
             ),
             Self::Elsewhere { group, nodes } => write!(
                 f,
-                "this node does not hold {}; name a copy of the root of one of these nodes with --root: {}",
+                "this node does not hold {}; let it go on empty with --accept-loss, or name a copy of the root of one \
+                 of these nodes with --root: {}",
                 group.folder(),
                 list(nodes)
             ),

@@ -185,6 +185,7 @@ mod tests {
             fences: Default::default(),
             replicas: Arc::default(),
             departing: BTreeMap::new(),
+            generations: Arc::default(),
         })
     }
 

@@ -27,6 +27,11 @@ impl CoreNode {
 
     /// Passes a peer's stream to the group or shard that it is for.
     fn accept(self: Rc<Self>, incoming: Incoming) {
+        let shard = incoming.group.shard().and_then(|id| self.shards.get(&id));
+        if shard.as_ref().is_some_and(|shard| !shard.transport().takes(&incoming)) {
+            tracing::debug!(group = %incoming.group, "a peer called a shard whose generation may be another one");
+            return;
+        }
         let Incoming { peer, group, purpose, stream, .. } = incoming;
         let core = Core::current();
         let Some(node) = peer.node else {
@@ -50,7 +55,7 @@ impl CoreNode {
             }
             return;
         }
-        let Some(shard) = group.shard().and_then(|id| self.shards.get(&id)) else {
+        let Some(shard) = shard else {
             if group.shard().is_some_and(|id| id.0 < self.parts.config.shards) {
                 tracing::debug!(peer = %node, %group, "a peer called a shard that is not open here");
                 return;

@@ -15,7 +15,7 @@ use crate::uring::{Core, Priority, deadline};
 
 use crate::engine::checkpoint::CheckpointError;
 use crate::engine::duties::{admitted, change_duties, check_member, read_at, report_cluster, send};
-use crate::engine::generation::log_ends;
+use crate::engine::generation::{answer_request, log_ends};
 use crate::engine::membership::bootstrap;
 use crate::engine::membership::change_members;
 use crate::engine::membership::cluster_rpc;
@@ -90,6 +90,9 @@ pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
         }
         Request::Access(request) => answer_access(node, request),
         Request::Trash(request) => drop(core.spawn(Priority::Urgent, answer_trash(Rc::clone(node), request))),
+        Request::Generation(request) => {
+            drop(core.spawn(Priority::Urgent, Box::pin(answer_request(Rc::clone(node), request))))
+        }
         Request::RootWasEmpty => node.shards.values().for_each(|shard| shard.report_empty_root()),
         Request::LogEnds(replier) => replier.answer(Ok(log_ends(node))),
         Request::Groups(replier) => replier.answer(Ok(groups(node))),

@@ -25,7 +25,7 @@ use crate::transport::Transport;
 use crate::uring::{Core, Dir, File, MailReceiver, Notify, Priority, release_freed_memory};
 
 use crate::engine::capabilities;
-use crate::engine::generation::{GenerationSeat, enter, watch};
+use crate::engine::generation::{GenerationSeat, ShardGates, confirm_placement, enter, watch};
 use crate::engine::membership::{
     ClusterSeat, PeerAdmission, SeatParts, cluster_rpc, follow_moves, reconcile_shard,
 };
@@ -92,6 +92,7 @@ pub(in crate::engine) async fn run_watched(
     drop(Core::current().spawn(Priority::Urgent, observe(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, watch(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, look_after_sleep(Rc::clone(&node))));
+    drop(Core::current().spawn(Priority::Urgent, confirm_placement(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Bulk, follow_placement(Rc::clone(&node))));
     if let Some(trash) = node.trash.clone() {
         drop(Core::current().spawn(Priority::Urgent, keep_trash(Rc::clone(&node), trash)));
@@ -119,7 +120,8 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     let transport = transport(&parts, (&identity, &lineage), &admission, hooks);
     remember_tls_peers(&root, &transport).await;
     let desk = Rc::<ServeLimiter>::default();
-    let shards = Rc::<OpenShards>::default();
+    let shards =
+        Rc::new(OpenShards::new(ShardGates::new(root.clone(), lineage.wire_id(config.cluster)).await));
     let shared = (&transport, &addresses, &desk, trash.as_ref(), &*shards);
     open_shards(&parts, &root, (&identity, &admission), shared, hooks).await?;
     release_after_large_start(&shards);
@@ -202,6 +204,7 @@ async fn open_shards(
         match open_shard(parts, root, id, identity, shared, hooks).await {
             Ok(shard) => {
                 begin_shard(parts, admission, &shard);
+                shards.gates.admit(&shard, None);
                 shards.insert(parts, shard);
             }
             Err(ShardOpenError { error, concerns_node: true }) => return Err(error),
@@ -289,7 +292,9 @@ impl CoreNode {
             return false;
         }
         begin_shard(&self.parts, &self.admission, &shard);
-        if let Some(placement) = self.admission.placement() {
+        let placement = self.admission.placement();
+        self.shards.gates.admit(&shard, placement.as_ref().map(|now| &now.generations));
+        if let Some(placement) = placement {
             shard.has_level(placement.level);
             shard.demand_fence(placement.fence_of(id));
             if self.shards.is_unopened(id) {
@@ -313,9 +318,14 @@ impl CoreNode {
         open_shard(&self.parts, &self.root, id, &self.identity, shared, &self.hooks).await
     }
 
+    /// Returns the options of the store with a shard's segments.
+    pub(in crate::engine) fn store_options(&self, id: ShardId) -> Result<StoreOptions, OpenError> {
+        store_options(&self.parts, &self.parts.config.segments_dir(id), &self.hooks)
+    }
+
     /// Deletes the segments of a shard that is not open.
     pub(in crate::engine) async fn delete_stored(&self, id: ShardId) -> Result<(), String> {
-        let options = store_options(&self.parts, &self.parts.config.segments_dir(id), &self.hooks);
+        let options = self.store_options(id);
         let locked = self.hooks.lock_store(options.map_err(|error| error.to_string())?).await;
         let opened =
             locked.map_err(|error| error.to_string())?.with_trash(self.trash.as_ref(), id).open().await;
@@ -354,6 +364,7 @@ async fn open_shard(
     let config = &parts.config;
     let path = config.shard_dir(id);
     let dir = folder(root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
+    let transport = shards.gates.transport(transport, id).await.map_err(OpenError::disk(&config.root))?;
     let locked = lock_store(parts, id, hooks).await?;
     // `ringway rejoin` renames this folder under the store's lock.
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;

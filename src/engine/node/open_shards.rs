@@ -9,13 +9,15 @@ use crate::ids::{Nanos, ShardId};
 use crate::shard::{LeftPins, Shard};
 use crate::uring::{Core, Priority, Task};
 
+use crate::engine::generation::ShardGates;
 use crate::engine::node::core_parts::CoreParts;
 use crate::engine::node::unopened::Unopened;
 use crate::engine::types::error::OpenError;
 
 /// Shards that are open on one core.
-#[derive(Default)]
 pub(in crate::engine) struct OpenShards {
+    /// Generations of the shards' logs.
+    pub(in crate::engine) gates: ShardGates,
     open: RefCell<BTreeMap<ShardId, OpenShard>>,
     /// Shards whose last opening has failed.
     unopened: RefCell<BTreeMap<ShardId, Unopened>>,
@@ -30,6 +32,10 @@ struct OpenShard {
 }
 
 impl OpenShards {
+    pub(super) fn new(gates: ShardGates) -> Self {
+        Self { gates, open: RefCell::default(), unopened: RefCell::default(), pins: RefCell::default() }
+    }
+
     /// Returns a shard.
     pub(in crate::engine) fn get(&self, id: &ShardId) -> Option<Shard> {
         self.open.borrow().get(id).map(|open| open.shard.clone())

@@ -14,6 +14,13 @@ use crate::engine::node::access::certificate_problem;
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::node::status_report::other_shards;
 
+/// Remedy for a cluster group without a majority.
+const CLUSTER_LOST: &str = "start them again. If a majority is lost for good, stop every node and run `ringway recover \
+                            --config FILE` on one that has its data";
+/// Remedy for a shard without a majority.
+const SHARD_LOST: &str = "start them again. If a majority is lost for good, run `ringway cluster recover --shard N`, or \
+                          `ringway recover --config FILE` if the cluster group has no leader either";
+
 /// Time without a leader, or without a connection to a member, after which that is a problem. An election and a restart
 /// of a node are shorter.
 pub(super) const LOST_AFTER: Nanos = Nanos::from_secs(3);
@@ -98,8 +105,7 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
             format!(
                 "{name} has no leader: of the voters {voters}, these do not answer or have lost their log: {lost}"
             ),
-            "start them again. If a majority is lost for good, stop every node and run `ringway recover --config FILE` \
-             on one that has its data",
+            if group.id().shard().is_some() { SHARD_LOST } else { CLUSTER_LOST },
         )
     };
     let problem = Problem::new(ProblemKind::NoLeader, what, remedy);

@@ -27,6 +27,7 @@ impl CoreNode {
         self.admission.place(Arc::clone(placement));
         self.placed.notify();
         self.shards.values().for_each(|shard| {
+            self.shards.gates.admit(&shard, Some(&placement.generations));
             shard.has_level(placement.level);
             shard.demand_fence(placement.fence_of(shard.id()));
         });

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use crate::cluster::{
     ClusterState, LeaseId, LeaseKind, Level, NodeDirectory, NodeRecord, Replica, ReplicaState, Role,
-    ShardReplicas,
+    ShardGenerations, ShardReplicas,
 };
 use crate::ids::{Incarnation, NodeId, ShardId};
 use crate::manifest::{Fence, Right};
@@ -59,6 +59,8 @@ pub(crate) struct Placement {
     pub(crate) replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
     /// Nodes that are about to be removed, each with whether shards still have to move away from it.
     pub(crate) departing: BTreeMap<NodeId, bool>,
+    /// Generations of the shards that were ever recovered.
+    pub(crate) generations: ShardGenerations,
 }
 
 impl Placement {
@@ -87,7 +89,18 @@ impl Placement {
         let fences = state.shards().map(fence).collect();
         let replicas = Arc::clone(state.placements().shards());
         let departing = state.departing().map(|node| (node, state.copies_to_move(node) > 0)).collect();
-        Some(Self { nodes, leaving, shards, founder, level: state.level(), fences, replicas, departing })
+        let generations = Arc::clone(state.generations());
+        Some(Self {
+            nodes,
+            leaving,
+            shards,
+            founder,
+            level: state.level(),
+            fences,
+            replicas,
+            departing,
+            generations,
+        })
     }
 
     /// Returns the fence that the leases demand of a shard.

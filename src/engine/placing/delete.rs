@@ -28,7 +28,7 @@ pub(in crate::engine) async fn is_elsewhere(root: &Dir, shard: ShardId) -> bool 
 }
 
 /// Returns whether a shard that is not open may still have segments. Its log is marked as lost after the last of them.
-pub(super) async fn may_have_segments(root: &Dir, shard: ShardId) -> bool {
+pub(in crate::engine) async fn may_have_segments(root: &Dir, shard: ShardId) -> bool {
     LogMark::load(root, shard.group())
         .await
         .map_or(true, |mark| mark.is_some_and(|mark| mark.newest_file > 0))

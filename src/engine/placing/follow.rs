@@ -24,6 +24,7 @@ use crate::uring::{Core, Priority, Semaphore, timeout};
 
 use super::delete::{delete, may_have_segments};
 use super::inquiry::Inquiry;
+use crate::engine::generation::switch;
 use crate::engine::membership::confirmed;
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::node::placement::Placement;
@@ -161,6 +162,9 @@ async fn follow(
     leftover: &mut Leftover,
     confirmations: &Confirmations,
 ) -> bool {
+    if !switch(node, id, &placement).await {
+        return true;
+    }
     let own = node.parts.config.node;
     let is_open = node.shards.get(&id).is_some();
     if placement.runs(own, id) {

@@ -27,7 +27,7 @@ mod waits;
 
 pub(super) use away::away;
 pub(super) use change::answer_placement;
-pub(super) use delete::{is_elsewhere, is_here};
+pub(super) use delete::{is_elsewhere, is_here, may_have_segments};
 pub(super) use follow::follow_placement;
 pub use hooks::{HookRunner, HookStats};
 pub(super) use lead::lead_placement;

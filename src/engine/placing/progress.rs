@@ -168,5 +168,6 @@ fn has_left(shard: &Shard, node: NodeId) -> bool {
 /// Returns whether the cluster group still waits for a change.
 pub(super) fn is_due(state: &ClusterState, change: &ReplicaChange) -> bool {
     let replicas = state.placements().shards().get(&change.shard);
-    replicas.and_then(|replicas| replicas.get(&change.node)).is_some_and(|known| known.since == change.seen)
+    replicas.and_then(|replicas| replicas.get(&change.node)).map_or(LogIndex(0), |known| known.since)
+        == change.seen
 }

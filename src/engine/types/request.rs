@@ -77,6 +77,8 @@ pub(crate) enum Request {
     Access(AccessRequest),
     /// Request about the trash. It goes to core 0.
     Trash(TrashRequest),
+    /// Request about the generation of a shard.
+    Generation(crate::engine::generation::GenerationRequest),
     /// The node's data root was empty although the cluster knew the node. Core 0 sends this to all cores.
     RootWasEmpty,
     /// Returns the last entry of each group on the core.

@@ -55,7 +55,8 @@ impl<M: Machine> Group<M> {
 
     async fn barrier(&self) -> Result<LogIndex, BarrierError> {
         let marks = self.watermarks();
-        let leader = marks.leader.ok_or(BarrierError::NoLeader)?;
+        // A sole voter leads also while its log may be of an earlier generation.
+        let leader = marks.leader.filter(|_| !self.rpc_pool().is_silent()).ok_or(BarrierError::NoLeader)?;
         if leader == self.node() {
             self.sleep().wake();
             return leader_barrier(self.raft()).await;

@@ -29,7 +29,7 @@ pub use handle::{Group, VotersGuard};
 pub use inspect::{Inspected, inspect};
 pub use members::MemberState;
 pub use options::{GroupConfig, GroupOptions};
-pub use stopped::{StoppedGroup, commands_after};
+pub use stopped::{StoppedGroup, begin_anew, commands_after};
 pub use stored::StoredGroup;
 pub use watch::{GroupFigures, GroupRole, Watermarks};
 

@@ -65,34 +65,34 @@ impl<M: Machine> StoppedGroup<M> {
         let members = self.state_store.members();
         members.get_joint_config().iter().map(|set| set.iter().map(|id| (*id).into()).collect()).collect()
     }
+}
 
-    /// Writes the group into the empty directory `to`. It goes on after entry `at`, with `node` as its only voter.
-    ///
-    /// # Errors
-    /// The error of the disk.
-    pub async fn begin_anew(
-        self,
-        to: &Dir,
-        (group, at): (GroupId, LogPosition),
-        (node, member): (NodeId, Member),
-    ) -> Result<(), OpenError> {
-        let id = RaftId::of(node.0);
-        let members = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]));
-        let members = members.expect("the voter is among the members");
-        let machine = self.state_store.machine().replace(M::empty());
-        let state_store = open_state::<M>(to, group).await?;
-        state_store.begin_at(machine, at, members);
-        state_store.write_snapshot().await?;
-        // An election begins in the term after the vote's, and no entry has an earlier term than one before it.
-        let log = open_log(to, group).await?;
-        let kept = log.keep_vote(Vote::new(at.term.0, id)).await;
-        let closed = log.close().await;
-        kept.and(closed).map_err(OpenError::Stopped)
-    }
+/// Writes a group with this state into the empty directory `to`. It goes on after entry `at`, with `node` as its only
+/// voter.
+///
+/// # Errors
+/// The error of the disk.
+pub async fn begin_anew<M: Machine>(
+    machine: M,
+    to: &Dir,
+    (group, at): (GroupId, LogPosition),
+    (node, member): (NodeId, Member),
+) -> Result<(), OpenError> {
+    let id = RaftId::of(node.0);
+    let members = Membership::new(vec![BTreeSet::from([id])], BTreeMap::from([(id, member)]));
+    let members = members.expect("the voter is among the members");
+    let state_store = open_state::<M>(to, group).await?;
+    state_store.begin_at(machine, at, members);
+    state_store.write_snapshot().await?;
+    // An election begins in the term after the vote's, and no entry has an earlier term than one before it.
+    let log = open_log(to, group).await?;
+    let kept = log.keep_vote(Vote::new(at.term.0, id)).await;
+    let closed = log.close().await;
+    kept.and(closed).map_err(OpenError::Stopped)
 }
 
 /// Returns what `read` finds in the commands after entry `end` in the log of a stopped group, with their indexes.
-/// Returns `None` if a snapshot has taken the place of some of those entries.
+/// The flag is false if a snapshot has taken the place of some of those entries.
 ///
 /// # Errors
 /// Returns the error that opening the group would return.
@@ -100,8 +100,8 @@ pub async fn commands_after<T>(
     dir: &Dir,
     group: GroupId,
     end: LogPosition,
-    read: impl Fn(&CommandBytes) -> Option<T>,
-) -> Result<Option<Vec<(LogIndex, T)>>, OpenError> {
+    read: &dyn Fn(LogIndex, &CommandBytes) -> Option<T>,
+) -> Result<(Vec<(LogIndex, T)>, bool), OpenError> {
     let log = open_log(dir, group).await?;
     let (purged, last) = log.ends();
     let mut found = Vec::new();
@@ -112,7 +112,10 @@ pub async fn commands_after<T>(
             next += entries.len().max(1) as u64;
             let later = entries.iter().filter(|entry| LogPosition::of_entry(entry) > end);
             let commands = later.filter_map(|entry| match &entry.payload {
-                EntryPayload::Normal(command) => Some((LogPosition::of_entry(entry).index, read(command)?)),
+                EntryPayload::Normal(command) => {
+                    let index = LogPosition::of_entry(entry).index;
+                    Some((index, read(index, command)?))
+                }
                 EntryPayload::Blank | EntryPayload::Membership(_) => None,
             });
             found.extend(commands);
@@ -122,7 +125,7 @@ pub async fn commands_after<T>(
     let done = reading.await;
     let closed = log.close().await;
     done.and(closed).map_err(OpenError::Stopped)?;
-    Ok((purged <= end).then_some(found))
+    Ok((found, purged <= end))
 }
 
 async fn open_state<M: Machine>(dir: &Dir, group: GroupId) -> Result<StateMachineStore<M>, OpenError> {

@@ -103,6 +103,11 @@ impl RpcPool {
         (LogPosition::of(previous.as_ref()).index < purged.index).then_some(purged)
     }
 
+    /// Returns whether the group may not speak, because its log may be of an earlier generation.
+    pub(in crate::raft) fn is_silent(&self) -> bool {
+        self.0.transport.is_silent()
+    }
+
     /// Returns the members that answered that their log is lost.
     pub(in crate::raft) fn lost_logs(&self) -> BTreeSet<NodeId> {
         self.0.lost.borrow().clone()

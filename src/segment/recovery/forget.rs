@@ -1,6 +1,8 @@
 //! Forgets segments whose registration the cluster has not taken over (decision D22), on a disk that no store uses.
 //! Their files stay, as files without a registration.
 
+use std::ops::Range;
+
 use crate::ids::LogIndex;
 use crate::uring::{Dir, Errno};
 
@@ -9,19 +11,19 @@ use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::{Change, Record};
 use crate::segment::private_names::SegmentVersion;
 
-/// Forgets every segment that was registered at log index `first` or later. If an engine has deleted a file that is
+/// Forgets every segment that was registered at one of these log indexes. If an engine has deleted a file that is
 /// pinned, the file gets its name back. The call is safe to repeat.
 ///
 /// # Errors
 /// The error of the disk.
-pub async fn forget_from(private: &Dir, segments: &Dir, first: LogIndex) -> Result<(), DiskError> {
+pub async fn forget(private: &Dir, segments: &Dir, indexes: Range<LogIndex>) -> Result<(), DiskError> {
     let (inventory, _cut) = Inventory::load(private.clone()).await?;
     let records: Vec<Record> = {
         let table = inventory.table();
         table
             .after(None)
             .map(|(record, _)| record.clone())
-            .filter(|record| record.id.index >= first)
+            .filter(|record| indexes.contains(&record.id.index))
             .collect()
     };
     let pins = match private.open_dir("pins").await {

@@ -20,7 +20,8 @@ use crate::shard::proposals::forwarder::Forwarder;
 impl Inner {
     /// Makes one attempt at a proposal, at this node or at the leader.
     pub(in crate::shard) async fn attempt(&self, command: Encoded<'_>) -> Attempt {
-        match self.group().watermarks().leader {
+        // A sole voter leads without any stream.
+        match self.group().watermarks().leader.filter(|_| !self.transport.is_silent()) {
             None => Attempt::NotTaken(None),
             Some(leader) if leader == self.node => {
                 Attempt::of(self.group().propose(command.to_command(), PROPOSE_TIMEOUT).await)

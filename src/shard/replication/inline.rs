@@ -189,7 +189,7 @@ impl Inner {
 }
 
 /// Returns the file of the registration at this position of a command with small files.
-fn file_in(command: &CommandBytes, ordinal: u32) -> Option<InlineFile> {
+pub(super) fn file_in(command: &CommandBytes, ordinal: u32) -> Option<InlineFile> {
     match command.format() == CommandFormat::V7 {
         true => CommandV7::file(command, ordinal),
         false => CommandV9::file(command, ordinal),

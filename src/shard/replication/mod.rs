@@ -16,6 +16,7 @@ pub(super) mod readiness;
 pub(super) mod reconcile;
 pub(super) mod returned;
 pub(super) mod state;
+pub(super) mod stopped_log;
 pub(super) mod stuck;
 pub(super) mod sync;
 pub(super) mod trash_notes;

@@ -5,7 +5,7 @@ use std::borrow::Cow;
 use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, SegmentId, ShardId};
 use ringway::wire::{
     Announce, Body, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused, Hello,
-    Kind, ListPage, ListReply, Open, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
+    Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
     ProposeV9, ProposeV10, Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect,
     Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
 };
@@ -40,6 +40,9 @@ impl Bodies {
             Kind::Ping => Ping { id: chance.u64() }.into(),
             Kind::Pong => Pong { id: chance.u64() }.into(),
             Kind::Open => Open { group: GroupId(chance.u32()), purpose: chance.one_of(Purpose::ALL) }.into(),
+            Kind::OpenIn => {
+                OpenIn { purpose: chance.one_of(Purpose::ALL), generation: LogIndex(chance.u64()) }.into()
+            }
             Kind::Credit => Credit { bytes: chance.u32() }.into(),
             Kind::Close => Close {}.into(),
             Kind::Reset => Reset { code: chance.u32() as u16, text: Text::clip(&self.text) }.into(),

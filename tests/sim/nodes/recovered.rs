@@ -3,6 +3,7 @@
 //! it, or if an operator confirms the loss.
 
 mod growing;
+mod shard;
 
 use std::cell::RefCell;
 use std::collections::BTreeSet;

@@ -22,6 +22,7 @@ mod page;
 mod partitions;
 mod placed;
 mod problems;
+mod recovered_shards;
 mod recoveries;
 mod returns;
 mod seven;

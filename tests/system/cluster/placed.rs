@@ -18,7 +18,7 @@ use support::binary::{content, errors, json, run, write};
 
 const SHARDS: u64 = 8;
 /// Size of each registered file in bytes.
-const BYTES: usize = 20_000;
+pub const BYTES: usize = 20_000;
 
 pub fn segments(fleet: &Asked, node: u64, shard: u64) -> PathBuf {
     fleet.root.join(format!("node-{node}/shard-{shard:04}/segments"))
@@ -181,7 +181,7 @@ fn slow_n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
 }
 
 /// Prepares three nodes with 8 shards, of which each node holds some.
-fn partial(root: &std::path::Path, at: &[std::net::SocketAddr]) -> Fleet {
+pub fn partial(root: &std::path::Path, at: &[std::net::SocketAddr]) -> Fleet {
     let fleet = Fleet::new(root, at);
     for node in fleet.numbers() {
         let file = root.join(format!("node-{node}/node.toml"));
@@ -193,7 +193,7 @@ fn partial(root: &std::path::Path, at: &[std::net::SocketAddr]) -> Fleet {
 
 /// Founds the cluster, and waits until each shard has two complete copies.
 #[track_caller]
-fn found(fleet: &mut Fleet) -> BTreeMap<u64, BTreeSet<u64>> {
+pub fn found(fleet: &mut Fleet) -> BTreeMap<u64, BTreeSet<u64>> {
     fleet.found();
     let mut found = BTreeMap::new();
     fleet.wait("each shard has two copies", |fleet| {
@@ -207,7 +207,7 @@ fn found(fleet: &mut Fleet) -> BTreeMap<u64, BTreeSet<u64>> {
 }
 
 /// Registers a file in each shard, at a node that holds it.
-fn fill(fleet: &Fleet, placed: &BTreeMap<u64, BTreeSet<u64>>) {
+pub fn fill(fleet: &Fleet, placed: &BTreeMap<u64, BTreeSet<u64>>) {
     for (shard, nodes) in placed {
         let (node, path) = (*nodes.first().expect("two"), format!("file-{shard}"));
         write(&segments(fleet, node, *shard), &path, &content(*shard, BYTES));
@@ -396,7 +396,8 @@ fn slow_n2_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
     let recover =
         |more: &[&str]| run(&[&["recover", "--config", config.to_str().expect("utf-8")], more].concat());
     let alone = recover(&[]);
-    assert!(errors(&alone).contains("name a copy of the root of one of these nodes"), "{}", errors(&alone));
+    let told = String::from_utf8_lossy(&alone.stdout);
+    assert!(told.contains("no given root has its log. Its holders keep theirs"), "{told}{}", errors(&alone));
     let other = place.root.join("node-2");
     let done = recover(&["--root", other.to_str().expect("utf-8"), "--yes"]);
     assert!(done.status.success(), "{}", errors(&done));

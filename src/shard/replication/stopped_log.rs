@@ -1,0 +1,94 @@
+//! Lands the small files of a log that a recovery is about to set aside. The log may have their only copies.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use crate::ids::{LogIndex, NodeId, ShardId};
+use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
+use crate::manifest::State;
+use crate::raft::{CommandBytes, CommandFormat, LogPosition, commands_after};
+use crate::segment::{Store, Want};
+use crate::transfer::{Failure, Fetcher};
+use crate::transport::Transport;
+use crate::uring::Dir;
+
+use super::inline::file_in;
+use crate::shard::context::{Shard, segment_want};
+
+/// Lands the files that a manifest lists and the store lacks, from the entries after `after` of a stopped log.
+///
+/// # Errors
+/// The log cannot be read, or a file cannot be written.
+pub(crate) async fn land_logged_files(
+    (shard, node): (ShardId, NodeId),
+    (store, transport): (&Rc<Store>, &Transport),
+    (log, after): (&Dir, LogPosition),
+    state: &State,
+) -> Result<(), String> {
+    let mut wanted: BTreeMap<LogIndex, Vec<Want>> = BTreeMap::new();
+    for entry in state.entries(None).filter(|entry| (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes)) {
+        if !store.is_held(entry.id, entry.root) {
+            wanted.entry(entry.id.index).or_default().extend(segment_want(entry));
+        }
+    }
+    let read = |index, command: &CommandBytes| {
+        let has_files = matches!(command.format(), CommandFormat::V7 | CommandFormat::V9Inline);
+        let file = |want: &Want| Some((want.clone(), file_in(command, want.id.ordinal)?.content));
+        Some(wanted.get(&index).filter(|_| has_files)?.iter().filter_map(file).collect::<Vec<_>>())
+    };
+    let (found, _) =
+        commands_after(log, shard.group(), after, &read).await.map_err(|error| error.to_string())?;
+    let files: Vec<(Want, Vec<u8>)> = found.into_iter().flat_map(|(_, files)| files).collect();
+    clear_the_way(store, state, &files).await?;
+    let fetcher = Fetcher::new(transport.clone(), Rc::clone(store), shard.group(), Rc::default());
+    for some in files.chunks(INLINE_CHANGES_MAX) {
+        let own =
+            some.iter().filter(|(want, _)| state.entry(&want.id).is_some_and(|entry| entry.origin == node));
+        own.for_each(|(want, _)| store.expect_engine_file(want.id));
+        for (id, done) in fetcher.land_contents(some.to_vec()).await {
+            // Another root's log may have another entry at the same index.
+            if let (Err(failure), Some(entry)) = (done, state.entry(&id))
+                && failure != Failure::Corrupt
+            {
+                return Err(format!(
+                    "cannot write the file {:?} from the log: {}",
+                    entry.path().as_str(),
+                    failure.word()
+                ));
+            }
+        }
+    }
+    store.write_records().await;
+    Ok(())
+}
+
+/// Removes the deleted segments that have the name of a folder of one of these files, or lie in a folder of its name.
+async fn clear_the_way(store: &Store, state: &State, files: &[(Want, Vec<u8>)]) -> Result<(), String> {
+    let folders =
+        |path: &str| path.match_indices('/').map(|(at, _)| path[..at].to_owned()).collect::<Vec<_>>();
+    let names: BTreeSet<&str> = files.iter().map(|(want, _)| want.path.as_str()).collect();
+    let above: BTreeSet<String> = names.iter().flat_map(|name| folders(name)).collect();
+    let deleted = store.held_after(None).filter(|held| !names.is_empty() && state.entry(&held.id).is_none());
+    for record in deleted.filter_map(|held| store.record(held.id)).collect::<Vec<_>>() {
+        let path = record.path.as_str();
+        if above.contains(path) || folders(path).iter().any(|folder| names.contains(folder.as_str())) {
+            store.remove(record.id).await.map_err(|error| error.to_string())?;
+        }
+    }
+    Ok(())
+}
+
+impl Shard {
+    /// Returns the number of listed files that this node has neither on its disk nor in its log, and the first paths.
+    pub(crate) fn files_beyond_log(&self, paths: usize) -> (u64, Vec<String>) {
+        let (machine, installed) = (self.group().machine(), self.0.replication.installed.borrow());
+        let state = machine.borrow();
+        let lacking = || {
+            installed.missing().filter_map(|(id, _)| state.entry(&id)).filter(|one| !self.0.is_inline(one))
+        };
+        (
+            lacking().count() as u64,
+            lacking().take(paths).map(|entry| entry.path().as_str().to_owned()).collect(),
+        )
+    }
+}
