@@ -120,7 +120,15 @@ fn k1_every_node_knows_the_duties_and_the_health_of_all() {
             (after, _) = (number, heard.push(event));
         }
         assert!(heard.contains(&ClusterEvent::Unhealthy(lost)), "seed {seed}: {heard:?}");
-        cluster.go_on(secs(25))?;
+        // A lost packet can cost the two nodes their leader, and each leader counts the silence anew.
+        let term = |cluster: &Cluster| {
+            let seats = cluster.host(other).seats.borrow();
+            seats.iter().find_map(|seat| Some(seat.cluster()?.watermarks().term))
+        };
+        let (mut before, mut silence) = (None, secs(25));
+        while std::mem::replace(&mut before, term(&cluster)) != term(&cluster) {
+            cluster.go_on(std::mem::replace(&mut silence, secs(33)))?;
+        }
         assert_eq!(report(&mut cluster, other.0)?.member(lost).expect("a member").state, "dead");
         Ok(())
     });
