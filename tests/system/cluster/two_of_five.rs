@@ -1,5 +1,6 @@
 //! Five real nodes with 16 shards, three copies and the automatic writer lease. Each of the ten pairs of nodes is
 //! killed, and every shard that keeps a majority has to take writes again. The test prints how long that takes.
+//! The other shards are recovered, and the two nodes return with their disks.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -94,17 +95,54 @@ fn write_all(fleet: &Asked, shards: &Holders, round: u64, since: Instant) -> Vec
     })
 }
 
-/// Brings the lost nodes back, and checks that all holders of each shard have the acknowledged files.
+/// Recovers each of these shards by one command. Returns the time of each command.
+fn recover(fleet: &Asked, shards: &Holders) -> Vec<Duration> {
+    let one = |(shard, survivors): (&u64, &BTreeSet<u64>)| {
+        let (begun, node) = (Instant::now(), *survivors.first().expect("one of three is left"));
+        let done = fleet.run(node, &["cluster", "recover", "--shard", &shard.to_string(), "--yes"]);
+        assert!(done.status.success(), "shard {shard}: {}", errors(&done));
+        begun.elapsed()
+    };
+    shards.iter().map(one).collect()
+}
+
+/// Brings the lost nodes back together. All holders of each shard then have one manifest, and its acknowledged files.
+/// Only a file that a returned node lists as its own may be missing.
 fn restore(fleet: &mut Fleet, lost: [u64; 2], written: &[Written]) {
     lost.into_iter().for_each(|node| fleet.start(node));
     let holders = settled(fleet);
+    let is_listed = |fleet: &Asked, one: &Written| {
+        let list = |node| {
+            fs::read_to_string(fleet.root.join(format!("node-{node}/only-here.shard-{:04}", one.shard)))
+        };
+        fleet
+            .numbers()
+            .filter_map(|node| list(node).ok())
+            .any(|list| list.contains(&format!("file-{}\n", one.number)))
+    };
     fleet.wait("all holders have the acknowledged files", |fleet| {
-        written.iter().all(|Written { shard, number, .. }| {
+        written.iter().all(|one @ Written { shard, number, .. }| {
             let read =
                 |node: &u64| fs::read(segments(fleet, *node, *shard).join(format!("file-{number}"))).ok();
             holders[shard].iter().all(|node| read(node) == Some(content(*number, BYTES)))
+                || is_listed(fleet, one)
         })
     });
+    fleet.wait("each shard has one history", |fleet| {
+        holders.iter().all(|(shard, nodes)| {
+            let manifest =
+                |node: &u64| fleet.run(*node, &["segments", "--shard", &shard.to_string(), "-o", "json"]);
+            let manifests: Vec<_> = nodes.iter().map(manifest).collect();
+            manifests
+                .iter()
+                .all(|one| one.status.success() && json(one)["segments"] == json(&manifests[0])["segments"])
+        })
+    });
+    let only_here = written.iter().filter(|one| is_listed(fleet, one)).count();
+    eprintln!(
+        "  one history of each shard; of {} acknowledged files, {only_here} are only on old holders",
+        written.len()
+    );
 }
 
 fn median_and_maximum(mut times: Vec<Duration>) -> String {
@@ -119,6 +157,7 @@ fn long_k3_after_each_loss_of_two_of_five_nodes_every_shard_with_a_majority_take
     let place = Place::new();
     let mut fleet = found(&place);
     let (mut written, mut all, mut failed_over) = (Vec::new(), Vec::new(), Vec::new());
+    let mut recoveries = Vec::new();
     let pairs = (1..=5).flat_map(|first| (first + 1..=5).map(move |second| [first, second]));
     for (round, lost) in (0..).step_by(2).zip(pairs) {
         let mut shards = settled(&fleet);
@@ -128,7 +167,7 @@ fn long_k3_after_each_loss_of_two_of_five_nodes_every_shard_with_a_majority_take
         let since = Instant::now();
         lost.into_iter().for_each(|node| fleet.kill(node));
         shards.values_mut().for_each(|nodes| nodes.retain(|node| !lost.contains(node)));
-        shards.retain(|_, nodes| nodes.len() >= 2);
+        let (shards, stuck): (Holders, Holders) = shards.into_iter().partition(|(_, nodes)| nodes.len() >= 2);
         let resumed = write_all(&fleet, &shards, round + 1, since);
         let times = || resumed.iter().map(|one| one.after);
         let leader = if is_lost(&before["leader"]) { ", with the cluster's leader" } else { "" };
@@ -137,8 +176,11 @@ fn long_k3_after_each_loss_of_two_of_five_nodes_every_shard_with_a_majority_take
         let has_lost_writer = |one: &&Written| is_lost(&before["shard_leases"][one.shard as usize]["holder"]);
         failed_over.extend(resumed.iter().filter(has_lost_writer).map(|one| one.after));
         written.extend(resumed);
+        recoveries.extend(recover(&fleet, &stuck));
+        written.extend(write_all(&fleet, &stuck, round + 1, Instant::now()));
         restore(&mut fleet, lost, &written);
     }
+    eprintln!("commands that recovered a shard: {}", median_and_maximum(recoveries));
     eprintln!("all losses: {}", median_and_maximum(all));
     eprintln!("shards whose writer was lost: {}", median_and_maximum(failed_over));
 }
