@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand, ValueEnum};
 
 use super::args::{OfShard, Reading, Steered, Within};
-use super::args_placement::Replicas;
+use super::args_placement::{Pin, Replicas};
 use crate::daemon::Address;
 
 /// `ringway cluster`.
@@ -50,6 +50,10 @@ pub(crate) enum ClusterCommand {
     ///
     /// Changes that only the lost nodes have are lost. Start those nodes instead if you can: that loses nothing.
     Recover(super::recover_shard::RecoverShard),
+    /// Keep a shard on a node. The shard moves there if the node has no copy.
+    Pin(Pin),
+    /// Remove a pin of `cluster pin`. A pin that the node requests for its `[register.N]` stays.
+    Unpin(Pin),
     /// Let a growing file go on with the copies that answer; below level 10, let the voters change without it.
     ///
     /// Acknowledged appends of that file may then be lost. Ask the node that reports the problem `growing_file_behind`.

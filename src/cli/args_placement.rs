@@ -32,6 +32,19 @@ pub(crate) struct Replicas {
     pub(crate) yes: bool,
 }
 
+/// `ringway cluster pin` and `ringway cluster unpin`.
+#[derive(Args, Debug)]
+pub(crate) struct Pin {
+    #[command(flatten)]
+    pub(crate) asked: Steered,
+    /// Shard.
+    #[arg(long)]
+    pub(crate) shard: u32,
+    /// Node that the shard is kept on.
+    #[arg(long)]
+    pub(crate) node: u64,
+}
+
 /// Number of copies; 0 for one on every node.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(crate) struct Copies(pub(crate) u32);

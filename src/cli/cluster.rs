@@ -42,6 +42,8 @@ pub(crate) fn run(asked: Cluster, output: Output) -> Result<(), Failure> {
         Some(ClusterCommand::Lease(asked)) => lease(&asked, output),
         Some(ClusterCommand::HandOver(asked)) => hand_over(&asked, output),
         Some(ClusterCommand::Replicas(asked)) => placement::replicas(&asked, output),
+        Some(ClusterCommand::Pin(asked)) => placement::pin(&asked, true, output),
+        Some(ClusterCommand::Unpin(asked)) => placement::pin(&asked, false, output),
         Some(ClusterCommand::Shards(asked)) => placement::shards(&asked, output),
         Some(ClusterCommand::Recover(asked)) => super::recover_shard::run(&asked, output),
         Some(ClusterCommand::AcceptLoss(asked)) => super::follow::accept_loss(asked, output),

@@ -8,6 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use ringway::engine::{BootstrapError, Builder, Engine, OpenError, block_on};
+use ringway::ids::ShardId;
 use serde::Serialize;
 
 use super::access::{self, ReadAccess};
@@ -110,6 +111,7 @@ fn builder(loaded: &Loaded, read: &ReadAccess) -> Builder {
     let builder = Engine::builder().config(loaded.node.clone()).secret(&read.secret);
     let builder = builder.scrub_period(loaded.scrub_period).health_rules(loaded.health).copies(loaded.copies);
     let builder = builder.trash(loaded.trash.clone());
+    let builder = builder.pin_shards(loaded.register.iter().map(|watched| ShardId(watched.shard)));
     let builder = if loaded.register.is_empty() { builder.without_engine() } else { builder };
     let builder = match &read.previous {
         Some(previous) => builder.previous_secret(previous),

@@ -1,4 +1,4 @@
-//! `ringway cluster replicas` and `ringway cluster shards`: the number of copies, and the nodes that hold each shard.
+//! `ringway cluster replicas`, `pin`, `unpin` and `shards`: the number of copies, and the nodes that hold each shard.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -6,12 +6,12 @@ use std::time::Duration;
 use ringway::engine::{PlacedShard, PlacementReport, PlannedMove};
 
 use super::args::{Output, Reading};
-use super::args_placement::Replicas;
+use super::args_placement::{Pin, Replicas};
 use super::ask::{reading, steered_within, token};
 use super::confirm::confirm;
 use super::exit::Failure;
 use super::output::print;
-use crate::daemon::PlacementBody;
+use crate::daemon::{PinBody, PlacementBody};
 
 /// Time for a change to be committed.
 const COMMIT_MILLIS: u64 = 30_000;
@@ -51,6 +51,17 @@ pub(super) fn replicas(asked: &Replicas, output: Output) -> Result<(), Failure> 
     })
 }
 
+/// Sets or removes an operator's pin, and shows its shard.
+pub(super) fn pin(asked: &Pin, pinned: bool, output: Output) -> Result<(), Failure> {
+    let body = PinBody { shard: asked.shard, node: asked.node, pinned, timeout_millis: COMMIT_MILLIS };
+    let endpoint = steered_within(&asked.asked, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
+    let report: PlacementReport = endpoint.post("/v1/pin", &token(&asked.asked.secret_file)?, &body)?;
+    print(output, &report, |out| {
+        write_rules(out, &report)?;
+        report.shards.iter().filter(|one| one.shard == asked.shard).try_for_each(|one| write_shard(out, one))
+    })
+}
+
 /// Shows the nodes that hold each shard.
 pub(super) fn shards(asked: &Reading, output: Output) -> Result<(), Failure> {
     let report: PlacementReport = reading(asked)?.get("/v1/placement")?;
@@ -80,6 +91,10 @@ fn write_shard(out: &mut dyn Write, shard: &PlacedShard) -> io::Result<()> {
     };
     let replicas: Vec<String> = shard.replicas.iter().map(replica).collect();
     write!(out, "shard {}: nodes {}", shard.shard, replicas.join(", "))?;
+    for pin in &shard.pins {
+        write!(out, "; pinned to node {} by the {}", pin.node, pin.by)?;
+        pin.obstacle.iter().try_for_each(|obstacle| write!(out, " ({obstacle})"))?;
+    }
     match &shard.waits_for {
         Some(why) => writeln!(out, "; {why}"),
         None => writeln!(out),

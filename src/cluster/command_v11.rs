@@ -6,6 +6,7 @@ use super::grants::LeaseCommand;
 use super::level::Level;
 use super::outcome::{Effect, Refusal};
 use super::shard_generation::GenerationCommand;
+use super::shard_pins::PinCommand;
 use super::state::ClusterState;
 use crate::ids::LogIndex;
 use crate::wire::{DecodeError, ValueBytes, decode_value, encode_value};
@@ -18,6 +19,8 @@ pub enum CommandV11 {
     Leases(LeaseCommand),
     /// Step of the recovery of a shard.
     Generation(GenerationCommand),
+    /// Change of the pins that keep shards on nodes.
+    Pins(PinCommand),
 }
 
 impl CommandV11 {
@@ -48,6 +51,7 @@ impl ClusterState {
             Ok(_) if self.level < Level::SHARDS => Err(Refusal::Undecodable),
             Ok(CommandV11::Leases(command)) => self.change_leases(command),
             Ok(CommandV11::Generation(command)) => self.change_generation(index, command),
+            Ok(CommandV11::Pins(command)) => self.change_pins(command),
             Err(_) => Err(Refusal::Undecodable),
         })
     }

@@ -3,13 +3,15 @@
 //! The module is pure: it does no I/O, and reads neither a clock nor random numbers.
 //!
 //! Read `state` first. `command` and `outcome` define the log entries and their results. `replicas` has the placement
-//! of the shards, `placement` chooses the nodes, and `moves` plans the way there. `duty`, `lease` and `duties` say what
+//! of the shards, and `shard_pins` keeps shards on nodes. `targets` chooses the nodes by `spread` or `placement`, and
+//! `moves` plans the way there under the present `conditions`. `duty`, `lease` and `duties` say what
 //! each storage engine does, `grants` moves the leases, `health` judges the members, and
 //! `failover` chooses the holders of leases. `generation` describes recoveries after the loss of a majority. `level`
 //! says which formats the members may use. `last_copy` says which files need a copy that is to go.
 
 mod command;
 mod command_v11;
+mod conditions;
 mod directory;
 mod duties;
 #[cfg(test)]
@@ -33,14 +35,20 @@ mod placement;
 mod placement_tests;
 mod replicas;
 mod shard_generation;
+mod shard_pins;
 mod snapshot;
+mod spread;
+#[cfg(test)]
+mod spread_tests;
 mod state;
+mod targets;
 #[cfg(test)]
 mod tests;
 mod validate;
 
 pub use command::{Bootstrap, Command, Limit, NodeRecord, Replicas, Role};
 pub use command_v11::CommandV11;
+pub use conditions::{Conditions, Stall};
 pub use directory::NodeDirectory;
 pub use duties::{CommandV5, Duties};
 pub use duty::{Capability, Duty, NodePlan, PRIORITY_DEFAULT, Unfit};
@@ -60,5 +68,7 @@ pub use replicas::{
     CommandV6, MoveReason, PlacementRules, Placements, Replica, ReplicaChange, ReplicaState, ShardReplicas,
 };
 pub use shard_generation::{GenerationCommand, ShardGeneration, ShardGenerations, TakenLog};
+pub use shard_pins::{PinCommand, PinObstacle, ShardPin};
 pub use snapshot::{SNAPSHOT_VERSION, SnapshotError};
 pub use state::{Admission, ClusterState, Node};
+pub use targets::{LedGroup, Targets, spread_leaders};

@@ -1,16 +1,18 @@
 //! Plans the next changes of replicas. The leader of the cluster group asks for them again and again, and commits them.
 //!
 //! A move first begins a new copy. The old one leaves only when every target has a complete copy. So a planned move
-//! never reduces the number of copies.
+//! never reduces the number of copies. The rules limit the shards that are copied at a time. A move that cannot begin
+//! or makes no progress holds none of these slots, and goes on when it can.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::command::Role;
-use super::duty::NodePlan;
+use super::conditions::{Conditions, Stall};
 use super::placement::{Place, choose};
 use super::replicas::{MoveReason, Replica, ReplicaChange, ReplicaState, ShardReplicas, present};
 use super::state::ClusterState;
+use super::targets::Targets;
 use crate::ids::{LogIndex, NodeId, ShardId};
 
 /// Number of voters of the cluster group, if there are enough nodes.
@@ -27,19 +29,25 @@ pub struct MovePlan {
     pub changes: Vec<ReplicaChange>,
     /// Shards whose replicas are not at their targets, with the reason.
     pub waits: BTreeMap<ShardId, Wait>,
+    /// Targets that the changes lead to.
+    pub targets: Targets,
 }
 
 /// Reason for which the replicas of a shard are not at their targets yet.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug)]
 pub enum Wait {
+    /// The shard has no leader. These of its nodes do not answer.
+    NoMajority(Vec<NodeId>),
     /// Moves are held.
     Held,
     /// Other shards are copied first.
     Turn,
     /// Fewer nodes can hold a copy than the rules demand.
     NoNode,
-    /// A node that has a copy does not answer.
+    /// A node that has a copy, or is to get one, does not answer.
     Away(NodeId),
+    /// A node cannot begin or complete its copy.
+    Stalled(NodeId, Stall),
     /// A node fetches its copy.
     Copying(NodeId),
     /// A node leaves the shard's group.
@@ -49,67 +57,40 @@ pub enum Wait {
 }
 
 impl ClusterState {
-    /// Returns the nodes that should hold each shard. `away` are the nodes that do not answer for too long.
-    #[must_use]
-    pub fn targets(&self, away: &BTreeSet<NodeId>) -> BTreeMap<ShardId, BTreeSet<NodeId>> {
-        let copies = self.placements().rules().0.copies as usize;
-        let plans: Vec<(NodeId, NodePlan)> =
-            self.holders().map(|id| (id, self.duties().plan(id).0)).collect();
-        let target = |shard: ShardId| {
-            if copies == 0 {
-                return self.holders().collect();
-            }
-            let may_hold = |(node, plan): &&(NodeId, NodePlan)| {
-                let is_allowed = plan.shards.is_empty() || plan.shards.binary_search(&shard.0).is_ok();
-                let replicas = self.placements().shards().get(&shard);
-                let holds =
-                    || replicas.is_some_and(|replicas| present(replicas).any(|holder| holder == *node));
-                let takes = !plan.is_drained || (!plan.is_vacated() && holds());
-                is_allowed && takes && !away.contains(node)
-            };
-            let places: Vec<Place<'_>> = plans
-                .iter()
-                .filter(may_hold)
-                .map(|(node, plan)| Place { node: *node, zone: &plan.zone, is_preferred: false })
-                .collect();
-            choose(u64::from(shard.0), &places, copies)
-        };
-        self.shards().map(|shard| (shard, target(shard))).collect()
-    }
-
     /// Returns the changes of replicas that are due now. There are none while every node holds every shard.
     #[must_use]
-    pub fn plan_moves(&self, away: &BTreeSet<NodeId>) -> MovePlan {
-        let mut plan = MovePlan::default();
+    pub fn plan_moves(&self, conditions: &Conditions) -> MovePlan {
         let (rules, _) = self.placements().rules();
         let shards = self.placements().shards();
         if shards.is_empty() {
-            return plan;
+            return MovePlan::default();
         }
-        let is_copied = |replicas: &&ShardReplicas| {
-            let is_move = |replica: &Replica| replica.reason != MoveReason::Rules;
-            replicas.values().any(|replica| replica.state == ReplicaState::Copying && is_move(replica))
-        };
-        let mut copied = shards.values().filter(is_copied).count();
-        let targets = self.targets(away);
-        // The shards with the fewest copies come first.
-        let live = |replicas: &ShardReplicas| present(replicas).filter(|node| !away.contains(node)).count();
-        let mut order: Vec<_> = shards.iter().collect();
-        order.sort_by_key(|(_, replicas)| live(replicas));
-        for (shard, replicas) in order {
-            let look = Look { state: self, away, shard: *shard, replicas, target: &targets[shard] };
-            let leaving = look.leaving(rules.copies as usize, rules.is_held);
-            let missing = look.target.iter().any(|node| !replicas.contains_key(node));
-            let may_begin = !rules.is_held && (copied < rules.moves as usize || is_copied(&replicas));
-            if missing && may_begin {
-                copied += usize::from(!is_copied(&replicas));
-                plan.changes.extend(look.begun());
+        let targets = self.targets(conditions);
+        let looks: Vec<Look<'_>> = (shards.iter().zip(targets.nodes.values()))
+            .map(|((shard, replicas), target)| Look {
+                state: self,
+                conditions,
+                shard: *shard,
+                replicas,
+                target,
+            })
+            .collect();
+        let mut copied = looks.iter().filter(|look| look.holds_slot()).count();
+        let mut order: Vec<(usize, usize)> = looks.iter().map(Look::urgency).zip(0..).collect();
+        order.sort_unstable();
+        let (mut changes, mut waits) = (Vec::new(), BTreeMap::new());
+        for look in order.into_iter().map(|(_, at)| &looks[at]) {
+            let is_due = look.has_majority() && look.begun().next().is_some();
+            let may_begin = !rules.is_held && (copied < rules.moves as usize || look.holds_slot());
+            if is_due && may_begin {
+                copied += usize::from(!look.holds_slot());
+                changes.extend(look.begun());
             }
-            plan.changes.extend(leaving);
-            let wait = look.wait(rules.copies as usize, missing && !may_begin, rules.is_held);
-            plan.waits.extend(wait.map(|wait| (*shard, wait)));
+            changes.extend(look.leaving(rules.copies as usize, rules.is_held));
+            let wait = look.wait(rules.copies as usize, is_due && !may_begin, rules.is_held);
+            waits.extend(wait.map(|wait| (look.shard, wait)));
         }
-        plan
+        MovePlan { changes, waits, targets }
     }
 
     /// Returns the nodes that should vote in the cluster group: five in different zones, or three of fewer than five
@@ -164,7 +145,7 @@ impl ClusterState {
     }
 
     /// Returns the nodes that may vote in a shard's group.
-    fn holders(&self) -> impl Iterator<Item = NodeId> {
+    pub(super) fn holders(&self) -> impl Iterator<Item = NodeId> {
         self.nodes().filter(|node| node.record.role != Role::NonVoter).map(|node| node.record.id)
     }
 }
@@ -172,23 +153,60 @@ impl ClusterState {
 /// Replicas of a shard, and the nodes that should have them.
 struct Look<'a> {
     state: &'a ClusterState,
-    away: &'a BTreeSet<NodeId>,
+    conditions: &'a Conditions,
     shard: ShardId,
     replicas: &'a ShardReplicas,
     target: &'a BTreeSet<NodeId>,
 }
 
 impl Look<'_> {
-    /// Returns the changes that begin the missing copies.
+    /// Returns the place of the shard in the order of the moves. The fewest copies come first, and then a pin.
+    fn urgency(&self) -> usize {
+        let live = present(self.replicas).filter(|node| !self.conditions.is_silent(*node)).count();
+        2 * live + usize::from(self.state.pins_of(self.shard).is_empty())
+    }
+
+    /// Returns whether the shard may have a leader. A node that answers counts if it may be a voter.
+    fn has_majority(&self) -> bool {
+        let may_vote = |replica: &Replica| match replica.state {
+            ReplicaState::Present | ReplicaState::Leaving => true,
+            ReplicaState::Copying => replica.reason == MoveReason::Rules,
+            ReplicaState::Deleting => false,
+        };
+        let is_silent = |node: NodeId| self.conditions.is_silent(node);
+        let live = self.replicas.iter().filter(|(node, one)| may_vote(one) && !is_silent(**node)).count();
+        live > present(self.replicas).filter(|node| is_silent(*node)).count()
+            && !self.conditions.leaderless.contains(&self.shard)
+    }
+
+    /// Returns whether a new copy of the shard makes progress.
+    fn holds_slot(&self) -> bool {
+        let advances =
+            |node: NodeId| self.replicas[&node].reason != MoveReason::Rules && self.stall(node).is_none();
+        self.in_state(ReplicaState::Copying).any(advances) && self.has_majority()
+    }
+
+    fn in_state(&self, state: ReplicaState) -> impl Iterator<Item = NodeId> {
+        self.replicas.iter().filter(move |(_, replica)| replica.state == state).map(|(node, _)| *node)
+    }
+
+    /// Returns the reason for which the copy that a node has begun makes no progress.
+    fn stall(&self, node: NodeId) -> Option<Wait> {
+        let stall = || self.conditions.stall(self.shard, node).map(|stall| Wait::Stalled(node, stall));
+        self.conditions.is_silent(node).then_some(Wait::Away(node)).or_else(stall)
+    }
+
+    /// Returns the changes that begin the missing copies. A pinned node that has begun to leave stays.
     fn begun(&self) -> impl Iterator<Item = ReplicaChange> {
-        let reason = self.reason();
-        let missing = self.target.iter().filter(|node| !self.replicas.contains_key(node));
-        missing.map(move |node| ReplicaChange {
-            shard: self.shard,
-            node: *node,
-            seen: LogIndex(0),
-            to: Some(ReplicaState::Copying),
-            reason,
+        let is_pinned = |node: NodeId| self.state.pins_of(self.shard).iter().any(|pin| pin.node == node);
+        self.target.iter().filter(|node| self.conditions.takes_copies(**node)).filter_map(move |node| {
+            let seen = match self.replicas.get(node) {
+                None => LogIndex(0),
+                Some(replica) if replica.state == ReplicaState::Leaving && is_pinned(*node) => replica.since,
+                Some(_) => return None,
+            };
+            let to = Some(ReplicaState::Copying);
+            Some(ReplicaChange { shard: self.shard, node: *node, seen, to, reason: self.reason() })
         })
     }
 
@@ -196,7 +214,7 @@ impl Look<'_> {
         let (rules, _) = self.state.placements().rules();
         let is_drained = |node: NodeId| self.state.duties().plan(node).0.is_vacated();
         match present(self.replicas).count() {
-            _ if present(self.replicas).any(|node| self.away.contains(&node)) => MoveReason::Lost,
+            _ if present(self.replicas).any(|node| self.conditions.away.contains(&node)) => MoveReason::Lost,
             count if count < rules.copies as usize => MoveReason::TooFew,
             _ if present(self.replicas).any(is_drained) => MoveReason::Drained,
             _ if rules.copies == 0 => MoveReason::TooFew,
@@ -218,46 +236,74 @@ impl Look<'_> {
         let is_complete = self.target.is_subset(&here);
         let is_copying = |replica: &Replica| replica.state == ReplicaState::Copying;
         // A copy that is not needed any more may be the best one until every target has its own.
-        let begun = others
-            .clone()
-            .filter(|(node, replica)| is_copying(replica) && (is_complete || self.away.contains(node)));
+        let begun = others.clone().filter(|(node, replica)| {
+            is_copying(replica) && (is_complete || self.conditions.away.contains(node))
+        });
         let mut changes: Vec<ReplicaChange> = begun.map(leave).collect();
         if is_held || copies == 0 || !is_complete {
             return changes;
         }
         let mut spare: Vec<_> =
             others.filter(|(_, replica)| replica.state == ReplicaState::Present).collect();
-        spare.sort_by_key(|(node, _)| !self.away.contains(node));
+        spare.sort_by_key(|(node, _)| !self.conditions.is_silent(**node));
         changes.extend(spare.into_iter().take(here.len().saturating_sub(copies)).map(leave));
         changes
     }
 
     fn wait(&self, copies: usize, has_to_wait: bool, is_held: bool) -> Option<Wait> {
-        let in_state =
-            |state| self.replicas.iter().find(|(_, replica)| replica.state == state).map(|(node, _)| *node);
-        let here = present(self.replicas).count();
-        let is_off = has_to_wait || (copies > 0 && here > copies);
-        if is_held && is_off {
+        let is_silent = |node: &NodeId| self.conditions.is_silent(*node);
+        if !self.has_majority() {
+            let open = self.replicas.iter().filter(|(_, replica)| replica.state.is_open());
+            return Some(Wait::NoMajority(open.map(|(node, _)| *node).filter(is_silent).collect()));
+        }
+        if is_held && (has_to_wait || (copies > 0 && present(self.replicas).count() > copies)) {
             return Some(Wait::Held);
         }
-        let away = || present(self.replicas).find(|node| self.away.contains(node));
-        let moving = in_state(ReplicaState::Copying).map(Wait::Copying);
-        moving
+        let copying = || self.in_state(ReplicaState::Copying);
+        let away = || present(self.replicas).find(|node| self.conditions.away.contains(node));
+        let deleting = |node: NodeId| if is_silent(&node) { Wait::Away(node) } else { Wait::Deleting(node) };
+        (copying().find_map(|node| self.stall(node)))
+            .or_else(|| copying().next().map(Wait::Copying))
             .or_else(|| has_to_wait.then_some(Wait::Turn))
-            .or_else(|| (self.target.len() < copies).then_some(Wait::NoNode))
+            .or_else(|| self.target.iter().find_map(|node| self.cannot_begin(*node)))
+            .or_else(|| (self.target.len() < copies).then(|| self.too_few_nodes()))
             .or_else(|| away().map(Wait::Away))
-            .or_else(|| in_state(ReplicaState::Leaving).map(Wait::Leaving))
-            .or_else(|| in_state(ReplicaState::Deleting).map(Wait::Deleting))
+            .or_else(|| self.in_state(ReplicaState::Leaving).next().map(Wait::Leaving))
+            .or_else(|| self.in_state(ReplicaState::Deleting).next().map(deleting))
+    }
+
+    /// Returns the reason for which a node without a copy cannot begin one.
+    fn cannot_begin(&self, node: NodeId) -> Option<Wait> {
+        let has_copy = self.replicas.get(&node).is_some_and(|replica| replica.state.is_open());
+        (!has_copy && !self.conditions.takes_copies(node)).then(|| match self.conditions.is_silent(node) {
+            true => Wait::Away(node),
+            false => Wait::Stalled(node, Stall::DiskFull),
+        })
+    }
+
+    fn too_few_nodes(&self) -> Wait {
+        let mut others = self.state.holders().filter(|node| !self.conditions.away.contains(node));
+        others.find_map(|node| self.cannot_begin(node)).unwrap_or(Wait::NoNode)
     }
 }
 
 impl fmt::Display for Wait {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
+            Self::NoMajority(silent) if silent.is_empty() => f.write_str("the shard has no leader"),
+            Self::NoMajority(silent) => {
+                let silent: Vec<String> = silent.iter().map(ToString::to_string).collect();
+                write!(
+                    f,
+                    "the shard has no majority, because these nodes do not answer: {}",
+                    silent.join(", ")
+                )
+            }
             Self::Held => f.write_str("moves are held"),
             Self::Turn => f.write_str("other shards are copied first"),
             Self::NoNode => f.write_str("there are fewer nodes for copies than the rules demand"),
             Self::Away(node) => write!(f, "node {node} does not answer"),
+            Self::Stalled(node, stall) => write!(f, "the copy on node {node} waits: {stall}"),
             Self::Copying(node) => write!(f, "node {node} fetches its copy"),
             Self::Leaving(node) => {
                 write!(f, "node {node} leaves the shard's group once the others have its files")

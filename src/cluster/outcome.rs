@@ -144,6 +144,8 @@ pub enum Refusal {
     },
     /// A rule of placement has an impossible value. Exists from level 6 on.
     PlacementRules,
+    /// The shards have too many pins. Exists from level 11 on.
+    PinsFull,
 }
 
 /// Reason why the record of a node is refused.
@@ -233,6 +235,7 @@ impl fmt::Display for Refusal {
             Self::LeaseRule => write!(f, "a lease ends after half a second of silence at the earliest"),
             Self::Unfit { node, reason } => write!(f, "node {node}: {reason}"),
             Self::Plan { node } => write!(f, "the plan of node {node} has an invalid zone or invalid shards"),
+            Self::PinsFull => f.write_str("all shards together have at most 16384 pins"),
             Self::PlacementRules => {
                 write!(
                     f,

@@ -1,9 +1,7 @@
-//! Placement: decides which nodes should hold a shard. The rule is a pure function, so every node finds the same
-//! answer.
+//! Rendezvous hashing with zones. It chooses the voters of the cluster group, and below level 11 the nodes of a shard.
 //!
-//! The rule is rendezvous hashing. Each pair of a shard and a node has a fixed weight, and the nodes with the highest
-//! weights hold the shard. A node that joins or leaves therefore moves only the copies that it takes over or gives up.
-//! Copies in different zones come first.
+//! Each pair of an item and a node has a fixed weight, and the nodes with the highest weights are chosen. A node that
+//! joins or leaves therefore moves only the items that it takes over or gives up. Different zones come first.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -40,7 +38,7 @@ pub(super) fn choose(item: u64, places: &[Place<'_>], count: usize) -> BTreeSet<
 }
 
 /// Returns the weight of a node for an item. The function never changes: another one would move every shard.
-fn weight(item: u64, node: NodeId) -> u64 {
+pub(super) fn weight(item: u64, node: NodeId) -> u64 {
     mix(mix(item.wrapping_add(0x9e37_79b9_7f4a_7c15)) ^ node.0.wrapping_mul(0xd6e8_feb8_6659_fd93))
 }
 

@@ -95,13 +95,13 @@ fn record(id: u64, role: Role) -> NodeRecord {
 }
 
 /// A cluster, and nodes that carry out what the state demands of them.
-struct Model {
-    state: ClusterState,
-    away: BTreeSet<NodeId>,
+pub(super) struct Model {
+    pub(super) state: ClusterState,
+    pub(super) conditions: Conditions,
 }
 
 impl Model {
-    fn new(nodes: u64, shards: u32) -> Self {
+    pub(super) fn new(nodes: u64, shards: u32) -> Self {
         let mut state = ClusterState::new();
         let nodes = (1..=nodes).map(|id| record(id, Role::Voter)).collect();
         let bootstrap =
@@ -109,38 +109,38 @@ impl Model {
         state.apply(LogIndex(1), &Command::Bootstrap(bootstrap).encode());
         let seen = state.nodes_changed();
         state.apply_v2(LogIndex(2), &CommandV2::RaiseLevel { level: 6, seen }.encode());
-        Self { state, away: BTreeSet::new() }
+        Self { state, conditions: Conditions::default() }
     }
 
-    fn next(&self) -> LogIndex {
+    pub(super) fn next(&self) -> LogIndex {
         LogIndex(self.state.applied().0 + 1)
     }
 
-    fn rules(&mut self, change: impl Fn(PlacementRules) -> PlacementRules) {
+    pub(super) fn rules(&mut self, change: impl Fn(PlacementRules) -> PlacementRules) {
         let (rules, seen) = self.state.placements().rules();
         let command = CommandV6::SetRules { rules: change(rules), seen };
         assert_eq!(self.state.apply_v6(self.next(), &command.encode()).outcome, Outcome::Applied);
     }
 
-    fn join(&mut self, node: u64) {
+    pub(super) fn join(&mut self, node: u64) {
         let seen = self.state.nodes_changed();
         let command = Command::SetNode { record: record(node, Role::Promotable), seen };
         assert_eq!(self.state.apply(self.next(), &command.encode()).outcome, Outcome::Applied);
     }
 
-    fn remove(&mut self, node: u64) -> Outcome {
+    pub(super) fn remove(&mut self, node: u64) -> Outcome {
         let command = Command::RemoveNode { node: NodeId(node), seen: self.state.nodes_changed() };
         self.state.apply(self.next(), &command.encode()).outcome
     }
 
-    fn change(&mut self, changes: Vec<ReplicaChange>) -> bool {
+    pub(super) fn change(&mut self, changes: Vec<ReplicaChange>) -> bool {
         let command = CommandV6::Change { changes };
         self.state.apply_v6(self.next(), &command.encode()).outcome == Outcome::Applied
     }
 
     /// Lets every node that answers do one step, and the leader plan the next ones. Returns whether anything changed.
-    fn step(&mut self) -> bool {
-        let mut changes = self.state.plan_moves(&self.away).changes;
+    pub(super) fn step(&mut self) -> bool {
+        let mut changes = self.state.plan_moves(&self.conditions).changes;
         let rules = self.state.placements().rules().0;
         let is_copied = |replicas: &&ShardReplicas| {
             let is_move = |one: &Replica| one.reason != MoveReason::Rules;
@@ -149,9 +149,9 @@ impl Model {
         for (shard, replicas) in self.state.placements().shards().iter() {
             for (node, replica) in replicas {
                 let to = match replica.state {
-                    ReplicaState::Copying if !self.away.contains(node) => Some(ReplicaState::Present),
+                    ReplicaState::Copying if !self.conditions.is_silent(*node) => Some(ReplicaState::Present),
                     ReplicaState::Leaving => Some(ReplicaState::Deleting),
-                    ReplicaState::Deleting if !self.away.contains(node) => None,
+                    ReplicaState::Deleting if !self.conditions.is_silent(*node) => None,
                     ReplicaState::Copying | ReplicaState::Present | ReplicaState::Deleting => continue,
                 };
                 let (shard, node, seen, reason) = (*shard, *node, replica.since, replica.reason);
@@ -169,7 +169,7 @@ impl Model {
         changed
     }
 
-    fn copies(&self) -> BTreeMap<ShardId, usize> {
+    pub(super) fn copies(&self) -> BTreeMap<ShardId, usize> {
         let present = |replicas: &ShardReplicas| {
             replicas.values().filter(|replica| replica.state == ReplicaState::Present).count()
         };
@@ -177,19 +177,19 @@ impl Model {
     }
 
     #[track_caller]
-    fn settle(&mut self) {
+    pub(super) fn settle(&mut self) {
         for _ in 0..10_000 {
             if !self.step() {
                 return;
             }
         }
-        panic!("the moves never end: {:?}", self.state.plan_moves(&self.away));
+        panic!("the moves never end: {:?}", self.state.plan_moves(&self.conditions));
     }
 
     #[track_caller]
-    fn is_settled(&self) {
-        assert_eq!(self.state.plan_moves(&self.away).waits, BTreeMap::new());
-        for (shard, target) in self.state.targets(&self.away) {
+    pub(super) fn is_settled(&self) {
+        assert_eq!(self.state.plan_moves(&self.conditions).waits, BTreeMap::new());
+        for (shard, target) in self.state.targets(&self.conditions).nodes {
             let owners: BTreeSet<NodeId> = self.state.owners(shard).collect();
             assert_eq!(owners, target, "shard {shard}");
         }
@@ -212,7 +212,7 @@ fn n2_a_running_cluster_gets_a_number_of_copies_grows_loses_a_node_and_returns_t
     }
     let lost = NodeId(2);
     let shards: Vec<ShardId> = model.state.shards_of(lost).collect();
-    model.away.insert(lost);
+    model.conditions.away.push(lost);
     model.settle();
     assert!(
         shards
@@ -220,7 +220,7 @@ fn n2_a_running_cluster_gets_a_number_of_copies_grows_loses_a_node_and_returns_t
             .all(|shard| model.copies()[shard] == 3 && !model.state.owners(*shard).any(|node| node == lost))
     );
     // The node returns, deletes its old copies, and is a holder again.
-    model.away.clear();
+    model.conditions.away.clear();
     model.settle();
     model.is_settled();
     assert_eq!(model.state.shards_of(lost).collect::<Vec<_>>(), shards);
@@ -243,17 +243,21 @@ fn n2_nothing_moves_while_moves_are_held_and_the_reason_is_told() {
     model.rules(|rules| PlacementRules { copies: 2, is_held: true, ..rules });
     model.settle();
     assert!(model.copies().values().all(|copies| *copies == 3));
-    let waits = model.state.plan_moves(&model.away).waits;
+    let waits = model.state.plan_moves(&model.conditions).waits;
     assert_eq!(waits.values().collect::<Vec<_>>(), vec![&Wait::Held; 8]);
     model.rules(|rules| PlacementRules { is_held: false, ..rules });
     model.settle();
     model.is_settled();
     // A third copy has no place while one of three nodes is away.
     model.rules(|rules| PlacementRules { copies: 3, ..rules });
-    model.away.insert(NodeId(1));
+    model.conditions.away.push(NodeId(1));
     model.settle();
-    let waits = model.state.plan_moves(&model.away).waits;
-    assert!(!waits.is_empty() && waits.values().all(|wait| *wait == Wait::NoNode), "{waits:?}");
+    let waits = model.state.plan_moves(&model.conditions).waits;
+    for (shard, wait) in &waits {
+        let needs_it = model.state.owners(*shard).any(|node| node == NodeId(1));
+        assert_eq!(*wait, if needs_it { Wait::NoMajority(vec![NodeId(1)]) } else { Wait::NoNode });
+    }
+    assert_eq!(waits.len(), 8);
 }
 
 #[test]
@@ -341,12 +345,13 @@ fn n2_a_thousand_nodes_lose_a_zone_and_every_shard_has_its_copies_again() {
     }
     model.settle();
     model.is_settled();
-    let before: BTreeMap<ShardId, BTreeSet<NodeId>> = model.state.targets(&BTreeSet::new());
-    model.away = (1..=1000).filter(|node| node % 5 == 2).map(NodeId).collect();
+    let before: BTreeMap<ShardId, BTreeSet<NodeId>> = model.state.targets(&model.conditions).nodes;
+    let away: BTreeSet<NodeId> = (1..=1000).filter(|node| node % 5 == 2).map(NodeId).collect();
+    model.conditions.away.extend(&away);
     model.settle();
     for (shard, nodes) in before {
         let now: BTreeSet<NodeId> = model.state.owners(shard).collect();
-        assert!(now.len() == 3 && now.is_disjoint(&model.away));
-        assert!(nodes.difference(&model.away).all(|node| now.contains(node)), "only lost copies move");
+        assert!(now.len() == 3 && now.is_disjoint(&away));
+        assert!(nodes.difference(&away).all(|node| now.contains(node)), "only lost copies move");
     }
 }

@@ -17,6 +17,7 @@ use super::level::Level;
 use super::outcome::NodeReason;
 use super::replicas::{Placements, PlacementsRecord};
 use super::shard_generation::ShardGeneration;
+use super::shard_pins::ShardPin;
 use super::state::{ClusterState, Founded, Node, Retired, limit_is_valid};
 use super::validate;
 use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId, ShardId};
@@ -116,6 +117,7 @@ pub(super) struct StateRecordV6 {
 struct ShardsRecord {
     leases: Vec<(LeaseId, ShardLease)>,
     generations: Vec<(ShardId, ShardGeneration)>,
+    pins: Vec<ShardPin>,
 }
 
 #[derive(Debug, Archive, Serialize, Deserialize)]
@@ -207,12 +209,13 @@ impl ClusterState {
 
     fn shards_record(&self) -> ShardsRecord {
         let generations = self.generations.iter().map(|(shard, one)| (*shard, one.clone())).collect();
-        ShardsRecord { leases: self.leases_record(), generations }
+        ShardsRecord { leases: self.leases_record(), generations, pins: self.pins.clone() }
     }
 
     fn with_shards(mut self, record: ShardsRecord) -> Result<Self, &'static str> {
         self.restore_leases(record.leases)?;
         self.generations = self.restore_generations(record.generations)?;
+        self.pins = self.restore_pins(record.pins)?;
         Ok(self)
     }
 }

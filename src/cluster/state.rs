@@ -11,6 +11,7 @@ use super::level::{CommandV2, Level};
 use super::outcome::{Change, Effect, NodeReason, Refusal};
 use super::replicas::{Placements, ReplicaState, present};
 use super::shard_generation::ShardGenerations;
+use super::shard_pins::ShardPin;
 use super::validate;
 use crate::ids::{ClusterId, Incarnation, LogIndex, NodeId, ShardId};
 use crate::limits::{INCARNATIONS_RETIRED_MAX, NODES_MAX, SERVES_MAX, SHARDS_MAX};
@@ -29,6 +30,7 @@ pub struct ClusterState {
     pub(super) placements: Placements,
     pub(super) founding: Option<ClusterId>,
     pub(super) generations: ShardGenerations,
+    pub(super) pins: Vec<ShardPin>,
 }
 
 /// Properties that the bootstrap fixed for good.
@@ -343,6 +345,7 @@ impl ClusterState {
         self.check_copies_without(node)?;
         self.nodes_changed = index;
         self.duties.removed(node);
+        self.pins.retain(|pin| pin.node != node);
         // The incarnation is not retired, so the same node may join again with its intact data root.
         let removed = self.nodes.remove(&node);
         self.removed_from_placement(index, node);

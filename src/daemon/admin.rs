@@ -248,6 +248,7 @@ fn methods(path: &str) -> Option<&'static str> {
         | "/v1/compact"
         | "/v1/deletions"
         | "/v1/copies"
+        | "/v1/pin"
         | "/v1/duties"
         | "/v1/invite"
         | "/v1/content"
@@ -331,6 +332,7 @@ fn route(
         ("POST", "/v1/level") => raise_level(engine, &access.permitted(request)?),
         ("POST", "/v1/copies") => copies::wait(engine, &access.permitted(request)?),
         ("POST", "/v1/members") => change_members(engine, &access.permitted(request)?),
+        ("POST", "/v1/pin") => placement::pin(engine, &access.permitted(request)?).map(json),
         ("POST", "/v1/placement") => placement::change(engine, &access.permitted(request)?).map(json),
         ("POST", "/v1/transfer-leader") => transfer_leader(engine, &access.permitted(request)?),
         _ => Err((404, format!("{path} does not exist; try /v1/status, /metrics or /readyz"))),

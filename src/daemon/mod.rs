@@ -8,7 +8,7 @@
 //! - `duties` changes duties and leases, and registers compactions.
 //! - `health` scrubs and repairs segments.
 //! - `metrics` and `families` write the status for Prometheus.
-//! - `placement` shows which nodes hold each shard, and changes the rules.
+//! - `placement` shows which nodes hold each shard, and changes the rules and the pins.
 //! - `trash` lists, restores and empties the trash.
 //! - `names` follows members whose address changes, and `watch` registers the files of a directory.
 
@@ -64,7 +64,7 @@ pub(crate) use file_health::HealthPart;
 pub(crate) use file_trash::TrashPart;
 pub(crate) use health::{RestoreBody, RestoreReport, ScrubBody, SegmentRow, SegmentRows};
 pub(crate) use host::{Executors, Host};
-pub(crate) use placement::PlacementBody;
+pub(crate) use placement::{PinBody, PlacementBody};
 pub(crate) use recovery::RecoveryBody;
 pub(crate) use stream::https;
 pub(crate) use tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};

@@ -3,7 +3,7 @@
 use ringway::engine::{
     DutyError, Engine, PlacementChange, PlacementReport, Problem, ProblemKind, ShardError,
 };
-use ringway::ids::{Nanos, ShardId};
+use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::http::Refusal;
@@ -23,6 +23,16 @@ pub(crate) struct PlacementBody {
     /// Only returns the moves that the change would cause.
     #[serde(default)]
     pub(crate) dry_run: bool,
+    pub(crate) timeout_millis: u64,
+}
+
+/// Request to set or remove an operator's pin of a shard on a node.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct PinBody {
+    pub(crate) shard: u32,
+    pub(crate) node: u64,
+    /// Whether the pin exists afterwards.
+    pub(crate) pinned: bool,
     pub(crate) timeout_millis: u64,
 }
 
@@ -57,9 +67,23 @@ pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Ref
         return engine.try_placement(change).wait().map_err(|error| (503, error.to_string()));
     }
     let done = engine.set_placement(change, Nanos::from_millis(asked.timeout_millis)).wait();
-    done.map_err(|error| {
-        let is_later = error.is_retryable() || error == DutyError::Stopped;
-        (if is_later { 503 } else { 409 }, error.to_string())
-    })?;
+    done.map_err(refusal)?;
     show(engine)
+}
+
+pub(super) fn pin(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
+    let asked: PinBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let (shard, node, timeout) =
+        (ShardId(asked.shard), NodeId(asked.node), Nanos::from_millis(asked.timeout_millis));
+    let done = match asked.pinned {
+        true => engine.pin_shard(shard, node, timeout),
+        false => engine.unpin_shard(shard, node, timeout),
+    };
+    done.wait().map_err(refusal)?;
+    show(engine)
+}
+
+fn refusal(error: DutyError) -> Refusal {
+    let is_later = error.is_retryable() || error == DutyError::Stopped;
+    (if is_later { 503 } else { 409 }, error.to_string())
 }

@@ -22,7 +22,7 @@ use super::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 use super::file::{NodeFile, load};
 use super::health::{RestoreBody, RestoreReport, ScrubBody};
 use super::metrics::{self, HostFacts, Sources};
-use super::placement::PlacementBody;
+use super::placement::{PinBody, PlacementBody};
 use super::recent::LogReport;
 use super::sample::sample;
 use super::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
@@ -183,6 +183,7 @@ fn the_page_has_every_parameter_and_field_of_requests() {
         .chain(under("POST /v1/invite", fields_of::<InviteBody>()))
         .chain(under("POST /v1/level", fields_of::<LevelBody>()))
         .chain(under("POST /v1/members", members.collect()))
+        .chain(under("POST /v1/pin", fields_of::<PinBody>()))
         .chain(under("POST /v1/placement", fields_of::<PlacementBody>()))
         .chain(under("POST /v1/recover", fields_of::<super::recovery::RecoveryBody>()))
         .chain(under("POST /v1/restore", fields_of::<RestoreBody>()))

@@ -49,6 +49,7 @@ pub struct Builder {
     scrub_period: Option<Nanos>,
     health: HealthRules,
     first_copies: u32,
+    pinned: Vec<ShardId>,
     own_data: Option<OwnDataHook>,
     removes_deleted: bool,
     may_have_engine: bool,
@@ -89,6 +90,7 @@ impl Default for Builder {
             scrub_period: Some(SCRUB_PERIOD),
             health: HealthRules::default(),
             first_copies: 0,
+            pinned: Vec::new(),
             own_data: None,
             removes_deleted: false,
             may_have_engine: true,
@@ -248,6 +250,14 @@ impl Builder {
         Self { first_copies: copies, ..self }
     }
 
+    /// Asks the cluster to keep these shards on this node, because its engine writes them. The node withdraws the
+    /// request when it is opened without them. An [operator's pins](Engine::pin_shard) are independent, and come first.
+    /// It takes effect when the cluster has level 11.
+    #[must_use]
+    pub fn pin_shards(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
+        Self { pinned: shards.into_iter().collect(), ..self }
+    }
+
     /// Lets the engine take part in the comparison of replicas, once a minute for each shard: it tells the others about
     /// its own data, and repairs what differs.
     #[must_use]
@@ -308,6 +318,7 @@ impl Builder {
         let duties = Arc::new(DutyBoard::new(secret.clone()));
         duties.set_health_rules(self.health);
         duties.set_first_copies(self.first_copies);
+        duties.placing.set_pinned(self.pinned);
         let secrets = SecretSet::new(secret, self.previous).with_tls(self.tls);
         if let Some(found) = secrets.tls().map(|tls| tls.certificates.own().node)
             && found != Some(self.config.node)

@@ -158,7 +158,7 @@ pub use types::health::{DamagedSegment, ScrubReport, ShardHealth};
 pub use types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
 pub use types::members::{ClusterLevel, HeardStatus, LevelError, LowMember, MemberError, MemberRole};
 pub use types::placement::{
-    Holders, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
+    Holders, PlacedPin, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
 };
 pub use types::presence::ShardError;
 pub use types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};

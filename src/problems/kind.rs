@@ -67,6 +67,10 @@ kinds! {
     LeaseVacant = "lease_vacant" after 10,
     /// The copies of a shard are not where the rules of placement want them.
     PlacementWaits = "placement_waits" after 60,
+    /// A placed shard has no leader, because too few of its nodes take part. The cluster's leader reports it.
+    NoMajority = "no_majority" after 3,
+    /// A pin of a shard is not obeyed, or breaks another rule.
+    PinWaits = "pin_waits" after 5,
     /// A shard is placed on this node, which cannot open it.
     ShardUnopened = "shard_unopened" after 0,
     /// The node lacks files that were committed a while ago.

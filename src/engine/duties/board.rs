@@ -13,12 +13,15 @@ use crate::ids::{Nanos, NodeId, ShardId};
 use crate::manifest::Fence;
 use crate::uring::boot_time;
 
+use crate::engine::placing::PlacingBoard;
 use crate::engine::types::duties::EngineStats;
 
 /// Rights of this node and the facts that its engine tells. The default value allows everything.
 #[derive(Debug, Default)]
 pub(crate) struct DutyBoard {
     state: Mutex<State>,
+    /// Observations and requests about the placement of the shards.
+    pub(in crate::engine) placing: PlacingBoard,
     /// Whether a lease ends by the clock of the simulator, and not by that of the system.
     is_simulated: bool,
 }

@@ -31,7 +31,7 @@ pub(super) use admit::admitted;
 pub(crate) use board::DutyBoard;
 pub(super) use change::change_duties;
 pub(super) use keeper::{DutyKeeper, KeeperParts};
-pub(super) use question::{ask_about_copy, ask_about_log, commit_as, propose_v6, propose_v11};
+pub(super) use question::{Question, ask_about_copy, ask_about_log, commit_as, propose_v6, propose_v11};
 pub(super) use report::report_cluster;
 pub use router::{Route, RouteError, Router, RouterStats, Strategy};
 pub(super) use send::{ask_about_trash, check_member, read_at, send};

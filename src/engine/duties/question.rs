@@ -51,6 +51,8 @@ pub(crate) enum Question {
     ProposeV11(Vec<u8>),
     /// Asks the member for its log of a shard. Exists from level 11 on.
     ShardLog(ShardId),
+    /// Question about the moves and the leaders of the shards. Exists from level 11 on.
+    Placing(Vec<u8>),
 }
 
 /// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.

@@ -12,7 +12,7 @@ use super::keeper::DutyKeeper;
 use super::problems;
 use super::question::{MemberReport, Question, commit, commit_as};
 use crate::engine::generation::answer_survey;
-use crate::engine::placing::answer_about_copy;
+use crate::engine::placing::{answer_about_copy, answer_placing};
 use crate::engine::trash::TrashRequest;
 use crate::engine::types::duties::{EngineRequest, GroupReport};
 use crate::engine::types::reply::{NoAnswer, Replier, reply};
@@ -105,6 +105,7 @@ impl DutyKeeper {
             }
             Question::Copies(bytes) => answer_about_copy(&self.cores, &self.config, &bytes).await,
             Question::ShardLog(shard) => answer_survey(&self.cores, &self.config, shard).await,
+            Question::Placing(bytes) => answer_placing(&self.cores[0], &bytes).await,
             Question::Report => Ok(self.report().await.encode()),
             Question::Problems => Ok(problems::encode(self.problems.list())),
             Question::Request { work, bytes } => {

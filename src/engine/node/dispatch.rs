@@ -28,7 +28,7 @@ use crate::engine::node::find::{answer_view, chunks, find, locate};
 use crate::engine::node::health::answer_health;
 use crate::engine::node::observe::{heard, warnings};
 use crate::engine::node::status_report;
-use crate::engine::placing::answer_placement;
+use crate::engine::placing::{answer_placement, note_chosen, offer_lead};
 use crate::engine::registrar;
 use crate::engine::tail::answer_tail;
 use crate::engine::trash::answer_trash;
@@ -81,8 +81,14 @@ pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
                     }
                     done => done,
                 };
+                if asks_leader && done.is_ok() {
+                    note_chosen(&node, group, to);
+                }
                 replier.answer(done);
             }));
+        }
+        Request::OfferLead(id, to, replier) => {
+            drop(core.spawn(Priority::Urgent, offer_lead(node.shards.get(&id), to, replier)));
         }
         Request::Rates(rates, replier) => {
             node.parts.limits.set(&rates);

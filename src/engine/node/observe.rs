@@ -20,8 +20,8 @@ use crate::engine::types::request::Request;
 
 /// Interval between two observations.
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(500);
-/// Interval between two looks at the placement, which plans the moves of all shards.
-const PLACEMENT_INTERVAL: Nanos = Nanos::from_secs(10);
+/// Interval between two looks at the problems of the placement.
+const PLACEMENT_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Time for which segments are missing before that is reported. New segments arrive sooner.
 const FILLING_AFTER: Nanos = Nanos::from_secs(2);
 

@@ -39,7 +39,7 @@ use crate::engine::node::open_shards::OpenShards;
 use crate::engine::node::sleeping::look_after_sleep;
 use crate::engine::node::test_hooks::Hooks;
 use crate::engine::node::unopened::ShardOpenError;
-use crate::engine::placing::{follow_placement, is_elsewhere, is_here};
+use crate::engine::placing::{follow_placement, is_elsewhere, is_here, oversee_placement, request_pins};
 use crate::engine::root::identity::{Identity, IdentityError};
 use crate::engine::root::layout::{beside, folder, group_place, text};
 use crate::engine::trash::{keep_trash, open_trash};
@@ -94,6 +94,10 @@ pub(in crate::engine) async fn run_watched(
     drop(Core::current().spawn(Priority::Urgent, look_after_sleep(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, confirm_placement(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Bulk, follow_placement(Rc::clone(&node))));
+    if node.cluster.is_some() {
+        drop(Core::current().spawn(Priority::Bulk, oversee_placement(Rc::clone(&node))));
+        drop(Core::current().spawn(Priority::Bulk, request_pins(Rc::clone(&node))));
+    }
     if let Some(trash) = node.trash.clone() {
         drop(Core::current().spawn(Priority::Urgent, keep_trash(Rc::clone(&node), trash)));
     }

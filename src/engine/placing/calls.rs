@@ -1,6 +1,6 @@
 //! Calls of the engine about the placement of the shards.
 
-use crate::ids::{Nanos, NodeId};
+use crate::ids::{Nanos, NodeId, ShardId};
 
 use crate::engine::handle::Engine;
 use crate::engine::types::copies::{CopyReport, RemovalOptions};
@@ -31,6 +31,22 @@ impl Engine {
         })
     }
 
+    /// Keeps a shard on a node. The call answers when the pin is committed; the shard moves afterwards.
+    /// [`placement`](Self::placement) shows the pins, and why one is not obeyed. Needs level 11 of the cluster.
+    pub fn pin_shard(&self, shard: ShardId, node: NodeId, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
+        self.set_pin((shard, node), true, timeout.into())
+    }
+
+    /// Removes a pin of [`pin_shard`](Self::pin_shard). A pin that the node itself has requested stays.
+    pub fn unpin_shard(
+        &self,
+        shard: ShardId,
+        node: NodeId,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), DutyError> {
+        self.set_pin((shard, node), false, timeout.into())
+    }
+
     /// Removes a node as [`remove_member`](Self::remove_member) does. The report names the files that no remaining node
     /// has. With `accept_loss` it also names those that the removal has left with too few good copies.
     pub fn remove_member_with(
@@ -54,6 +70,12 @@ impl Engine {
         let timeout = timeout.into();
         ask(self.first_core(), |replier| {
             Request::Cluster(ClusterRequest::Placing(PlacementRequest::WaitForCopies(timeout, replier)))
+        })
+    }
+
+    fn set_pin(&self, pin: (ShardId, NodeId), is_pinned: bool, timeout: Nanos) -> Reply<(), DutyError> {
+        ask(self.first_core(), |replier| {
+            Request::Cluster(ClusterRequest::Placing(PlacementRequest::Pin(pin, is_pinned, timeout, replier)))
         })
     }
 

@@ -7,7 +7,10 @@ use crate::ids::{LogIndex, Nanos};
 use crate::raft::Group;
 use crate::uring::{Core, deadline};
 
+use super::leaders::tell_chosen;
+use super::pins::set_pin;
 use super::progress::is_due;
+use super::question::answer;
 use super::report::report;
 use super::vacate::wait_for_copies;
 use crate::engine::duties::propose_v6;
@@ -30,6 +33,16 @@ pub(in crate::engine) async fn answer_placement(node: Rc<CoreNode>, request: Pla
             replier.answer(Box::pin(set_rules(seat, change, until)).await);
         }
         PlacementRequest::Report(change, replier) => replier.answer(Ok(report(&node, change))),
+        PlacementRequest::Pin(pin, is_pinned, within, replier) => {
+            let until = Core::current().now().plus(within);
+            replier.answer(Box::pin(set_pin(seat, pin, is_pinned, until)).await);
+        }
+        PlacementRequest::Question(question, replier) => {
+            replier.answer(Box::pin(answer(&node, question)).await)
+        }
+        PlacementRequest::Chosen(shard, leader) => {
+            Box::pin(tell_chosen(&node, seat.group(), shard, leader)).await
+        }
         PlacementRequest::WaitForCopies(within, replier) => {
             replier.answer(Box::pin(wait_for_copies(&node, Core::current().now().plus(within))).await);
         }
@@ -77,10 +90,16 @@ async fn set_rules(seat: &ClusterSeat, change: PlacementChange, until: Nanos) ->
                 continue;
             }
             Ok(Outcome::Refused(why)) => Err(DutyError::Refused { why: why.to_string() }),
-            Err(NoOutcome::NoLeader { last }) => Err(DutyError::NoLeader { last }),
-            Err(NoOutcome::Unknown) => Err(DutyError::OutcomeUnknown),
-            Err(NoOutcome::Stopped) => Err(DutyError::Stopped),
+            Err(none) => Err(no_outcome(none)),
         };
+    }
+}
+
+pub(super) fn no_outcome(none: NoOutcome) -> DutyError {
+    match none {
+        NoOutcome::NoLeader { last } => DutyError::NoLeader { last },
+        NoOutcome::Unknown => DutyError::OutcomeUnknown,
+        NoOutcome::Stopped => DutyError::Stopped,
     }
 }
 

@@ -2,12 +2,12 @@
 
 use std::sync::Arc;
 
-use crate::cluster::{ClusterState, CommandV6, Level, PlacementRules};
+use crate::cluster::{ClusterState, CommandV6, Conditions, Level, PlacementRules};
 use crate::ids::{LogIndex, Nanos};
 use crate::raft::{CommandFormat, Group, GroupRole};
 use crate::uring::{Core, sleep};
 
-use super::away::away;
+use super::away::{away, silent};
 use crate::engine::duties::{DutyBoard, commit_as};
 
 /// Interval between two looks at the replicas.
@@ -33,7 +33,7 @@ async fn set_first_rules(group: &Group<ClusterState>, copies: u32) {
 
 /// Plans and commits changes of replicas while this node leads, until the group stops.
 pub(in crate::engine) async fn lead_placement(group: Group<ClusterState>, board: Arc<DutyBoard>) {
-    let (mut begun, mut settled) = (None, None);
+    let mut begun = None;
     loop {
         sleep(LOOK_INTERVAL).await;
         set_first_rules(&group, board.first_copies()).await;
@@ -41,22 +41,18 @@ pub(in crate::engine) async fn lead_placement(group: Group<ClusterState>, board:
             GroupRole::Stopped => return,
             GroupRole::Leader if group.machine().borrow().placements().is_in_use() => {}
             GroupRole::Learner | GroupRole::Follower | GroupRole::Candidate | GroupRole::Leader => {
-                (begun, settled) = (None, None);
+                begun = None;
                 continue;
             }
         }
-        let away = away(&group, *begun.get_or_insert(Core::current().now()), false);
-        let seen = (group.machine().borrow().applied(), away);
-        if settled.as_ref() == Some(&seen) {
-            continue;
-        }
-        let mut plan = group.machine().borrow().plan_moves(&seen.1);
-        board.defer_leaving(&group.machine().borrow(), &mut plan.changes);
-        if plan.changes.is_empty() {
-            settled = Some(seen);
-            continue;
-        }
-        for changes in plan.changes.chunks(CHANGES_MAX) {
+        let begun = *begun.get_or_insert(Core::current().now());
+        let Some(silent) = silent(&group, begun, board.health_rules().unhealthy_after) else { continue };
+        let away = away(&group, begun, false).into_iter().collect();
+        let conditions = Conditions { away, silent, ..board.placing.surveyed() };
+        let mut due = board.placing.plan(&group.machine().borrow(), &conditions).changes.clone();
+        board.defer_leaving(&group.machine().borrow(), &mut due);
+        board.placing.set_conditions(conditions);
+        for changes in due.chunks(CHANGES_MAX) {
             for change in changes {
                 let (shard, node, reason) = (change.shard, change.node, change.reason);
                 tracing::info!(%shard, %node, %reason, to = ?change.to, "a replica is to change");

@@ -47,6 +47,22 @@ pub struct PlacedShard {
     pub replicas: Vec<PlacedReplica>,
     /// Reason for which the replicas are not as the rules demand. `None` if they are.
     pub waits_for: Option<String>,
+    /// Pins that keep the shard on nodes, in order of their nodes.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub pins: Vec<PlacedPin>,
+}
+
+/// Pin that keeps a shard on a node.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct PlacedPin {
+    /// Number of the node.
+    pub node: u64,
+    /// Owner of the pin: `operator`, or `node` for the node's own request.
+    pub by: String,
+    /// Reason for which the pin is not obeyed, or breaks another rule.
+    pub obstacle: Option<String>,
 }
 
 /// Replica of a shard on one node.

@@ -19,6 +19,7 @@ use crate::engine::checkpoint::CheckpointError;
 use crate::engine::generation::LeftBehind;
 use crate::engine::log::LogWork;
 use crate::engine::node::placement::{Moved, Placement};
+use crate::engine::placing::{Offer, PlacingAnswer, PlacingQuestion};
 use crate::engine::segment_chunks::SegmentChunks;
 use crate::engine::tail::TailRequest;
 use crate::engine::trash::TrashRequest;
@@ -71,6 +72,8 @@ pub(crate) enum Request {
         /// Replier for the caller.
         replier: Replier<Result<(), TransferLeaderError>>,
     },
+    /// Lets another voter lead a shard's group, if this node leads it and that voter is up to date.
+    OfferLead(ShardId, NodeId, Replier<Result<Offer, NoAnswer>>),
     /// Sets new limits of bytes per second. Sent to all cores.
     Rates(Rates, Replier<Result<(), RatesError>>),
     /// Changes the access to the core, or returns its state.
@@ -244,6 +247,12 @@ pub(crate) enum PlacementRequest {
     Change(PlacementChange, Nanos, Replier<Result<(), DutyError>>),
     /// Returns the placement, with the moves that follow from the present rules or from changed ones.
     Report(Option<PlacementChange>, Replier<Result<PlacementReport, NoAnswer>>),
+    /// Sets or removes an operator's pin of a shard on a node.
+    Pin((ShardId, NodeId), bool, Nanos, Replier<Result<(), DutyError>>),
+    /// Question of another member.
+    Question(PlacingQuestion, Replier<Result<PlacingAnswer, NoAnswer>>),
+    /// Says that an operator has made a node the leader of a shard's group.
+    Chosen(ShardId, NodeId),
     /// Waits until this node's files have copies elsewhere, at most for this time.
     WaitForCopies(Nanos, Replier<Result<CopyReport, MemberError>>),
     /// Removes a node once its copies may go.

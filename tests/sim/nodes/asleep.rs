@@ -53,6 +53,7 @@ fn register(cluster: &mut Cluster, node: NodeId, shard: ShardId, path: &str) -> 
 fn run(seed: u64) -> Result<(), Found> {
     let shape = Shape { nodes: 3, shards: 3, cores: 1 + (seed % 2) as u16, ..three() };
     let mut placed = Placed::found(seed, shape)?;
+    assert!(placed.until(secs(60), |placed| placed.are_even(&[1, 2, 3]))?, "the leaders are spread once");
     let cluster = &mut placed.cluster;
     sleep(cluster, "when nothing happens")?;
     let before = terms(cluster);

@@ -53,6 +53,7 @@ mod settle;
 mod shard_leases;
 mod shares;
 mod spread;
+mod steered;
 mod stuck;
 mod synced;
 mod tails;

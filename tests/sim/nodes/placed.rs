@@ -25,7 +25,7 @@ pub(super) struct Placed {
     pub(super) cluster: Cluster,
     segments: BTreeMap<(ShardId, SegmentId), Digest>,
     /// Copies that each acknowledged segment must have.
-    least: usize,
+    pub(super) least: usize,
     /// Number of nodes that are members. A node that is none yet runs every shard.
     members: u64,
     next: u64,
@@ -49,11 +49,14 @@ impl Placed {
     }
 
     /// Returns the handle of a node that runs.
-    fn engine(&self) -> Engine {
+    pub(super) fn engine(&self) -> Engine {
         self.cluster.hosts.iter().find_map(|host| host.engine()).expect("somebody runs").clone()
     }
 
-    fn answer<T, E: From<NoAnswer>>(&mut self, mut reply: Reply<T, E>) -> Result<Result<T, E>, Found> {
+    pub(super) fn answer<T, E: From<NoAnswer>>(
+        &mut self,
+        mut reply: Reply<T, E>,
+    ) -> Result<Result<T, E>, Found> {
         let mut answer = None;
         self.until(secs(60), |_| {
             answer = poll(&mut reply);
@@ -63,7 +66,11 @@ impl Placed {
     }
 
     /// Runs the cluster until a condition holds, and counts the copies meanwhile.
-    fn until(&mut self, limit: Nanos, mut condition: impl FnMut(&mut Self) -> bool) -> Result<bool, Found> {
+    pub(super) fn until(
+        &mut self,
+        limit: Nanos,
+        mut condition: impl FnMut(&mut Self) -> bool,
+    ) -> Result<bool, Found> {
         let end = self.cluster.sim.now().plus(limit);
         while !condition(self) {
             if self.cluster.sim.now() >= end {
@@ -92,7 +99,7 @@ impl Placed {
     }
 
     /// Registers a segment in each shard, on a node that holds it.
-    fn write(&mut self) -> Result<(), Found> {
+    pub(super) fn write(&mut self) -> Result<(), Found> {
         for shard in self.cluster.shards() {
             let open =
                 self.cluster.nodes().into_iter().filter(|node| self.cluster.shard(*node, shard).is_some());
@@ -138,7 +145,7 @@ impl Placed {
         Ok(())
     }
 
-    fn change(&mut self, change: impl Fn(&mut PlacementChange)) -> Result<(), Found> {
+    pub(super) fn change(&mut self, change: impl Fn(&mut PlacementChange)) -> Result<(), Found> {
         let mut asked = PlacementChange::default();
         change(&mut asked);
         let reply = self.engine().set_placement(asked, secs(10));
@@ -146,14 +153,14 @@ impl Placed {
         Ok(())
     }
 
-    fn report(&mut self) -> Result<PlacementReport, Found> {
+    pub(super) fn report(&mut self) -> Result<PlacementReport, Found> {
         let reply = self.engine().placement();
         Ok(self.answer(reply)?.expect("it runs"))
     }
 
     /// Waits until every shard has this many copies, all complete, and nobody waits for anything.
     #[track_caller]
-    fn settle(&mut self, copies: usize) -> Result<BTreeMap<u32, BTreeSet<u64>>, Found> {
+    pub(super) fn settle(&mut self, copies: usize) -> Result<BTreeMap<u32, BTreeSet<u64>>, Found> {
         let mut report = PlacementReport::default();
         for _ in 0..600 {
             report = self.report()?;
@@ -173,17 +180,18 @@ impl Placed {
         Err(Found { checker: "placement", what })
     }
 
-    /// Waits until the shards are on these nodes again.
-    fn returns_to(&mut self, first: &BTreeMap<u32, BTreeSet<u64>>) -> Result<(), Found> {
+    /// Waits until each shard has three copies, and the numbers of copies on the nodes differ by at most one.
+    pub(super) fn evens_out(&mut self) -> Result<BTreeMap<u32, BTreeSet<u64>>, Found> {
         let mut now = self.settle(3)?;
         for _ in 0..60 {
-            if now == *first {
-                return Ok(());
+            let held = |node: u64| now.values().filter(|nodes| nodes.contains(&node)).count();
+            if is_even((1..=self.members).map(held)) && self.report()?.plan.is_empty() {
+                return Ok(now);
             }
             self.until(secs(1), |_| false)?;
             now = self.settle(3)?;
         }
-        Err(Found { checker: "placement", what: format!("the shards stay on {now:?}, not {first:?}") })
+        Err(Found { checker: "placement", what: format!("the shards stay uneven: {now:?}") })
     }
 
     /// Checks that each node runs exactly its own shards, and that all of their replicas list the same segments.
@@ -200,6 +208,10 @@ impl Placed {
         assert!(is_right, "each node runs its own shards only: {placed:?}");
         Ok(())
     }
+}
+
+pub(super) fn is_even(counts: impl Iterator<Item = usize> + Clone) -> bool {
+    counts.clone().max() <= counts.min().map(|least| least + 1)
 }
 
 fn run(seed: u64) -> Result<(), Found> {
@@ -255,8 +267,8 @@ fn run(seed: u64) -> Result<(), Found> {
     placed.write()?;
     // It returns, deletes its old copies, and is a holder again.
     assert!(placed.until(secs(60), |this| this.cluster.host(lost).engine().is_some())?);
-    placed.returns_to(&first)?;
-    placed.check_open(&first)?;
+    let again = placed.evens_out()?;
+    placed.check_open(&again)?;
     let voters =
         placed.cluster.hosts.iter().find_map(|host| {
             host.seats.borrow().iter().find_map(|seat| Some(seat.cluster()?.voters().len()))
@@ -367,7 +379,10 @@ fn slow_n2_restarts_move_nothing_and_a_lost_zone_is_replaced() {
                 .engine()
                 .is_some()))?
         );
-        placed.returns_to(&first)
+        let again = placed.evens_out()?;
+        let zones = |nodes: &BTreeSet<u64>| nodes.iter().map(|node| node % 3).collect::<BTreeSet<_>>().len();
+        assert!(again.values().all(|nodes| zones(nodes) == 3), "{again:?}");
+        Ok(())
     });
 }
 

@@ -20,6 +20,7 @@ mod outages;
 mod overwritten;
 mod page;
 mod partitions;
+mod pinned;
 mod placed;
 mod problems;
 mod recovered_shards;

@@ -1,0 +1,190 @@
+//! Chooses the nodes that should hold each shard, and those that should lead its group.
+//!
+//! Below level 11 the hash alone chooses, as in every older build. From then on `spread` does: a copy costs less the
+//! further it has come, so every step towards the targets lowers their cost, and the plan cannot oscillate.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::conditions::Conditions;
+use super::duty::NodePlan;
+use super::level::Level;
+use super::placement::{Place, choose, weight};
+use super::replicas::{MoveReason, Replica, ReplicaState};
+use super::shard_pins::PinObstacle;
+use super::spread::{BARRED, Item, spread};
+use super::state::ClusterState;
+use crate::ids::{NodeId, ShardId};
+
+/// Cost of a copy that is being fetched. A complete one has none.
+const COST_BEGUN: u8 = 1;
+/// Further cost of a copy on a node that does not answer.
+const COST_SILENT: u8 = 2;
+/// Cost of a copy that has to be begun.
+const COST_NEW: u8 = 4;
+/// Cost of a copy on a node that first has to delete its old one.
+const COST_AGAIN: u8 = 5;
+
+/// Nodes that should hold each shard, and the pins that stand against the rules.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct Targets {
+    /// Nodes of each shard.
+    pub nodes: BTreeMap<ShardId, BTreeSet<NodeId>>,
+    /// Pins that are not obeyed, or break another rule.
+    pub obstacles: Vec<(ShardId, NodeId, PinObstacle)>,
+}
+
+/// Group of a shard, for the choice of its leader.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct LedGroup {
+    /// The shard.
+    pub shard: ShardId,
+    /// Present leader.
+    pub leader: NodeId,
+    /// Nodes that may lead the group. Without any, the leader stays.
+    pub able: Vec<NodeId>,
+}
+
+/// Node that may hold shards.
+struct Candidate {
+    node: NodeId,
+    plan: NodePlan,
+    is_away: bool,
+    is_silent: bool,
+    is_full: bool,
+}
+
+impl Candidate {
+    /// Returns the rule that keeps a shard from this node at every level.
+    fn check(&self, shard: ShardId, replica: Option<&Replica>) -> Result<(), PinObstacle> {
+        let plan = &self.plan;
+        let holds = replica.is_some_and(|replica| replica.state == ReplicaState::Present);
+        if !plan.shards.is_empty() && plan.shards.binary_search(&shard.0).is_err() {
+            Err(PinObstacle::Excluded)
+        } else if self.is_away {
+            Err(PinObstacle::Replaced)
+        } else if plan.is_drained && (plan.is_vacated() || !holds) {
+            Err(PinObstacle::Drained)
+        } else {
+            Ok(())
+        }
+    }
+
+    /// Returns the cost of having a shard on this node.
+    fn cost(&self, shard: ShardId, replica: Option<&Replica>) -> Result<u8, PinObstacle> {
+        self.check(shard, replica)?;
+        let silence = if self.is_silent { COST_SILENT } else { 0 };
+        match replica.map(|replica| (replica.state, replica.reason)) {
+            Some((ReplicaState::Present, _) | (ReplicaState::Copying, MoveReason::Rules)) => Ok(silence),
+            Some((ReplicaState::Copying, _)) => Ok(COST_BEGUN + silence),
+            _ if self.is_silent => Err(PinObstacle::Silent),
+            _ if self.is_full => Err(PinObstacle::DiskFull),
+            Some((ReplicaState::Leaving | ReplicaState::Deleting, _)) => Ok(COST_AGAIN),
+            None => Ok(COST_NEW),
+        }
+    }
+}
+
+impl ClusterState {
+    /// Returns the nodes that should hold each shard.
+    #[must_use]
+    pub fn targets(&self, conditions: &Conditions) -> Targets {
+        let copies = self.placements().rules().0.copies as usize;
+        let candidate = |node| Candidate {
+            node,
+            plan: self.duties().plan(node).0,
+            is_away: conditions.away.contains(&node),
+            is_silent: conditions.is_silent(node),
+            is_full: conditions.full.contains(&node),
+        };
+        let all: Vec<Candidate> = self.holders().map(candidate).collect();
+        let mut obstacles = Vec::new();
+        let chosen: Vec<BTreeSet<NodeId>> = if copies == 0 {
+            self.shards().map(|_| self.holders().collect()).collect()
+        } else if self.level() < Level::SHARDS {
+            self.shards().map(|shard| self.hashed(shard, &all, copies)).collect()
+        } else {
+            let items = self.shards().map(|shard| self.item(shard, &all, copies, &mut obstacles)).collect();
+            let nodes: Vec<(NodeId, &str)> = all.iter().map(|one| (one.node, &*one.plan.zone)).collect();
+            spread(&nodes, items, copies).into_iter().map(BTreeSet::from_iter).collect()
+        };
+        Targets { nodes: self.shards().zip(chosen).collect(), obstacles }
+    }
+
+    fn replica(&self, shard: ShardId, node: NodeId) -> Option<&Replica> {
+        self.placements().shards().get(&shard)?.get(&node)
+    }
+
+    fn hashed(&self, shard: ShardId, all: &[Candidate], copies: usize) -> BTreeSet<NodeId> {
+        let able = all.iter().filter(|one| one.check(shard, self.replica(shard, one.node)).is_ok());
+        let places: Vec<Place<'_>> =
+            able.map(|one| Place { node: one.node, zone: &one.plan.zone, is_preferred: false }).collect();
+        choose(u64::from(shard.0), &places, copies)
+    }
+
+    /// Returns the costs and the pins of a shard. Of too many pins, those of an operator count first, and then those of
+    /// the nodes that have the shard.
+    fn item(
+        &self,
+        shard: ShardId,
+        all: &[Candidate],
+        copies: usize,
+        obstacles: &mut Vec<(ShardId, NodeId, PinObstacle)>,
+    ) -> Item {
+        let (number, replicas) = (u64::from(shard.0), self.placements().shards().get(&shard));
+        let cost = |one: &Candidate| one.cost(shard, replicas.and_then(|replicas| replicas.get(&one.node)));
+        let costs: Vec<u8> = all.iter().map(|one| cost(one).unwrap_or(BARRED)).collect();
+        let mut pins = Vec::new();
+        // A node that never votes is no candidate, and holds every shard.
+        for of_node in self.pins_of(shard).chunk_by(|one, next| one.node == next.node) {
+            let pin = of_node[0];
+            let Ok(at) = all.binary_search_by_key(&pin.node, |one| one.node) else { continue };
+            match cost(&all[at]) {
+                Ok(cost) => pins.push((pin.is_requested, cost, weight(number, pin.node), at)),
+                Err(obstacle) => obstacles.push((shard, pin.node, obstacle)),
+            }
+        }
+        pins.sort_unstable();
+        let mut fixed: Vec<usize> = pins.into_iter().map(|(.., at)| at).collect();
+        let others = fixed.split_off(copies.min(fixed.len()));
+        obstacles.extend(others.into_iter().map(|at| (shard, all[at].node, PinObstacle::TooMany)));
+        let crowded = crowded(all, &costs, &fixed, copies);
+        obstacles.extend(crowded.map(|at| (shard, all[at].node, PinObstacle::SharesZone)));
+        Item { number, costs, fixed }
+    }
+}
+
+/// Returns a pinned node that shares its zone with another one, if a zone therefore gets no copy.
+fn crowded(all: &[Candidate], costs: &[u8], fixed: &[usize], copies: usize) -> Option<usize> {
+    let zone = |at: usize| &all[at].plan.zone;
+    let shares =
+        |one: usize, other: usize| one == other || (!zone(one).is_empty() && zone(one) == zone(other));
+    let second = (1..fixed.len()).find(|at| fixed[..*at].iter().any(|other| shares(fixed[*at], *other)))?;
+    let mut taken = fixed.to_vec();
+    for at in (0..all.len()).filter(|at| costs[*at] != BARRED) {
+        if taken.len() <= copies && !taken.iter().any(|other| shares(at, *other)) {
+            taken.push(at);
+        }
+    }
+    (taken.len() > copies).then_some(fixed[second])
+}
+
+/// Returns the fewest changes of leaders after which the nodes lead even numbers of groups. `nodes` ascend, and include
+/// every node that a group names.
+#[must_use]
+pub fn spread_leaders(nodes: &[NodeId], groups: &[LedGroup]) -> Vec<(ShardId, NodeId, NodeId)> {
+    let item = |group: &LedGroup| {
+        let mut costs = vec![BARRED; nodes.len()];
+        for node in group.able.iter().chain(group.able.is_empty().then_some(&group.leader)) {
+            if let Ok(at) = nodes.binary_search(node) {
+                costs[at] = if *node == group.leader { 0 } else { COST_NEW };
+            }
+        }
+        Item { number: u64::from(group.shard.0), costs, fixed: Vec::new() }
+    };
+    let places: Vec<(NodeId, &str)> = nodes.iter().map(|node| (*node, "")).collect();
+    let chosen = spread(&places, groups.iter().map(item).collect(), 1);
+    let change = |(group, chosen): (&LedGroup, Vec<NodeId>)| {
+        chosen.first().filter(|to| **to != group.leader).map(|to| (group.shard, group.leader, *to))
+    };
+    groups.iter().zip(chosen).filter_map(change).collect()
+}
