@@ -50,7 +50,7 @@ struct State {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct ShardState {
-    /// Fence that the shard has applied on this node. `None` until the shard is opened.
+    /// Fence that the shard has applied on this node. `None` while the shard is not open.
     fence: Option<Fence>,
     /// Number of changes that are under way under a lease.
     changes: usize,
@@ -194,8 +194,13 @@ impl DutyBoard {
         self.applied(shard, Fence::default());
     }
 
-    /// Returns whether this process has opened a shard.
-    pub(super) fn was_opened(&self, shard: ShardId) -> bool {
+    /// Notes that a shard was closed.
+    pub(in crate::engine) fn closed(&self, shard: ShardId) {
+        self.lock().shard(shard).fence = None;
+    }
+
+    /// Returns whether a shard is open on this node.
+    pub(super) fn is_open(&self, shard: ShardId) -> bool {
         self.lock().shard(shard).fence.is_some()
     }
 

@@ -57,8 +57,10 @@ struct Known {
     waits: [(u64, Nanos); 2],
     /// Grants that this node owes, each with the shards whose changes have to end first.
     owed: Vec<(LeaseChange, Vec<ShardId>)>,
-    /// Leases with automatic failover whose shards this node has not opened, and the time since which it has any.
-    unopened: (Vec<LeaseId>, Nanos),
+    /// Leases of this node that it gives up if their shard is not open.
+    movable: Vec<LeaseId>,
+    /// Time since which one of those shards is not open.
+    closed_since: Option<Nanos>,
     /// Epochs that the events have reported, in the order of `lease_at`.
     told: Vec<Option<u64>>,
 }
@@ -94,10 +96,13 @@ impl DutyKeeper {
         if !known.owed.is_empty() && !self.holding.hands_over.replace(true) {
             drop(core.spawn(Priority::Urgent, Rc::clone(self).hand_over()));
         }
-        known.unopened.0.retain(|id| id.shard.is_some_and(|shard| !self.board.was_opened(shard)));
-        if !known.unopened.0.is_empty() && now.since(known.unopened.1) >= PATIENCE {
-            known.unopened.1 = now;
-            drop(core.spawn(Priority::Urgent, Rc::clone(self).give_up(known.unopened.0.clone())));
+        let is_closed = |id: &LeaseId| id.shard.is_some_and(|shard| !self.board.is_open(shard));
+        let closed: Vec<LeaseId> = known.movable.iter().copied().filter(is_closed).collect();
+        if closed.is_empty() {
+            known.closed_since = None;
+        } else if now.since(*known.closed_since.get_or_insert(now)) >= PATIENCE {
+            known.closed_since = None;
+            drop(core.spawn(Priority::Urgent, Rc::clone(self).give_up(closed)));
         }
         let is_held = |id: &LeaseId| age.is_some() && self.board.is_fenced(*id);
         now.since(known.read.1) < EAGER_FOR && !known.own.iter().all(is_held)
@@ -107,11 +112,8 @@ impl DutyKeeper {
     fn read_leases(&self, state: &ClusterState, known: &mut Known, now: Nanos) {
         let own = self.group.node();
         let count = if state.duties().has_leases() { 2 + 2 * state.shards().count() } else { 0 };
-        if known.unopened.0.is_empty() {
-            known.unopened.1 = now;
-        }
         known.read = (state.applied(), now);
-        (known.own, known.awaited, known.owed, known.unopened.0) = Default::default();
+        (known.own, known.awaited, known.owed, known.movable) = Default::default();
         let mut tenures = Vec::with_capacity(count);
         for id in (0..count).map(lease_at) {
             let (lease, holder, successor) = (state.lease(id), state.holder(id), state.successor(id));
@@ -138,7 +140,7 @@ impl DutyKeeper {
                     id.shard.map_or_else(|| following().filter_map(|id| id.shard).collect(), |one| vec![one]);
                 known.owed.push((grant, shards));
             } else if is_ours && lease.rule.mode == LeaseMode::Automatic && !state.follows_cluster(id) {
-                known.unopened.0.extend(id.shard.map(|_| id));
+                known.movable.extend(id.shard.map(|_| id));
             }
         }
         self.board.set(tenures, Arc::clone(state.placements().shards()));

@@ -17,6 +17,7 @@ impl CoreNode {
         let shard = self.shards.remove(&id)?;
         self.parts.presences.of(id).note_absence(self.holders_of(id));
         shard.close().await;
+        self.parts.duties.closed(id);
         self.shards.keep_pins(id, shard.left_pins());
         Some(shard)
     }
