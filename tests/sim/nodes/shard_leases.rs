@@ -10,10 +10,11 @@ use ringway::engine::{
     EnqueueError, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlacementChange, PlanChange, ProblemKind,
     Reply, Route, Router, Shard, Strategy, Ticket,
 };
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::simulator::SimOptions;
+use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::broken::found_by;
 use super::campaign::three;
@@ -215,7 +216,7 @@ impl Run {
     /// Kills two nodes, and checks the shards that keep a majority.
     fn lose_two(&mut self, lost: [NodeId; 2]) -> Result<(), Found> {
         self.work(secs(6))?;
-        let state = self.state();
+        let (state, leader) = (self.state(), self.cluster.leader_of(GroupId::CLUSTER));
         lost.into_iter().for_each(|node| self.cluster.kill(node, secs(3600)));
         let keeps = |shard: &ShardId| {
             let replicas = state.placements().shards().get(shard).map_or(5, BTreeMap::len);
@@ -223,7 +224,13 @@ impl Run {
         };
         let shards: Vec<ShardId> = state.shards().filter(keeps).collect();
         if state.level() >= Level::SHARDS {
+            let (begun, leader) = (self.cluster.sim.now(), leader.is_some_and(|node| lost.contains(&node)));
             self.takes_writes(&shards)?;
+            let took = self.cluster.sim.now().since(begun).0 / Nanos::MILLISECOND.0;
+            eprintln!(
+                "{} shards take writes {took} ms after the loss; with the cluster's leader: {leader}",
+                shards.len()
+            );
             self.until("there is a primary", WRITES_WITHIN, &mut |run| run.primary().is_some())?;
         }
         lost.into_iter().for_each(|node| self.cluster.kill(node, millis(10)));
@@ -374,6 +381,39 @@ fn k3_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
         })?;
         assert_eq!(run.refused, [""; 0]);
         check_epochs(&run.cluster)
+    });
+}
+
+/// One shard without a majority kept the next primary from all shards.
+#[test]
+fn k3_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_leader() {
+    seeds::campaign(Seeds::one_of(1..=6), |seed| {
+        let mut run = Run::found(seed, (5, 6), None)?;
+        run.place(3)?;
+        run.settle(&|_| {})?;
+        run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
+        run.until("there is a primary", WRITES_WITHIN, &mut |run| run.primary().is_some())?;
+        let primary = run.primary().expect("there is one");
+        let leader = run.cluster.leader_of(GroupId::CLUSTER).filter(|leader| *leader != primary);
+        run.lose_two([primary, leader.unwrap_or(NodeId(primary.0 % 5 + 1))])
+    });
+}
+
+#[test]
+fn k3_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut run, shard) = (Run::found(seed, (3, 2), None)?, ShardId(1));
+        let patient = LeaseRule { silence_millis: 60_000, ..rule(LeaseMode::Automatic) };
+        run.insist(&|engine| engine.set_shard_lease(shard, WRITER, patient, secs(5)))?;
+        run.takes_writes(&[shard])?;
+        let (writer, _) = run.writers(shard)[0];
+        run.cluster.kill(writer, millis(50));
+        run.cluster.sim.restart(writer);
+        let fault = Rule::new(Fault::Fail(Errno::NO_MEMORY)).on(OpKind::Open);
+        run.cluster.sim.fault(writer, fault.path(&format!("{}/", shard.group().folder())).times(u64::MAX));
+        run.takes_writes(&[shard])?;
+        assert_ne!(run.writers(shard)[0].0, writer);
+        Ok(())
     });
 }
 

@@ -27,6 +27,7 @@ mod recovered_shards;
 mod recoveries;
 mod returns;
 mod seven;
+mod shard_leases;
 mod space;
 mod trash;
 mod two_of_five;
