@@ -33,7 +33,14 @@ impl Inner {
 
     async fn forward(&self, leader: NodeId, command: Encoded<'_>) -> Attempt {
         match self.forwarder(leader).await {
-            Some(forwarder) => forwarder.propose(command).await,
+            Some(forwarder) => match forwarder.propose(command).await {
+                // The group has stopped on the leader only. The next leader knows whether the proposal was applied.
+                Attempt::Stopped => Attempt::Unknown,
+                attempt @ (Attempt::Applied(..)
+                | Attempt::NotTaken(_)
+                | Attempt::Unknown
+                | Attempt::Foreign) => attempt,
+            },
             None => Attempt::NotTaken(Some(leader)),
         }
     }

@@ -2,6 +2,7 @@
 //! The node's other shards go on, and a shard that is not open has no open file.
 
 use std::cell::Cell;
+use std::rc::Rc;
 
 use ringway::engine::{
     ChangeError, ChangeOptions, Committed, Durability, Engine, NewSegment, NoAnswer, PlacementChange,
@@ -16,6 +17,7 @@ use crate::simulator::{Fault, OpKind, Rule};
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
+use super::follow::follow;
 use super::history::History;
 use super::host::{ROOT, Shape, poll};
 use super::workload::content;
@@ -113,6 +115,11 @@ fn unopened(history: &mut History, round: u64) -> Result<bool, Found> {
     }
     check(cluster.until(secs(20), |cluster| cluster.shard(node, id).is_some())?, "the shard opens")?;
     check(!cluster.has_problem(node, ProblemKind::ShardUnopened, id), "the problem ends")?;
+    if let Some(shard) = cluster.shard(node, id).filter(|_| is_unopened) {
+        // The checkers follow by themselves only the shards that are open at a start.
+        let core = cluster.sim.core(node, cluster.config(node).core_of(id.group()));
+        core.enter(|| shard.spawn_call(follow(node, shard.clone(), Rc::clone(&cluster.checks))));
+    }
     history.work(millis(500))?;
     Ok(is_unopened)
 }
@@ -132,13 +139,15 @@ fn a_node_runs_its_other_shards_while_one_cannot_be_opened() {
     assert!(!ran.is_complete || count.get() >= ran.count, "{} shards were not opened", count.get());
 }
 
+/// A leader whose log had stopped told the other nodes so, and their callers heard that their own shard had stopped.
 #[test]
 fn a_node_runs_its_other_shards_after_the_log_of_one_has_stopped() {
     seeds::campaign(Seeds::one_of(1..=SEEDS / 4), |seed| {
         let mut history = History::begin(seed, shape(seed))?;
         history.work(millis(500))?;
         let (cluster, id) = (&mut history.cluster, ShardId(0));
-        let node = NodeId(1 + seed % 3);
+        let leader = cluster.leader_of(id.group()).expect("the shard has a leader");
+        let node = if seed.is_multiple_of(3) { NodeId(1 + leader.0 % 3) } else { leader };
         let rule = Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("shard-0000/raft/log");
         cluster.sim.fault(node, rule);
         for path in ["stops", "goes on"] {
