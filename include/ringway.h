@@ -35,7 +35,7 @@ typedef enum RingwayResult {
   RINGWAY_RESULT_FAILED,
   // Ringway has a fault. The call may have done a part of its work.
   RINGWAY_RESULT_PANICKED,
-  // Other nodes hold the shard. The reason names them.
+  // The shard is not open on this node. The reason says why, and names its holders.
   RINGWAY_RESULT_ELSEWHERE,
   // The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
   RINGWAY_RESULT_NOT_REACHED,

@@ -51,7 +51,7 @@ pub enum RingwayResult {
     Failed,
     /// Ringway has a fault. The call may have done a part of its work.
     Panicked,
-    /// Other nodes hold the shard. The reason names them.
+    /// The shard is not open on this node. The reason says why, and names its holders.
     Elsewhere,
     /// The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
     NotReached,

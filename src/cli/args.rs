@@ -150,7 +150,8 @@ pub(crate) enum Command {
     ///
     /// The command moves the damaged files aside; the next start fetches the log, but not the segments that the disk
     /// has. The node stays a member and votes again when it has caught up. The other members need a majority without
-    /// this node, so this does not work in a cluster of two. For a shard that it cannot open, the node may keep running.
+    /// this node, so this does not work in a cluster of two. For a shard that it cannot open, the node may keep
+    /// running.
     Rejoin(Rejoin),
     /// Make an authority and the certificates of nodes, and renew those that end soon.
     ///

@@ -420,6 +420,13 @@ impl Shard {
         self.presence.watch()
     }
 
+    /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
+    /// [recovery](Engine::recover_shard), after which the manifest may lack changes that were acknowledged.
+    #[must_use]
+    pub fn generation(&self) -> LogIndex {
+        self.presence.generation()
+    }
+
     /// Checks that the shard is open on this node. If it is not, the error says why, and names the holders.
     pub fn check_open(&self) -> Reply<(), ShardError> {
         let asked = self.registrar().or_elsewhere();

@@ -32,6 +32,8 @@ const RETRY: Duration = Duration::from_secs(3);
 const VANISHING_MAX: Duration = Duration::from_secs(60);
 /// Distance in nanoseconds from which on a file's time counts as lying in the future.
 const FUTURE: i128 = 60 * 1_000_000_000;
+/// Extension of the file that has the generation of the shard.
+const GENERATION: &str = "generation";
 const EXCLUDE: &str = "correct that, or add the path to `exclude` in the section `[register.N]`";
 
 /// A directory to watch.
@@ -57,6 +59,8 @@ struct Watcher {
     /// File that stores `known` across restarts. Without it, the files are digested again.
     memory: PathBuf,
     known: Known,
+    /// Generation of the shard that `known` describes. A file beside `memory` has it, unless it is 0.
+    generation: u64,
     /// Whether `known` differs from its file.
     is_unstored: bool,
     /// File that stores the held deletions, and its content.
@@ -108,6 +112,7 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
         let memory = root.join(format!("registered-{id:04}.json"));
         let record = root.join(format!("held-deletions-{id:04}.json"));
         let known = fs::read(&memory).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
+        let generation = fs::read_to_string(memory.with_extension(GENERATION)).unwrap_or_default();
         let directory = Directory::open(id, filter, &record);
         let stored = directory.hold().clone();
         let mut watcher = Watcher {
@@ -118,6 +123,7 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
             directory,
             memory,
             known: known.unwrap_or_default(),
+            generation: generation.parse().unwrap_or_default(),
             is_unstored: false,
             record: (record, stored),
             received: Known::new(),
@@ -255,7 +261,21 @@ impl Watcher {
         wall_clock() - i128::try_from(self.quiet.as_nanos()).unwrap_or(i128::MAX)
     }
 
+    /// Makes every file count as changed after a recovery of the shard, which may have lost its registration.
+    fn follow_recovery(&mut self) -> Result<(), ChangeError> {
+        let generation = self.shard.generation().0;
+        if generation != self.generation {
+            // Until then, the manifest may lack paths that the new generation has.
+            self.shard.are_registered(Vec::new(), BARRIER_TIMEOUT).wait()?;
+            self.known.values_mut().for_each(|(_, inode, _)| *inode = 0);
+            self.received.clear();
+            (self.generation, self.is_unstored) = (generation, true);
+        }
+        Ok(())
+    }
+
     fn compare(&mut self, scan: &Scan) -> Result<(), ChangeError> {
+        self.follow_recovery()?;
         self.received.retain(|path, _| scan.files.contains_key(path));
         self.refused.retain(|path, _| scan.files.contains_key(path));
         let is_unknown = |path: &String| !self.known.contains_key(path) && !self.received.contains_key(path);
@@ -505,7 +525,11 @@ impl Watcher {
         }
         let new = self.memory.with_extension("new");
         let bytes = serde_json::to_vec(&self.known).expect("plain values serialise");
-        match fs::write(&new, bytes).and_then(|()| fs::rename(&new, &self.memory)) {
+        let note_generation = |()| match self.generation {
+            0 if !self.memory.with_extension(GENERATION).exists() => Ok(()),
+            generation => fs::write(self.memory.with_extension(GENERATION), generation.to_string()),
+        };
+        match fs::write(&new, bytes).and_then(|()| fs::rename(&new, &self.memory)).and_then(note_generation) {
             Ok(()) => self.is_unstored = false,
             Err(error) => {
                 tracing::debug!(%error, "what is registered is not kept; a restart digests it again")

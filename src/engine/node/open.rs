@@ -277,8 +277,8 @@ fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<St
 }
 
 impl CoreNode {
-    /// Opens a shard while the node runs, unless the pause after a failed attempt still lasts. Returns whether the shard
-    /// is open. A failure is recorded and reported.
+    /// Opens a shard while the node runs, unless the pause after a failed attempt still lasts. Returns whether the
+    /// shard is open. A failure is recorded and reported.
     pub(in crate::engine) async fn open_placed(&self, id: ShardId) -> bool {
         if self.shards.rests(id) {
             return false;

@@ -52,6 +52,7 @@ impl OpenShards {
         self.unopened.borrow_mut().remove(&id);
         self.pins.borrow_mut().remove(&id);
         parts.presences.of(id).set_unopened(false);
+        parts.presences.of(id).set_generation(shard.transport().generation());
         self.open.borrow_mut().insert(id, OpenShard { shard, streams: Vec::new() });
     }
 

@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use crate::cluster::Holders;
-use crate::ids::ShardId;
+use crate::ids::{LogIndex, ShardId};
 use crate::shard::{EnqueueError, FollowError, SyncError, TailError};
 
 use crate::engine::checkpoint::CheckpointError;
@@ -41,6 +41,8 @@ pub(crate) struct ShardPresence {
     absences: AtomicU64,
     holders: Mutex<Holders>,
     is_unopened: AtomicBool,
+    /// Generation of the shard at its last opening.
+    generation: AtomicU64,
 }
 
 /// Watch on a shard from the beginning of a call.
@@ -80,6 +82,14 @@ impl ShardPresence {
     pub(crate) fn note_absence(&self, holders: Holders) {
         *self.holders.lock().unwrap_or_else(PoisonError::into_inner) = holders;
         self.absences.fetch_add(1, Ordering::Release);
+    }
+
+    pub(crate) fn set_generation(&self, generation: LogIndex) {
+        self.generation.store(generation.0, Ordering::Release);
+    }
+
+    pub(crate) fn generation(&self) -> LogIndex {
+        LogIndex(self.generation.load(Ordering::Acquire))
     }
 
     pub(crate) fn set_unopened(&self, is_unopened: bool) {

@@ -75,6 +75,30 @@ fn slow_x4_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_sh
     fleet.wait("its problem ends", |fleet| !has_problem(fleet, "not_registered", ""));
 }
 
+/// The watcher remembered its files as registered, although the shard had been recovered without them.
+#[test]
+#[ignore = "CI tier"]
+fn slow_r1_a_watcher_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {
+    let place = Place::new();
+    let mut fleet = Fleet::new(&place.root, &loopback(3));
+    let config = place.root.join("node-3/node.toml");
+    let text = fs::read_to_string(&config).expect("written");
+    fs::write(&config, text + "[register.0]\nquiet_seconds = 1\n").expect("written");
+    fleet.found();
+    write(&segments(&fleet, 3, 0), "a", b"x");
+    let known = place.root.join("node-3/registered-0000.json");
+    until("the file is registered", || fs::read_to_string(&known).is_ok_and(|all| all.contains("\"a\"")));
+    (1..=3).for_each(|node| fleet.kill(node));
+    for node in [1, 2] {
+        fs::remove_dir_all(place.root.join(format!("node-{node}/shard-0000"))).expect("it exists");
+        fleet.start(node);
+    }
+    let recover = ["cluster", "recover", "--shard", "0", "--yes", "--accept-loss"];
+    fleet.wait("the shard goes on empty", |fleet| fleet.run(1, &recover).status.success());
+    fleet.start(3);
+    fleet.wait("the file is registered again", |fleet| segments(fleet, 1, 0).join("a").exists());
+}
+
 /// The commands said that a node "serves no requests", and not where the shard is.
 #[test]
 fn a_daemon_names_the_holders_of_a_shard_that_embedding_programs_hold() {
