@@ -218,6 +218,12 @@ impl SecretSet {
         &self.current
     }
 
+    /// Returns the secret before the current one, while both are valid.
+    #[must_use]
+    pub fn previous(&self) -> Option<&Secret> {
+        self.previous.as_ref()
+    }
+
     /// Returns the names of the secrets.
     #[must_use]
     pub fn ids(&self) -> KeyIds {

@@ -1,54 +1,134 @@
 //! `ringway join`: makes a new node from a join token, runs it, and adds it to the cluster.
+//!
+//! A seed suggests the next free number, and the cluster's log decides which node gets it. A node that loses the number
+//! to another one discards the state that it has made under that number, and asks again.
 
-use std::fs::{self, OpenOptions};
-use std::io::Write;
-use std::net::SocketAddr;
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
-use std::path::{self, Path};
-use std::thread;
-use std::time::{Duration, Instant};
+use std::path::{self, Path, PathBuf};
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
 
-use ringway::engine::{Invitation, JoinToken};
+use ringway::engine::{Engine, Invitation, JoinToken};
 
 use super::args::{self, Output};
 use super::args_cluster::Join;
-use super::ask::{Done, asked_within, token};
+use super::ask::asked_within;
 use super::exit::{Exit, Failure};
-use super::node;
+use super::join_add::{Applicant, soon};
 use super::output::shell_word;
-use crate::daemon::{Address, InviteBody, InviteReport, MemberBody, MemberRole};
+use super::stop::stop_signal;
+use super::{access, node};
+use crate::daemon::{self, Address, InviteBody, InviteReport};
 
 /// Time to wait for the answer of a seed.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
-/// Time for which the cluster is asked to add the node.
-const JOINS_WITHIN: Duration = Duration::from_secs(600);
-/// Pause between two attempts.
-const RETRY: Duration = Duration::from_millis(500);
-/// Time for the commit of the new member.
-const COMMIT_MILLIS: u64 = 5000;
+/// Empty file in a root that has nothing but what this command made, under a number that it may still lose.
+const UNDECIDED: &str = "joining";
+const SECRET: &str = "secret";
+const PREVIOUS_SECRET: &str = "previous-secret";
 
 /// Runs the node. Its configuration is made first if there is none.
 pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
-    let config = asked.root.join("node.toml");
-    if !config.exists() {
-        let text = fs::read_to_string(&asked.token_file)
-            .map_err(|error| Failure::from(error).at(asked.token_file.display()))?;
-        let token = JoinToken::parse(&text).map_err(|error| Failure::new(Exit::Config, error))?;
-        let seeds = seeds(asked);
-        write_config(asked, &config, &invited(&seeds, &token)?, seeds.iter().any(guards_reads))?;
+    let (config, undecided) = (asked.root.join("node.toml"), asked.root.join(UNDECIDED));
+    let mut stop = None;
+    loop {
+        let is_new = !config.exists();
+        if is_new {
+            configure(asked, &config)?;
+        }
+        let loaded = daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
+        let mut applicant = Some(Applicant {
+            seeds: seeds(asked),
+            admin_tokens: access::read(&loaded)?.admin.tokens,
+            number: loaded.node.node.0,
+            address: asked.address.unwrap_or(asked.listen),
+            configured: loaded.node.members.get(&loaded.node.node).copied(),
+            undecided: Some(undecided.clone()).filter(|mark| mark.exists()),
+            is_new,
+        });
+        let mut adding: Option<JoinHandle<bool>> = None;
+        // The seed dials the node, so the node asks only when it listens.
+        let mut has_lost = |engine: &Engine| -> Result<bool, Failure> {
+            if let Some(applicant) = applicant.take() {
+                let engine = engine.clone();
+                let thread = thread::Builder::new().name("ringway-join".to_owned());
+                adding = Some(thread.spawn(move || applicant.loses_number(engine))?);
+            }
+            Ok(adding.take_if(|adding| adding.is_finished()).is_some_and(|done| done.join().unwrap_or(false)))
+        };
+        let stop = match &stop {
+            Some(stop) => stop,
+            None => &*stop.insert(stop_signal()?),
+        };
+        let config = config.clone();
+        let args =
+            args::Node { config, host: None, bootstrap: false, bootstrap_node: None, stop_with_stdin: false };
+        if !node::run_until(&args, output, stop, &mut has_lost)? {
+            return Ok(());
+        }
+        // A start without a configuration finishes the job, if this process is killed.
+        write(&undecided, "")?;
+        fs::remove_file(&args.config)
+            .and_then(|()| File::open(&asked.root)?.sync_all())
+            .map_err(at(&args.config))?;
     }
-    let number = crate::daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
-    let (number, secret) = (number.node.node.0, token(&asked.root.join("secret"))?);
-    let (seeds, address) = (seeds(asked), asked.address.unwrap_or(asked.listen));
-    let add = move || match added(&seeds, &secret, number, address) {
-        Ok(()) => tracing::info!(number, "the cluster has this node as a member"),
-        Err(why) => tracing::error!(number, why, "the cluster has not added this node"),
-    };
-    thread::Builder::new().name("ringway-join".to_owned()).spawn(add)?;
-    node::run(
-        &args::Node { config, host: None, bootstrap: false, bootstrap_node: None, stop_with_stdin: false },
-        output,
-    )
+}
+
+/// Asks for an invitation, and writes the node's secrets and configuration.
+fn configure(asked: &Join, config: &Path) -> Result<(), Failure> {
+    let (seeds, undecided) = (seeds(asked), asked.root.join(UNDECIDED));
+    let is_again = undecided.exists();
+    let text = fs::read_to_string(&asked.token_file).map_err(at(&asked.token_file));
+    let given =
+        text.and_then(|text| JoinToken::parse(&text).map_err(|error| Failure::new(Exit::Config, error)));
+    // A node that asks again has the secret, and its token may have expired meanwhile.
+    let own = |name| JoinToken::new(&fs::read_to_string(asked.root.join(name)).ok()?, soon()).ok();
+    let mut tokens: Vec<_> =
+        [SECRET, PREVIOUS_SECRET].into_iter().filter(|_| is_again).filter_map(own).collect();
+    match given {
+        Ok(token) => tokens.push(token),
+        Err(failure) if tokens.is_empty() => return Err(failure),
+        Err(_) => {}
+    }
+    let (invitation, previous) = invited(&seeds, &tokens)?;
+    fs::create_dir_all(&asked.root).map_err(at(&asked.root))?;
+    write(&asked.root.join(SECRET), &format!("{}\n", invitation.secret))?;
+    if let Some(previous) = &previous {
+        write(&asked.root.join(PREVIOUS_SECRET), &format!("{previous}\n"))?;
+    }
+    let state = node_state(&asked.root).map_err(at(&asked.root))?;
+    if is_again {
+        for path in &state {
+            if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.map_err(at(path))?;
+            path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all()).map_err(at(path))?;
+        }
+    } else if state.is_empty() && asked.node.is_none() {
+        write(&undecided, "")?;
+    }
+    let address = asked.address.unwrap_or(asked.listen);
+    let known = invitation.members.iter().find(|(_, known)| is_again && **known == address);
+    let number = asked.node.unwrap_or(known.map_or(invitation.node.0, |(node, _)| node.0));
+    let guards_reads = seeds.iter().any(guards_reads);
+    write(config, &config_text(asked, (&invitation, number), previous.is_some(), guards_reads)?)
+}
+
+/// Returns the files and folders that a node has made in a root under its number. Segments, quarantine and trash are
+/// not among them.
+fn node_state(root: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut state = Vec::new();
+    for entry in fs::read_dir(root)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with("shard-") {
+            let own = ["raft", "session", "readable", "queue"].map(|name| entry.path().join(name));
+            state.extend(own.into_iter().filter(|path| path.exists()));
+        } else if ["identity", "birth", "cluster"].contains(&name.as_str()) || name.starts_with("log-mark.") {
+            state.push(entry.path());
+        }
+    }
+    Ok(state)
 }
 
 /// Returns the admin endpoints of the seeds.
@@ -60,15 +140,15 @@ fn seeds(asked: &Join) -> Vec<args::Endpoint> {
     asked.seed.iter().map(seed).collect()
 }
 
-/// Returns the invitation of the first seed that gives one.
-fn invited(seeds: &[args::Endpoint], token: &JoinToken) -> Result<Invitation, Failure> {
+/// Returns the invitation of the first seed that gives one, and the previous secret during a change of the secret.
+fn invited(seeds: &[args::Endpoint], tokens: &[JoinToken]) -> Result<(Invitation, Option<String>), Failure> {
     let mut last = Failure::new(Exit::Usage, "no seed was given");
-    for seed in seeds {
+    for (seed, token) in seeds.iter().flat_map(|seed| tokens.iter().map(move |token| (seed, token))) {
         let request = token.request();
         let body = InviteBody { request: request.to_text() };
         let answer = asked_within(seed, ANSWER_TIME).and_then(|seed| {
             let asked = seed.post::<InviteReport>("/v1/invite", "", &body);
-            request.read(&asked?.invitation).map_err(|error| Failure::new(Exit::Auth, error))
+            request.read_with_previous(&asked?.invitation).map_err(|error| Failure::new(Exit::Auth, error))
         });
         match answer {
             Ok(invitation) => return Ok(invitation),
@@ -84,37 +164,43 @@ fn guards_reads(seed: &args::Endpoint) -> bool {
     answer.is_ok_and(|answer| answer.is_err_and(|trouble| trouble.is_unauthorized()))
 }
 
-fn write_config(
-    asked: &Join,
-    config: &Path,
-    invitation: &Invitation,
-    guards_reads: bool,
-) -> Result<(), Failure> {
-    let at = |path: &Path| {
-        let path = path.display().to_string();
-        move |error: std::io::Error| Failure::from(error).at(path)
-    };
-    fs::create_dir_all(&asked.root).map_err(at(&asked.root))?;
-    let write = |path: &Path, text: &str| {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(path)?;
+fn at(path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
+    let path = path.display().to_string();
+    move |error| Failure::from(error).at(path)
+}
+
+/// Writes a file durably. A process that is killed leaves no part of it under its name.
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    let write = || {
+        let new = path.with_extension("new");
+        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
         file.write_all(text.as_bytes())?;
-        file.sync_all()
+        file.sync_all()?;
+        fs::rename(&new, path)?;
+        path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
     };
-    let secret = asked.root.join("secret");
-    write(&secret, &format!("{}\n", invitation.secret)).map_err(at(&secret))?;
-    let number = asked.node.unwrap_or(invitation.node.0);
+    write().map_err(at(path))
+}
+
+fn config_text(
+    asked: &Join,
+    (invitation, number): (&Invitation, u64),
+    has_previous: bool,
+    guards_reads: bool,
+) -> Result<String, Failure> {
     let address = asked.address.unwrap_or(asked.listen);
     let members = invitation.members.iter().filter(|(node, _)| node.0 != number);
     let members: String = members.map(|(node, address)| format!("{node} = \"{address}\"\n")).collect();
     let guard = if guards_reads { "admin_read_token = true\n" } else { "" };
     let admin = asked.admin.map(|admin| format!("admin = \"{admin}\"\n{guard}")).unwrap_or_default();
     let tls = asked.certs.as_deref().map(|dir| tls(dir, number)).transpose()?.unwrap_or_default();
+    let previous =
+        if has_previous { format!("previous_secret_file = \"{PREVIOUS_SECRET}\"\n") } else { String::new() };
     let (cluster, listen, shards) = (&invitation.cluster, asked.listen, invitation.shards);
-    let text = format!(
+    Ok(format!(
         "{tls}cluster = \"{cluster}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\n{admin}\
-         secret_file = \"secret\"\nshards = {shards}\n\n[members]\n{members}{number} = \"{address}\"\n"
-    );
-    write(config, &text).map_err(at(config))
+         secret_file = \"{SECRET}\"\n{previous}shards = {shards}\n\n[members]\n{members}{number} = \"{address}\"\n"
+    ))
 }
 
 /// Returns the lines of the configuration with which the node requires TLS.
@@ -129,31 +215,4 @@ fn tls(dir: &Path, number: u64) -> Result<String, Failure> {
     let quoted = |path: &Path| serde_json::Value::from(path.display().to_string()).to_string();
     let (authority, certificate) = (quoted(&authority), quoted(&certificate));
     Ok(format!("tls = \"require\"\nauthority_file = {authority}\ncertificate_file = {certificate}\n"))
-}
-
-/// Asks the seeds until one has added the node.
-fn added(seeds: &[args::Endpoint], token: &str, node: u64, address: SocketAddr) -> Result<(), String> {
-    let until = Instant::now() + JOINS_WITHIN;
-    loop {
-        let mut why = String::new();
-        for seed in seeds {
-            let endpoint = match asked_within(seed, ANSWER_TIME + Duration::from_millis(COMMIT_MILLIS)) {
-                Ok(endpoint) => endpoint,
-                Err(error) => {
-                    why = error.message;
-                    continue;
-                }
-            };
-            let body =
-                MemberBody::Add { node, address, role: MemberRole::Voter, timeout_millis: COMMIT_MILLIS };
-            match endpoint.post::<Done>("/v1/members", token, &body) {
-                Ok(Done {}) => return Ok(()),
-                Err(error) => why = Failure::from(error).message,
-            }
-        }
-        if Instant::now() >= until {
-            return Err(why);
-        }
-        thread::sleep(RETRY);
-    }
 }

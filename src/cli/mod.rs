@@ -46,6 +46,7 @@ mod follow;
 mod health;
 mod init;
 mod join;
+mod join_add;
 mod log;
 mod log_queue;
 mod members;

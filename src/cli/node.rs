@@ -38,7 +38,12 @@ enum End {
     Stopped,
     /// The cluster was recovered without the node. Its next start joins the cluster.
     LeftBehind,
+    /// The caller wants to run the node with another configuration.
+    Replaced,
 }
+
+/// Function that is called often while the node runs. The node ends when it returns true.
+pub(super) type IsReplaced<'a> = &'a mut dyn FnMut(&Engine) -> Result<bool, Failure>;
 
 /// Runs the node until it is told to stop.
 pub(crate) fn run(asked: &args::Node, output: Output) -> Result<(), Failure> {
@@ -46,14 +51,31 @@ pub(crate) fn run(asked: &args::Node, output: Output) -> Result<(), Failure> {
     if asked.stop_with_stdin {
         stop_with_stdin(Arc::clone(&stop))?;
     }
-    let mut is_first = true;
-    while run_once(asked, output, &stop, is_first)? == End::LeftBehind {
-        is_first = false;
-    }
-    Ok(())
+    run_until(asked, output, &stop, &mut |_| Ok(false)).map(drop)
 }
 
-fn run_once(asked: &args::Node, output: Output, stop: &AtomicBool, is_first: bool) -> Result<End, Failure> {
+/// Runs the node until it is told to stop, or is replaced. Returns whether it is replaced.
+pub(super) fn run_until(
+    asked: &args::Node,
+    output: Output,
+    stop: &AtomicBool,
+    is_replaced: IsReplaced<'_>,
+) -> Result<bool, Failure> {
+    let mut is_first = true;
+    loop {
+        match run_once(asked, output, (stop, is_replaced), is_first)? {
+            End::LeftBehind => is_first = false,
+            ended @ (End::Stopped | End::Replaced) => return Ok(ended == End::Replaced),
+        }
+    }
+}
+
+fn run_once(
+    asked: &args::Node,
+    output: Output,
+    ends: (&AtomicBool, IsReplaced<'_>),
+    is_first: bool,
+) -> Result<End, Failure> {
     let loaded = daemon::load(&asked.config).map_err(|error| Failure::new(Exit::Config, error))?;
     let host = asked.host.unwrap_or(loaded.host);
     host.check().map_err(|error| Failure::new(Exit::Usage, error))?;
@@ -95,8 +117,10 @@ fn run_once(asked: &args::Node, output: Output, stop: &AtomicBool, is_first: boo
     let told = if is_first { tell() } else { Ok(()) };
     systemd::started(&engine)?;
     let founds = asked.bootstrap || asked.bootstrap_node == Some(node);
-    let ended = told.and_then(|()| work(&running, &executors, founds && is_first, stop));
-    systemd::stopping();
+    let ended = told.and_then(|()| work(&running, &executors, founds && is_first, ends));
+    if !matches!(ended, Ok(End::Replaced)) {
+        systemd::stopping();
+    }
     drop(running);
     // The engine stops first, so that the admin endpoint can answer the requests that still wait for it.
     engine.shut_down();
@@ -139,7 +163,7 @@ fn work(
     running: &Running,
     executors: &Executors,
     bootstrap: bool,
-    stop: &AtomicBool,
+    (stop, is_replaced): (&AtomicBool, IsReplaced<'_>),
 ) -> Result<End, Failure> {
     let engine = running.engine();
     let reload = reload_signal()?;
@@ -163,6 +187,9 @@ fn work(
             && left.join().unwrap_or(false)
         {
             return Ok(End::LeftBehind);
+        }
+        if is_replaced(engine)? {
+            return Ok(End::Replaced);
         }
         if reload.swap(false, Ordering::Relaxed)
             && let Err(why) = running.reload()

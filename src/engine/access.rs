@@ -89,7 +89,7 @@ impl Engine {
     /// The node has stopped, or is busy. A part of its cores may have the new access then.
     pub async fn set_access(&self, access: Access) -> Result<(), NoAnswer> {
         let secrets = access.secrets();
-        self.duties().set_secret(secrets.current().clone());
+        self.duties().set_secrets(&secrets);
         let set = |replier| Request::Access(AccessRequest::Set(secrets.clone(), replier));
         let asked: Vec<_> = self.cores().iter().map(|core| ask(core, set)).collect();
         for reply in asked {

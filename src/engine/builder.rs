@@ -315,11 +315,11 @@ impl Builder {
         }
         let missing = || OpenError::Secret { why: "there is none; no node starts without".to_owned() };
         let secret = self.secret.ok_or_else(missing)?;
-        let duties = Arc::new(DutyBoard::new(secret.clone()));
+        let secrets = SecretSet::new(secret, self.previous).with_tls(self.tls);
+        let duties = Arc::new(DutyBoard::new(&secrets));
         duties.set_health_rules(self.health);
         duties.set_first_copies(self.first_copies);
         duties.placing.set_pinned(self.pinned);
-        let secrets = SecretSet::new(secret, self.previous).with_tls(self.tls);
         if let Some(found) = secrets.tls().map(|tls| tls.certificates.own().node)
             && found != Some(self.config.node)
         {

@@ -28,6 +28,8 @@ const PREFIX: &str = "rwj1-";
 const DERIVE: &[u8] = b"ringway join token v1";
 const PROVE: &[u8] = b"ringway join request v1";
 const SEAL: &[u8] = b"ringway join answer v1";
+/// Beginning of the line of an answer that has the previous secret.
+const PREVIOUS: &str = "previous ";
 const KEY_BYTES: usize = 32;
 const NUMBER_BYTES: usize = 16;
 /// Size of a token: the time, the number and the key.
@@ -58,7 +60,7 @@ pub struct Invitation {
     pub cluster: ClusterId,
     /// Number of shards.
     pub shards: u32,
-    /// Number that no member has.
+    /// Number that no member has. Another node that joins at the same time may get it first.
     pub node: NodeId,
     /// Present members, with their addresses.
     pub members: BTreeMap<NodeId, SocketAddr>,
@@ -200,8 +202,18 @@ impl JoinRequest {
     /// # Errors
     /// `JoinRefused::Unreadable`.
     pub fn read(&self, answer: &str) -> Result<Invitation, JoinRefused> {
+        self.read_with_previous(answer).map(|(invitation, _)| invitation)
+    }
+
+    /// Decrypts the answer of a member. Also returns the previous secret if the cluster is changing its secret. The new
+    /// node needs both, because other members may have only the previous one yet.
+    ///
+    /// # Errors
+    /// `JoinRefused::Unreadable`.
+    pub fn read_with_previous(&self, answer: &str) -> Result<(Invitation, Option<String>), JoinRefused> {
         let text = String::from_utf8(self.open(answer)?).map_err(|_| JoinRefused::Unreadable)?;
-        Invitation::parse(&text).ok_or(JoinRefused::Unreadable)
+        let previous = text.lines().find_map(|line| line.strip_prefix(PREVIOUS)).map(str::to_owned);
+        Ok((Invitation::parse(&text).ok_or(JoinRefused::Unreadable)?, previous))
     }
 
     fn open(&self, answer: &str) -> Result<Vec<u8>, JoinRefused> {
@@ -261,8 +273,13 @@ impl Engine {
     /// `JoinRefused`.
     pub async fn invite(&self, request: &str) -> Result<String, JoinRefused> {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let secret = self.duties().secret().ok_or(JoinRefused::NotReady)?;
-        let request = JoinRequest::accept(request, &secret, since.as_secs())?;
+        let secrets = self.duties().secrets();
+        let (secret, previous) = (secrets.first().ok_or(JoinRefused::NotReady)?, secrets.get(1));
+        let accept = |secret: &str| JoinRequest::accept(request, secret, since.as_secs());
+        let request = match (accept(secret), previous) {
+            (Err(JoinRefused::Foreign), Some(previous)) => accept(previous)?,
+            (accepted, _) => accepted?,
+        };
         let members = self.members().await.map_err(|_| JoinRefused::NotReady)?;
         let members: BTreeMap<NodeId, SocketAddr> = members
             .iter()
@@ -277,7 +294,8 @@ impl Engine {
             members,
             secret: secret.to_string(),
         };
-        Ok(request.seal(invitation.to_text().as_bytes()))
+        let previous = previous.map(|previous| format!("{PREVIOUS}{}\n", previous.as_str()));
+        Ok(request.seal((invitation.to_text() + &previous.unwrap_or_default()).as_bytes()))
     }
 }
 

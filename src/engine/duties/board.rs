@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use zeroize::Zeroizing;
 
-use crate::auth::Secret;
+use crate::auth::{Secret, SecretSet};
 use crate::cluster::{
     ClusterState, Duty, HealthRules, LeaseId, LeaseKind, ReplicaChange, ReplicaState, ShardReplicas,
 };
@@ -28,8 +28,8 @@ pub(crate) struct DutyBoard {
 
 #[derive(Debug, Default)]
 struct State {
-    /// Secret of the cluster, for nodes that join.
-    secret: Option<Secret>,
+    /// Secret of the cluster, and the previous one during a change, for nodes that join.
+    secrets: Vec<Secret>,
     /// Leases in the order of `slot`. Empty while none is on.
     tenures: Vec<Tenure>,
     /// Epoch of each lease of the cluster under which this node has waited for the fences of its shards.
@@ -95,16 +95,17 @@ pub(super) fn lease_at(slot: usize) -> LeaseId {
 }
 
 impl DutyBoard {
-    /// Returns the board of a node with this secret.
-    pub(in crate::engine) fn new(secret: Secret) -> Self {
+    /// Returns the board of a node with these secrets.
+    pub(in crate::engine) fn new(secrets: &SecretSet) -> Self {
         let board = Self::default();
-        board.set_secret(secret);
+        board.set_secrets(secrets);
         board
     }
 
-    /// Replaces the secret that joining nodes get.
-    pub(in crate::engine) fn set_secret(&self, secret: Secret) {
-        self.lock().secret = Some(secret);
+    /// Replaces the secrets that joining nodes get.
+    pub(in crate::engine) fn set_secrets(&self, secrets: &SecretSet) {
+        self.lock().secrets =
+            [Some(secrets.current()), secrets.previous()].into_iter().flatten().cloned().collect();
     }
 
     /// Sets the silence after which the leader takes a member for unhealthy or dead.
@@ -127,9 +128,9 @@ impl DutyBoard {
         self.lock().first_copies
     }
 
-    /// Returns the text of the cluster's secret.
-    pub(in crate::engine) fn secret(&self) -> Option<Zeroizing<String>> {
-        self.lock().secret.as_ref().map(Secret::text)
+    /// Returns the texts of the cluster's secrets, the current one first.
+    pub(in crate::engine) fn secrets(&self) -> Vec<Zeroizing<String>> {
+        self.lock().secrets.iter().map(Secret::text).collect()
     }
 
     /// Returns the board of a simulated node.

@@ -23,8 +23,9 @@ pub(in crate::engine) struct PeerAdmission {
     /// A node that the configuration does not name has called before this node knew a cluster.
     called: Cell<bool>,
     placement: RefCell<Option<Arc<Placement>>>,
-    /// Nodes that are about to be added. This node dials them to read their incarnation from the handshake.
-    joining: RefCell<BTreeSet<NodeId>>,
+    /// Nodes that are about to be added. This node dials them to read their incarnation from the handshake. A
+    /// number is listed once for each node that asks for it.
+    joining: RefCell<Vec<NodeId>>,
     /// Incarnations that answered at a node's address where the cluster knows another one for that node.
     returning: RefCell<BTreeMap<NodeId, Incarnation>>,
     /// Voters of the shards' groups, on the core of the cluster group.
@@ -68,7 +69,9 @@ impl PeerAdmission {
             self.knocked.notify();
         }
         // An incarnation counts as returning only if this node dialled it: then it answers at the node's own address.
-        if admitted == Err(RefusedCode::Incarnation) && peer.dialled {
+        // A node that has just lost the number to another one answers at another address.
+        if admitted == Err(RefusedCode::Incarnation) && peer.dialled && !self.joining.borrow().contains(&node)
+        {
             self.returning.borrow_mut().insert(node, peer.incarnation);
         }
         admitted
@@ -111,11 +114,14 @@ impl PeerAdmission {
 
     /// Admits a node that is not a member, until `expect_no_more`.
     pub(in crate::engine) fn expect(&self, node: NodeId) {
-        self.joining.borrow_mut().insert(node);
+        self.joining.borrow_mut().push(node);
     }
 
     pub(in crate::engine) fn expect_no_more(&self, node: NodeId) {
-        self.joining.borrow_mut().remove(&node);
+        let mut joining = self.joining.borrow_mut();
+        if let Some(at) = joining.iter().position(|other| *other == node) {
+            joining.swap_remove(at);
+        }
     }
 
     /// Returns the incarnations that answered where the cluster knows another one.
@@ -187,6 +193,22 @@ mod tests {
             departing: BTreeMap::new(),
             generations: Arc::default(),
         })
+    }
+
+    /// The node that had lost a number to another one was taken for that member with a new disk, and fenced it.
+    #[test]
+    fn a_node_that_asks_for_a_taken_number_is_not_the_member_that_returns() {
+        let admission = PeerAdmission::new(BTreeSet::new());
+        admission.place(placement());
+        let loser = PeerIdentity { incarnation: Incarnation([8; 16]), ..peer(1, true) };
+        admission.expect(NodeId(1));
+        admission.expect(NodeId(1));
+        admission.expect_no_more(NodeId(1));
+        assert_eq!(admission.admit(&loser), Err(RefusedCode::Incarnation));
+        assert!(admission.returning().borrow().is_empty());
+        admission.expect_no_more(NodeId(1));
+        assert_eq!(admission.admit(&loser), Err(RefusedCode::Incarnation));
+        assert_eq!(admission.returning().borrow().len(), 1);
     }
 
     #[test]

@@ -99,6 +99,9 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
                     Err(why) => Err(why.to_string()),
                 };
                 node.admission.expect_no_more(id);
+                if seat.group().machine().borrow().node(id).is_some() {
+                    continue;
+                }
                 let incarnation = checked.map_err(|why| MemberError::Unreachable { node: id, why })?;
                 let (name, address) = (format!("node-{id}"), address.to_string());
                 let record = NodeRecord { id, name, address, admin_address: None, incarnation, role };
