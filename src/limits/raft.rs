@@ -31,6 +31,12 @@ pub const SNAPSHOT_PIECE_TIMEOUT: Nanos = Nanos::from_secs(15);
 pub const SNAPSHOT_INSTALL_TIMEOUT: Nanos = Nanos::from_secs(120);
 /// Calls of one stream that are served at a time.
 pub const RAFT_CALLS_MAX: usize = 64;
+/// Leases for which a voter misses the leader before a follower that reaches both asks for the lead.
+pub const UNLED_LEASES: u64 = 6;
+/// Time for which that follower does not ask again.
+pub const BRIDGE_PAUSE: Nanos = Nanos::from_secs(60);
+/// Time for which no automatic step takes the lead from that follower.
+pub const BRIDGE_KEPT: Nanos = Nanos::from_secs(600);
 /// Interval between a leader's heartbeats.
 pub const HEARTBEAT_DEFAULT: Nanos = Nanos::from_millis(100);
 /// Shortest time that a follower waits after the end of its leader's lease before it starts an election.

@@ -83,6 +83,16 @@ pub const REFUSAL_TELL_AFTER: Nanos = Nanos::from_secs(1);
 pub const ACCEPT_PAUSE: Nanos = Nanos::from_millis(50);
 /// Silence of a peer after which it is sent a ping.
 pub const PING_AFTER: Nanos = Nanos::from_secs(5);
+/// Silence on a dialled connection after which it is sent a ping, where call-backs are on.
+pub const QUIET_AFTER: Nanos = Nanos::from_secs(1);
+/// Silence after which such a connection is mute: its ping has had a second for the answer.
+pub const MUTE_AFTER: Nanos = Nanos::from_millis(2250);
+/// Interval between two looks for quiet and mute connections.
+pub const CALL_BACK_LOOK: Nanos = Nanos::from_millis(250);
+/// Time that a dial has for itself before the peer is also asked to call back.
+pub const CALL_BACK_AFTER: Nanos = Nanos::from_millis(500);
+/// Time limit for the socket of a call-back, which takes two round trips.
+pub const CALL_BACK_TIMEOUT: Nanos = Nanos::from_secs(1);
 /// Silence of a peer after which its connection is closed.
 pub const IDLE_TIMEOUT: Nanos = Nanos::from_secs(15);
 /// Time without an open stream after which this node closes a connection that it dialled.

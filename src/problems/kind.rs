@@ -41,6 +41,8 @@ kinds! {
     NoLeader = "no_leader" after 0,
     /// A member does not answer.
     MemberLost = "member_lost" after 0,
+    /// This node cannot dial a member, and uses connections that the member opens.
+    MemberNotDialable = "member_not_dialable" after 6,
     /// The node is in no cluster yet.
     NotFounded = "not_founded" after 30,
     /// The cluster has removed the node, or has not added it.

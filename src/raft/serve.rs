@@ -26,7 +26,7 @@ use super::address::OnAddress;
 use super::ask::Answer;
 use super::call::Call;
 use super::facts::TellFacts;
-use super::group::{Sleep, leader_barrier};
+use super::group::{Sleep, Unled, leader_barrier};
 use super::installing::Installing;
 use super::level::PromiseLevel;
 use super::log::Log;
@@ -70,6 +70,7 @@ pub(super) struct Inner<M: Machine> {
     /// Answers `Call::Sign`, in the cluster group.
     pub(super) signs: RefCell<Option<Arc<NodeSigns>>>,
     pub(super) sleep: Rc<Sleep>,
+    pub(super) unled: Unled,
 }
 
 /// Call in the name of a node other than the one that the connection was authenticated as.
@@ -119,6 +120,7 @@ impl<M: Machine> Server<M> {
             answer: RefCell::default(),
             signs: RefCell::default(),
             sleep,
+            unled: Unled::default(),
         }))
     }
 
@@ -199,7 +201,7 @@ impl<M: Machine> Server<M> {
             }
             Call::PreVote => {
                 let request = rpc::read_vote_request(argument.bytes()).map_err(misread)?;
-                own(&request.vote)?;
+                self.0.unled.note(own(&request.vote)?);
                 sleep.check_candidate(request.leadership_transfer)?;
                 raft.pre_vote(request).await.map(|reply| rpc::write_vote_reply(&reply)).map_err(text)
             }

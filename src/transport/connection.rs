@@ -11,11 +11,12 @@ use std::rc::{Rc, Weak};
 
 use crate::auth::{KeyId, SessionKeys, TlsSession};
 use crate::ids::{GroupId, LogIndex, Nanos, StreamId};
-use crate::limits::{CONNECTION_LOADS_MAX, READ_AHEAD_BYTES, ZERO_COPY_COPIED_MAX};
+use crate::limits::{CONNECTION_LOADS_MAX, MUTE_AFTER, READ_AHEAD_BYTES, ZERO_COPY_COPIED_MAX};
 use crate::stats::Sent;
 use crate::uring::{Core, Priority, Semaphore, Socket};
 use crate::wire::{Body, Class, Close, Kind, Open, OpenIn, Purpose};
 
+use super::call_back::Ticket;
 use super::credit::Budget;
 use super::dial::DialKey;
 use super::entry::{End, Entry};
@@ -66,6 +67,8 @@ pub(super) struct Connection {
     pub(super) paths: SendPaths,
     /// Time when the current send began, and the time that it may take on top of the idle time-out.
     pub(super) sending: Cell<Option<(Nanos, Nanos)>>,
+    /// Time since which this call-back stands in for a dial that does not succeed.
+    pub(super) needed: Cell<Option<Nanos>>,
     socket: Socket,
     owner: Weak<Inner>,
     streams: RefCell<BTreeMap<StreamId, Rc<Entry>>>,
@@ -108,6 +111,7 @@ impl Connection {
             loads: shared.loads.of(who).share(CONNECTION_LOADS_MAX, 0),
             budget: shared.budgets.of(who),
             paths: SendPaths::new(&core, &facts.address, is_encrypted),
+            needed: Cell::new(facts.dialled.filter(|key| key.is_called_back).map(|_| core.now())),
             facts,
             shared,
             outbox: Outbox::default(),
@@ -384,10 +388,40 @@ impl Connection {
         if self.facts.dialled.is_some() && self.unused_since.get().is_some_and(is_unused) {
             return self.cut(Cut::Unused);
         }
-        if silence > ping && self.pinged.get().is_none_or(|(_, at)| now.since(at) > ping) {
+        self.ping_if_quiet(now, ping);
+    }
+
+    /// Sends a ping after this much silence. A call-back gets one at once, because its round trip is needed.
+    pub(super) fn ping_if_quiet(&self, now: Nanos, after: Nanos) {
+        let is_unmeasured = self.needed.get().is_some() && self.round_trip.get().is_none();
+        let is_due = is_unmeasured || now.since(self.pulse.heard.get()) > after;
+        if is_due && self.pinged.get().is_none_or(|(_, at)| now.since(at) > after) {
             self.pinged.set(Some((now.0, now)));
             self.outbox.ping(now.0);
         }
+    }
+
+    /// Whether the peer has been silent for longer than a ping and its answer take.
+    pub(super) fn is_mute(&self, now: Nanos) -> bool {
+        now.since(self.pulse.heard.get()) > MUTE_AFTER
+    }
+
+    pub(super) fn round_trip(&self) -> Option<Nanos> {
+        self.round_trip.get()
+    }
+
+    /// Notes that this call-back stands in for a dial. Returns the time since which it does.
+    pub(super) fn need(&self, now: Nanos) -> Nanos {
+        let since = self.needed.get().unwrap_or(now);
+        self.needed.set(Some(since));
+        since
+    }
+
+    /// Calls the peer back. Only a node that this node has dialled may ask, so the address is none of its choice.
+    pub(super) fn call_back(&self, ticket: Ticket) -> Result<(), Cut> {
+        let key = self.facts.dialled.ok_or(Cut::Unexpected { kind: Kind::CallBack })?;
+        self.owner.upgrade().ok_or(Cut::ShutDown)?.call_back(key.address, ticket);
+        Ok(())
     }
 
     /// Counts payload that was sent.
@@ -430,6 +464,7 @@ impl Connection {
             version: self.facts.version,
             key: self.facts.key,
             is_encrypted: self.is_encrypted(),
+            is_called_back: self.facts.dialled.is_some_and(|key| key.is_called_back),
             streams: self.streams.borrow().len(),
             send_path: self.paths.now(),
             sent: self.paths.sent(),
@@ -455,6 +490,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::Refused
         | Kind::Ping
         | Kind::Pong
+        | Kind::CallBack
         | Kind::Open
         | Kind::OpenIn
         | Kind::Credit

@@ -27,11 +27,18 @@ pub(super) struct DialKey {
     pub(super) node: Option<NodeId>,
     pub(super) address: SocketAddr,
     pub(super) class: Class,
+    /// Whether the peer opens the socket.
+    pub(super) is_called_back: bool,
 }
 
 impl DialKey {
     pub(super) fn new(peer: Peer, class: Class) -> Self {
-        Self { node: peer.node, address: peer.address, class }
+        Self { node: peer.node, address: peer.address, class, is_called_back: false }
+    }
+
+    /// Returns the key of the same connection with a socket from the other side.
+    pub(super) fn reversed(self) -> Self {
+        Self { is_called_back: !self.is_called_back, ..self }
     }
 }
 
@@ -98,6 +105,7 @@ impl Dials {
 
     fn succeeded(&self, key: &DialKey) {
         self.failures.borrow_mut().remove(key);
+        self.failures.borrow_mut().remove(&DialKey { is_called_back: true, ..*key });
     }
 
     fn is_plain(&self, address: &SocketAddr, now: Nanos) -> bool {
@@ -131,6 +139,18 @@ impl Inner {
         class: Class,
     ) -> Result<Rc<Connection>, DialError> {
         let key = DialKey::new(peer, class);
+        if self.call_backs.is_on.get() && key.node.is_some() && self.standing(&key, group).is_none() {
+            return Box::pin(self.either_way(key, group)).await;
+        }
+        self.connection_by(key, group).await
+    }
+
+    /// Returns a connection with this key to the core of `group`: an open one, or a new one.
+    pub(super) async fn connection_by(
+        self: &Rc<Self>,
+        key: DialKey,
+        group: GroupId,
+    ) -> Result<Rc<Connection>, DialError> {
         let mut waited = false;
         loop {
             if self.is_shut_down() {
@@ -156,6 +176,13 @@ impl Inner {
         }
     }
 
+    /// Begins a dial that no caller waits for, unless one is under way or has just failed.
+    pub(super) fn dial_soon(self: &Rc<Self>, key: DialKey, group: GroupId, now: Nanos) {
+        if !self.dials.under_way.borrow().contains_key(&key) && self.dials.too_early(&key, now).is_none() {
+            self.start_dial(key, group);
+        }
+    }
+
     /// Dials in a task of its own, so that other callers still get the connection when one gives up.
     fn start_dial(self: &Rc<Self>, key: DialKey, group: GroupId) -> Rc<Attempt> {
         let attempt = self.dials.begin(key);
@@ -166,7 +193,9 @@ impl Inner {
             match &dialled {
                 Ok(_) => transport.dials.succeeded(&key),
                 Err(error) => {
-                    transport.shared.stats.dial_failures.count();
+                    if !key.is_called_back {
+                        transport.shared.stats.dial_failures.count();
+                    }
                     let chance = u64::from_le_bytes(core.random());
                     transport.dials.failed(key, error.clone(), core.now(), chance);
                 }
@@ -183,7 +212,9 @@ impl Inner {
         if self.connection_count() >= most {
             return Err(DialError::TooManyConnections { most });
         }
-        self.shared.stats.dials.count();
+        if !key.is_called_back {
+            self.shared.stats.dials.count();
+        }
         let ours = self.ours();
         let connected = self.connect_secured(&key, &ours).await?;
         let (limit, phase) = (self.timeouts.get().handshake, DialPhase::Handshake);
@@ -212,8 +243,11 @@ impl Inner {
         Ok(self.keep(facts, AuthenticatedSocket { socket, ahead, keys: session.keys, tls }))
     }
 
-    async fn connect(&self, address: SocketAddr) -> Result<Socket, DialError> {
-        let phase = DialPhase::Connect;
+    async fn connect(&self, key: &DialKey) -> Result<Socket, DialError> {
+        let (phase, address) = (DialPhase::Connect, key.address);
+        if let Some(node) = key.node.filter(|_| key.is_called_back) {
+            return self.called_back(node).await.ok_or(DialError::TimedOut { phase });
+        }
         // The host name of the member does not resolve yet.
         if address.ip() == UNKNOWN_HOST {
             return Err(DialError::Socket { phase, errno: Errno::REFUSED });
@@ -226,7 +260,7 @@ impl Inner {
     /// Connects to a peer, with TLS if this node has certificates. A peer that does not speak TLS is dialled without it
     /// if this node accepts that, and if the peer has never spoken TLS.
     async fn connect_secured(&self, key: &DialKey, ours: &Ours) -> Result<Connected, DialError> {
-        let socket = self.connect(key.address).await?;
+        let socket = self.connect(key).await?;
         let Some(tls) = ours.secrets.tls() else { return Ok(Connected::plain(socket)) };
         let may_be_plain = || tls.mode == TlsMode::Accept && !tls.has_seen(key.node, &key.address);
         if may_be_plain() && self.dials.is_plain(&key.address, Core::current().now()) {
@@ -236,7 +270,7 @@ impl Inner {
         match secured.map_err(|_| DialError::TimedOut { phase: DialPhase::Handshake })? {
             Err(DialError::Tls(TlsError::NotSpoken)) if may_be_plain() => {
                 self.dials.note_plain(key.address, Core::current().now());
-                Ok(Connected::plain(self.connect(key.address).await?))
+                Ok(Connected::plain(self.connect(key).await?))
             }
             secured => secured,
         }
@@ -249,7 +283,7 @@ mod tests {
     use crate::uring::Errno;
 
     fn key(port: u16) -> DialKey {
-        DialKey { node: None, address: SocketAddr::from(([10, 0, 0, 1], port)), class: Class::Control }
+        DialKey::new(Peer { node: None, address: SocketAddr::from(([10, 0, 0, 1], port)) }, Class::Control)
     }
 
     const ERROR: DialError = DialError::Socket { phase: DialPhase::Connect, errno: Errno::REFUSED };

@@ -8,13 +8,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::auth::{SessionKeys, TlsSession};
+use crate::ids::NodeId;
 use crate::uring::Loose;
 
+use super::call_back::Ticket;
 use super::connection::ConnectionFacts;
 use super::options::{Caps, Who};
 
-/// Authenticated connection on its way between two cores. Dropping it closes the connection and frees its permit.
-pub struct HandOver {
+/// Message between the transports of two cores. Dropping it closes its connection and frees the permit.
+pub struct HandOver(pub(super) Cargo);
+
+/// Content of a [`HandOver`].
+pub(super) enum Cargo {
+    /// Connection for the core that serves its group.
+    Accepted(Box<Accepted>),
+    /// Request of `core` to the listening core: `node` is to call back.
+    Ask { node: NodeId, ticket: Ticket, core: u16 },
+    /// Answer to `Ask`, with the socket if the node has called.
+    Answer { ticket: Ticket, loose: Option<Loose> },
+}
+
+/// Authenticated connection on its way between two cores.
+pub(super) struct Accepted {
     pub(super) loose: Loose,
     pub(super) keys: SessionKeys,
     pub(super) tls: Option<TlsSession>,
@@ -25,7 +40,10 @@ pub struct HandOver {
 
 impl fmt::Debug for HandOver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "HandOver({:?}, {})", self.facts.peer, self.facts.class)
+        match &self.0 {
+            Cargo::Accepted(line) => write!(f, "HandOver({:?}, {})", line.facts.peer, line.facts.class),
+            Cargo::Ask { .. } | Cargo::Answer { .. } => f.write_str("HandOver(call-back)"),
+        }
     }
 }
 
@@ -80,7 +98,7 @@ impl Drop for Seat {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{Incarnation, NodeId};
+    use crate::ids::Incarnation;
     use crate::transport::PeerIdentity;
     use crate::wire::Role;
 

@@ -128,8 +128,9 @@ async fn stands(intake: &mut FrameReader, session: &mut Session) -> Result<(), D
 }
 
 /// Performs the handshake of the accepting side. The caller decides what the authenticated peer may do.
-pub(super) async fn answer(ours: &Ours, socket: Socket) -> Result<Proven, Refusal> {
-    let Connected { socket, tls, ahead } = tls::accept(ours.secrets.tls(), socket).await?;
+/// `first` was received before.
+pub(super) async fn answer(ours: &Ours, socket: Socket, first: Vec<u8>) -> Result<Proven, Refusal> {
+    let Connected { socket, tls, ahead } = tls::accept(ours.secrets.tls(), socket, first).await?;
     let certificate = tls.as_ref().map(|tls| tls.certificate);
     let (inbound, mut outbound) = halves(&socket, tls, CONTROL_RECORDS);
     let mut intake = FrameReader::new(inbound, READ_AHEAD_UNPROVEN_BYTES, &ahead, Rc::default());

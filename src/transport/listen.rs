@@ -9,15 +9,17 @@ use std::net::{IpAddr, Ipv6Addr, SocketAddr};
 use std::rc::{Rc, Weak};
 
 use crate::auth::TlsSession;
-use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE};
-use crate::uring::{Core, Errno, Listener, Priority, Socket, Task, sleep, timeout};
+use crate::limits::{ACCEPT_BACKLOG, ACCEPT_PAUSE, READ_AHEAD_UNPROVEN_BYTES};
+use crate::uring::{Buffer, Core, Errno, Listener, Priority, Socket, Task, sleep, timeout};
 
-use super::connection::{AuthenticatedSocket, Connection, ConnectionFacts};
-use super::error::RefusedCode;
-use super::hand_over::{HandOver, Seat};
+use super::call_back::Opening;
+use super::connection::{AuthenticatedSocket, ConnectionFacts};
+use super::error::{Cut, RefusedCode};
+use super::hand_over::{Accepted, Cargo, HandOver, Seat};
 use super::handshake::{self, Proven, Refusal, refuse};
 use super::options::PeerIdentity;
 use super::secure_socket::{CONTROL_RECORDS, halves};
+use super::tls::receive;
 use super::transport::Inner;
 
 /// Accepted connections whose peers are not authenticated yet, in the order of their arrival.
@@ -102,7 +104,7 @@ impl Inner {
 
     /// Starts the handshake of an accepted connection. If too many handshakes are in progress, an earlier one gives
     /// way.
-    fn accepted(self: &Rc<Self>, socket: Socket, from: SocketAddr) {
+    pub(super) fn accepted(self: &Rc<Self>, socket: Socket, from: SocketAddr) {
         self.shared.stats.accepts.count();
         while self.unproven.len() >= self.options.caps.unproven.max(1) {
             let Some(victim) = self.unproven.victim() else { break };
@@ -116,11 +118,25 @@ impl Inner {
         let ours = self.ours();
         let limit = self.timeouts.get().handshake;
         let task = Core::current().spawn(Priority::Urgent, async move {
-            let answered = timeout(limit, handshake::answer(&ours, socket)).await;
+            let answer = async {
+                match first_bytes(&socket).await? {
+                    (Opening::CallBack(ticket), _) => {
+                        if let Some(transport) = transport.upgrade() {
+                            transport.take_call_back(&ticket, Some(socket));
+                        }
+                        Ok(None)
+                    }
+                    (Opening::Dial | Opening::Short, first) => {
+                        handshake::answer(&ours, socket, first).await.map(Some)
+                    }
+                }
+            };
+            let answered = timeout(limit, answer).await;
             let Some(transport) = transport.upgrade() else { return };
             let _mine = transport.unproven.leave(id);
             match answered {
-                Ok(Ok(proven)) => transport.proven(proven, from).await,
+                Ok(Ok(Some(proven))) => transport.proven(proven, from).await,
+                Ok(Ok(None)) => {}
                 Ok(Err(refusal)) => transport.count_refusal(&refusal, from),
                 Err(_) => transport.shared.stats.unproven_timed_out.count(),
             }
@@ -181,10 +197,12 @@ impl Inner {
             return self.keep(facts, AuthenticatedSocket { socket, ahead, keys, tls }).outbox.ready();
         }
         let Some(carry) = &self.options.carry else { return };
-        match carry(core, Box::new(HandOver { loose: socket.release(), keys, tls, facts, ahead })) {
+        let accepted = Box::new(Accepted { loose: socket.release(), keys, tls, facts, ahead });
+        match carry(core, Box::new(HandOver(Cargo::Accepted(accepted)))) {
             Ok(()) => self.shared.stats.hand_overs.count(),
             Err(back) => {
-                let HandOver { loose, tls, .. } = *back;
+                let HandOver(Cargo::Accepted(back)) = *back else { return };
+                let Accepted { loose, tls, .. } = *back;
                 self.turn_away((&Socket::adopt(loose), tls), from, RefusedCode::NoCore).await;
             }
         }
@@ -214,14 +232,34 @@ impl Inner {
         let _in_time = timeout(self.timeouts.get().handshake, refuse(&mut outbound, code)).await;
     }
 
-    /// Takes over a connection that another core accepted.
-    pub(super) fn adopt(self: &Rc<Self>, hand_over: HandOver) -> Rc<Connection> {
-        let HandOver { loose, keys, tls, facts, ahead } = hand_over;
-        let facts = ConnectionFacts { id: self.next_id(), ..facts };
-        let connection =
-            self.keep(facts, AuthenticatedSocket { socket: Socket::adopt(loose), ahead, keys, tls });
-        connection.outbox.ready();
-        connection
+    /// Takes over what another core has sent.
+    pub(super) fn adopt(self: &Rc<Self>, HandOver(cargo): HandOver) {
+        match cargo {
+            Cargo::Accepted(accepted) => {
+                let Accepted { loose, keys, tls, facts, ahead } = *accepted;
+                let facts = ConnectionFacts { id: self.next_id(), ..facts };
+                let socket = Socket::adopt(loose);
+                self.keep(facts, AuthenticatedSocket { socket, ahead, keys, tls }).outbox.ready();
+            }
+            Cargo::Ask { node, ticket, core } => {
+                let asking = Rc::clone(self).ask_for_core(node, ticket, core);
+                drop(Core::current().spawn(Priority::Urgent, asking));
+            }
+            Cargo::Answer { ticket, loose } => self.take_call_back(&ticket, loose.map(Socket::adopt)),
+        }
+    }
+}
+
+/// Receives until it is clear whether the peer dials or calls back. Returns that, and the bytes.
+async fn first_bytes(socket: &Socket) -> Result<(Opening, Vec<u8>), Cut> {
+    let mut first = Vec::new();
+    loop {
+        let (count, buffer) = receive(socket, Buffer::heap(READ_AHEAD_UNPROVEN_BYTES)).await?;
+        first.extend_from_slice(&buffer.memory()[..count]);
+        let opening = Opening::of(&first);
+        if opening != Opening::Short {
+            return Ok((opening, first));
+        }
     }
 }
 

@@ -12,6 +12,8 @@
 //! The accepting node authenticates a connection on the core that listens (`listen.rs`). It then hands the connection
 //! to the core that serves its group (`hand_over.rs`).
 //!
+//! A node that cannot be dialled is asked to open the socket from its side (`call_back.rs`).
+//!
 //! With certificates, TLS begins before the handshake (`tls.rs`), and the halves of the socket encrypt and decrypt
 //! (`secure_socket.rs`).
 //!
@@ -30,6 +32,7 @@
 //! ```
 
 mod body;
+mod call_back;
 mod connection;
 mod credit;
 mod dial;

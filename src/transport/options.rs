@@ -227,6 +227,8 @@ pub struct ConnectionInfo {
     pub key: KeyId,
     /// Whether the connection uses TLS.
     pub is_encrypted: bool,
+    /// Whether the peer opened the socket in the place of a dial. `address` is the one that could not be dialled.
+    pub is_called_back: bool,
     /// Number of open streams.
     pub streams: usize,
     /// Path by which payloads in buffers are sent.

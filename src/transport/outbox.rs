@@ -5,10 +5,11 @@ use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use crate::ids::{GroupId, StreamId};
-use crate::limits::OUTBOX_BYTES_MAX;
+use crate::limits::{CONNECTIONS_PEER_MAX, OUTBOX_BYTES_MAX};
 use crate::uring::{Buffer, Extent, Notify, OneshotSender, OneshotSlots, Span};
 use crate::wire::Kind;
 
+use super::call_back::Ticket;
 use super::error::{ResetCode, StreamError};
 
 /// Result of sending a payload, and the payload's buffer.
@@ -64,6 +65,7 @@ pub(super) enum Own {
     Ready,
     Pong(u64),
     Ping(u64),
+    CallBack(Ticket),
     Reset(StreamId, GroupId, ResetCode),
     Credit(StreamId),
 }
@@ -74,6 +76,7 @@ pub(super) struct Outbox {
     ready: Cell<bool>,
     pong: Cell<Option<u64>>,
     ping: Cell<Option<u64>>,
+    call_backs: RefCell<Vec<Ticket>>,
     resets: RefCell<BTreeMap<StreamId, (GroupId, ResetCode)>>,
     /// Streams with credit to announce, sorted and without duplicates.
     credits: RefCell<Vec<StreamId>>,
@@ -144,6 +147,15 @@ impl Outbox {
         self.work.notify();
     }
 
+    /// Queues the request for a call-back, unless as many wait as the peer would accept.
+    pub(super) fn call_back(&self, ticket: Ticket) {
+        let mut tickets = self.call_backs.borrow_mut();
+        if tickets.len() < CONNECTIONS_PEER_MAX {
+            tickets.push(ticket);
+        }
+        self.work.notify();
+    }
+
     pub(super) fn credit(&self, stream: StreamId) {
         let mut credits = self.credits.borrow_mut();
         if let Err(place) = credits.binary_search(&stream) {
@@ -188,6 +200,7 @@ impl Outbox {
             || self.ready.get()
             || self.pong.get().is_some()
             || self.ping.get().is_some()
+            || !self.call_backs.borrow().is_empty()
             || !self.resets.borrow().is_empty()
             || !self.data.borrow().is_empty()
             || !self.credits.borrow().is_empty()
@@ -209,6 +222,9 @@ impl Outbox {
         }
         if let Some(id) = self.ping.take() {
             return Some(Own::Ping(id));
+        }
+        if let Some(ticket) = self.call_backs.borrow_mut().pop() {
+            return Some(Own::CallBack(ticket));
         }
         if let Some((stream, (group, code))) = self.resets.borrow_mut().pop_first() {
             return Some(Own::Reset(stream, group, code));

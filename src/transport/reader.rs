@@ -83,6 +83,7 @@ impl Reader {
         match header.decode_body(body).map_err(Cut::Frame)? {
             Body::Ping(ping) => connection.outbox.pong(ping.id),
             Body::Pong(pong) => connection.ponged(pong.id),
+            Body::CallBack(asked) => connection.call_back(asked.ticket)?,
             Body::Open(open) if !connection.facts.peer.dialled => {
                 if open.group != header.group {
                     let (stream, expected, found) = (header.stream, header.group, open.group);

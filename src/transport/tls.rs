@@ -29,16 +29,14 @@ pub(super) async fn dial(tls: &Tls, socket: Socket) -> Result<Connected, DialErr
 }
 
 /// Begins TLS on an accepted connection if the peer does, and refuses a plain connection where TLS is required.
-pub(super) async fn accept(tls: Option<&Tls>, socket: Socket) -> Result<Connected, Refusal> {
-    let Some(tls) = tls else { return Ok(Connected::plain(socket)) };
-    let (count, first) = receive(&socket, Buffer::heap(READ_AHEAD_UNPROVEN_BYTES)).await?;
-    let first = &first.memory()[..count];
+pub(super) async fn accept(tls: Option<&Tls>, socket: Socket, first: Vec<u8>) -> Result<Connected, Refusal> {
+    let Some(tls) = tls else { return Ok(Connected { ahead: first, ..Connected::plain(socket) }) };
     if first.first() == Some(&FIRST_BYTE) {
         let handshake = TlsHandshake::accept(tls).map_err(Refusal::Tls)?;
-        return shake(handshake, socket, first).await;
+        return shake(handshake, socket, &first).await;
     }
     match tls.mode {
-        TlsMode::Accept => Ok(Connected { ahead: first.to_vec(), ..Connected::plain(socket) }),
+        TlsMode::Accept => Ok(Connected { ahead: first, ..Connected::plain(socket) }),
         TlsMode::Require => Err(refuse(&mut halves(&socket, None, 0).1, RefusedCode::Plain).await),
     }
 }
@@ -58,7 +56,7 @@ pub(super) fn check_number(
     }
 }
 
-async fn receive(socket: &Socket, mut buffer: Buffer) -> Result<(usize, Buffer), Cut> {
+pub(super) async fn receive(socket: &Socket, mut buffer: Buffer) -> Result<(usize, Buffer), Cut> {
     loop {
         let room = buffer.capacity();
         let (count, back) = socket.receive(buffer, 0..room).await;

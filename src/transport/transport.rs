@@ -14,6 +14,7 @@ use crate::stats::{LogThrottle, TransportStats};
 use crate::uring::{Core, Errno, Priority, QueueReceiver, QueueSender, Task, queue, sleep};
 use crate::wire::{Class, Purpose};
 
+use super::call_back::{CallBacks, watch_directions};
 use super::connection::{AuthenticatedSocket, Connection, ConnectionFacts};
 use super::dial::{DialKey, Dials};
 use super::entry::Entry;
@@ -22,7 +23,7 @@ use super::generation::Generation;
 use super::hand_over::{HandOver, Seats};
 use super::handshake::Ours;
 use super::listen::Unproven;
-use super::options::{ConnectionInfo, Peer, Timeouts, TransportOptions, core_of};
+use super::options::{ConnectionInfo, Peer, PeerIdentity, Timeouts, TransportOptions, core_of};
 use super::shared::Shared;
 use super::stream::{Incoming, Stream};
 
@@ -36,6 +37,7 @@ pub(super) struct Inner {
     pub(super) options: TransportOptions,
     pub(super) shared: Rc<Shared>,
     pub(super) dials: Dials,
+    pub(super) call_backs: CallBacks,
     pub(super) seats: Seats,
     pub(super) unproven: Unproven,
     pub(super) listeners: RefCell<Vec<Task<()>>>,
@@ -63,6 +65,7 @@ impl Transport {
                 options,
                 shared: Rc::new(shared),
                 dials: Dials::default(),
+                call_backs: CallBacks::default(),
                 seats: Seats::default(),
                 unproven: Unproven::default(),
                 listeners: RefCell::default(),
@@ -120,6 +123,34 @@ impl Transport {
         }
     }
 
+    /// Returns the identity of the node that answers at the address of `peer`. A call-back does not count.
+    ///
+    /// # Errors
+    /// `DialError`.
+    pub async fn identify(&self, peer: Peer) -> Result<PeerIdentity, DialError> {
+        let connection = self.0.connection_by(DialKey::new(peer, Class::Control), GroupId::CLUSTER).await?;
+        Ok(connection.facts.peer)
+    }
+
+    /// Asks nodes that cannot be dialled to call back, from now on. All members have to support that.
+    pub fn use_call_backs(&self) {
+        if !self.0.call_backs.is_on.replace(true) {
+            drop(Core::current().spawn(Priority::Urgent, watch_directions(Rc::downgrade(&self.0))));
+        }
+    }
+
+    /// Returns the nodes that call back because this core cannot dial them, each with the address that fails.
+    #[must_use]
+    pub fn undialled(&self) -> BTreeMap<NodeId, SocketAddr> {
+        self.0.undialled()
+    }
+
+    /// Returns the time at which a peer last asked this core to call back.
+    #[must_use]
+    pub fn asked_to_call_back(&self) -> Option<Nanos> {
+        self.0.call_backs.asked.get()
+    }
+
     /// Returns the queue of streams that peers open.
     ///
     /// # Panics
@@ -132,7 +163,7 @@ impl Transport {
     /// Takes over a connection that another core of the node accepted.
     pub fn adopt(&self, hand_over: Box<HandOver>) {
         if !self.0.is_shut_down() {
-            let _kept = self.0.adopt(*hand_over);
+            self.0.adopt(*hand_over);
         }
     }
 
@@ -263,6 +294,10 @@ impl Inner {
 
     pub(super) fn connection_count(&self) -> usize {
         self.connections.borrow().len()
+    }
+
+    pub(super) fn connections_where(&self, is_such: impl Fn(&Connection) -> bool) -> Vec<Rc<Connection>> {
+        self.connections.borrow().values().filter(|connection| is_such(connection)).cloned().collect()
     }
 
     /// Returns an open connection that was dialled under `key` and leads to the core of `group`. If all of them are

@@ -9,7 +9,9 @@ use crate::ids::{GroupId, StreamId};
 use crate::limits::{READ_AHEAD_BYTES, ZERO_COPY_BYTES_MIN};
 use crate::stats::Sent;
 use crate::uring::{Buffer, Core, Errno, Extent, OneshotSender, Priority};
-use crate::wire::{Body, Credit, HEADER_BYTES, Header, Kind, Ping, Pong, Ready, Reset, TAG_BYTES, Text};
+use crate::wire::{
+    Body, CallBack, Credit, HEADER_BYTES, Header, Kind, Ping, Pong, Ready, Reset, TAG_BYTES, Text,
+};
 
 use super::connection::Connection;
 use super::error::{Cut, StreamError};
@@ -95,6 +97,7 @@ impl Writer {
             Own::Ready => (StreamId(0), GroupId::CLUSTER, Body::Ready(Ready {})),
             Own::Ping(id) => (StreamId(0), GroupId::CLUSTER, Body::Ping(Ping { id })),
             Own::Pong(id) => (StreamId(0), GroupId::CLUSTER, Body::Pong(Pong { id })),
+            Own::CallBack(ticket) => (StreamId(0), GroupId::CLUSTER, Body::CallBack(CallBack { ticket })),
             Own::Reset(stream, group, code) => {
                 let text = Text::clip("");
                 (stream, group, Body::Reset(Reset { code: code.number(), text }))

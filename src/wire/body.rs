@@ -171,6 +171,12 @@ bodies! {
         text: Text<'a>,
     }
 
+    /// Asks the peer to connect to this node. Without a tag, it is the first frame of that connection.
+    CallBack {
+        /// Random number that leads the connection to the dial that waits for it.
+        ticket: [u8; 32],
+    }
+
     /// Raft RPC.
     RaftRequest<'a> {
         /// Number that the response repeats.

@@ -4,9 +4,9 @@ use std::fmt;
 
 use crate::limits::{FRAME_BODY_BYTES_MAX, FRAME_PAYLOAD_BYTES_MAX};
 use crate::wire::body::{
-    Announce, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage, ListReply,
-    Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, ProposeV10,
-    RaftRequest, RaftResponse, Ready, Refused, Reset, Suspect, Tail, TailReply, Welcome,
+    Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
+    ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
+    ProposeV10, RaftRequest, RaftResponse, Ready, Refused, Reset, Suspect, Tail, TailReply, Welcome,
 };
 use crate::wire::codec::{CodecError, Reader, Writer};
 
@@ -187,6 +187,8 @@ kinds! {
     Close(Close) = 20, "close", 0;
     /// Ends the stream at once, in both directions.
     Reset(Reset<'a>) = 21, "reset", 0;
+    /// Asks the peer to connect to this node, and begins that connection. From level 11 on.
+    CallBack(CallBack) = 22, "call_back", 0;
     /// Opens the stream that the header names, for a recovered shard.
     OpenIn(OpenIn) = 23, "open_in", 0;
 

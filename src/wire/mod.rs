@@ -27,9 +27,9 @@ mod value;
 mod word;
 
 pub use body::{
-    Announce, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage, ListReply,
-    Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9, ProposeV10,
-    RaftRequest, RaftResponse, Ready, Refused, Reset, Suspect, Tail, TailReply, Welcome,
+    Announce, CallBack, Chunk, ChunkList, Close, Compare, Credit, Fetch, FetchRefused, Hello, ListPage,
+    ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7, ProposeV9,
+    ProposeV10, RaftRequest, RaftResponse, Ready, Refused, Reset, Suspect, Tail, TailReply, Welcome,
 };
 pub use codec::{CodecError, Reader, Writer, field_at};
 pub use field::{Cursor, Text};

@@ -6,12 +6,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
-use crate::ids::{GroupId, Incarnation, Nanos, NodeId, ShardId};
+use crate::ids::{Incarnation, Nanos, NodeId, ShardId};
 use crate::limits::{BOOTSTRAP_TIMEOUT, DIAL_BACKOFF_MAX};
 use crate::raft::Member;
-use crate::transport::{Peer, RefusedCode};
+use crate::transport::{DialError, Peer, RefusedCode};
 use crate::uring::{Core, Priority, deadline, sleep};
-use crate::wire::{Class, Purpose};
 
 use super::level::raise_level;
 use crate::engine::node::core_node::CoreNode;
@@ -136,9 +135,12 @@ pub(in crate::engine) async fn life_of(
 ) -> Result<Incarnation, NoLife> {
     let peer = Peer { node: Some(member), address };
     loop {
-        let dial = node.transport.open_stream(peer, GroupId::CLUSTER, Class::Control, Purpose::Soft);
-        let why = match deadline(until, dial).await {
-            Ok(Ok(stream)) => return Ok(stream.peer().incarnation),
+        let why = match deadline(until, node.transport.identify(peer)).await {
+            Ok(Ok(found)) => return Ok(found.incarnation),
+            // Another node has become the member with this number meanwhile.
+            Ok(Err(error @ DialError::NotAdmitted { code: RefusedCode::Incarnation })) => {
+                return Err(NoLife::Unreachable(error.to_string()));
+            }
             Ok(Err(error)) if error.refusal() == Some(RefusedCode::Incarnation) => return Err(NoLife::Other),
             Ok(Err(error)) => error.to_string(),
             Err(error) => error.to_string(),

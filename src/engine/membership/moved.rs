@@ -12,12 +12,11 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::cluster::{Command, NodeRecord};
-use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::raft::{GroupRole, Member};
 use crate::transport::Peer;
 use crate::uring::{Core, deadline, sleep};
-use crate::wire::{Class, Purpose};
 
 use super::cluster_group::ClusterSeat;
 use super::cluster_rpc::propose;
@@ -27,6 +26,8 @@ use crate::engine::types::request::Request;
 
 /// Interval between two looks at the members' addresses.
 const LOOK_INTERVAL: Nanos = Nanos::from_secs(1);
+/// Time after a call-back for which a node tells its address.
+const TELLS_FOR: Nanos = Nanos::from_secs(60);
 /// Time-out of one dial.
 const DIAL_TIMEOUT: Nanos = Nanos::from_millis(700);
 
@@ -59,12 +60,14 @@ pub(in crate::engine) async fn follow_moves(node: Rc<CoreNode>) {
 }
 
 /// Tells every member this node's address, if the agreed one differs from the configured one. A follower whose leader
-/// calls it is reached at the agreed address. Many hosts resolve their own name to a loopback address, which says
-/// nothing to the others.
+/// calls it is reached at the agreed address, unless it had to call back. Many hosts resolve their own name to a
+/// loopback address, which says nothing to the others.
 async fn tell_own(node: &Rc<CoreNode>, seat: &ClusterSeat) {
     let own = node.parts.config.node;
     let Some(address) = node.own_address.get() else { return };
-    if seat.group().live_leader().is_some_and(|leader| leader != own) {
+    let asked = node.transport.asked_to_call_back();
+    let is_dialled = asked.is_none_or(|at| Core::current().now().since(at) > TELLS_FOR);
+    if is_dialled && seat.group().live_leader().is_some_and(|leader| leader != own) {
         return;
     }
     let members = members(seat);
@@ -113,7 +116,7 @@ fn suspects(node: &CoreNode, seat: &ClusterSeat, role: GroupRole) -> Vec<NodeRec
         .transport
         .connections()
         .into_iter()
-        .filter(|info| info.peer.dialled)
+        .filter(|info| info.peer.dialled && !info.is_called_back)
         .filter_map(|info| Some((info.peer.node?, info.address)))
         .filter(|(node, address)| in_use.get(node) == Some(address))
         .map(|(node, _)| node)
@@ -157,9 +160,8 @@ async fn find(node: &Rc<CoreNode>, record: &NodeRecord) -> Option<Moved> {
 /// Returns the incarnation of a member if it answers at the address. Tries once: there are more addresses to try.
 async fn incarnation_at(node: &CoreNode, member: NodeId, address: SocketAddr) -> Option<Incarnation> {
     let peer = Peer { node: Some(member), address };
-    let open = node.transport.open_stream(peer, GroupId::CLUSTER, Class::Control, Purpose::Soft);
-    let stream = deadline(Core::current().now().plus(DIAL_TIMEOUT), open).await.ok()?.ok()?;
-    Some(stream.peer().incarnation)
+    let found = deadline(Core::current().now().plus(DIAL_TIMEOUT), node.transport.identify(peer)).await;
+    Some(found.ok()?.ok()?.incarnation)
 }
 
 /// Commits the address at which a member was found. The next look repeats this if it fails.

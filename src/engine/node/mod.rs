@@ -13,6 +13,7 @@ pub(super) mod find;
 pub(super) mod health;
 pub(super) mod links;
 pub(super) mod observe;
+mod one_way;
 pub(super) mod open;
 pub(super) mod open_shards;
 mod own_problems;

@@ -13,6 +13,7 @@ use crate::uring::{Core, sleep};
 use crate::engine::membership::ClusterSeat;
 use crate::engine::node::access::{plain_traffic, store_tls_peers};
 use crate::engine::node::core_node::{CoreNode, Presence};
+use crate::engine::node::one_way::bridge;
 use crate::engine::node::own_problems::{LOST_AFTER, look_for_problems};
 use crate::engine::placing::{placement_problems, removal_problem};
 use crate::engine::types::members::HeardStatus;
@@ -97,7 +98,8 @@ fn log(change: &ProblemChange) {
 }
 
 impl Observer {
-    fn look_at_group<M: Machine>(&mut self, node: &CoreNode, group: &Group<M>, now: Nanos) {
+    fn look_at_group<M: Machine>(&mut self, node: &Rc<CoreNode>, group: &Group<M>, now: Nanos) {
+        bridge(node, group);
         let (id, seen) = (group.id(), self.groups.entry(group.id()).or_default());
         let voters: BTreeSet<NodeId> = group.voter_sets().into_iter().flatten().collect();
         if voters.is_empty() {

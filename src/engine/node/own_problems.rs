@@ -12,6 +12,7 @@ use crate::uring::Core;
 
 use crate::engine::node::access::certificate_problem;
 use crate::engine::node::core_node::CoreNode;
+use crate::engine::node::one_way::undialled;
 use crate::engine::node::status_report::other_shards;
 
 /// Remedy for a cluster group without a majority.
@@ -35,6 +36,7 @@ pub(in crate::engine) fn look_for_problems(node: &CoreNode) -> Vec<Problem> {
         of_members(node, &mut problems);
         of_cluster(node, &mut problems);
     }
+    problems.extend(undialled(node));
     node.shards.values().for_each(|shard| of_shard(&shard, &mut problems));
     node.reporter.set(problems);
     warnings

@@ -101,7 +101,7 @@ fn connection(core: u16, info: ConnectionInfo) -> ConnectionStatus {
         node: info.peer.node.map(|node| node.0),
         address: info.address.to_string(),
         class: info.class.to_string(),
-        dialled: info.peer.dialled,
+        dialled: info.peer.dialled && !info.is_called_back,
         streams: info.streams as u64,
         congestion: info.congestion,
         send_path: info.send_path.to_string(),

@@ -167,6 +167,7 @@ async fn is_up_to_date(shard: &Shard, node: NodeId) -> bool {
     let may_hand_over = || {
         group.watermarks().role == GroupRole::Leader
             && !group.is_changing()
+            && !group.is_bridging()
             && group.voters().contains_key(&node)
     };
     // The barrier wakes a group that sleeps. The group falls asleep again under its new leader.

@@ -3,6 +3,7 @@
 //! - `stored` reads a group's files, `handle` opens it, `options` configures it, and `watch` reports its progress.
 //! - `propose` replicates commands, `barrier` makes reads linearizable, and `members` changes the membership.
 //! - `signs` tells when the other members last answered, and `sleep` lets an idle group sleep.
+//! - `unled` finds voters that reach this follower and not its leader.
 //! - `policy` decides when to write a snapshot.
 //! - `inspect`, `condense` and `stopped` work on the files of a stopped group.
 
@@ -21,6 +22,7 @@ mod signs;
 mod sleep;
 mod stopped;
 mod stored;
+mod unled;
 mod watch;
 
 pub use condense::condense;
@@ -35,4 +37,5 @@ pub use watch::{GroupFigures, GroupRole, Watermarks};
 
 pub(super) use barrier::leader_barrier;
 pub(super) use sleep::Sleep;
+pub(super) use unled::Unled;
 pub(super) use watch::MetricsReceiver;

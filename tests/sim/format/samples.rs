@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, SegmentId, ShardId, StreamId};
 use ringway::wire::{
-    Announce, Body, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch, FetchRefused,
-    Hello, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
-    ProposeV9, ProposeV10, Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect,
-    Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
+    Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Envelope, Fetch,
+    FetchRefused, Hello, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply,
+    ProposeV3, ProposeV7, ProposeV9, ProposeV10, Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused,
+    Reset, Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 
 /// Frame with the payload after it.
@@ -90,6 +90,7 @@ fn link() -> Vec<Sample> {
         sample(0, 3, 3, Credit { bytes: 8 << 20 }),
         sample(0, 3, 4, Close {}),
         sample(0, 3, 5, Reset { code: 9, text: Text::clip("größer") }),
+        sample(0, 0, 0, CallBack { ticket: run(0x20) }),
         sample(5, 3, 2, OpenIn { purpose: Purpose::Raft, generation: LogIndex(70) }),
     ]
 }

@@ -4,10 +4,10 @@ use std::borrow::Cow;
 
 use ringway::ids::{ClusterId, Digest, GroupId, Incarnation, LogIndex, NodeId, SegmentId, ShardId};
 use ringway::wire::{
-    Announce, Body, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused, Hello,
-    Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3, ProposeV7,
-    ProposeV9, ProposeV10, Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset, Role, Suspect,
-    Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
+    Announce, Body, CallBack, Chunk, ChunkList, Class, Close, Compare, Credit, Cursor, Fetch, FetchRefused,
+    Hello, Kind, ListPage, ListReply, Open, OpenIn, Ping, Pong, Proof, Propose, ProposeReply, ProposeV3,
+    ProposeV7, ProposeV9, ProposeV10, Purpose, RaftRequest, RaftResponse, Ready, Refusal, Refused, Reset,
+    Role, Suspect, Tail, TailAnswer, TailReply, TailStep, Text, Welcome,
 };
 
 use crate::fuzz::chance::Chance;
@@ -38,6 +38,7 @@ impl Bodies {
             Kind::Ready => Ready {}.into(),
             Kind::Refused => Refused { code: chance.u32() as u16, text: Text::clip(&self.text) }.into(),
             Kind::Ping => Ping { id: chance.u64() }.into(),
+            Kind::CallBack => CallBack { ticket: chance.array() }.into(),
             Kind::Pong => Pong { id: chance.u64() }.into(),
             Kind::Open => Open { group: GroupId(chance.u32()), purpose: chance.one_of(Purpose::ALL) }.into(),
             Kind::OpenIn => {

@@ -35,6 +35,7 @@ mod load;
 mod losing;
 mod losses;
 mod moving;
+mod one_way;
 mod parted;
 mod placed;
 mod prompt;

@@ -166,6 +166,11 @@ impl Sim {
         self.world.borrow_mut().block(from, to);
     }
 
+    /// Sets a rule against the connections that `from` dials to `to`.
+    pub fn set_wall(&mut self, from: NodeId, to: NodeId, wall: super::Wall) {
+        self.world.borrow_mut().set_wall(from, to, wall);
+    }
+
     /// Opens all directions again. Senders notice it at their next attempt.
     pub fn heal(&mut self) {
         self.world.borrow_mut().heal();

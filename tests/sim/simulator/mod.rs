@@ -54,6 +54,6 @@ pub use disk::Loss;
 pub use faults::{Crash, Fault, How, Rule};
 pub use harness::{Ended, Sim, twice};
 pub use job::OpKind;
-pub use net::Link;
+pub use net::{Link, Wall};
 pub use options::{DiskOptions, NetOptions, SimOptions};
 pub use rng::{Chance, Rng};

@@ -22,7 +22,7 @@ pub struct Fleet {
     pub admins: Vec<SocketAddr>,
     pub recording: Recording,
     /// Addresses of the nodes behind their relays.
-    listens: Vec<SocketAddr>,
+    pub listens: Vec<SocketAddr>,
 }
 
 /// Makes certificates for all nodes and for the ends of `serve` and `pull`.

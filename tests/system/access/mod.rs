@@ -3,6 +3,8 @@
 
 mod changes;
 mod fleet;
+mod joins;
 mod markers;
+mod one_way;
 mod relay;
 mod unused;

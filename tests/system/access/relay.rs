@@ -2,14 +2,25 @@
 
 use std::io::{Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Condvar, Mutex, PoisonError};
 use std::thread;
 
 /// Bytes of all connections through a relay, one entry for each direction of each connection.
 #[derive(Clone, Default)]
-pub struct Recording(Arc<Mutex<Vec<Vec<u8>>>>);
+pub struct Recording(Arc<Mutex<Vec<Vec<u8>>>>, Arc<(Mutex<Option<SocketAddr>>, Condvar)>);
 
 impl Recording {
+    /// Stops the relay in front of an address: it accepts connections, and passes no byte. `None` lets it go on.
+    pub fn stop(&self, before: Option<SocketAddr>) {
+        *self.1.0.lock().unwrap_or_else(PoisonError::into_inner) = before;
+        self.1.1.notify_all();
+    }
+
+    fn wait_while_stopped(&self, before: SocketAddr) {
+        let stopped = self.1.0.lock().unwrap_or_else(PoisonError::into_inner);
+        drop(self.1.1.wait_while(stopped, |stopped| *stopped == Some(before)));
+    }
+
     /// Returns how often a text occurs, and the number of recorded bytes.
     pub fn count(&self, text: &[u8]) -> (usize, usize) {
         let streams = self.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -38,18 +49,19 @@ pub fn relay(to: SocketAddr, recording: &Recording) -> SocketAddr {
             let Ok(far) = TcpStream::connect(to) else { continue };
             let (near_too, far_too) =
                 (near.try_clone().expect("a handle"), far.try_clone().expect("a handle"));
-            for (from, to) in [(near, far), (far_too, near_too)] {
+            for ends in [(near, far), (far_too, near_too)] {
                 let recording = recording.clone();
-                thread::spawn(move || copy(from, to, &recording));
+                thread::spawn(move || copy(ends, to, &recording));
             }
         }
     });
     address
 }
 
-fn copy(mut from: TcpStream, mut to: TcpStream, recording: &Recording) {
+fn copy((mut from, mut to): (TcpStream, TcpStream), before: SocketAddr, recording: &Recording) {
     let (stream, mut buffer) = (recording.begin(), vec![0; 64 << 10]);
     while let Ok(count @ 1..) = from.read(&mut buffer) {
+        recording.wait_while_stopped(before);
         recording.add(stream, &buffer[..count]);
         if to.write_all(&buffer[..count]).is_err() {
             break;

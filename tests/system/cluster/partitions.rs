@@ -69,9 +69,10 @@ fn slow_x3_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_an
 }
 
 /// Without protection this node would be a candidate forever, and each of its terms would cost the others their leader.
+/// The third node reaches both, and takes the lead once.
 #[test]
 #[ignore = "CI tier"]
-fn slow_x3_a_follower_that_hears_nothing_of_its_leader_disturbs_nobody() {
+fn slow_x3_a_follower_that_hears_nothing_of_its_leader_gets_one_that_it_hears() {
     let place = Place::new();
     let Some((net, fleet)) = founded(&place) else { return };
     let leader = fleet.wait_leader();
@@ -81,15 +82,13 @@ fn slow_x3_a_follower_that_hears_nothing_of_its_leader_disturbs_nobody() {
     let term = || fleet.group(leader).expect("it answers")["term"].as_u64().expect("a number");
     let before = term();
     net.lose(leader, deaf);
-    // The node has now waited many times longer than its election timeout.
-    fleet.wait("it knows that it hears nobody", |fleet| {
-        fleet.group(deaf).expect("it answers")["leader"].is_null() && !fleet.is_ready(deaf)
-    });
+    write(&fleet.segments(deaf), "deaf", &content(1, 5000));
+    fleet.register(deaf, "deaf", PATIENCE).expect("the third node takes the lead");
     thread::sleep(Duration::from_secs(3));
     writers.wait_for(3, fleet.others(deaf));
     // The term may rise a little, because a busy machine can miss a heartbeat. It must not rise with every election
     // timeout of the deaf node.
-    assert!(term() < before + 3, "from {before} to {}", term());
+    assert!(term() < before + 4, "from {before} to {}", term());
     net.lose_no_more(leader, deaf);
     writers.end();
 }

@@ -9,7 +9,7 @@ use ringway::uring::{Errno, Outcome};
 use super::super::job::{Ask, Job};
 use super::super::node::{Node, State, Target};
 use super::super::world::{Event, World};
-use super::{Conn, End, Listener, NetEvent, Segment};
+use super::{Conn, End, Listener, NetEvent, Segment, Wall};
 
 /// Number of the last dial attempt, at which the dial fails. Attempts follow after 1, 3, 7, ... 63 seconds. Linux makes
 /// the same attempts and gives up after 127 seconds.
@@ -104,11 +104,15 @@ impl World {
 
     pub(super) fn syn(&mut self, conn: u64, attempt: u32) {
         let Some((from, to, address)) = self.dialling(conn) else { return };
-        let open = self.reaches(from, to);
+        let wall = self.wall_of(conn);
+        let open = self.reaches(from, to) && wall != Some(Wall::Drops);
         let listener = self.net.listeners.iter().find(|(_, listener)| {
             let ip = listener.address.ip();
             let ours = ip.is_unspecified() || ip == address.ip();
-            listener.node == to && listener.address.port() == address.port() && ours
+            wall != Some(Wall::Refuses)
+                && listener.node == to
+                && listener.address.port() == address.port()
+                && ours
         });
         let listener = listener.map(|(id, listener)| (*id, listener.ready.len() >= listener.backlog));
         if !open || listener.is_some_and(|(_, full)| full) {

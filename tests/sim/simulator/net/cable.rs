@@ -21,7 +21,34 @@ pub struct Link {
     busy: Nanos,
 }
 
+/// Rule against the connections that one host dials to another one. Connections from the other side still work.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Wall {
+    /// Open connections are reset, and dials are refused.
+    Refuses,
+    /// All packets are dropped, also those of open connections.
+    Drops,
+    /// Dials succeed, and no connection carries a byte: a relay that is stopped.
+    Stalls,
+}
+
 impl World {
+    /// Sets a rule against the connections that `from` dials to `to`.
+    pub fn set_wall(&mut self, from: NodeId, to: NodeId, wall: Wall) {
+        self.note(from, "wall", &[to.0, wall as u64]);
+        self.net.walls.insert((from, to), wall);
+        for conn in self.conns_of(from) {
+            if self.wall_of(conn) == Some(Wall::Refuses) {
+                self.reset_both(conn);
+            }
+        }
+    }
+
+    pub(super) fn wall_of(&self, conn: u64) -> Option<Wall> {
+        let [dialler, acceptor] = &self.net.conns.get(&conn)?.ends;
+        self.net.walls.get(&(dialler.node, acceptor.node)).copied()
+    }
+
     /// Returns one direction between two hosts, for changing.
     pub fn link(&mut self, from: NodeId, to: NodeId) -> &mut Link {
         let Self { net, rng, options, .. } = self;
@@ -59,6 +86,7 @@ impl World {
     pub fn heal(&mut self) {
         self.note(NodeId(0), "heal", &[]);
         self.net.blocked.clear();
+        self.net.walls.clear();
         self.try_again();
     }
 
@@ -120,7 +148,7 @@ impl World {
             if ends[side].stalled || ends[side].transit.front().is_none_or(|(due, _)| *due > now) {
                 return;
             }
-            let open = self.reaches(from, to);
+            let open = self.reaches(from, to) && self.wall_of(conn).is_none_or(|wall| wall == Wall::Refuses);
             let off = self.nodes.get(&from).is_none_or(|node| node.state == State::Off);
             let Some(conn_of) = self.net.conns.get_mut(&conn) else { return };
             let end = &mut conn_of.ends[side];

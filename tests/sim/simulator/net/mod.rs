@@ -17,7 +17,7 @@ use std::net::SocketAddr;
 use ringway::ids::{Nanos, NodeId};
 use ringway::uring::Errno;
 
-pub use cable::Link;
+pub use cable::{Link, Wall};
 
 /// State of the network.
 #[derive(Debug, Default)]
@@ -25,6 +25,8 @@ pub struct Net {
     conns: BTreeMap<u64, Conn>,
     listeners: BTreeMap<u64, Listener>,
     blocked: BTreeSet<(NodeId, NodeId)>,
+    /// Rules against the connections that the first host dials to the second one.
+    walls: BTreeMap<(NodeId, NodeId), Wall>,
     links: BTreeMap<(NodeId, NodeId), Link>,
 }
 

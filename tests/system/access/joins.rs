@@ -1,0 +1,91 @@
+//! Nodes that join at the same time, and during a change of the secret.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::net::SocketAddr;
+use std::path::Path;
+use std::process::Command;
+
+use ringway::engine::admin_token;
+
+use crate::access::fleet::{Fleet, certs};
+use support::binary::{Running, json, ringway, secret};
+use support::ports;
+use support::wait::until_or_tell;
+
+fn make_token(fleet: &Fleet, secret: &Path) {
+    let mut made = ringway();
+    made.args(["cluster", "token", "-o", "json", "--secret-file"]).arg(secret);
+    let made = json(&made.output().expect("the binary runs"));
+    fs::write(fleet.dir.path().join("token"), made["token"].as_str().expect("a text")).expect("written");
+}
+
+fn join(fleet: &Fleet, seed: usize, listen: SocketAddr) -> Command {
+    let (dir, mut command) = (fleet.dir.path(), ringway());
+    command.args(["join", "--seed", &fleet.admins[seed].to_string(), "--listen", &listen.to_string()]);
+    command.arg("--token-file").arg(dir.join("token")).arg("--root").arg(dir.join(listen.port().to_string()));
+    command
+}
+
+fn wait_for_voters(fleet: &Fleet, listens: &[SocketAddr]) {
+    let members = || fleet.told(3, &["members"])["members"].clone();
+    let all_vote = || {
+        let members = members();
+        let voters = members.as_array().expect("a list").iter().filter(|member| member["role"] == "voter");
+        let voters: BTreeSet<_> =
+            voters.filter_map(|member| member["address"].as_str()?.parse::<SocketAddr>().ok()).collect();
+        listens.iter().all(|listen| voters.contains(listen))
+    };
+    until_or_tell("the new nodes vote", all_vote, || members().to_string());
+}
+
+/// Two nodes got the same number, and neither joined. Both sent the cluster's token, which never ends.
+#[test]
+#[ignore = "CI tier"]
+fn slow_k7_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_lasting_token() {
+    let tls = "tls = \"require\"\nauthority_file = \"certs/authority.pem\"\ncertificate_file = \"certs/node-NODE.pem\"";
+    let fleet = Fleet::start(tls);
+    fleet.register("before", b"content", &[]);
+    certs(fleet.dir.path(), &["--node", "4", "--node", "5", "--node", "6", "--node", "7", "--node", "8"]);
+    make_token(&fleet, &fleet.secret);
+    let lasting = admin_token(&fs::read_to_string(&fleet.secret).expect("there")).expect("a secret");
+    let sent = || fleet.recording.count(lasting.as_bytes()).0;
+    let before = sent();
+    let listens: Vec<_> = (0..5).map(|_| ports::address()).collect();
+    let start = |place: usize| {
+        let mut command = join(&fleet, place % 3, listens[place]);
+        command.arg("--certs").arg(fleet.dir.path().join("certs"));
+        Running::start(command)
+    };
+    let mut running: Vec<_> = (0..5).map(start).collect();
+    running[4].first_line();
+    running[4].kill();
+    ports::until_free(listens[4]);
+    running[4] = start(4);
+    // The test's own commands send that token, so the roots tell when the nodes have been added.
+    let is_added = |listen: &SocketAddr| {
+        let root = fleet.dir.path().join(listen.port().to_string());
+        root.join("node.toml").exists() && !root.join("joining").exists()
+    };
+    until_or_tell("the nodes are added", || listens.iter().all(is_added), || fleet.log(1));
+    assert_eq!(sent(), before);
+    wait_for_voters(&fleet, &listens);
+}
+
+/// A token of the previous secret was refused as "from another cluster's secret" after the first step of the change.
+#[test]
+fn k7_a_token_of_the_previous_secret_lets_a_node_join_while_only_its_seed_has_the_new_one() {
+    let fleet = Fleet::start("");
+    fleet.register("before", b"content", &[]);
+    make_token(&fleet, &fleet.secret);
+    secret(fleet.dir.path(), "other");
+    let text = fs::read_to_string(fleet.config(1)).expect("there");
+    let both = "secret_file = \"other\"\nprevious_secret_file = \"secret\"";
+    fs::write(fleet.config(1), text.replace("secret_file = \"secret\"", both)).expect("written");
+    fleet.told(1, &["reload"]);
+    let listen = ports::address();
+    let _running = Running::start(join(&fleet, 0, listen));
+    wait_for_voters(&fleet, &[listen]);
+    let config = fleet.dir.path().join(format!("{}/node.toml", listen.port()));
+    assert!(fs::read_to_string(config).expect("written").contains("previous_secret_file"));
+}
