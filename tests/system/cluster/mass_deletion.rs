@@ -169,7 +169,6 @@ fn slow_a_watcher_without_its_shard_or_the_lease_says_so_and_goes_on_afterwards(
     let Place { root, source, .. } = &Place::new();
     (0..6).for_each(|number| write(source, &old(number), &content(number, 30_000)));
     assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());
-    // With two copies, the shard is on the first two nodes.
     let text = fs::read_to_string(config(root, 3)).expect("there");
     fs::write(config(root, 3), text + "\n[register.0]\nquiet_seconds = 1\n").expect("written");
     let (_nodes, ours) = ([1, 2, 3].map(|node| start(root, node)), segments(root, 3));
@@ -187,6 +186,10 @@ fn slow_a_watcher_without_its_shard_or_the_lease_says_so_and_goes_on_afterwards(
     steer(root, &["cluster", "lease", "writer", "--mode", "off"]);
     until("the file is registered", || is_through("without-lease"));
 
+    // An operator's pins come before the one that node 3 requests.
+    for node in ["1", "2"] {
+        steer(root, &["cluster", "pin", "--shard", "0", "--node", node]);
+    }
     steer(root, &["cluster", "replicas", "2", "--yes"]);
     until("the shard is named", || says("holds the shard") && !ours.join(old(0)).exists());
     write(&ours, "without-shard", b"x");
