@@ -483,7 +483,7 @@ impl fmt::Display for DutyError {
         match self {
             Self::NotFounded => f.write_str("there is no cluster yet; found it first"),
             Self::LevelTooLow => f.write_str(
-                "the cluster's level is too low for this change of duties or leases; upgrade all members, then raise the level",
+                "the cluster's level is too low for this change; upgrade all members, then raise the level",
             ),
             Self::Refused { why } => write!(f, "the cluster refuses: {why}"),
             Self::Unknown { node } => write!(f, "node {node} is not a member"),
