@@ -329,7 +329,7 @@ fn k3_placed_shards_have_one_writer_at_a_time_and_soon_another_one() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_one_epoch_finds_a_placed_shard_that_ignores_its_fence() {
-    found_by("one_epoch", Broken::FenceIgnored, 1, scene);
+    found_by("one_epoch", Broken::FenceIgnored, 2, scene);
 }
 
 #[test]
