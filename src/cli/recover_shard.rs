@@ -28,7 +28,7 @@ pub(crate) struct RecoverShard {
     /// Number of the shard.
     #[arg(long)]
     shard: u32,
-    /// Let the shard go on empty if no node that answers has its log, or without appends of another survivor.
+    /// Let the shard go on empty if no node that answers has its log, or without changes of a node that answers.
     #[arg(long)]
     accept_loss: bool,
     /// Recover the shard. Without it, the command prints what it would do.

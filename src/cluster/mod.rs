@@ -35,6 +35,8 @@ mod placement;
 mod placement_tests;
 mod replicas;
 mod shard_generation;
+#[cfg(test)]
+mod shard_generation_tests;
 mod shard_pins;
 mod snapshot;
 mod spread;

@@ -32,6 +32,7 @@ pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refu
             | ShardRecoveryError::NoSurvivor(_)
             | ShardRecoveryError::Opening(_)
             | ShardRecoveryError::FurtherAppends(_)
+            | ShardRecoveryError::Unopened(_)
             | ShardRecoveryError::NeverVotes(_)
             | ShardRecoveryError::Cluster(_)
             | _ => 409,

@@ -74,7 +74,7 @@ impl OpenShards {
         self.unopened.borrow().get(&id).is_some_and(|record| Core::current().now() < record.next_attempt)
     }
 
-    pub(super) fn unopened_cause(&self, id: ShardId) -> Option<NotHere> {
+    pub(in crate::engine) fn unopened_cause(&self, id: ShardId) -> Option<NotHere> {
         self.unopened.borrow().get(&id).map(|record| record.cause)
     }
 

@@ -92,7 +92,7 @@ async fn recover(
     let (group, now) = (seat.group(), || Core::current().now());
     let patience = now().plus(VERDICT_WITHIN).min(until);
     let (report, command) = loop {
-        match plan(node, group, shard).await {
+        match plan(node, group, shard, options.accept_loss).await {
             Err(
                 ShardRecoveryError::StillAnswers(_)
                 | ShardRecoveryError::Opening(_)
@@ -135,6 +135,7 @@ async fn plan(
     node: &CoreNode,
     group: &Group<ClusterState>,
     shard: ShardId,
+    accepts_loss: bool,
 ) -> Result<(ShardRecovery, GenerationCommand), ShardRecoveryError> {
     group.read_barrier(STEP_TIMEOUT).await.map_err(|_| DutyError::NoLeader { last: group.leader() })?;
     let seen = group.machine().borrow().generation_of(shard);
@@ -144,6 +145,9 @@ async fn plan(
         return Err(ShardRecoveryError::Opening(*id));
     }
     let (report, source) = judge(&group.machine().borrow(), (shard, seen), &answers)?;
+    if let Some((id, _)) = answers.iter().find(|(_, log)| log.is_unopened && !accepts_loss) {
+        return Err(ShardRecoveryError::Unopened(*id));
+    }
     // A fault of the network may hide a holder from this node alone.
     let members = Box::pin(report_cluster(node)).await.members.into_iter();
     let mut heard = members.filter(|member| !matches!(member.state.as_str(), "unhealthy" | "dead"));

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::cluster::{ClusterState, TakenLog};
+use crate::cluster::{ClusterState, NotHere, TakenLog};
 use crate::config::NodeConfig;
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::raft::{Group, GroupRole, Member};
@@ -35,6 +35,8 @@ pub(crate) struct ShardLog {
     pub(super) voters: Vec<Vec<NodeId>>,
     /// Whether the member has closed the shard for a moment, or is about to open it.
     pub(super) is_opening: bool,
+    /// Whether the member cannot open the shard for another cause than damage, so that its log may be intact.
+    pub(super) is_unopened: bool,
     /// Whether the member can give its vote.
     pub(super) votes: bool,
     /// Whether the member knows a leader that runs.
@@ -80,7 +82,8 @@ pub(super) async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
     let Some(shard) = node.shards.get(&id).filter(|shard| !shard.group().is_log_lost()) else {
         let runs = node.admission.placement().is_none_or(|now| now.runs(config.node, id));
         let is_opening = runs && node.shards.get(&id).is_none() && !node.shards.is_unopened(id);
-        return ShardLog { is_opening, ..ShardLog::default() };
+        let is_unopened = node.shards.unopened_cause(id).is_some_and(|cause| cause != NotHere::Damaged);
+        return ShardLog { is_opening, is_unopened, ..ShardLog::default() };
     };
     let (group, whole) = (shard.group(), copies.iter().filter(|copy| copy.is_whole));
     let (last, is_voter) =
@@ -90,6 +93,7 @@ pub(super) async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
         log: TakenLog { end: (last.term, last.index), agreed: shard.watermarks().applied },
         voters: group.voter_sets().into_iter().map(|set| set.into_iter().collect()).collect(),
         is_opening: false,
+        is_unopened: false,
         votes: is_voter && !group.lacks_entries() && group.watermarks().role != GroupRole::Stopped,
         is_led: group.live_leader().is_some() && !shard.transport().is_silent(),
         missing: shard.files_beyond_log(PATHS_MAX),

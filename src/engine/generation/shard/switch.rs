@@ -76,13 +76,16 @@ async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(
     if own > known.id || (own == known.id && (known.is_begun || !is_source(known))) {
         return Ok(());
     }
-    // Streams and writers from before would go on in the old generation while this node waits.
-    if own < known.id
-        && !is_source(known)
-        && node.shards.get(&id).is_some_and(|shard| shard.transport().has_spoken())
-    {
-        close(node, id).await?;
-        node.open_placed(id).await;
+    let has_files = may_have_segments(&node.root, id).await || !is_elsewhere(&node.root, id).await;
+    // While this node waits, its log stays open and silent, so that the next recovery finds it.
+    if own < known.id && has_files && !is_source(known) {
+        // Streams and writers from before would go on in the old generation.
+        if node.shards.get(&id).is_some_and(|shard| shard.transport().has_spoken()) {
+            let _reported_by_the_opening = close(node, id).await;
+        }
+        if node.shards.get(&id).is_none() {
+            node.open_placed(id).await;
+        }
     }
     // A node that starts goes through earlier states of the cluster.
     let now = confirmed(&node.parts.cores[0]).await.ok_or("the cluster's leader does not answer")?;
@@ -92,7 +95,6 @@ async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(
         return Err(format!("node {} has not continued it yet", latest.source.node));
     }
     if own < latest.id {
-        let has_files = may_have_segments(&node.root, id).await || !is_elsewhere(&node.root, id).await;
         if has_reached(node, id, latest).await {
             close(node, id).await?;
         } else if founds {

@@ -14,8 +14,8 @@ use crate::engine::types::reply::NoAnswer;
 pub struct ShardRecoveryOptions {
     /// Recovers the shard. Otherwise the report says what would be done.
     pub confirmed: bool,
-    /// Lets a shard go on without any file if no node that answers has its log, or without the further appends of
-    /// another survivor.
+    /// Lets a shard go on empty if no node that answers has its log. It also goes on without the further appends of
+    /// another survivor, and without a log that cannot be opened now.
     pub accept_loss: bool,
 }
 
@@ -86,6 +86,8 @@ pub enum ShardRecoveryError {
     NoSurvivor(Vec<NodeId>),
     /// This holder is opening the shard, perhaps for an earlier recovery, and cannot tell what it has.
     Opening(NodeId),
+    /// This holder cannot open the shard, although its log may be intact, and the loss was not accepted.
+    Unopened(NodeId),
     /// This survivor has appends that the one with the furthest log lacks, and the loss was not accepted.
     FurtherAppends(NodeId),
     /// This node has the furthest log, and never votes.
@@ -129,6 +131,11 @@ impl fmt::Display for ShardRecoveryError {
             Self::Opening(node) => {
                 write!(f, "node {node} is opening the shard; try again, or stop that node if it cannot go on")
             }
+            Self::Unopened(node) => write!(
+                f,
+                "node {node} cannot open the shard, and its log may be intact; end its problem `shard_unopened`, or go \
+                 on without that log with --accept-loss"
+            ),
             Self::FurtherAppends(node) => write!(
                 f,
                 "node {node} has appends that the node with the furthest log lacks; with --accept-loss they go to its \
