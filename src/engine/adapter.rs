@@ -15,7 +15,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use crate::ids::Nanos;
+use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BATCH_OPERATIONS_MAX, CUT_SCANS_MAX, PAGE_ENTRIES_MAX};
 use crate::tail::is_log_file;
 
@@ -43,6 +43,8 @@ pub struct DirectoryAdapter {
     spared: BTreeSet<String>,
     /// Paths of the shard's growing files, as last seen.
     growing: BTreeSet<String>,
+    /// Generation of the shard that `known` describes. `None` before the adapter has seen the shard.
+    generation: Option<LogIndex>,
 }
 
 /// Path that the manifest has.
@@ -87,19 +89,9 @@ impl DirectoryAdapter {
     /// # Errors
     /// The node did not answer, or the shard is not open on it. [`Shard::check_open`] then says where the shard is.
     pub async fn of(shard: &Shard, rule: SealRule) -> Result<Self, NoAnswer> {
-        let (mut known, mut after) = (BTreeMap::new(), None);
-        loop {
-            let page = shard.segments(after, PAGE_ENTRIES_MAX).await?;
-            known.extend(page.segments.into_iter().map(|segment| match segment.here {
-                true => (segment.path, Known::Here(None)),
-                false => (segment.path, Known::Expected),
-            }));
-            after = page.next;
-            if after.is_none() {
-                let growing = growing_paths(shard).await?;
-                return Ok(Self { known, growing, ..Self::new(shard.directory(), rule, []) });
-            }
-        }
+        let (known, growing) = (known_paths(shard).await?, growing_paths(shard).await?);
+        // The manifest of a recovered shard may still be empty here, so `commit` reads it again.
+        Ok(Self { known, growing, generation: Some(LogIndex(0)), ..Self::new(shard.directory(), rule, []) })
     }
 
     /// Returns an adapter for the directory `root`. The manifest has the paths `registered` already.
@@ -110,7 +102,14 @@ impl DirectoryAdapter {
         registered: impl IntoIterator<Item = String>,
     ) -> Self {
         let known = registered.into_iter().map(|path| (path, Known::Here(None))).collect();
-        Self { root: root.into(), rule, known, spared: BTreeSet::new(), growing: BTreeSet::new() }
+        Self {
+            root: root.into(),
+            rule,
+            known,
+            spared: BTreeSet::new(),
+            growing: BTreeSet::new(),
+            generation: None,
+        }
     }
 
     /// Returns the paths whose deletions [`spare_awaited`](Self::spare_awaited) or `commit` has taken out of the last
@@ -145,6 +144,7 @@ impl DirectoryAdapter {
     }
 
     /// Takes a cut and commits it as one batch: all of its changes or none. Returns `None` if nothing has changed.
+    /// After a recovery of the shard, the cut is compared with the recovered manifest.
     ///
     /// # Errors
     /// No cut could be taken, or its batch did not happen or has an unknown outcome. The next call starts from the last
@@ -154,6 +154,12 @@ impl DirectoryAdapter {
         shard: &Shard,
         ask: ChangeOptions,
     ) -> Result<Option<Committed>, CommitError> {
+        let generation = shard.generation();
+        if *self.generation.get_or_insert(generation) != generation {
+            shard.are_registered(Vec::new(), ask.timeout).await.map_err(CommitError::Change)?;
+            self.known = known_paths(shard).await.map_err(|why| CommitError::Change(why.into()))?;
+            self.generation = Some(generation);
+        }
         self.growing = growing_paths(shard).await.map_err(|why| CommitError::Change(why.into()))?;
         let mut cut = self.cut().map_err(CommitError::Cut)?;
         self.spare_awaited(shard, &mut cut, ask.timeout).await.map_err(CommitError::Change)?;
@@ -283,6 +289,22 @@ impl DirectoryAdapter {
             return Err(DirectoryScanError::TooLarge { changes: changes.len() });
         }
         Ok(DirectoryDiff { changes, unsealed, skipped: walk.skipped, after })
+    }
+}
+
+/// Returns the paths of the manifest.
+async fn known_paths(shard: &Shard) -> Result<BTreeMap<String, Known>, NoAnswer> {
+    let (mut known, mut after) = (BTreeMap::new(), None);
+    loop {
+        let page = shard.segments(after, PAGE_ENTRIES_MAX).await?;
+        known.extend(page.segments.into_iter().map(|segment| match segment.here {
+            true => (segment.path, Known::Here(None)),
+            false => (segment.path, Known::Expected),
+        }));
+        after = page.next;
+        if after.is_none() {
+            return Ok(known);
+        }
     }
 }
 

@@ -261,14 +261,21 @@ impl Watcher {
         wall_clock() - i128::try_from(self.quiet.as_nanos()).unwrap_or(i128::MAX)
     }
 
-    /// Makes every file count as changed after a recovery of the shard, which may have lost its registration.
+    /// Makes the files count as changed whose registration or update a recovery of the shard may have lost. Another file
+    /// that the manifest lacks was deleted on purpose.
     fn follow_recovery(&mut self) -> Result<(), ChangeError> {
         let generation = self.shard.generation().0;
         if generation != self.generation {
             // Until then, the manifest may lack paths that the new generation has.
             self.shard.are_registered(Vec::new(), BARRIER_TIMEOUT).wait()?;
-            self.known.values_mut().for_each(|(_, inode, _)| *inode = 0);
-            self.received.clear();
+            let list = self.memory.with_file_name(format!("only-here.{}", self.shard.id().group().folder()));
+            let (manifest, lost) = (self.manifest()?, fs::read_to_string(list).unwrap_or_default());
+            let lost: BTreeSet<&str> = lost.lines().collect();
+            for (path, (_, inode, _)) in &mut self.known {
+                if lost.contains(path.as_str()) || manifest.get(path).is_some_and(|one| one.is_own) {
+                    *inode = 0;
+                }
+            }
             (self.generation, self.is_unstored) = (generation, true);
         }
         Ok(())
