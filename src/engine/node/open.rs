@@ -212,10 +212,10 @@ async fn open_shards(
                 shards.insert(parts, shard);
             }
             Err(ShardOpenError { error, concerns_node: true }) => return Err(error),
-            Err(ShardOpenError { error, .. }) => {
-                shards.fail(parts, id, &error, begun);
+            Err(failure) => {
+                shards.fail(parts, id, &failure, begun);
                 tell_founded(parts, root, id).await;
-                first.get_or_insert(error);
+                first.get_or_insert(failure.error);
             }
         }
     }
@@ -286,8 +286,8 @@ impl CoreNode {
         let begun = Core::current().now();
         let shard = match Box::pin(self.try_open(id)).await {
             Ok(shard) => shard,
-            Err(ShardOpenError { error, .. }) => {
-                self.shards.fail(&self.parts, id, &error, begun);
+            Err(failure) => {
+                self.shards.fail(&self.parts, id, &failure, begun);
                 return false;
             }
         };
@@ -316,6 +316,10 @@ impl CoreNode {
         if !config.segments.contains_key(&id) {
             let dir = folder(&self.root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
             folder(&dir, "segments").await.map_err(OpenError::disk(&config.segments_dir(id)))?;
+        }
+        if let Some(trash) = self.trash.as_ref().filter(|_| self.shards.is_unopened(id)) {
+            let above = text(beside(&config.segments_dir(id)))?;
+            trash.load_late(id, &above).await;
         }
         let shared = (&self.transport, &self.addresses, &self.desk, self.trash.as_ref(), &*self.shards);
         self.hooks.opens_shard(id);

@@ -11,8 +11,7 @@ use crate::uring::{Core, Priority, Task};
 
 use crate::engine::generation::ShardGates;
 use crate::engine::node::core_parts::CoreParts;
-use crate::engine::node::unopened::Unopened;
-use crate::engine::types::error::OpenError;
+use crate::engine::node::unopened::{ShardOpenError, Unopened};
 
 /// Shards that are open on one core.
 pub(in crate::engine) struct OpenShards {
@@ -57,7 +56,7 @@ impl OpenShards {
     }
 
     /// Records that an opening which began at `begun` has failed.
-    pub(super) fn fail(&self, parts: &CoreParts, id: ShardId, error: &OpenError, begun: Nanos) {
+    pub(super) fn fail(&self, parts: &CoreParts, id: ShardId, error: &ShardOpenError, begun: Nanos) {
         let mut unopened = self.unopened.borrow_mut();
         let record = Unopened::after(unopened.remove(&id), (id, error), begun, &parts.problems);
         unopened.insert(id, record);

@@ -43,7 +43,7 @@ impl Unopened {
     /// Returns the record after an attempt that began at `begun`, and reports the problem.
     pub(super) fn after(
         earlier: Option<Self>,
-        (id, error): (ShardId, &OpenError),
+        (id, ShardOpenError { error, concerns_node }): (ShardId, &ShardOpenError),
         begun: Nanos,
         problems: &Problems,
     ) -> Self {
@@ -55,6 +55,9 @@ impl Unopened {
             (NotHere::Damaged, format!("{}: {why}", path.display()), remedy)
         } else if matches!(error, OpenError::DiskFull { .. }) {
             (NotHere::DiskFull, error.to_string(), "free space on the disk; the node tries again".to_owned())
+        } else if *concerns_node {
+            let remedy = "end the other process, or correct the named limit or setting; the node tries again";
+            (NotHere::Inaccessible, error.to_string(), remedy.to_owned())
         } else {
             let remedy =
                 "mount the disk for writing, or repair the named file or directory; the node tries again";

@@ -110,7 +110,7 @@ pub(in crate::engine) fn private_folder(config: &NodeConfig, shard: ShardId) -> 
 pub(in crate::engine) async fn lock_all(config: &NodeConfig) -> Result<Vec<File>, RootError> {
     let mut locks = Vec::new();
     let stores = (0..config.shards).map(|shard| private_folder(config, ShardId(shard)));
-    for path in std::iter::once(config.root.clone()).chain(stores) {
+    for path in stores.chain([config.root.clone()]) {
         let Some(private) = open_if_there(&path).await? else { continue };
         // Earlier builds lock the stores only. A refused command leaves their roots unchanged.
         if path == config.root && private.stat_name("lock").await.is_err() {

@@ -57,6 +57,14 @@ impl Trash {
         }
     }
 
+    /// Reads a shard's trash like `load`, unless files of it are known. Its disk may have been missing at the start.
+    pub async fn load_late(&self, shard: ShardId, beside: &str) {
+        let is_unknown = self.index().lock().bins.get(&shard).is_none_or(|bin| bin.items.is_empty());
+        if is_unknown {
+            self.load(shard, beside).await;
+        }
+    }
+
     /// Adds the file system of a folder to those on which the node writes. Returns its device number.
     ///
     /// # Errors

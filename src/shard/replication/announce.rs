@@ -11,7 +11,7 @@ use crate::ids::{Nanos, NodeId};
 use crate::limits::ANNOUNCE_EXCEPTIONS_MAX;
 use crate::transfer::{Announced, Driver};
 use crate::transport::{Peer, Stream};
-use crate::uring::{Core, Priority, sleep, timeout};
+use crate::uring::{Core, Priority, Task, sleep, timeout};
 use crate::wire::{Announce, Body, Class, Purpose};
 
 use crate::shard::context::{Inner, Shard};
@@ -65,7 +65,7 @@ impl Shard {
 impl Inner {
     /// Keeps one announcing task for each other member.
     pub(in crate::shard) async fn announce_forever(self: Rc<Self>) {
-        let mut told = std::collections::BTreeMap::new();
+        let mut told = std::collections::BTreeMap::<NodeId, Task<()>>::new();
         while !self.stopped.get() {
             let changed = self.changed.notified();
             let others: Vec<NodeId> = self.members().into_iter().filter(|node| *node != self.node).collect();
@@ -88,6 +88,10 @@ impl Inner {
                 stays
             });
             let _either = timeout(self.interval(), changed).await;
+        }
+        // A task that is dialling would keep the store of a closed shard locked.
+        for task in told.values() {
+            task.abort();
         }
     }
 

@@ -40,7 +40,7 @@ impl Shard {
             learners.entry(node).or_insert(Comparison { of: (life, index), has_all: false, next: Some(now) });
         if last.next.take_if(|next| *next <= now).is_some() {
             let shard = self.clone();
-            drop(Core::current().spawn(Priority::Bulk, async move {
+            self.0.spawn(Priority::Bulk, async move {
                 let has_all = Box::pin(shard.compare_with_voters(node, life, index)).await;
                 let mut learners = shard.0.replication.learners.borrow_mut();
                 if let Some(last) = learners.get_mut(&node).filter(|last| last.of == (life, index)) {
@@ -48,7 +48,7 @@ impl Shard {
                     let pause = Nanos(end.since(now).0 * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
                     (last.has_all, last.next) = (has_all, Some(end.plus(pause)));
                 }
-            }));
+            });
         }
         last.has_all
     }

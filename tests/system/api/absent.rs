@@ -11,8 +11,8 @@ use ringway::engine::{
     ActiveFiles, Change, ChangeError, CommitError, DirectoryAdapter, Durability, Engine, EventCursor,
     EventsError, Frozen, LocateError, Log, LogError, LogOptions, LogPosition, NewSegment, NoAnswer,
     OpenError, PlacementChange, PlanChange, Problem, ProblemKind, RejoinError, RemovalOptions, RootError,
-    SealRule, SegmentFilter, Shard, ShardError, SyncError, Tail, TailOptions, Ticket, View, ViewError,
-    WaitError, block_on, rejoin,
+    SealRule, SegmentFilter, Shard, ShardError, ShardRecoveryOptions, SyncError, Tail, TailOptions, Ticket,
+    TrashRules, View, ViewError, WaitError, block_on, rejoin,
 };
 use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
 
@@ -254,6 +254,32 @@ fn an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
     assert_eq!(shard.are_registered(vec!["a".to_owned()], PATIENCE).wait(), Ok(vec![true]));
 }
 
+/// The adapter remembered a file as registered, although the shard had been recovered without it.
+#[test]
+#[ignore = "CI tier"]
+fn slow_an_adapter_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {
+    let mut nodes = Nodes::new(3);
+    let ask = patient(Durability::Committed);
+    let mut adapter = block_on(DirectoryAdapter::of(&nodes.shard(3), SealRule::All)).expect("it is open");
+    seal(&nodes.shard(3), "a", b"x");
+    block_on(adapter.commit(&nodes.shard(3), ask)).expect("committed").expect("news");
+    (1..=3).for_each(|node| nodes.stop(node));
+    for node in [1, 2] {
+        fs::remove_dir_all(nodes.root(node).join("shard-0000")).expect("it exists");
+        nodes.open(node);
+    }
+    let mut options = ShardRecoveryOptions::default();
+    (options.confirmed, options.accept_loss) = (true, true);
+    until("the shard goes on", || {
+        nodes.engine(1).recover_shard(ShardId(0), options, PATIENCE).wait().is_ok()
+    });
+    nodes.open(3);
+    until("the file is registered again", || {
+        let _any_outcome = block_on(adapter.commit(&nodes.shard(3), ask.within(SHORT * 10)));
+        nodes.shard(1).open_file("a").wait().is_ok()
+    });
+}
+
 /// Flips a bit in the first record of a log. More batches follow it.
 fn damage_log(shard: &Path) {
     let log = shard.join("raft/log-0000000000000001.ring");
@@ -355,6 +381,33 @@ fn a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_open_un
     until("all shards are open", || is_ready(&nodes, 1));
     assert_eq!(unopened(&nodes), [0; 0]);
     (0..5).for_each(|id| assert!(of(&nodes, 1, id).open_file("a").wait().is_ok(), "shard {id}"));
+}
+
+/// Only the start read the trash, so the files in it were forgotten if their disk was mounted later.
+#[test]
+fn a_shard_whose_disk_comes_late_has_its_trash() {
+    let mut nodes = Nodes::unfounded(2, 2);
+    let (disk, away) = (nodes.root(2).with_file_name("disk"), nodes.root(2).with_file_name("away"));
+    let open = |nodes: &mut Nodes| {
+        let mut rules = TrashRules::default();
+        rules.free_percent = 0;
+        nodes.open_as(2, |builder| builder.trash(rules).segments(ShardId(0), disk.join("data")));
+    };
+    let trashed = |nodes: &Nodes| nodes.engine(2).trash_status().wait().expect("it runs").files;
+    nodes.open(1);
+    open(&mut nodes);
+    nodes.found();
+    register(&nodes.shard(1), "a", &[7; FETCHED_BYTES]);
+    nodes.shard(2).sync(PATIENCE).wait().expect("it lands");
+    nodes.shard(1).delete("a", "", patient(Durability::Committed)).wait().expect("committed");
+    until("the file is in the trash", || trashed(&nodes) == 1);
+    nodes.stop(2);
+    fs::rename(&disk, &away).and_then(|()| std::os::unix::fs::symlink("nowhere", &disk)).expect("ours");
+    open(&mut nodes);
+    assert_eq!(trashed(&nodes), 0);
+    fs::remove_file(&disk).and_then(|()| fs::rename(&away, &disk)).expect("ours");
+    until("the shard opens", || nodes.shard(2).check_open().wait().is_ok());
+    assert_eq!(trashed(&nodes), 1);
 }
 
 #[test]
