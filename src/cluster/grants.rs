@@ -324,11 +324,11 @@ impl ClusterState {
         }
     }
 
-    /// Lets the epochs of the leases that were ever granted leap, in a cluster that is continued from one node.
+    /// Lets the epochs of the leases leap, if any was ever in use, in a cluster that is continued from one node.
     pub(super) fn leases_begin_anew(&mut self) {
         for kind in LeaseKind::ALL {
             let last = self.last_epoch(kind);
-            if last > 0 {
+            if last > 0 || self.duties.has_leases() {
                 self.duties.lease_mut(kind).epoch = last + EPOCH_LEAP;
                 let own = self.duties.shards.iter_mut().filter(|(id, _)| id.kind == kind);
                 own.for_each(|(_, own)| own.lease.epoch = last + EPOCH_LEAP);

@@ -35,6 +35,8 @@ pub(super) struct Fencing {
     losses: Cell<u64>,
     /// Number of the last change that was queued when this node lost a right.
     queued: Cell<u64>,
+    /// Epoch of the writer in the last fence that this process has applied.
+    writer_epoch: Cell<u64>,
     /// Log index at which this node's session was opened.
     session_since: Cell<LogIndex>,
 }
@@ -96,8 +98,11 @@ impl Inner {
         if has_ended || !state.fence().allows(self.node) {
             self.fencing.losses.set(self.fencing.losses.get() + 1);
         }
-        let writes = [NodeId(0), self.node].contains(&state.fence().writer.holder);
-        if let Some(registrar) = self.queue.registrar.get().filter(|_| has_ended || !writes) {
+        // A session also ends with the right to compact. A snapshot may hide the tenure of another writer.
+        let Right { epoch, holder } = state.fence().writer;
+        let may_hide = self.fencing.writer_epoch.replace(epoch) != epoch && is_snapshot && has_ended;
+        let writes = holder == NodeId(0) || holder == self.node;
+        if let Some(registrar) = self.queue.registrar.get().filter(|_| may_hide || !writes) {
             self.fencing.queued.set(registrar.queue.done() + registrar.queue.figures().changes);
         }
         open.filter(|_| has_ended).into_iter().for_each(|session| self.forget_session(session));

@@ -27,6 +27,9 @@ pub(in crate::engine) fn admitted(
         return Some((request, None));
     }
     let Tenure { epoch, holder, .. } = match duties.admit(shard, compacts) {
+        Ok(_) if matches!(request, ShardRequest::Registrar(_)) && duties.has_queue_ended(shard) => {
+            Tenure::default()
+        }
         Ok(under_way) => return Some((request, under_way)),
         Err(tenure) => tenure,
     };

@@ -7,7 +7,7 @@ use zeroize::Zeroizing;
 
 use crate::auth::{Secret, SecretSet};
 use crate::cluster::{
-    ClusterState, Duty, HealthRules, LeaseId, LeaseKind, ReplicaChange, ReplicaState, ShardReplicas,
+    ClusterState, Duty, HealthRules, LeaseId, LeaseKind, ReplicaChange, ReplicaState, Role, ShardReplicas,
 };
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::manifest::Fence;
@@ -39,6 +39,8 @@ struct State {
     confirmed: Option<(Nanos, Nanos)>,
     shards: Vec<ShardState>,
     replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
+    /// Nodes that never vote, and so hold every shard.
+    non_voters: Vec<NodeId>,
     /// Replicas that are about to leave, in ascending order, if this node leads the cluster group.
     leavers: Vec<(ShardId, NodeId)>,
     duty: Duty,
@@ -54,6 +56,8 @@ struct ShardState {
     fence: Option<Fence>,
     /// Number of changes that are under way under a lease.
     changes: usize,
+    /// Epoch of the writer lease whose hand-over lets no more changes into the queue.
+    queue_ends: u64,
 }
 
 /// A lease, as this node knows it.
@@ -163,9 +167,11 @@ impl DutyBoard {
     }
 
     /// Notes all leases, in the order of `lease_at`, and the replicas of the shards.
-    pub(super) fn set(&self, tenures: Vec<Tenure>, replicas: Arc<BTreeMap<ShardId, ShardReplicas>>) {
+    pub(super) fn set(&self, tenures: Vec<Tenure>, cluster: &ClusterState) {
+        let non_voters = cluster.nodes().filter(|node| node.record.role == Role::NonVoter);
         let mut state = self.lock();
-        (state.tenures, state.replicas) = (tenures, replicas);
+        (state.tenures, state.replicas) = (tenures, Arc::clone(cluster.placements().shards()));
+        state.non_voters = non_voters.map(|node| node.record.id).collect();
     }
 
     /// Notes the age of the last confirmation by a majority.
@@ -187,7 +193,8 @@ impl DutyBoard {
     pub(super) fn has_copy(&self, node: NodeId, shard: ShardId) -> bool {
         let is_present =
             |all: &ShardReplicas| all.get(&node).is_some_and(|one| one.state == ReplicaState::Present);
-        self.lock().replicas.get(&shard).is_none_or(is_present)
+        let state = self.lock();
+        state.replicas.get(&shard).is_none_or(is_present) || state.non_voters.contains(&node)
     }
 
     /// Notes that a shard was opened. Its manifest may be another one than before.
@@ -237,6 +244,19 @@ impl DutyBoard {
         }
         state.shard(shard).changes += 1;
         Ok(Some(ChangeUnderLease(Arc::clone(self), shard)))
+    }
+
+    /// Lets no more changes into the queues of these shards, while their writer lease is handed over from this epoch.
+    pub(super) fn end_queues(&self, shards: &[ShardId], epoch: u64) {
+        let mut state = self.lock();
+        shards.iter().for_each(|shard| state.shard(*shard).queue_ends = epoch);
+    }
+
+    /// Returns whether a shard's queue takes no more changes, because the next fence would refuse them.
+    pub(super) fn has_queue_ended(&self, shard: ShardId) -> bool {
+        let mut state = self.lock();
+        let tenure = state.tenure(LeaseId::of_shard(LeaseKind::Writer, shard));
+        tenure.is_ours && tenure.lasts == Nanos(0) && state.shard(shard).queue_ends == tenure.epoch
     }
 
     /// Returns whether one of these shards has a change under way under a lease.
@@ -318,10 +338,11 @@ impl State {
     }
 
     fn is_fenced(&self, id: LeaseId) -> bool {
-        let Tenure { epoch, is_ours, .. } = self.tenure(id);
+        let Tenure { epoch, is_ours, holder, .. } = self.tenure(id);
         let Some(shard) = id.shard else { return is_ours && self.ready[id.kind as usize] == epoch };
         let fence = self.shards.get(shard.0 as usize).and_then(|shard| shard.fence);
-        is_ours && fence.is_some_and(|fence| [fence.writer, fence.compactor][id.kind as usize].epoch == epoch)
+        let right = fence.map(|fence| [fence.writer, fence.compactor][id.kind as usize]);
+        is_ours && right.is_some_and(|right| (right.epoch, Some(right.holder)) == (epoch, holder))
     }
 
     fn held(&self, id: LeaseId, age: Option<Nanos>) -> Option<u64> {
@@ -344,7 +365,10 @@ mod tests {
     fn board(lasts: Nanos, has_compactor: bool) -> Arc<DutyBoard> {
         let writer = Tenure { is_on: true, epoch: 3, holder: Some(NodeId(1)), is_ours: true, lasts };
         let board = Arc::new(DutyBoard::default());
-        board.set([writer, Tenure { is_on: has_compactor, ..Tenure::default() }].repeat(3), Arc::default());
+        board.set(
+            [writer, Tenure { is_on: has_compactor, ..Tenure::default() }].repeat(3),
+            &ClusterState::new(),
+        );
         board.applied(ShardId(0), FENCE);
         board
     }

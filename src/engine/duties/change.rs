@@ -82,7 +82,7 @@ async fn hand_over(
     let (group, machine) = (seat.group(), seat.group().machine());
     let to = match to {
         Some(to) => to,
-        None => match seat.duties().best_successors(&[lease]).await.pop() {
+        None => match seat.duties().best_successors(&[lease], false).await.pop() {
             Some(change) => change.to,
             None if lease.shard.is_some() && machine.borrow().follows_cluster(lease) => {
                 return Err(DutyError::Refused { why: Unfit::NotPrimary.to_string() });

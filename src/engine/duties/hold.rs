@@ -3,21 +3,20 @@
 //! A node holds a shard's lease when the cluster group has granted it, the shard has applied its fence here, and a
 //! majority of the cluster group has confirmed the grants lately. One confirmation serves all leases of the node.
 //!
-//! A lease of the cluster waits for the fences of the shards that come with it. Where shards are placed, the wait has a
-//! limit, because a shard without a majority never applies its fence.
+//! A lease of the cluster waits for the fences of the shards that come with it. The wait has a limit for placed shards,
+//! which may have no majority, and for shards that this node cannot open.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
-use std::sync::Arc;
 
 use crate::cluster::{ClusterState, LeaseChange, LeaseId, LeaseKind, LeaseMode, ReplicaState, Way};
 use crate::ids::{LogIndex, Nanos, ShardId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::raft::GroupRole;
-use crate::uring::{Core, Priority, sleep};
+use crate::uring::{Core, Priority, sleep, timeout};
 
 use super::board::{Tenure, lease_at};
-use super::keeper::{DutyKeeper, FENCE_INTERVAL};
+use super::keeper::{DutyKeeper, LEASE_INTERVAL};
 use super::question::{lease_command, propose_as};
 use crate::engine::types::duties::ClusterEvent;
 use crate::engine::types::reply::Reply;
@@ -25,6 +24,8 @@ use crate::engine::types::request::{RegistrarRequest, Request, ShardRequest, ask
 
 /// Interval between two confirmations of the leases that this node holds.
 const RENEW_INTERVAL: Nanos = Nanos::from_millis(200);
+/// Interval while this node waits for the shards to apply their fences, or for its changes to end.
+const FENCE_INTERVAL: Nanos = Nanos::from_millis(5);
 /// Time-out of one confirmation.
 const RENEW_TIMEOUT: Nanos = Nanos::from_millis(400);
 /// Time for which no change may be under way before a lease is handed over.
@@ -57,8 +58,8 @@ struct Known {
     waits: [(u64, Nanos); 2],
     /// Grants that this node owes, each with the shards whose changes have to end first.
     owed: Vec<(LeaseChange, Vec<ShardId>)>,
-    /// Leases of this node that it gives up if their shard is not open.
-    movable: Vec<LeaseId>,
+    /// Leases of this node that it gives up if the shard beside them is not open.
+    movable: Vec<(LeaseId, ShardId)>,
     /// Time since which one of those shards is not open.
     closed_since: Option<Nanos>,
     /// Epochs that the events have reported, in the order of `lease_at`.
@@ -66,8 +67,25 @@ struct Known {
 }
 
 impl DutyKeeper {
+    /// Follows this node's leases until the group stops. The leader waits for members in another task.
+    pub(super) async fn hold_leases(self: Rc<Self>) {
+        loop {
+            let changed = self.group.changed().notified();
+            if !self.is_running() {
+                return;
+            }
+            let rest = if self.hold() { FENCE_INTERVAL } else { LEASE_INTERVAL };
+            let has_leases = self.group.machine().borrow().duties().has_leases();
+            if has_leases {
+                let _either = timeout(rest, changed).await;
+            } else {
+                changed.await;
+            }
+        }
+    }
+
     /// Notes which leases this node holds. Returns whether it expects to hold another one in a moment.
-    pub(super) fn hold(self: &Rc<Self>) -> bool {
+    fn hold(self: &Rc<Self>) -> bool {
         let (core, machine) = (Core::current(), self.group.machine());
         let (now, state, mut known) = (core.now(), machine.borrow(), self.holding.known.borrow_mut());
         if known.read.0 != state.applied() {
@@ -83,9 +101,11 @@ impl DutyKeeper {
             if known.waits[kind as usize].0 != tenure.epoch {
                 known.waits[kind as usize] = (tenure.epoch, now);
             }
-            let is_late =
-                state.placements().is_in_use() && now.since(known.waits[kind as usize].1) >= PATIENCE;
-            if is_late || known.awaited[kind as usize].iter().all(|id| self.board.is_fenced(*id)) {
+            let is_late = now.since(known.waits[kind as usize].1) >= PATIENCE;
+            let is_skipped =
+                |shard| is_late && (state.placements().is_in_use() || !self.board.is_open(shard));
+            let is_done = |id: &LeaseId| self.board.is_fenced(*id) || id.shard.is_some_and(is_skipped);
+            if known.awaited[kind as usize].iter().all(is_done) {
                 self.board.ready(kind, tenure.epoch);
             }
         }
@@ -96,8 +116,8 @@ impl DutyKeeper {
         if !known.owed.is_empty() && !self.holding.hands_over.replace(true) {
             drop(core.spawn(Priority::Urgent, Rc::clone(self).hand_over()));
         }
-        let is_closed = |id: &LeaseId| id.shard.is_some_and(|shard| !self.board.is_open(shard));
-        let closed: Vec<LeaseId> = known.movable.iter().copied().filter(is_closed).collect();
+        let closed = known.movable.iter().filter(|(_, shard)| !self.board.is_open(*shard));
+        let closed: Vec<LeaseId> = closed.map(|(id, _)| *id).collect();
         if closed.is_empty() {
             known.closed_since = None;
         } else if now.since(*known.closed_since.get_or_insert(now)) >= PATIENCE {
@@ -139,11 +159,16 @@ impl DutyKeeper {
                 let shards =
                     id.shard.map_or_else(|| following().filter_map(|id| id.shard).collect(), |one| vec![one]);
                 known.owed.push((grant, shards));
-            } else if is_ours && lease.rule.mode == LeaseMode::Automatic && !state.follows_cluster(id) {
-                known.movable.extend(id.shard.map(|_| id));
+            } else if let Some(shard) = id.shard.filter(|_| is_ours && !is_handed) {
+                // Under a manual rule, a lease that an operator has set up for itself stays.
+                let moves = if state.follows_cluster(id) { id.kind.into() } else { id };
+                let is_fixed =
+                    lease.rule.mode == LeaseMode::Manual && (moves != id || state.has_own_rule(id));
+                let is_held = state.holder(moves) == Some(own);
+                known.movable.extend((is_held && !is_fixed).then_some((moves, shard)));
             }
         }
-        self.board.set(tenures, Arc::clone(state.placements().shards()));
+        self.board.set(tenures, state);
     }
 
     /// Reports the leases that this node has gained or lost since the last call.
@@ -206,10 +231,17 @@ impl DutyKeeper {
     async fn hand_over(self: Rc<Self>) {
         while self.is_running() && !self.holding.known.borrow().owed.is_empty() {
             let mut owed = self.holding.known.borrow().owed.clone();
+            let begun: Vec<LeaseChange> = owed.iter().map(|(grant, _)| *grant).collect();
             let until = Core::current().now().plus(QUIET);
-            while Core::current().now() < until && !owed.is_empty() {
+            while Core::current().now() < until {
                 sleep(FENCE_INTERVAL).await;
                 owed.retain(|(_, shards)| !self.board.has_changes(shards));
+            }
+            // An engine that has not stopped by now would keep the queue from ever being empty.
+            for (grant, shards) in &self.holding.known.borrow().owed {
+                if grant.lease.kind == LeaseKind::Writer && begun.contains(grant) {
+                    self.board.end_queues(shards, grant.seen);
+                }
             }
             let mut quiet = Vec::new();
             for (grant, shards) in owed {
@@ -218,11 +250,7 @@ impl DutyKeeper {
                 }
             }
             quiet.retain(|grant| self.group.machine().borrow().successor(grant.lease) == Some(grant.to));
-            let (of_shards, of_cluster): (Vec<_>, Vec<_>) =
-                quiet.into_iter().partition(|one| one.lease.shard.is_some());
-            for grants in [of_shards].into_iter().chain(of_cluster.into_iter().map(|grant| vec![grant])) {
-                self.propose_changes(grants, "this node hands leases over").await;
-            }
+            self.propose_changes(quiet, "this node hands leases over").await;
         }
         self.holding.hands_over.set(false);
     }
@@ -241,18 +269,23 @@ impl DutyKeeper {
     }
 
     /// Begins the hand-over of the leases of shards that this node has not opened.
-    async fn give_up(self: Rc<Self>, leases: Vec<LeaseId>) {
-        let mut changes = self.best_successors(&leases).await;
+    async fn give_up(self: Rc<Self>, mut leases: Vec<LeaseId>) {
+        leases.sort_unstable();
+        leases.dedup();
+        let mut changes = self.best_successors(&leases, true).await;
         changes
             .retain(|change| self.group.machine().borrow().holder(change.lease) == Some(self.group.node()));
         self.propose_changes(changes, "this node gives up the leases of shards that it has not opened").await;
     }
 
+    /// Proposes changes of leases: those of the shards in one entry, and then those of the cluster.
     async fn propose_changes(&self, changes: Vec<LeaseChange>, what: &str) {
-        let count = changes.len();
-        if count > 0 {
-            let ((format, command), until) =
-                (lease_command(changes), Core::current().now().plus(PROPOSE_TIMEOUT));
+        let (of_shards, of_cluster): (Vec<_>, Vec<_>) =
+            changes.into_iter().partition(|one| one.lease.shard.is_some());
+        let entries = [of_shards].into_iter().chain(of_cluster.into_iter().map(|change| vec![change]));
+        for changes in entries.filter(|changes| !changes.is_empty()) {
+            let (count, until) = (changes.len(), Core::current().now().plus(PROPOSE_TIMEOUT));
+            let (format, command) = lease_command(changes);
             let outcome = Box::pin(propose_as(&self.group, (format, &command), until)).await;
             tracing::info!(count, ?outcome, "{what}");
         }

@@ -31,9 +31,7 @@ use crate::engine::types::request::Request;
 /// Interval between two looks while no lease is on.
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(500);
 /// Longest interval between two looks while a lease is on.
-const LEASE_INTERVAL: Nanos = Nanos::from_millis(50);
-/// Interval while this node waits for the shards to apply their fences.
-pub(super) const FENCE_INTERVAL: Nanos = Nanos::from_millis(5);
+pub(super) const LEASE_INTERVAL: Nanos = Nanos::from_millis(50);
 /// Number of events that are kept for consumers.
 const EVENTS_MAX: usize = 1024;
 /// Number of events that are kept in addition for each shard. One failover changes the leases of all shards.
@@ -103,6 +101,7 @@ impl DutyKeeper {
             Box::pin(async move { keeper.ok_or("the node stops")?.answer(peer, &bytes).await })
         }));
         drop(Core::current().spawn(Priority::Urgent, Rc::clone(&keeper).watch()));
+        drop(Core::current().spawn(Priority::Urgent, Rc::clone(&keeper).hold_leases()));
         keeper
     }
 
@@ -133,12 +132,7 @@ impl DutyKeeper {
                 self.verdicts.take();
                 self.board.set_leavers(Vec::new());
             }
-            let is_due = self.hold();
-            let rest = Core::current().now().plus(match has_leases {
-                true if is_due => FENCE_INTERVAL,
-                true => LEASE_INTERVAL,
-                false => LOOK_INTERVAL,
-            });
+            let rest = Core::current().now().plus(if has_leases { LEASE_INTERVAL } else { LOOK_INTERVAL });
             let _either = deadline(rest, changed).await;
         }
     }

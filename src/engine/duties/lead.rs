@@ -23,6 +23,8 @@ const ANSWERS_WITHIN: Nanos = Nanos::from_secs(1);
 const GATHERS_FOR: Nanos = Nanos::from_millis(1500);
 /// Pause before the leases are looked at again, while a step is under way or has no candidate.
 const RETRY: Nanos = Nanos::from_millis(200);
+/// Longest such pause. The pause grows while nothing changes, because each look asks all members.
+const RETRY_MAX: Nanos = Nanos::from_secs(2);
 
 /// Observations of one leader since its election.
 pub(super) struct Leading {
@@ -51,10 +53,16 @@ struct Basis {
     silent: Vec<(NodeId, Nanos, bool)>,
     /// Time of the next look, if a step was due or under way.
     again: Option<Nanos>,
+    /// Time at which one of the facts last changed.
+    since: Nanos,
 }
 
 /// Nodes that answer, with the data that they have installed: of all shards, and then of each shard that they run.
-struct Answers(Vec<Vec<(NodeId, u64)>>);
+struct Answers {
+    installed: Vec<Vec<(NodeId, u64)>>,
+    /// Nodes that lack a shard although the shards are not placed.
+    lacking: Vec<NodeId>,
+}
 
 impl Leading {
     pub(super) fn new(rules: HealthRules, now: Nanos) -> Self {
@@ -66,11 +74,12 @@ impl Leading {
     /// Returns whether the leases need a look, and begins one then.
     fn begins_look(&mut self, applied: LogIndex, leavers: Vec<(ShardId, NodeId)>, now: Nanos) -> bool {
         let Self { basis, monitor, .. } = self;
-        let is_due = (basis.applied, &basis.leavers) != (applied, &leavers)
-            || basis.again.is_some_and(|again| now >= again)
+        let has_changed = (basis.applied, &basis.leavers) != (applied, &leavers)
             || basis.silent.iter().any(|(node, after, was)| monitor.is_silent(*node, now, *after) != *was);
+        let is_due = has_changed || basis.again.is_some_and(|again| now >= again);
         if is_due {
-            *basis = Basis { applied, leavers, ..Basis::default() };
+            let since = if has_changed { now } else { basis.since };
+            *basis = Basis { applied, leavers, since, ..Basis::default() };
         }
         is_due
     }
@@ -107,7 +116,8 @@ impl Leading {
         };
         let step = due(state, id, signs);
         if step.is_some() || successor.is_some() {
-            self.basis.again = Some(now.plus(RETRY));
+            self.basis.again =
+                Some(now.plus(Nanos(now.since(self.basis.since).0 / 10).clamp(RETRY, RETRY_MAX)));
         }
         step
     }
@@ -141,8 +151,8 @@ impl Leading {
 }
 
 impl Answers {
-    fn of(reports: &BTreeMap<NodeId, MemberReport>, shards: u32) -> Self {
-        let mut all = vec![Vec::new(); shards as usize + 1];
+    fn of(reports: &BTreeMap<NodeId, MemberReport>, state: &ClusterState) -> Self {
+        let mut all = vec![Vec::new(); state.shards().count() + 1];
         for (node, report) in reports {
             all[0].push((*node, report.installed()));
             for group in &report.groups {
@@ -151,14 +161,18 @@ impl Answers {
                 of_shard.into_iter().for_each(|nodes| nodes.push((*node, group.installed)));
             }
         }
-        Self(all)
+        let lacks = |(_, report): &(&NodeId, &MemberReport)| {
+            !state.placements().is_in_use() && report.groups.len() < all.len()
+        };
+        let lacking = reports.iter().filter(lacks).map(|(node, _)| *node).collect();
+        Self { installed: all, lacking }
     }
 
     fn candidates(&self, id: LeaseId, avoided: Option<NodeId>) -> Vec<Candidate> {
-        let nodes = self.0.get(id.shard.map_or(0, |shard| shard.0 as usize + 1)).into_iter().flatten();
-        nodes
-            .map(|&(node, installed)| Candidate { node, installed, is_avoided: avoided == Some(node) })
-            .collect()
+        let nodes =
+            self.installed.get(id.shard.map_or(0, |shard| shard.0 as usize + 1)).into_iter().flatten();
+        let is_avoided = |node| avoided == Some(node) || (id.shard.is_none() && self.lacking.contains(&node));
+        nodes.map(|&(node, installed)| Candidate { node, installed, is_avoided: is_avoided(node) }).collect()
     }
 }
 
@@ -211,7 +225,7 @@ impl DutyKeeper {
             return;
         }
         let reports = self.reports(|node| !leading.monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
-        let answers = Answers::of(&reports, self.config.shards);
+        let answers = Answers::of(&reports, &machine.borrow());
         let gathers =
             reports.len() < machine.borrow().nodes().len() && now.since(leading.begun) < GATHERS_FOR;
         for leases in of_cluster.iter().chain(&of_shards) {
@@ -252,12 +266,16 @@ impl DutyKeeper {
     }
 
     /// Returns the hand-over to the best node for each of these leases that has one, judged by this node alone.
-    pub(super) async fn best_successors(&self, leases: &[LeaseId]) -> Vec<LeaseChange> {
-        let answers = Answers::of(&self.reports(|_| true).await, self.config.shards);
+    /// `needs_all` admits no node that lacks a shard of the lease.
+    pub(super) async fn best_successors(&self, leases: &[LeaseId], needs_all: bool) -> Vec<LeaseChange> {
+        let reports = self.reports(|_| true).await;
         let machine = self.group.machine();
         let state = machine.borrow();
+        let answers = Answers::of(&reports, &state);
         let change = |&lease: &LeaseId| {
-            let to = choose(&state, lease, &answers.candidates(lease, None))?;
+            let mut candidates = answers.candidates(lease, None);
+            candidates.retain(|candidate| !(needs_all && candidate.is_avoided));
+            let to = choose(&state, lease, &candidates)?;
             Some(LeaseChange {
                 lease,
                 to,

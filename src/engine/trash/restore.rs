@@ -62,7 +62,7 @@ impl Engine {
         // Deletions that were acknowledged before the call are in the listing after this.
         let is_writable = shard.are_registered(Vec::new(), WITHIN).wait();
         let TrashListing { files, unasked, mut watched_by, .. } = chosen(self, id, selection)?;
-        if watched_by.contains(&self.config().node.0) || self.primary_writer().is_some() {
+        if watched_by.contains(&self.config().node.0) || shard.writer().is_some() {
             watched_by.clear();
         }
         let unmatched = selection.unmatched(&files);

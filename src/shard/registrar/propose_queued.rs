@@ -228,6 +228,10 @@ impl Inner {
             Outcome::Refused(refusal @ Refusal::Fenced { .. }) => {
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
                 self.leave_fenced(session, (refusal, answered.index, true), until).await;
+                if answered.is_first {
+                    // This node may have lost only the right to compact. The next attempt looks at the fence.
+                    return BatchOutcome::Again(refusal.to_string());
+                }
                 self.refuse_fenced(registrar, &numbers, true).await;
                 BatchOutcome::Refused
             }
@@ -270,15 +274,17 @@ impl Inner {
 
     /// Sends the same bytes until their outcome is known. Returns `None` if the shard stops first.
     async fn propose_until_known(&self, registrar: &Registrar, bytes: &ValueBytes) -> Option<Answered> {
-        let mut rest = REGISTRAR_BACKOFF_FIRST;
+        let (mut rest, mut is_first) = (REGISTRAR_BACKOFF_FIRST, true);
         loop {
             let until = Core::current().now().plus(PROPOSE_TIMEOUT);
             match self.propose_until_answered(Encoded::v1(bytes), until).await {
-                Ok(answered) => return Some(answered),
+                Ok(answered) => {
+                    return Some(Answered { is_first: is_first && answered.is_first, ..answered });
+                }
                 Err(ProposalError::Stopped) => return None,
                 Err(error) => registrar.failed(why(&error)),
             }
-            rest.0 = rest.0.min(Nanos::from_secs(1).0);
+            (rest.0, is_first) = (rest.0.min(Nanos::from_secs(1).0), false);
             if !self.rest(&mut rest).await {
                 return None;
             }

@@ -401,10 +401,13 @@ fn k3_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_l
 
 #[test]
 fn k3_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
-    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+    seeds::campaign(Seeds::all_of(1..=2), |seed| {
         let (mut run, shard) = (Run::found(seed, (3, 2), None)?, ShardId(1));
         let patient = LeaseRule { silence_millis: 60_000, ..rule(LeaseMode::Automatic) };
-        run.insist(&|engine| engine.set_shard_lease(shard, WRITER, patient, secs(5)))?;
+        run.insist(&|engine| match seed % 2 {
+            0 => engine.set_shard_lease(shard, WRITER, patient, secs(5)),
+            _ => engine.set_lease(WRITER, patient, secs(5)),
+        })?;
         run.takes_writes(&[shard])?;
         let (writer, _) = run.writers(shard)[0];
         run.cluster.kill(writer, millis(50));
@@ -413,6 +416,46 @@ fn k3_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
         run.cluster.sim.fault(writer, fault.path(&format!("{}/", shard.group().folder())).times(u64::MAX));
         run.takes_writes(&[shard])?;
         assert_ne!(run.writers(shard)[0].0, writer);
+        Ok(())
+    });
+}
+
+/// The queue's changes were dropped when the compactor lease left the writer, and when an engine did not stop for a
+/// hand-over.
+#[test]
+fn k3_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let (mut run, shard) = (Run::found(seed, (3, 1), None)?, ShardId(0));
+        let hand_over =
+            |run: &mut Run, kind, to| run.insist(&|engine| engine.hand_lease_over(kind, Some(to), secs(8)));
+        let (first, second, mut taken) = (NodeId(1), NodeId(2), Vec::new());
+        for kind in LeaseKind::ALL {
+            run.insist(&|engine| engine.set_lease(kind, rule(LeaseMode::Manual), secs(5)))?;
+            [second, first].into_iter().try_for_each(|to| hand_over(&mut run, kind, to))?;
+        }
+        let mut enqueue = |run: &mut Run| {
+            let new = Change::Register(run.file(first, shard, 0));
+            let answer = run.shard(first, shard).enqueue(new);
+            run.cluster.answer_of(answer).map(|answer| taken.extend(answer.ok().map(|_| run.next)))
+        };
+        run.work(secs(1))?;
+        run.cluster.sim.partition(&[first], &[second, NodeId(3)]);
+        (0..3).try_for_each(|_| enqueue(&mut run))?;
+        run.cluster.kill(first, millis(50));
+        run.cluster.go_on(secs(2))?;
+        run.cluster.sim.heal();
+        run.cluster.go_on(secs(3))?;
+        for kind in [LeaseKind::Compactor, WRITER] {
+            let mut handed = run.engine(second).hand_lease_over(kind, Some(second), secs(20));
+            while poll(&mut handed).is_none() {
+                enqueue(&mut run)?;
+                run.cluster.go_on(millis(if kind == WRITER { 2 } else { 20 }))?;
+            }
+        }
+        run.cluster.go_on(secs(2))?;
+        let applied = run.applied(&[shard]);
+        taken.retain(|number| !applied.contains(number));
+        assert_eq!(taken, [0; 0], "these changes were taken and not applied");
         Ok(())
     });
 }
