@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ringway::engine::{Engine, MemberStatus, TokenRight, limited_token};
+use ringway::engine::{Engine, MemberStatus, NoAnswer, TokenRight, limited_token};
 
 use super::args;
 use super::ask::{Done, asked_within};
@@ -50,11 +50,17 @@ impl Applicant {
     /// Asks the seeds until one has added the node. Returns true if the node has to begin again instead.
     pub(super) fn loses_number(self, engine: Engine) -> bool {
         let (number, until) = (self.number, Instant::now() + JOINS_WITHIN);
-        let incarnation = engine.status().wait().map(|status| status.incarnation).ok();
+        let own = loop {
+            match engine.status().wait() {
+                Ok(status) => break status.incarnation,
+                Err(NoAnswer::Busy) => thread::sleep(RETRY),
+                Err(NoAnswer::Stopped) => return false,
+            }
+        };
         drop(engine);
         let mut told = String::new();
         loop {
-            if self.undecided.is_some() && self.member().is_some_and(|member| self.is_other(&member)) {
+            if self.undecided.is_some() && self.member().is_some_and(|member| self.is_other(&member, &own)) {
                 tracing::info!(number, "another node has got this number; this node asks for the next one");
                 return true;
             }
@@ -74,7 +80,9 @@ impl Applicant {
         if let Err(error) = fs::remove_file(undecided) {
             tracing::warn!(%error, path = %undecided.display(), "cannot remove the file; remove it by hand");
         }
-        let Some(own) = incarnation.filter(|_| self.is_new) else { return false };
+        if !self.is_new {
+            return false;
+        }
         // A seed below level 11 can take a node that has lost the number for this member with a new disk. The cluster
         // then refuses this root for good, and admits a new one.
         thread::sleep(SETTLED_AFTER);
@@ -89,11 +97,13 @@ impl Applicant {
         is_fenced
     }
 
-    fn is_other(&self, member: &MemberStatus) -> bool {
-        member
-            .address
-            .parse()
-            .is_ok_and(|known: SocketAddr| known != self.address && Some(known) != self.configured)
+    /// Returns whether a member is another node. One with this root is this node, even at a former address.
+    fn is_other(&self, member: &MemberStatus, incarnation: &str) -> bool {
+        member.incarnation != incarnation
+            && member
+                .address
+                .parse()
+                .is_ok_and(|known: SocketAddr| known != self.address && Some(known) != self.configured)
     }
 
     /// Returns each seed with each token. A seed may have only one of the secrets.

@@ -276,9 +276,10 @@ impl Engine {
         let secrets = self.duties().secrets();
         let (secret, previous) = (secrets.first().ok_or(JoinRefused::NotReady)?, secrets.get(1));
         let accept = |secret: &str| JoinRequest::accept(request, secret, since.as_secs());
-        let request = match (accept(secret), previous) {
-            (Err(JoinRefused::Foreign), Some(previous)) => accept(previous)?,
-            (accepted, _) => accepted?,
+        // The previous secret may have leaked, so its tokens never yield the current one.
+        let (request, secret, previous) = match (accept(secret), previous) {
+            (Err(JoinRefused::Foreign), Some(previous)) => (accept(previous)?, previous, None),
+            (accepted, _) => (accepted?, secret, previous),
         };
         let members = self.members().await.map_err(|_| JoinRefused::NotReady)?;
         let members: BTreeMap<NodeId, SocketAddr> = members

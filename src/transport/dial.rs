@@ -220,7 +220,11 @@ impl Inner {
         let (limit, phase) = (self.timeouts.get().handshake, DialPhase::Handshake);
         let proven = timeout(limit, handshake::dial(&ours, connected, key.node, key.class, group));
         let proven = proven.await.map_err(|_| DialError::TimedOut { phase })??;
-        (self.options.admit)(&proven.peer).map_err(|code| DialError::NotAdmitted { code })?;
+        let admitted = (self.options.admit)(&proven.peer);
+        if admitted == Err(RefusedCode::Incarnation) && !key.is_called_back {
+            (self.options.other_life)(&proven.peer, key.address);
+        }
+        admitted.map_err(|code| DialError::NotAdmitted { code })?;
         if self.is_shut_down() {
             return Err(DialError::ShutDown);
         }

@@ -21,6 +21,8 @@ use super::send_path::SendPath;
 /// Callback that decides whether an authenticated peer may connect. Such a peer holds the secret. The callback decides
 /// whether it is a member, with the right incarnation.
 pub type Admit = Rc<dyn Fn(&PeerIdentity) -> Result<(), RefusedCode>>;
+/// Callback for a peer that answered a dial at this address, and that is not admitted for its incarnation.
+type OtherLife = Rc<dyn Fn(&PeerIdentity, SocketAddr)>;
 /// Callback that carries a connection to the core with this index, which calls `Transport::adopt`. On failure the
 /// callback returns the connection.
 pub type Carry = Rc<dyn Fn(u16, Box<HandOver>) -> Result<(), Box<HandOver>>>;
@@ -51,6 +53,8 @@ pub struct TransportOptions {
     pub core_count: u16,
     /// Callback that admits peers.
     pub admit: Admit,
+    /// Callback for a dialled peer with another incarnation than the admitted one.
+    pub other_life: OtherLife,
     /// Callback that carries connections to the node's other cores. Without it, connections for those cores are
     /// refused.
     pub carry: Option<Carry>,
@@ -79,6 +83,7 @@ impl TransportOptions {
             core_index: 0,
             core_count: 1,
             admit: Rc::new(|_| Ok(())),
+            other_life: Rc::new(|_, _| {}),
             carry: None,
             protocol: PROTOCOL,
         }

@@ -4,10 +4,12 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use crate::cluster::Level;
 use crate::ids::{GroupId, Incarnation, NodeId};
+use crate::limits::NODES_MAX;
 use crate::transport::{PeerIdentity, RefusedCode};
 use crate::uring::Notify;
 
@@ -26,6 +28,8 @@ pub(in crate::engine) struct PeerAdmission {
     /// Nodes that are about to be added. This node dials them to read their incarnation from the handshake. A
     /// number is listed once for each node that asks for it.
     joining: RefCell<Vec<NodeId>>,
+    /// Latest nodes that were about to be added, with their addresses. A dial can outlast the request that began it.
+    applicants: RefCell<Vec<(NodeId, SocketAddr)>>,
     /// Incarnations that answered at a node's address where the cluster knows another one for that node.
     returning: RefCell<BTreeMap<NodeId, Incarnation>>,
     /// Voters of the shards' groups, on the core of the cluster group.
@@ -44,6 +48,7 @@ impl PeerAdmission {
             called: Cell::new(false),
             placement: RefCell::default(),
             joining: RefCell::default(),
+            applicants: RefCell::default(),
             returning: RefCell::default(),
             voters: RefCell::default(),
             turned_away: Cell::new(false),
@@ -68,13 +73,17 @@ impl PeerAdmission {
             self.turned_away.set(true);
             self.knocked.notify();
         }
-        // An incarnation counts as returning only if this node dialled it: then it answers at the node's own address.
-        // A node that has just lost the number to another one answers at another address.
-        if admitted == Err(RefusedCode::Incarnation) && peer.dialled && !self.joining.borrow().contains(&node)
-        {
+        admitted
+    }
+
+    /// Notes a dialled node with another incarnation than the member's. It counts as the member that returns, unless it
+    /// answers where a node once asked for that number: that node has lost the number to the member.
+    pub(in crate::engine) fn found_other_life(&self, peer: &PeerIdentity, address: SocketAddr) {
+        let Some(node) = peer.node else { return };
+        let agreed = self.placement().and_then(|placement| Some(placement.nodes.get(&node)?.address));
+        if agreed == Some(address) || !self.applicants.borrow().contains(&(node, address)) {
             self.returning.borrow_mut().insert(node, peer.incarnation);
         }
-        admitted
     }
 
     /// Returns whether a node with this incarnation is admitted now.
@@ -113,7 +122,13 @@ impl PeerAdmission {
     }
 
     /// Admits a node that is not a member, until `expect_no_more`.
-    pub(in crate::engine) fn expect(&self, node: NodeId) {
+    pub(in crate::engine) fn expect(&self, node: NodeId, address: SocketAddr) {
+        let mut applicants = self.applicants.borrow_mut();
+        applicants.retain(|known| *known != (node, address));
+        if applicants.len() >= NODES_MAX {
+            applicants.remove(0);
+        }
+        applicants.push((node, address));
         self.joining.borrow_mut().push(node);
     }
 
@@ -201,13 +216,12 @@ mod tests {
         let admission = PeerAdmission::new(BTreeSet::new());
         admission.place(placement());
         let loser = PeerIdentity { incarnation: Incarnation([8; 16]), ..peer(1, true) };
-        admission.expect(NodeId(1));
-        admission.expect(NodeId(1));
+        let asked_at = ([10, 0, 0, 9], 7400).into();
+        admission.expect(NodeId(1), asked_at);
         admission.expect_no_more(NodeId(1));
-        assert_eq!(admission.admit(&loser), Err(RefusedCode::Incarnation));
+        admission.found_other_life(&loser, asked_at);
         assert!(admission.returning().borrow().is_empty());
-        admission.expect_no_more(NodeId(1));
-        assert_eq!(admission.admit(&loser), Err(RefusedCode::Incarnation));
+        admission.found_other_life(&loser, ([10, 0, 0, 1], 7400).into());
         assert_eq!(admission.returning().borrow().len(), 1);
     }
 
@@ -224,7 +238,7 @@ mod tests {
         assert_eq!(admission.admit(&peer(1, false)), Ok(()));
         assert_eq!(admission.admit(&peer(4, true)), Err(RefusedCode::UnknownNode));
         assert!(!admission.turned_away.get(), "a node that this one dials is not turned away");
-        admission.expect(NodeId(4));
+        admission.expect(NodeId(4), ([10, 0, 0, 4], 7400).into());
         assert_eq!(admission.admit(&peer(4, true)), Ok(()));
         admission.expect_no_more(NodeId(4));
         let old = PeerIdentity { version: 1, ..peer(1, false) };

@@ -89,7 +89,7 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
             PlannedChange::Gone(id) => Command::RemoveNode { node: id, seen },
             PlannedChange::Known(record) => Command::SetNode { record, seen },
             PlannedChange::New(id, address, role) => {
-                node.admission.expect(id);
+                node.admission.expect(id, address);
                 let life = life_of(node, id, address, until).await;
                 let checked = match life {
                     Ok(incarnation) => {

@@ -134,11 +134,13 @@ pub(in crate::engine) async fn life_of(
     until: Nanos,
 ) -> Result<Incarnation, NoLife> {
     let peer = Peer { node: Some(member), address };
+    let is_member =
+        || node.admission.placement().is_some_and(|placement| placement.nodes.contains_key(&member));
     loop {
         let why = match deadline(until, node.transport.identify(peer)).await {
             Ok(Ok(found)) => return Ok(found.incarnation),
             // Another node has become the member with this number meanwhile.
-            Ok(Err(error @ DialError::NotAdmitted { code: RefusedCode::Incarnation })) => {
+            Ok(Err(error @ DialError::NotAdmitted { code: RefusedCode::Incarnation })) if is_member() => {
                 return Err(NoLife::Unreachable(error.to_string()));
             }
             Ok(Err(error)) if error.refusal() == Some(RefusedCode::Incarnation) => return Err(NoLife::Other),

@@ -36,7 +36,8 @@ pub(in crate::engine) fn transport(
     options.core_count = config.cores.count;
     options.socket = SocketOptions { congestion: congestion(config) };
     options.suits_distance = config.transfer.congestion == Some(CONGESTION_AUTO);
-    let admission = Rc::clone(admission);
+    let (admission, noting) = (Rc::clone(admission), Rc::clone(admission));
+    options.other_life = Rc::new(move |peer, address| noting.found_other_life(peer, address));
     options.admit = Rc::new(move |peer| admission.admit(peer));
     let cores = parts.cores.clone();
     options.carry = Some(Rc::new(move |core, hand_over| {

@@ -74,18 +74,25 @@ fn slow_k7_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_last
 
 /// A token of the previous secret was refused as "from another cluster's secret" after the first step of the change.
 #[test]
-fn k7_a_token_of_the_previous_secret_lets_a_node_join_while_only_its_seed_has_the_new_one() {
+fn k7_tokens_of_both_secrets_let_nodes_join_and_the_previous_one_never_yields_the_new_secret() {
     let fleet = Fleet::start("");
     fleet.register("before", b"content", &[]);
-    make_token(&fleet, &fleet.secret);
-    secret(fleet.dir.path(), "other");
+    let other = secret(fleet.dir.path(), "other");
     let text = fs::read_to_string(fleet.config(1)).expect("there");
     let both = "secret_file = \"other\"\nprevious_secret_file = \"secret\"";
     fs::write(fleet.config(1), text.replace("secret_file = \"secret\"", both)).expect("written");
     fleet.told(1, &["reload"]);
-    let listen = ports::address();
-    let _running = Running::start(join(&fleet, 0, listen));
-    wait_for_voters(&fleet, &[listen]);
-    let config = fleet.dir.path().join(format!("{}/node.toml", listen.port()));
-    assert!(fs::read_to_string(config).expect("written").contains("previous_secret_file"));
+    let new = fs::read_to_string(&other).expect("there");
+    let mut running = Vec::new();
+    // Only the seed has the new secret yet.
+    for (made_from, is_new) in [(&fleet.secret, false), (&other, true)] {
+        make_token(&fleet, made_from);
+        let listen = ports::address();
+        running.push(Running::start(join(&fleet, 0, listen)));
+        wait_for_voters(&fleet, &[listen]);
+        let root = fleet.dir.path().join(listen.port().to_string());
+        let read = |name| fs::read_to_string(root.join(name)).expect("written");
+        assert_eq!(read("secret").trim() == new.trim(), is_new);
+        assert_eq!(read("node.toml").contains("previous_secret_file"), is_new);
+    }
 }
