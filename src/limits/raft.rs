@@ -33,7 +33,7 @@ pub const SNAPSHOT_INSTALL_TIMEOUT: Nanos = Nanos::from_secs(120);
 pub const RAFT_CALLS_MAX: usize = 64;
 /// Leases for which a voter misses the leader before a follower that reaches both asks for the lead.
 pub const UNLED_LEASES: u64 = 6;
-/// Time for which that follower does not ask again.
+/// Time for which that follower does not ask again after it has got the lead.
 pub const BRIDGE_PAUSE: Nanos = Nanos::from_secs(60);
 /// Time for which no automatic step takes the lead from that follower.
 pub const BRIDGE_KEPT: Nanos = Nanos::from_secs(600);

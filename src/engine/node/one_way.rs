@@ -31,8 +31,11 @@ pub(super) fn bridge<M: Machine>(node: &Rc<CoreNode>, group: &Group<M>) {
     }
     let (node, group) = (Rc::clone(node), group.clone());
     drop(Core::current().spawn(Priority::Urgent, async move {
-        let Some(leader) = group.claim_lead().await else { return };
+        let Some(leader) = group.leader_to_relieve().await else { return };
         let outcome = hand_over(&node, leader, group.id(), group.node()).await;
+        if outcome.is_ok() {
+            group.note_bridging();
+        }
         tracing::warn!(group = %group.id(), %leader, ?outcome, "asked for the lead: a voter does not hear the leader");
     }));
 }

@@ -135,7 +135,13 @@ impl LeaderSpreader {
                 let told = shards.of(shard);
                 let is_sound = told.is_open && told.stall.is_none_or(|stall| stall > Stall::Blocked);
                 let is_avoided = *node != leader && self.avoided.iter().any(|(one, _)| one == node);
-                !stays && is_sound && !is_avoided && replicas.is_none_or(is_present)
+                // A holder that others reach could not write under this node (D38).
+                let is_cut_off = |other: &NodeId| {
+                    replicas.is_none_or(|all| all.contains_key(other))
+                        && answers.0.iter().any(|(_, third)| !third.lost.contains(other))
+                };
+                let is_apart = *node != leader && shards.lost.iter().any(is_cut_off);
+                !stays && is_sound && !is_avoided && !is_apart && replicas.is_none_or(is_present)
             };
             let able: Vec<NodeId> = fit.iter().filter(may_lead).map(|(node, _)| *node).collect();
             let writer = writer(state, shard).filter(|writer| able.contains(writer));

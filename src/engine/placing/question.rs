@@ -55,6 +55,8 @@ pub(crate) enum PlacingAnswer {
 #[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
 pub(crate) struct MemberShards {
     pub(super) is_full: bool,
+    /// Members with which this one has no connection.
+    pub(super) lost: Vec<NodeId>,
     /// State of each shard of the cluster, by its number.
     shards: Vec<MemberShard>,
 }
@@ -136,15 +138,16 @@ async fn own_shards(node: &CoreNode) -> Result<MemberShards, NoAnswer> {
     for chosen in node.parts.duties.placing.chosen(|shard| shards[shard.0 as usize].leads) {
         shards[chosen.0 as usize].is_chosen = true;
     }
-    let mut is_full = false;
+    let (mut is_full, mut lost) = (false, Vec::new());
     for problem in node.parts.problems.list() {
+        lost.extend(problem.node.filter(|_| problem.kind == ProblemKind::MemberLost).map(NodeId));
         let Some((_, stall)) = STALLS.into_iter().find(|(kind, _)| *kind == problem.kind) else { continue };
         is_full |= stall == Stall::DiskFull;
         if let Some(shard) = problem.shard.and_then(|shard| shards.get_mut(shard as usize)) {
             shard.stall = Some(shard.stall.map_or(stall, |known| known.min(stall)));
         }
     }
-    Ok(MemberShards { is_full, shards })
+    Ok(MemberShards { is_full, lost, shards })
 }
 
 #[cfg(test)]
@@ -156,7 +159,11 @@ mod tests {
         let shard = MemberShard { is_open: true, stall: Some(Stall::FileLost), ..MemberShard::default() };
         let stalls = vec![(ShardId(3), NodeId(2), Stall::Idle)];
         let answers = [
-            PlacingAnswer::Shards(MemberShards { is_full: true, shards: vec![shard; 3] }),
+            PlacingAnswer::Shards(MemberShards {
+                is_full: true,
+                lost: vec![NodeId(2)],
+                shards: vec![shard; 3],
+            }),
             PlacingAnswer::Conditions(Some(Conditions {
                 away: vec![NodeId(1)],
                 stalls,

@@ -23,7 +23,7 @@ const GAP_LEASES: u64 = 5;
 pub(in crate::raft) struct Unled {
     /// Times of the first and the latest request for a pre-vote of each member.
     asked: RefCell<BTreeMap<NodeId, (Nanos, Nanos)>>,
-    /// Time at which this node last asked for the lead.
+    /// Time at which this node last took the lead.
     claimed: Cell<Option<Nanos>>,
 }
 
@@ -61,18 +61,26 @@ impl<M: Machine> Group<M> {
         is_due && !unled.has_claimed(BRIDGE_PAUSE)
     }
 
-    /// Returns the leader to ask for the lead, if every other voter answers this node. No voter has a reason to ask for
-    /// the next change then.
-    pub async fn claim_lead(&self) -> Option<NodeId> {
+    /// Returns the leader to ask for the lead, if this node is up to date and every other voter answers it. No voter
+    /// has a reason to ask for the next change then.
+    pub async fn leader_to_relieve(&self) -> Option<NodeId> {
+        let before = self.watermarks();
         let (members, within) = (self.members(), Nanos(self.config().election_max.0 * GAP_LEASES));
         let others = members.iter().filter(|member| member.voter && member.node != self.node());
         let answers = join_all(others.map(|voter| self.answers((voter.node, &voter.member), within))).await;
-        let leader = self.leader().filter(|leader| *leader != self.node() && !answers.contains(&false))?;
-        self.server().0.unled.claimed.set(Some(Core::current().now()));
-        Some(leader)
+        let is_fit = !answers.contains(&false) && self.read_barrier(within).await.is_ok();
+        // Another follower may have taken the lead meanwhile.
+        before
+            .leader
+            .filter(|leader| is_fit && *leader != self.node() && self.watermarks().term == before.term)
     }
 
-    /// Returns whether this node has lately asked for the lead, because a voter missed the leader before it. No
+    /// Notes that this node has got the lead for the sake of a voter.
+    pub fn note_bridging(&self) {
+        self.server().0.unled.claimed.set(Some(Core::current().now()));
+    }
+
+    /// Returns whether this node has lately taken the lead, because a voter missed the leader before it. No
     /// automatic step should hand the group on.
     #[must_use]
     pub fn is_bridging(&self) -> bool {
