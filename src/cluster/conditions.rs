@@ -18,7 +18,7 @@ pub struct Conditions {
     pub full: Vec<NodeId>,
     /// Shards that no node leads.
     pub leaderless: Vec<ShardId>,
-    /// New copies that make no progress.
+    /// New copies that make no progress, and old ones that are not deleted.
     pub stalls: Vec<(ShardId, NodeId, Stall)>,
 }
 
@@ -62,7 +62,7 @@ impl fmt::Display for Stall {
             Self::Blocked => "it cannot open or write the shard's files",
             Self::FileUnavailable => "no node serves one of the files",
             Self::FileLost => "a file is lost",
-            Self::Idle => "it has nothing to fetch, and the shard's leader has not given it a vote",
+            Self::Idle => "it reports nothing to fetch, and has no vote yet",
         })
     }
 }

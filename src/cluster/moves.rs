@@ -50,6 +50,8 @@ pub enum Wait {
     Stalled(NodeId, Stall),
     /// A node fetches its copy.
     Copying(NodeId),
+    /// A node has a copy that is not needed, and has not begun to leave.
+    Spare(NodeId),
     /// A node leaves the shard's group.
     Leaving(NodeId),
     /// A node deletes its files.
@@ -162,8 +164,20 @@ struct Look<'a> {
 impl Look<'_> {
     /// Returns the place of the shard in the order of the moves. The fewest copies come first, and then a pin.
     fn urgency(&self) -> usize {
-        let live = present(self.replicas).filter(|node| !self.conditions.is_silent(*node)).count();
-        2 * live + usize::from(self.state.pins_of(self.shard).is_empty())
+        2 * self.live() + usize::from(self.state.pins_of(self.shard).is_empty())
+    }
+
+    /// Returns the number of complete copies on nodes that answer.
+    fn live(&self) -> usize {
+        present(self.replicas).filter(|node| !self.conditions.is_silent(*node)).count()
+    }
+
+    /// Returns whether the copy on a node may go while the targets are as they are. No living copy goes in favour of a
+    /// silent one, unless its node is being removed and most targets answer.
+    fn may_go(&self, node: NodeId) -> bool {
+        let silent = self.target.iter().filter(|node| self.conditions.is_silent(**node)).count();
+        let is_removed = || self.state.duties().plan(node).0.is_vacated() && 2 * silent < self.target.len();
+        silent == 0 || self.conditions.is_silent(node) || is_removed()
     }
 
     /// Returns whether the shard may have a leader. A node that answers counts if it may be a voter.
@@ -196,13 +210,17 @@ impl Look<'_> {
         self.conditions.is_silent(node).then_some(Wait::Away(node)).or_else(stall)
     }
 
-    /// Returns the changes that begin the missing copies. A pinned node that has begun to leave stays.
+    /// Returns the changes that begin the missing copies. A node that has begun to leave stays if it is
+    /// pinned, or if the shard has too few living copies.
     fn begun(&self) -> impl Iterator<Item = ReplicaChange> {
-        let is_pinned = |node: NodeId| self.state.pins_of(self.shard).iter().any(|pin| pin.node == node);
+        let stays = |node: NodeId| {
+            self.live() < self.target.len()
+                || self.state.pins_of(self.shard).iter().any(|pin| pin.node == node)
+        };
         self.target.iter().filter(|node| self.conditions.takes_copies(**node)).filter_map(move |node| {
             let seen = match self.replicas.get(node) {
                 None => LogIndex(0),
-                Some(replica) if replica.state == ReplicaState::Leaving && is_pinned(*node) => replica.since,
+                Some(replica) if replica.state == ReplicaState::Leaving && stays(*node) => replica.since,
                 Some(_) => return None,
             };
             let to = Some(ReplicaState::Copying);
@@ -224,7 +242,8 @@ impl Look<'_> {
 
     /// Returns the changes that let copies leave that are not needed. Copies on silent nodes leave first.
     fn leaving(&self, copies: usize, is_held: bool) -> Vec<ReplicaChange> {
-        let others = self.replicas.iter().filter(|(node, _)| !self.target.contains(node));
+        let others =
+            self.replicas.iter().filter(|(node, _)| !self.target.contains(node) && self.may_go(**node));
         let leave = |(node, replica): (&NodeId, &Replica)| ReplicaChange {
             shard: self.shard,
             node: *node,
@@ -261,6 +280,9 @@ impl Look<'_> {
         }
         let copying = || self.in_state(ReplicaState::Copying);
         let away = || present(self.replicas).find(|node| self.conditions.away.contains(node));
+        let is_complete = self.target.iter().all(|node| present(self.replicas).any(|holder| holder == *node));
+        let is_spare = |node: &NodeId| is_complete && !self.target.contains(node);
+        let spare = |node| self.target.iter().copied().find(is_silent).map_or(Wait::Spare(node), Wait::Away);
         let deleting = |node: NodeId| if is_silent(&node) { Wait::Away(node) } else { Wait::Deleting(node) };
         (copying().find_map(|node| self.stall(node)))
             .or_else(|| copying().next().map(Wait::Copying))
@@ -268,6 +290,7 @@ impl Look<'_> {
             .or_else(|| self.target.iter().find_map(|node| self.cannot_begin(*node)))
             .or_else(|| (self.target.len() < copies).then(|| self.too_few_nodes()))
             .or_else(|| away().map(Wait::Away))
+            .or_else(|| present(self.replicas).find(is_spare).map(spare))
             .or_else(|| self.in_state(ReplicaState::Leaving).next().map(Wait::Leaving))
             .or_else(|| self.in_state(ReplicaState::Deleting).next().map(deleting))
     }
@@ -282,7 +305,8 @@ impl Look<'_> {
     }
 
     fn too_few_nodes(&self) -> Wait {
-        let mut others = self.state.holders().filter(|node| !self.conditions.away.contains(node));
+        let mut others =
+            self.state.holders().filter(|node| self.state.may_hold(self.shard, *node, self.conditions));
         others.find_map(|node| self.cannot_begin(node)).unwrap_or(Wait::NoNode)
     }
 }
@@ -305,6 +329,7 @@ impl fmt::Display for Wait {
             Self::Away(node) => write!(f, "node {node} does not answer"),
             Self::Stalled(node, stall) => write!(f, "the copy on node {node} waits: {stall}"),
             Self::Copying(node) => write!(f, "node {node} fetches its copy"),
+            Self::Spare(node) => write!(f, "node {node} gives its copy up once it has no lease of the shard"),
             Self::Leaving(node) => {
                 write!(f, "node {node} leaves the shard's group once the others have its files")
             }

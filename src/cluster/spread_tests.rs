@@ -364,8 +364,15 @@ fn a_recovered_shard_gets_its_copies_on_living_nodes_at_once() {
     let source =
         Holder { node: survivor, incarnation: model.state.node(survivor).expect("known").record.incarnation };
     let (shard, seen, taken) = (ShardId(0), model.state.generation_of(ShardId(0)), TakenLog::default());
-    let recover =
-        GenerationCommand::Recover { shard, seen, source, taken, recoveries: 0, answering: vec![survivor] };
+    let recover = GenerationCommand::Recover {
+        shard,
+        seen,
+        was_begun: true,
+        source,
+        taken,
+        recoveries: 0,
+        answering: vec![survivor],
+    };
     model.state.apply_v11(model.next(), &CommandV11::Generation(recover).encode());
     model.settle();
     assert_eq!(model.state.owners(shard).filter(|node| !lost.contains(node)).count(), 3);
@@ -383,4 +390,46 @@ fn leaders_become_even_by_the_fewest_changes_and_a_group_without_a_choice_stays(
     changes.iter().for_each(|(shard, _, to)| groups[shard.0 as usize].leader = *to);
     assert_even(&nodes.map(|node| groups.iter().filter(|group| group.leader == node).count()));
     assert_eq!(spread_leaders(&nodes, &groups), []);
+}
+
+/// A new leader took a replaced node for merely silent, and gave the copy up that was to replace it.
+#[test]
+fn no_living_copy_goes_in_favour_of_a_silent_one() {
+    let mut model = Model::placed(4, 1, 3);
+    let lost = NodeId(model.owners(0)[0]);
+    model.pin(0, lost.0, true);
+    model.conditions.away.push(lost);
+    model.change(model.moves().changes);
+    model.conditions = Conditions { silent: vec![lost], ..Conditions::default() };
+    assert_eq!(model.moves().changes, []);
+
+    let mut model = Model::placed(3, 6, 3);
+    model.conditions.silent.push(NodeId(3));
+    model.rules(|rules| PlacementRules { copies: 1, ..rules });
+    model.settle();
+    assert!((0..6).all(|shard| model.owners(shard) != [3]));
+    assert!(model.moves().waits.values().all(|wait| *wait == Wait::Away(NodeId(3))));
+}
+
+#[test]
+fn a_repair_passes_a_node_that_cannot_delete_its_old_copy() {
+    let mut model = Model::placed(4, 4, 3);
+    let (shard, old) = (ShardId(0), NodeId(model.owners(0)[0]));
+    let free = NodeId((1..=4).find(|node| !model.owners(0).contains(node)).expect("one"));
+    let answering: Vec<NodeId> = model.state.owners(shard).filter(|node| *node != old).collect();
+    let incarnation = model.state.node(answering[0]).expect("known").record.incarnation;
+    let (source, seen) = (Holder { node: answering[0], incarnation }, model.state.generation_of(shard));
+    let recover = GenerationCommand::Recover {
+        shard,
+        seen,
+        was_begun: true,
+        source,
+        taken: TakenLog::default(),
+        recoveries: 0,
+        answering,
+    };
+    model.state.apply_v11(model.next(), &CommandV11::Generation(recover).encode());
+    assert!(model.moves().targets.nodes[&shard].contains(&old));
+    model.conditions.stalls.push((shard, old, Stall::Blocked));
+    assert!(model.moves().changes.iter().any(|one| (one.shard, one.node) == (shard, free)));
 }

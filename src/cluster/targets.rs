@@ -89,25 +89,36 @@ impl ClusterState {
     #[must_use]
     pub fn targets(&self, conditions: &Conditions) -> Targets {
         let copies = self.placements().rules().0.copies as usize;
-        let candidate = |node| Candidate {
-            node,
-            plan: self.duties().plan(node).0,
-            is_away: conditions.away.contains(&node),
-            is_silent: conditions.is_silent(node),
-            is_full: conditions.full.contains(&node),
-        };
-        let all: Vec<Candidate> = self.holders().map(candidate).collect();
+        let all: Vec<Candidate> = self.holders().map(|node| self.candidate(node, conditions)).collect();
         let mut obstacles = Vec::new();
         let chosen: Vec<BTreeSet<NodeId>> = if copies == 0 {
             self.shards().map(|_| self.holders().collect()).collect()
         } else if self.level() < Level::SHARDS {
             self.shards().map(|shard| self.hashed(shard, &all, copies)).collect()
         } else {
-            let items = self.shards().map(|shard| self.item(shard, &all, copies, &mut obstacles)).collect();
+            let items = self
+                .shards()
+                .map(|shard| self.item(shard, (&all, conditions), copies, &mut obstacles))
+                .collect();
             let nodes: Vec<(NodeId, &str)> = all.iter().map(|one| (one.node, &*one.plan.zone)).collect();
             spread(&nodes, items, copies).into_iter().map(BTreeSet::from_iter).collect()
         };
         Targets { nodes: self.shards().zip(chosen).collect(), obstacles }
+    }
+
+    /// Returns whether the rules allow a shard on a node, whether or not the node can take a copy at present.
+    pub(super) fn may_hold(&self, shard: ShardId, node: NodeId, conditions: &Conditions) -> bool {
+        self.candidate(node, conditions).check(shard, self.replica(shard, node)).is_ok()
+    }
+
+    fn candidate(&self, node: NodeId, conditions: &Conditions) -> Candidate {
+        Candidate {
+            node,
+            plan: self.duties().plan(node).0,
+            is_away: conditions.away.contains(&node),
+            is_silent: conditions.is_silent(node),
+            is_full: conditions.full.contains(&node),
+        }
     }
 
     fn replica(&self, shard: ShardId, node: NodeId) -> Option<&Replica> {
@@ -126,13 +137,13 @@ impl ClusterState {
     fn item(
         &self,
         shard: ShardId,
-        all: &[Candidate],
+        (all, conditions): (&[Candidate], &Conditions),
         copies: usize,
         obstacles: &mut Vec<(ShardId, NodeId, PinObstacle)>,
     ) -> Item {
         let (number, replicas) = (u64::from(shard.0), self.placements().shards().get(&shard));
         let cost = |one: &Candidate| one.cost(shard, replicas.and_then(|replicas| replicas.get(&one.node)));
-        let costs: Vec<u8> = all.iter().map(|one| cost(one).unwrap_or(BARRED)).collect();
+        let mut costs: Vec<u8> = all.iter().map(|one| cost(one).unwrap_or(BARRED)).collect();
         let mut pins = Vec::new();
         // A node that never votes is no candidate, and holds every shard.
         for of_node in self.pins_of(shard).chunk_by(|one, next| one.node == next.node) {
@@ -147,6 +158,16 @@ impl ClusterState {
         let mut fixed: Vec<usize> = pins.into_iter().map(|(.., at)| at).collect();
         let others = fixed.split_off(copies.min(fixed.len()));
         obstacles.extend(others.into_iter().map(|at| (shard, all[at].node, PinObstacle::TooMany)));
+        // No shard waits for a node that cannot delete its old copy, if other nodes can take it.
+        for (at, one) in all.iter().enumerate() {
+            let is_stuck = costs[at] == COST_AGAIN && conditions.stall(shard, one.node).is_some();
+            if is_stuck
+                && !fixed.contains(&at)
+                && costs.iter().filter(|cost| **cost != BARRED).count() > copies
+            {
+                costs[at] = BARRED;
+            }
+        }
         let crowded = crowded(all, &costs, &fixed, copies);
         obstacles.extend(crowded.map(|at| (shard, all[at].node, PinObstacle::SharesZone)));
         Item { number, costs, fixed }

@@ -28,7 +28,7 @@ use crate::engine::node::find::{answer_view, chunks, find, locate};
 use crate::engine::node::health::answer_health;
 use crate::engine::node::observe::{heard, warnings};
 use crate::engine::node::status_report;
-use crate::engine::placing::{answer_placement, note_chosen, offer_lead};
+use crate::engine::placing::{answer_placement, note_chosen, offer_lead, open_shards};
 use crate::engine::registrar;
 use crate::engine::tail::answer_tail;
 use crate::engine::trash::answer_trash;
@@ -87,6 +87,7 @@ pub(in crate::engine) fn answer(node: &Rc<CoreNode>, request: Request) {
                 replier.answer(done);
             }));
         }
+        Request::OpenShards(replier) => replier.answer(Ok(open_shards(node))),
         Request::OfferLead(id, to, replier) => {
             drop(core.spawn(Priority::Urgent, offer_lead(node.shards.get(&id), to, replier)));
         }

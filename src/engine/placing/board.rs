@@ -18,7 +18,7 @@ pub(in crate::engine) struct PlacingBoard(Mutex<State>);
 #[derive(Debug, Default)]
 struct State {
     pinned: Vec<ShardId>,
-    surveyed: Conditions,
+    surveyed: Option<Conditions>,
     conditions: Option<(Nanos, Conditions)>,
     /// Latest plan, with the state and the conditions that it follows from.
     plan: Option<(LogIndex, Conditions, Arc<MovePlan>)>,
@@ -33,7 +33,7 @@ impl PlacingBoard {
     }
 
     /// Notes the conditions that the members have told this node, while it leads the cluster.
-    pub(super) fn set_surveyed(&self, conditions: Conditions) {
+    pub(super) fn set_surveyed(&self, conditions: Option<Conditions>) {
         self.lock().surveyed = conditions;
     }
 
@@ -68,7 +68,7 @@ impl PlacingBoard {
         self.lock().pinned.clone()
     }
 
-    pub(super) fn surveyed(&self) -> Conditions {
+    pub(super) fn surveyed(&self) -> Option<Conditions> {
         self.lock().surveyed.clone()
     }
 

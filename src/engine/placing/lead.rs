@@ -48,10 +48,16 @@ pub(in crate::engine) async fn lead_placement(group: Group<ClusterState>, board:
         let begun = *begun.get_or_insert(Core::current().now());
         let Some(silent) = silent(&group, begun, board.health_rules().unhealthy_after) else { continue };
         let away = away(&group, begun, false).into_iter().collect();
-        let conditions = Conditions { away, silent, ..board.placing.surveyed() };
+        let surveyed = board.placing.surveyed();
+        // Before the first survey, a node with a full disk would look like the best target.
+        let is_early = surveyed.is_none() && group.machine().borrow().level() >= Level::SHARDS;
+        let conditions = Conditions { away, silent, ..surveyed.unwrap_or_default() };
+        board.placing.set_conditions(conditions.clone());
+        if is_early {
+            continue;
+        }
         let mut due = board.placing.plan(&group.machine().borrow(), &conditions).changes.clone();
         board.defer_leaving(&group.machine().borrow(), &mut due);
-        board.placing.set_conditions(conditions);
         for changes in due.chunks(CHANGES_MAX) {
             for change in changes {
                 let (shard, node, reason) = (change.shard, change.node, change.reason);

@@ -7,7 +7,7 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 
 use crate::cluster::{ClusterState, Conditions, Level, ReplicaState, ShardReplicas, Stall};
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::raft::{Group, GroupRole};
 use crate::uring::{Core, sleep};
 
@@ -23,6 +23,8 @@ const REST_INTERVAL: Nanos = Nanos::from_secs(5);
 pub(super) const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Time for which a shard has no leader before that counts. An election is shorter.
 const LEADERLESS_AFTER: Nanos = Nanos::from_secs(2);
+/// Time without a fetched byte after which a file that is not served stalls a new copy. Other files come first.
+const UNSERVED_AFTER: Nanos = Nanos::from_secs(3);
 /// Time for which a new copy has nothing to fetch before it counts as stalled. Its vote usually comes sooner.
 const IDLE_AFTER: Nanos = Nanos::from_secs(15);
 
@@ -45,8 +47,9 @@ struct Overseer {
     surveyed: Option<Nanos>,
     /// Time since which each shard has no leader.
     leaderless: Vec<(ShardId, Nanos)>,
-    /// Time since which each new copy has nothing to fetch.
-    idle: Vec<((ShardId, NodeId), Nanos)>,
+    /// Time since which each replica is unchanged. It is named by its shard and node, the start of its state, and the
+    /// bytes that it has fetched.
+    idle: Vec<((ShardId, NodeId, LogIndex, u64), Nanos)>,
     leaders: LeaderSpreader,
 }
 
@@ -70,7 +73,7 @@ pub(in crate::engine) async fn oversee_placement(node: Rc<CoreNode>) {
             continue;
         }
         overseer = Overseer::default();
-        board.set_surveyed(Conditions::default());
+        board.set_surveyed(None);
         if is_placed && let Some(conditions) = Box::pin(fetch_conditions(&node, group)).await {
             board.set_conditions(conditions);
         }
@@ -101,7 +104,7 @@ impl Overseer {
             Some((*id, shards))
         });
         let answers = Answers(join_all(asked).await.into_iter().flatten().collect());
-        board.set_surveyed(self.judge(&group.machine().borrow(), &answers, &known));
+        board.set_surveyed(Some(self.judge(&group.machine().borrow(), &answers, &known)));
         self.leaders.look((node, group), &answers).await;
     }
 
@@ -110,6 +113,9 @@ impl Overseer {
         let now = Core::current().now();
         let full = answers.0.iter().filter(|(_, shards)| shards.is_full).map(|(node, _)| *node).collect();
         let mut found = Conditions { full, ..Conditions::default() };
+        found.full.extend(
+            known.full.iter().filter(|node| answers.of(**node).is_none() && state.node(**node).is_some()),
+        );
         let (leaderless, idle) = (std::mem::take(&mut self.leaderless), std::mem::take(&mut self.idle));
         // A node that is only slow to answer may be the leader.
         let is_told = |replicas: &ShardReplicas| {
@@ -122,15 +128,20 @@ impl Overseer {
                 self.leaderless.push((*shard, since));
                 found.leaderless.extend((now.since(since) >= LEADERLESS_AFTER).then_some(*shard));
             }
-            for (node, _) in replicas.iter().filter(|(_, one)| one.state == ReplicaState::Copying) {
-                let Some(told) = answers.of(*node).map(|shards| shards.of(*shard)) else { continue };
-                let mut stall = told.stall;
-                if !told.fetches {
-                    let copy = (*shard, *node);
-                    let since = idle.iter().find(|(one, _)| *one == copy).map_or(now, |(_, since)| *since);
-                    self.idle.push((copy, since));
-                    stall = stall.or((now.since(since) >= IDLE_AFTER).then_some(Stall::Idle));
-                }
+            for (node, replica) in replicas {
+                // A node that does not answer makes no known progress.
+                let told = answers.of(*node).map(|shards| shards.of(*shard)).unwrap_or_default();
+                let fetches = match replica.state {
+                    ReplicaState::Copying => told.fetches,
+                    ReplicaState::Deleting => false,
+                    ReplicaState::Present | ReplicaState::Leaving => continue,
+                };
+                let copy = (*shard, *node, replica.since, told.fetched);
+                let since = idle.iter().find(|(one, _)| *one == copy).map_or(now, |(_, since)| *since);
+                self.idle.push((copy, since));
+                let stall =
+                    told.stall.filter(|stall| *stall <= Stall::Blocked || now.since(since) >= UNSERVED_AFTER);
+                let stall = stall.or((!fetches && now.since(since) >= IDLE_AFTER).then_some(Stall::Idle));
                 found.stalls.extend(stall.map(|stall| (*shard, *node, stall)));
             }
         }

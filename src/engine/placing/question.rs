@@ -5,10 +5,11 @@
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::cluster::{ClusterState, Conditions, Stall};
-use crate::ids::{GroupId, Nanos, NodeId, ShardId};
+use crate::ids::{Nanos, NodeId, ShardId};
 use crate::problems::ProblemKind;
 use crate::raft::{Group, Member};
-use crate::uring::MailSender;
+use crate::shard::Shard;
+use crate::uring::{MailSender, timeout};
 use crate::wire::{decode_value, encode_value};
 
 use super::leaders::Offer;
@@ -70,6 +71,8 @@ pub(crate) struct MemberShard {
     pub(super) is_chosen: bool,
     /// Whether the member lacks files of the entries that it knows as committed.
     pub(super) fetches: bool,
+    /// Number of bytes that the member has fetched since it opened the shard.
+    pub(super) fetched: u64,
     pub(super) stall: Option<Stall>,
 }
 
@@ -87,7 +90,7 @@ pub(super) async fn ask_member(
     within: Nanos,
 ) -> Option<PlacingAnswer> {
     if member.0 == group.node() {
-        return answer(node, question).await.ok();
+        return timeout(within, Box::pin(answer(node, question))).await.ok()?.ok();
     }
     let bytes = Question::Placing(encode_value(&question).to_vec()).encode();
     decode_value(&group.ask(member, bytes, within).await.ok()?).ok()
@@ -125,14 +128,22 @@ pub(super) async fn answer(node: &CoreNode, question: PlacingQuestion) -> Result
     })
 }
 
+/// Returns the state of the shards that are open on one core.
+pub(in crate::engine) fn open_shards(node: &CoreNode) -> Vec<(ShardId, MemberShard)> {
+    let state = |shard: Shard| {
+        let (marks, fetched) = (shard.watermarks(), shard.stats().bytes_fetched.get());
+        let leads = shard.group().live_leader() == Some(node.parts.config.node);
+        let fetches = marks.installed < marks.committed;
+        (shard.id(), MemberShard { is_open: true, leads, fetches, fetched, ..MemberShard::default() })
+    };
+    node.shards.values().map(state).collect()
+}
+
 async fn own_shards(node: &CoreNode) -> Result<MemberShards, NoAnswer> {
     let mut shards = vec![MemberShard::default(); node.parts.config.shards as usize];
     for core in &node.parts.cores {
-        for group in ask(core, Request::Groups).await? {
-            if let Some(shard) = GroupId(group.group).shard().and_then(|id| shards.get_mut(id.0 as usize)) {
-                (shard.is_open, shard.leads, shard.fetches) =
-                    (true, group.leads, group.installed < group.committed);
-            }
+        for (id, open) in ask(core, Request::OpenShards).await? {
+            shards.get_mut(id.0 as usize).into_iter().for_each(|shard| *shard = open);
         }
     }
     for chosen in node.parts.duties.placing.chosen(|shard| shards[shard.0 as usize].leads) {

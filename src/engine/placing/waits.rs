@@ -38,7 +38,7 @@ fn wait_problem(shard: ShardId, wait: &Wait, level: Level) -> Problem {
         Wait::Stalled(..) => {
             "`ringway cluster` shows the problems of that node; the move goes on when they end"
         }
-        Wait::Turn | Wait::Copying(_) | Wait::Leaving(_) | Wait::Deleting(_) => {
+        Wait::Turn | Wait::Copying(_) | Wait::Spare(_) | Wait::Leaving(_) | Wait::Deleting(_) => {
             "`ringway cluster shards` shows the moves, and `ringway cluster` the problems of their nodes"
         }
     };

@@ -19,7 +19,7 @@ use crate::engine::checkpoint::CheckpointError;
 use crate::engine::generation::LeftBehind;
 use crate::engine::log::LogWork;
 use crate::engine::node::placement::{Moved, Placement};
-use crate::engine::placing::{Offer, PlacingAnswer, PlacingQuestion};
+use crate::engine::placing::{MemberShard, Offer, PlacingAnswer, PlacingQuestion};
 use crate::engine::segment_chunks::SegmentChunks;
 use crate::engine::tail::TailRequest;
 use crate::engine::trash::TrashRequest;
@@ -72,6 +72,8 @@ pub(crate) enum Request {
         /// Replier for the caller.
         replier: Replier<Result<(), TransferLeaderError>>,
     },
+    /// Returns the state of the core's open shards, for the cluster's leader.
+    OpenShards(Replier<Result<Vec<(ShardId, MemberShard)>, NoAnswer>>),
     /// Lets another voter lead a shard's group, if this node leads it and that voter is up to date.
     OfferLead(ShardId, NodeId, Replier<Result<Offer, NoAnswer>>),
     /// Sets new limits of bytes per second. Sent to all cores.
