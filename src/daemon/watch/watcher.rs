@@ -261,8 +261,8 @@ impl Watcher {
         wall_clock() - i128::try_from(self.quiet.as_nanos()).unwrap_or(i128::MAX)
     }
 
-    /// Makes the files count as changed whose registration or update a recovery of the shard may have lost. Another file
-    /// that the manifest lacks was deleted on purpose.
+    /// Makes the files count as changed whose registration or update a recovery of the shard may have lost. Another
+    /// file that the manifest lacks was deleted on purpose.
     fn follow_recovery(&mut self) -> Result<(), ChangeError> {
         let generation = self.shard.generation().0;
         if generation != self.generation {
