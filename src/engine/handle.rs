@@ -171,6 +171,7 @@ impl Engine {
         for (id, reply) in asked {
             match reply.await {
                 Ok(done) => all.synced.push((id, done)),
+                Err(SyncError::NotAMember { .. }) => {}
                 Err(SyncError::Elsewhere(holders)) if holders.is_away() => {}
                 Err(error) => all.failed.push((id, error)),
             }

@@ -2,7 +2,7 @@
 
 use crate::cluster::{Holders, NotHere, ReplicaState};
 use crate::ids::ShardId;
-use crate::shard::Shard;
+use crate::shard::{EnqueueError, Shard, SyncError};
 
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::types::presence::ShardFailure;
@@ -49,6 +49,7 @@ pub(super) fn answer_absent(node: &CoreNode, id: ShardId, request: ShardRequest)
     if node.shards.get(&id).is_none() {
         node.parts.presences.of(id).note_absence(holders);
     }
+    let no_member = SyncError::NotAMember { node: node.parts.config.node };
     match request {
         ShardRequest::Change(.., replier)
         | ShardRequest::Compact(.., replier)
@@ -56,6 +57,12 @@ pub(super) fn answer_absent(node: &CoreNode, id: ShardId, request: ShardRequest)
         ShardRequest::Checkpoint(CheckpointRequest::Begin(replier)) => replier.absent(holders),
         ShardRequest::AreRegistered(.., replier) => replier.absent(holders),
         ShardRequest::WaitInstalled(.., replier) => replier.absent(holders),
+        // Released programs match these errors for a shard that is away.
+        ShardRequest::Sync(.., replier) if holders.is_away() => replier.answer(Err(no_member)),
+        ShardRequest::SyncMember(.., replier) if holders.is_away() => replier.answer(Err(no_member)),
+        ShardRequest::Registrar(RegistrarRequest::Enqueue(.., replier)) if holders.is_away() => {
+            replier.answer(Err(EnqueueError::Invalid { why: holders.to_string() }));
+        }
         ShardRequest::Sync(.., replier) => replier.absent(holders),
         ShardRequest::SyncMember(.., replier) => replier.absent(holders),
         ShardRequest::Copies(.., replier) => replier.absent(holders),

@@ -83,8 +83,6 @@ fn errors(engine: &Engine, shard: &Shard, cursor: EventCursor) -> Vec<(&'static 
         ("are_registered", text(shard.are_registered(paths(), SHORT).wait())),
         ("checkpoint", text(shard.checkpoint(Arc::new(Idle), PATIENCE, ask).wait())),
         ("wait_installed", text(shard.wait_installed(LogIndex(1), SHORT).wait())),
-        ("sync", text(shard.sync(SHORT).wait())),
-        ("sync_member", text(shard.sync_member(any, SHORT).wait())),
         ("segments", text(shard.segments(None, 1).or_elsewhere().wait())),
         ("find", text(shard.find(SegmentFilter::All, None).or_elsewhere().wait())),
         ("events_now", text(shard.events_now().or_elsewhere().wait())),
@@ -185,6 +183,8 @@ fn every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
     all_say(errors(nodes.engine(away), &shard, own.cursor), &words);
     all_say(own.errors(), &words);
     assert_eq!(shard.segments(None, 1).wait(), Err(NoAnswer::Stopped), "programs match this value");
+    let no_member = SyncError::NotAMember { node: nodes.engine(away).config().node };
+    assert_eq!(shard.sync(SHORT).wait().err(), Some(no_member), "and this one");
     assert_eq!(block_on(nodes.engine(away).sync_all(PATIENCE)).failed, []);
     until("no file of the shard stays open", || open_below(&nodes.root(away).join("shard-0000")).is_empty());
 
