@@ -22,7 +22,7 @@ use super::broken::found_by;
 use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{Shape, secret};
+use super::host::{ROOT, Shape, secret};
 use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
@@ -88,7 +88,15 @@ impl Scene {
                 _ => secs(60),
             };
             let end = self.cluster.sim.now().plus(patience);
-            while told.borrow().is_none() && self.cluster.sim.now() < end {
+            // A command that has written the root's generation has done its work. Another one would begin the next.
+            let phase = |cluster: &mut Cluster| {
+                cluster.sim.host(node).disk.file(&format!("{ROOT}/generation")).filter(|file| file[12] == 2)
+            };
+            let before = phase(&mut self.cluster);
+            while told.borrow().is_none()
+                && (self.cluster.sim.now() < end
+                    || phase(&mut self.cluster).is_some_and(|now| Some(now) != before))
+            {
                 self.cluster.sim.run_for(millis(1));
             }
             let done = told.take();
