@@ -184,8 +184,8 @@ fn write_report(out: &mut dyn Write, report: &Report) -> io::Result<()> {
     for shard in &report.waiting {
         writeln!(
             out,
-            "shard {shard}: no given root has its log. Its holders keep theirs; once the cluster runs, `ringway cluster \
-             recover --shard {shard}` continues it from one of them, or empty"
+            "shard {shard}: no given root has its log. Its holders keep theirs; once the cluster runs, \
+             `ringway cluster recover --shard {shard}` continues it from one of them, or empty"
         )?;
     }
     writeln!(out, "Whatever other nodes committed after these entries is lost.")?;

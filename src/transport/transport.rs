@@ -161,6 +161,7 @@ impl Transport {
     }
 
     /// Takes over a connection that another core of the node accepted.
+    #[expect(clippy::boxed_local, reason = "the mailboxes between the cores carry the box")]
     pub fn adopt(&self, hand_over: Box<HandOver>) {
         if !self.0.is_shut_down() {
             self.0.adopt(*hand_over);

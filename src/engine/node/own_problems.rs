@@ -19,8 +19,8 @@ use crate::engine::node::status_report::other_shards;
 const CLUSTER_LOST: &str = "start them again. If a majority is lost for good, stop every node and run `ringway recover \
                             --config FILE` on one that has its data";
 /// Remedy for a shard without a majority.
-const SHARD_LOST: &str = "start them again. If a majority is lost for good, run `ringway cluster recover --shard N`, or \
-                          `ringway recover --config FILE` if the cluster group has no leader either";
+const SHARD_LOST: &str = "start them again. If a majority is lost for good, run `ringway cluster recover --shard N`, \
+                          or `ringway recover --config FILE` if the cluster group has no leader either";
 
 /// Time without a leader, or without a connection to a member, after which that is a problem. An election and a restart
 /// of a node are shorter.

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::config::Work;
 use crate::ids::{Nanos, SegmentId};
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, GENERATION_INDEX_LEAP};
 use crate::manifest::Entry;
 use crate::segment::{DigestError, PinError, Want as SegmentWant};
 use crate::uring::{Core, Priority, timeout};
@@ -71,6 +71,11 @@ impl Inner {
         }
     }
 
+    /// Returns whether the shard was recovered after a segment was registered. The indexes leap then.
+    fn is_before_recovery(&self, id: SegmentId) -> bool {
+        self.group().machine().borrow().applied().0.saturating_sub(id.index.0) > GENERATION_INDEX_LEAP / 2
+    }
+
     /// Pins the file of a segment at its origin. The file belongs to the storage engine, and may exist nowhere else.
     /// So a disk that refuses is asked again. Other content under the name is left alone, because the engine may
     /// register it next. The segment is fetched only if no file exists at all.
@@ -87,6 +92,11 @@ impl Inner {
                 // beside it.
                 Err(error) if error.is_other_content() && self.store.id_at(&want.path) == Some(id) => {
                     tracing::warn!(%error, shard = %self.id, segment = %id, "a registered file was changed");
+                    break false;
+                }
+                // A recovery has dropped the update that replaced the file here. The other nodes have this version.
+                Err(error) if error.is_other_content() && self.is_before_recovery(id) => {
+                    self.store.expect_engine_file(id);
                     break false;
                 }
                 Err(error) if error.is_other_content() && self.is_inline(&entry) => {

@@ -272,6 +272,17 @@ impl Scene {
         }
     }
 
+    /// Lets its origin replace a file, and waits until the node has removed the first version.
+    fn replace(&mut self, origin: NodeId, path: &str) -> Result<(), Found> {
+        self.cluster.sim.host(origin).disk.remove(&file(SHARD, path));
+        self.cluster.seal_bytes(origin, SHARD, path.to_owned(), &content(9999, LARGE), true);
+        let options = ChangeOptions { durability: Durability::Landed(2), timeout: secs(10) };
+        let reply =
+            self.engine(origin)?.shard(SHARD).expect("it exists").update(NewSegment::at(path), options);
+        self.cluster.answer_of(reply)?.map_err(|error| found(format!("{path} is not replaced: {error}")))?;
+        self.cluster.go_on(secs(15))
+    }
+
     /// Lets the other holders take writes while the survivor is down.
     fn fall_behind(&mut self, survivor: NodeId, old: &[NodeId]) -> Result<(), Found> {
         self.cluster.power_cut(survivor, secs(1000));
@@ -389,6 +400,35 @@ fn scene_with_second_loss(seed: u64) -> Result<(), Found> {
     scene.return_together(&[survivor], &[], false)?;
     scene.keeps_its_files(survivor, false)?;
     scene.has_one_history(old[0], 3)
+}
+
+/// The origin of a file has replaced it in the lost history. It returns, and gets the version that the shard has.
+fn scene_with_lost_update(seed: u64) -> Result<(), Found> {
+    let mut scene = Scene::new(seed, 3, false)?;
+    let holders = scene.settle(NodeId(1), 3)?;
+    let (old, survivor) = (&holders[..2], holders[2]);
+    scene.kept = scene.write(&old[..1], SHARD, (LARGE, 3))?.1;
+    let (engine, mut change) = (scene.engine(survivor)?, PlacementChange::default());
+    change.held = Some(true);
+    assert_eq!(scene.cluster.answer_of(engine.set_placement(change, secs(10)))?, Ok(()));
+    scene.cluster.power_cut(survivor, secs(1000));
+    let path = scene.kept.keys().next().expect("one file").clone();
+    scene.replace(old[0], &path)?;
+    old.iter().for_each(|node| scene.cluster.power_cut(*node, secs(1000)));
+    scene.cluster.kill(survivor, millis(0));
+    scene.recover(survivor, true, false)?.map_err(|error| found(error.to_string()))?;
+    scene.return_together(old, &[], false)?;
+    scene.has_one_history(survivor, 3)?;
+    match scene.cluster.sim.host(old[0]).disk.file(&file(SHARD, &path)) == Some(content(9999, LARGE).to_vec())
+    {
+        true => Ok(()),
+        false => Err(found("the engine's file is not kept")),
+    }
+}
+
+#[test]
+fn r1_an_origin_whose_update_was_lost_becomes_a_holder_again() {
+    seeds::campaign(Seeds::one_of(1..=2), scene_with_lost_update);
 }
 
 #[test]
