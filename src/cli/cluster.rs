@@ -230,9 +230,14 @@ fn hand_over(asked: &HandOver, output: Output) -> Result<(), Failure> {
     };
     check_level(&asked.asked, asked.shard)?;
     let of = asked.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
-    print(output, &post(&asked.asked, &body)?, |out| {
-        writeln!(out, "the {lease} lease{of} has another holder")
-    })
+    let done = post(&asked.asked, &body)?;
+    let holder = asked.to.or_else(|| {
+        let report: ClusterReport = steered(&asked.asked).ok()?.get("/v1/cluster").ok()?;
+        let mut all = report.leases.iter().chain(&report.shard_leases);
+        all.find(|one| one.lease == lease && one.shard == asked.shard)?.holder
+    });
+    let holder = holder.map_or("another node".to_owned(), |node| format!("node {node}"));
+    print(output, &done, |out| writeln!(out, "{holder} holds the {lease} lease{of}"))
 }
 
 #[derive(Serialize)]

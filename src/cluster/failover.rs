@@ -30,7 +30,7 @@ pub enum Step {
     },
     /// Asks the holder to hand the lease over to the best candidate.
     Replace,
-    /// Asks the holder of a shard's lease to hand it over to the holder of the cluster's, if that node is a candidate.
+    /// Asks the holder of a shard's lease to hand it over to the preferred node, if that is a candidate.
     Prefer,
     /// Grants the lease to the successor without the holder's help.
     Force {
@@ -83,8 +83,8 @@ pub fn due(state: &ClusterState, id: impl Into<LeaseId>, signs: LeaseSigns) -> O
     state.preferred(id).filter(|node| *node != holder && !by_silence).map(|_| Step::Prefer)
 }
 
-/// Returns the best candidate for a lease. In this order, these decide: whether the node holds the cluster's lease,
-/// whether it lost this lease recently, its priority, its duty, and the data that it has installed.
+/// Returns the best candidate for a lease. In this order, these decide: whether the node has the shard's engine,
+/// holds the cluster's lease, or lost this lease recently; its priority, its duty, and the data that it has installed.
 #[must_use]
 pub fn choose(state: &ClusterState, id: impl Into<LeaseId>, candidates: &[Candidate]) -> Option<NodeId> {
     let id = id.into();
@@ -101,7 +101,15 @@ pub fn choose(state: &ClusterState, id: impl Into<LeaseId>, candidates: &[Candid
             LeaseKind::Writer => plan.duty == Duty::Writer,
             LeaseKind::Compactor => plan.duty == Duty::Compactor || writer != Some(node),
         };
-        (primary == Some(node), !is_avoided, plan.priority, suits, installed, Reverse(node))
+        (
+            state.has_engine(node, id),
+            primary == Some(node),
+            !is_avoided,
+            plan.priority,
+            suits,
+            installed,
+            Reverse(node),
+        )
     };
     fit.max_by_key(rank).map(|best| best.node)
 }

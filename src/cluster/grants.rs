@@ -120,13 +120,25 @@ impl ClusterState {
             .or_else(|| holds_all().then_some(ReplicaState::Present))
     }
 
-    /// Returns the node that should hold a shard's lease, because it holds the cluster's or is about to.
+    /// Returns the node that should hold a shard's lease: one with the shard's engine, or else the one that holds the
+    /// cluster's lease or is about to.
     #[must_use]
     pub fn preferred(&self, id: LeaseId) -> Option<NodeId> {
         let is_chosen =
             self.duties.shards.get(&id).is_some_and(|own| own.is_chosen) && !self.follows_cluster(id);
-        self.leading(id.kind)
-            .filter(|node| id.shard.is_some() && !is_chosen && self.unfit(*node, id).is_none())
+        let pins = self.pins_of(id.shard.filter(|_| !is_chosen)?).iter().map(|pin| pin.node);
+        let leading = self.leading(id.kind);
+        let engines =
+            self.holder(id).into_iter().chain(leading).chain(pins).filter(|node| self.has_engine(*node, id));
+        engines.chain(leading).find(|node| self.unfit(*node, id).is_none())
+    }
+
+    /// Returns whether a lease is a shard's writer lease, and the node has requested a pin of that shard. Such a node
+    /// watches the shard's directory, or has another engine that writes only there.
+    #[must_use]
+    pub fn has_engine(&self, node: NodeId, id: LeaseId) -> bool {
+        let shard = id.shard.filter(|_| id.kind == LeaseKind::Writer);
+        shard.is_some_and(|shard| self.pins_of(shard).iter().any(|pin| pin.is_requested && pin.node == node))
     }
 
     /// Returns whether a shard's lease has a rule of its own.
@@ -282,7 +294,7 @@ impl ClusterState {
     }
 
     /// Names the successor of a lease. The successor of the cluster's lease also succeeds in the shards that it holds,
-    /// unless they have a rule of their own.
+    /// unless they have a rule of their own, or their holder has their engine.
     pub(super) fn hand_over(
         &mut self,
         id: LeaseId,
@@ -303,7 +315,9 @@ impl ClusterState {
         self.separate_placed(id.kind);
         self.duties.lease_mut(id.kind).successor = successor;
         for shard in self.shard_leases(id.kind) {
-            if successor.is_some() && self.is_separate(shard) && !self.has_own_rule(shard) {
+            let has_engine = self.holder(shard).is_some_and(|node| self.has_engine(node, shard));
+            let stays = self.has_own_rule(shard) || (has_engine && !self.follows_cluster(shard));
+            if successor.is_some() && self.is_separate(shard) && !stays {
                 let _stays_without_a_copy = self.hand_over(shard, successor, self.lease(shard).epoch, false);
             }
         }

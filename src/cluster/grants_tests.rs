@@ -153,6 +153,23 @@ fn k3_placed_shards_get_writers_of_their_own_at_level_11_and_prefer_the_primary(
     assert_eq!(model.holders(), [3; 4]);
 }
 
+/// The lease went to the primary, and the directory that another node watched was no longer replicated.
+#[test]
+fn k3_a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
+    let mut model = Model::new(4, 11);
+    model.place(true);
+    model.switch(None, LeaseMode::Automatic);
+    model.settle();
+    let request = super::shard_pins::PinCommand::Request { node: NodeId(4), shards: vec![ShardId(1)] };
+    assert!(model.0.change_pins(request).is_ok());
+    model.settle();
+    assert_eq!(model.holders(), [2, 4, 1, 1]);
+    model.change(WRITER.into(), 3, Way::HandOver { is_chosen: true });
+    assert_eq!(model.0.successor(of(1)), None);
+    model.settle();
+    assert_eq!(model.holders(), [3, 4, 1, 3]);
+}
+
 #[test]
 fn k3_the_only_complete_replica_gets_even_a_manual_lease_at_once() {
     let mut model = Model::new(4, 11);

@@ -94,6 +94,13 @@ async fn hand_over(
     if holder == Some(to) {
         return Ok(());
     }
+    let is_fit = machine.borrow().unfit(to, lease).is_none();
+    if let Some(shard) = lease.shard.filter(|_| is_fit) {
+        let report = seat.duties().reports(|node| node == to).await.remove(&to);
+        if report.is_some_and(|report| report.groups.iter().all(|one| one.group != shard.group().0)) {
+            return Err(DutyError::Refused { why: format!("node {to} has not opened shard {shard}") });
+        }
+    }
     let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
     commit(node, &|| lease_command(vec![change]), until).await?;
     let is_done = || {

@@ -142,9 +142,10 @@ impl Leading {
             Step::Force { to, by_silence } => (to, Way::Grant { by_silence }),
             Step::Elect { by_silence } => (best()?, Way::Grant { by_silence }),
             Step::Replace => (best()?, Way::HandOver { is_chosen: false }),
-            Step::Prefer => {
-                (best().filter(|to| state.preferred(id) == Some(*to))?, Way::HandOver { is_chosen: false })
-            }
+            Step::Prefer => (
+                best().filter(|to| state.preferred(id) == Some(*to) || state.has_engine(*to, id))?,
+                Way::HandOver { is_chosen: false },
+            ),
         };
         Some(LeaseChange { lease: id, to, seen: lease.epoch, way })
     }
