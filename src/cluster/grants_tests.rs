@@ -160,7 +160,7 @@ fn k3_a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
     model.place(true);
     model.switch(None, LeaseMode::Automatic);
     model.settle();
-    let request = super::shard_pins::PinCommand::Request { node: NodeId(4), shards: vec![ShardId(1)] };
+    let request = PinCommand::Request { node: NodeId(4), shards: vec![ShardId(1)] };
     assert!(model.0.change_pins(request).is_ok());
     model.settle();
     assert_eq!(model.holders(), [2, 4, 1, 1]);

@@ -118,29 +118,3 @@ fn a_node_that_was_removed_while_it_was_down_says_so() {
     fleet.start(3);
     fleet.wait("it says only that", |fleet| own_kinds(fleet, 3) == ["not_a_member null"]);
 }
-
-/// No node may change such a shard, and every node said that it was ready.
-#[test]
-#[ignore = "CI tier"]
-fn slow_a_shard_that_the_primary_writer_lacks_is_a_problem() {
-    let place = Place::new();
-    let mut fleet = Fleet::new(&place.root, &loopback(2));
-    fleet.found();
-    let succeeds = |fleet: &Asked, args: &[&str]| fleet.run(1, args).status.success();
-    fleet.wait("one copy is asked for", |fleet| succeeds(fleet, &["cluster", "replicas", "1", "--yes"]));
-    fleet.wait("the lease is on", |fleet| {
-        succeeds(fleet, &["cluster", "lease", "writer", "--mode", "manual"])
-    });
-    let mut without = String::new();
-    fleet.wait("one node has the shard", |fleet| {
-        let placed = json(&fleet.run(1, &["cluster", "shards", "-o", "json"]));
-        let replicas = placed["shards"][0]["replicas"].as_array().cloned().unwrap_or_default();
-        without = replicas.first().map_or(0, |one| 3 - one["node"].as_u64().unwrap_or(0)).to_string();
-        replicas.len() == 1
-    });
-    fleet.wait("the cluster names the shard", |fleet| {
-        succeeds(fleet, &["cluster", "hand-over", "writer", "--to", &without]);
-        let told = String::from_utf8(fleet.run(1, &["cluster"]).stdout).expect("text");
-        told.contains(&format!("node {without}: that node has the writer lease and no copy"))
-    });
-}

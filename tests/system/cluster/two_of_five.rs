@@ -106,6 +106,14 @@ fn recover(fleet: &Asked, shards: &Holders) -> Vec<Duration> {
     shards.iter().map(one).collect()
 }
 
+/// Returns id, path and digest of each segment that a node lists.
+fn manifest(fleet: &Asked, node: u64, shard: u64) -> Option<Vec<String>> {
+    let listed = fleet.run(node, &["segments", "--shard", &shard.to_string(), "-o", "json"]);
+    let listed = listed.status.success().then(|| json(&listed))?;
+    let line = |one: &Value| format!("{} {} {}", one["segment"], one["path"], one["root"]);
+    Some(listed["segments"].as_array()?.iter().map(line).collect())
+}
+
 /// Brings the lost nodes back together. All holders of each shard then have one manifest, and its acknowledged files.
 /// Only a file that a returned node lists as its own may be missing.
 fn restore(fleet: &mut Fleet, lost: [u64; 2], written: &[Written]) {
@@ -130,12 +138,8 @@ fn restore(fleet: &mut Fleet, lost: [u64; 2], written: &[Written]) {
     });
     fleet.wait("each shard has one history", |fleet| {
         holders.iter().all(|(shard, nodes)| {
-            let manifest =
-                |node: &u64| fleet.run(*node, &["segments", "--shard", &shard.to_string(), "-o", "json"]);
-            let manifests: Vec<_> = nodes.iter().map(manifest).collect();
-            manifests
-                .iter()
-                .all(|one| one.status.success() && json(one)["segments"] == json(&manifests[0])["segments"])
+            let manifests: BTreeSet<_> = nodes.iter().map(|node| manifest(fleet, *node, *shard)).collect();
+            manifests.len() == 1 && !manifests.contains(&None)
         })
     });
     let only_here = written.iter().filter(|one| is_listed(fleet, one)).count();
