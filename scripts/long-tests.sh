@@ -41,7 +41,9 @@ run_part() {
             each cargo test "${programs[@]}"
             each cargo test "${programs[@]}" -- --ignored --test-threads $(($(nproc) * 2)) ::slow_
             each cargo test --doc
-            each test_executors
+            # The executors of embedders need another build, which is quicker without optimisation.
+            each cargo test --profile dev --features tokio-uring,glommio --test kernel executors::
+            each cargo check --package ringway --lib --no-default-features --features backup
             each scripts/public-api.sh
             ;;
         large)

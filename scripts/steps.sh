@@ -41,8 +41,3 @@ install_python() {
     python3 -m pip install -q --disable-pip-version-check --target "$folder" --upgrade "$@" || return
     export PYTHONPATH=$folder${PYTHONPATH:+:$PYTHONPATH} PATH=$folder/bin:$PATH
 }
-
-# Runs nodes on the executors of embedders. Their features need another build, which is quicker without optimisation.
-test_executors() {
-    cargo test --profile dev --features tokio-uring,glommio --test kernel executors::
-}

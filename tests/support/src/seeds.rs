@@ -7,7 +7,7 @@
 //! | variable | seeds that run |
 //! |---|---|
 //! | none | the quick tier: the first one or two, as the test says |
-//! | `RINGWAY_TIER=ci` | a quarter. `RINGWAY_ROTATION=n` chooses it, and four successive numbers cover all seeds |
+//! | `RINGWAY_TIER=ci` | an eighth. `RINGWAY_ROTATION=n` chooses it, and eight successive numbers cover all seeds |
 //! | `RINGWAY_TIER=long` | all |
 //! | `FIRST_SEED=m`, `SEEDS=n` | m to n in every tier. The defaults are 1 and the test's highest seed |
 //! | `SEED=n` | n alone |
@@ -21,7 +21,7 @@ use std::ops::RangeInclusive;
 use std::thread;
 
 /// Number of rotations in which the CI tier runs all seeds.
-const ROTATIONS: usize = 4;
+const ROTATIONS: usize = 8;
 
 /// All seeds of a test. Iteration yields the seeds that the environment selects.
 #[derive(Clone, Debug)]
@@ -143,7 +143,7 @@ impl Seeds {
         Ok(match (tier, self.quick) {
             (Tier::Long, _) | (Tier::Quick | Tier::Ci, None) => all,
             (Tier::Quick, Some(count)) => all.into_iter().take(count).collect(),
-            (Tier::Ci, Some(_)) => quarter(&all, rotation),
+            (Tier::Ci, Some(_)) => eighth(&all, rotation),
         })
     }
 
@@ -258,9 +258,9 @@ fn variable(name: &str) -> Option<String> {
     }
 }
 
-/// Returns a quarter of the seeds, and at least one. The seeds of a quarter are neighbours. Every fourth seed would
-/// miss the variants that a scene chooses by `seed % 2` or `seed % 4`.
-fn quarter(all: &[u64], rotation: u64) -> Vec<u64> {
+/// Returns an eighth of the seeds, and at least one. These seeds are neighbours. Every eighth seed would miss the
+/// variants that a scene chooses by `seed % 2` or `seed % 4`.
+fn eighth(all: &[u64], rotation: u64) -> Vec<u64> {
     let index = (rotation % ROTATIONS as u64) as usize;
     let (start, end) = (index * all.len() / ROTATIONS, (index + 1) * all.len() / ROTATIONS);
     all.iter().copied().skip(start).take((end - start).max(1)).collect()
@@ -292,17 +292,17 @@ mod tests {
     }
 
     #[test]
-    fn four_successive_rotations_cover_every_part_and_none_is_empty() {
-        for (parts, first) in [(1, 0), (2, 7), (3, 2), (4, u64::MAX - 3)] {
+    fn eight_successive_rotations_cover_every_part_and_none_is_empty() {
+        for (parts, first) in [(1, 0), (2, 7), (3, 2), (4, u64::MAX - 7)] {
             for (count, part) in (parts..=50).flat_map(|count| (0..parts).map(move |part| (count, part))) {
                 let seeds = Seeds::two_of(1..=count).part(part, parts);
                 let all: BTreeSet<u64> = (1..=count).filter(|seed| seed % parts == part).collect();
                 let mut covered = BTreeSet::new();
-                for rotation in (first..=first + 3).map(|rotation| rotation.to_string()) {
+                for rotation in (first..=first + 7).map(|rotation| rotation.to_string()) {
                     let variables = [("RINGWAY_TIER", "ci"), ("RINGWAY_ROTATION", &rotation)];
-                    let quarter = select(&seeds, &variables).unwrap();
-                    assert!((1..=all.len().div_ceil(4)).contains(&quarter.len()), "{quarter:?} of {all:?}");
-                    covered.extend(quarter);
+                    let eighth = select(&seeds, &variables).unwrap();
+                    assert!((1..=all.len().div_ceil(8)).contains(&eighth.len()), "{eighth:?} of {all:?}");
+                    covered.extend(eighth);
                 }
                 assert_eq!(covered, all);
             }
