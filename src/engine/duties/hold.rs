@@ -164,7 +164,9 @@ impl DutyKeeper {
                 let moves = if state.follows_cluster(id) { id.kind.into() } else { id };
                 let is_fixed =
                     lease.rule.mode == LeaseMode::Manual && (moves != id || state.has_own_rule(id));
-                let is_held = state.holder(moves) == Some(own);
+                // The primary of a placed cluster need not have every shard.
+                let is_held =
+                    state.holder(moves) == Some(own) && (moves == id || !state.placements().is_in_use());
                 known.movable.extend((is_held && !is_fixed).then_some((moves, shard)));
             }
         }

@@ -481,6 +481,23 @@ fn k3_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level(
     });
 }
 
+/// The primary took the shards that it lacks for unopened ones, and passed its lease on every three seconds.
+#[test]
+fn k3_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
+    seeds::campaign(Seeds::one_of([1]), |seed| {
+        let mut run = Run::found(seed, (5, 8), Some(Level::GROWING))?;
+        run.place(3)?;
+        run.settle(&|_| {})?;
+        run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
+        run.until("there is a primary", secs(10), &mut |run| run.primary().is_some())?;
+        let before = run.state();
+        assert!(before.shards_of(run.primary().expect("there is one")).count() < 8);
+        run.cluster.go_on(secs(10))?;
+        assert_eq!(run.state().duties().lease(WRITER).epoch, before.duties().lease(WRITER).epoch);
+        Ok(())
+    });
+}
+
 /// The fence lets the compactor open a session, and its engine registered and deleted anything through the queue.
 #[test]
 fn k4_one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue() {
