@@ -143,6 +143,7 @@ fn duty_fields() -> BTreeSet<String> {
         "silence_millis",
         "cool_down_millis",
         "hand_over_millis",
+        "shard",
         "to",
     ];
     let or_null = |line: String| {

@@ -181,6 +181,9 @@ fn long_k3_after_each_loss_of_two_of_five_nodes_every_shard_with_a_majority_take
         failed_over.extend(resumed.iter().filter(has_lost_writer).map(|one| one.after));
         written.extend(resumed);
         recoveries.extend(recover(&fleet, &stuck));
+        // The primary gets the lease of a recovered shard as soon as it has a copy.
+        let running: BTreeSet<u64> = fleet.numbers().filter(|node| !lost.contains(node)).collect();
+        let stuck = stuck.into_keys().map(|shard| (shard, running.clone())).collect();
         written.extend(write_all(&fleet, &stuck, round + 1, Instant::now()));
         restore(&mut fleet, lost, &written);
     }
