@@ -38,7 +38,10 @@ pub(crate) fn run(asked: &args::Rejoin, output: Output) -> Result<(), Failure> {
         for line in &report.aside {
             writeln!(out, "{} is set aside as {}", line.group, line.path)?;
         }
-        writeln!(out, "start the node unless it runs: its peers send it what was set aside")
+        writeln!(
+            out,
+            "start the node unless it runs: its peers send it what was set aside, if they are a majority"
+        )
     })
 }
 

@@ -571,8 +571,8 @@ fn nothing_registered(error: &ChangeError) -> Problem {
     } else if matches!(error, ChangeError::Elsewhere(_)) {
         "run the engine and `[register.N]` on a node that holds the shard, or raise the number of copies"
     } else if matches!(error, ChangeError::NotHolder { .. }) {
-        "hand the lease to this node with `ringway cluster hand-over writer`, with `--shard N` if the shard has a \
-         lease of its own, or stop its engine"
+        "hand the writer lease to this node with `ringway cluster hand-over writer`, with `--shard N` if the shard has \
+         a lease of its own, or stop its engine"
     } else {
         "the node tries again every second; `ringway cluster` shows the members that are down"
     };
