@@ -35,7 +35,7 @@ pub(in crate::engine) struct LevelKeeper {
     /// Whether this node raises the level of a cluster that it founds. False only in simulations.
     raises_new: bool,
     /// Whether this node has founded the cluster, and is raising its level now.
-    pub(super) is_raising: Cell<bool>,
+    pub(in crate::engine) is_raising: Cell<bool>,
     heard: RefCell<BTreeMap<NodeId, String>>,
     writing: Semaphore,
 }

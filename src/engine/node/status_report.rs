@@ -71,6 +71,10 @@ pub(in crate::engine) fn core(node: &CoreNode) -> CoreReport {
             };
             report.not_ready.push(why.to_owned());
         }
+        // If the founder is stopped now, the cluster stays at level 1 for a day. A silent member delays no readiness.
+        if seat.levels().is_raising.get() && node.heard.borrow().values().all(|member| member.is_heard) {
+            report.not_ready.push("the new cluster is getting its level".to_owned());
+        }
         let own = node.parts.config.node;
         if node.admission.placement().is_some_and(|placement| !placement.nodes.contains_key(&own)) {
             report.not_ready.push("the cluster has removed this node".to_owned());

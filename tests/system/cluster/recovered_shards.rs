@@ -115,9 +115,8 @@ fn r1_a_recovery_lands_the_small_files_of_the_log_that_it_takes_over() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     fleet.found();
-    fleet.wait("the cluster has its level", |_| {
-        errors(&recover(&fleet, 1, 0, &[])).contains("needs no recovery")
-    });
+    let level = fleet.status(1).expect("it runs")["level"]["level"].as_u64();
+    assert!(level > Some(1), "the founder is ready before small files travel in the log");
     fleet.kill(1);
     takes_write(&fleet, 2, 0, "small");
     (2..=3).for_each(|node| fleet.kill(node));
