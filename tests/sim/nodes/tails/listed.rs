@@ -139,16 +139,23 @@ fn w1_an_opening_does_not_go_on_with_a_copy_that_ends_inside_of_an_append() {
         tail.advance(tail.len() + 100_000);
         tails.cluster.go_on(millis(1900))?;
         tails.cluster.power_cut_with(writer, Loss::All, millis(100));
+        // With some seeds the writer has flushed the append, and its copy is the furthest whole one.
+        let kept = tails
+            .cluster
+            .sim
+            .host(writer)
+            .disk
+            .file(&file())
+            .is_some_and(|log| log.len() as u64 == tail.len());
+        let end = if kept { tail.len() } else { tail.len() - 100_000 };
         tails.cluster.kill(short, millis(100));
         let names = tails.cluster.sim.host(short).disk.paths(&tails_folder());
         let copy = names.iter().find(|name| name.ends_with(".data")).expect("the node has a copy");
         tails.cluster.sim.host(short).disk.cut(copy, tail.len() - 50_000);
         tails.cluster.go_on(secs(3))?;
         let tail = tails.opened_by(other)?;
-        assert_eq!(
-            super::whole(&tails.cluster.sim.host(other).disk.file(&file()).expect("it is open")).1 as u64,
-            tail.start().offset
-        );
+        let opened = tails.cluster.sim.host(other).disk.file(&file()).expect("it is open");
+        assert_eq!((tail.start().offset, opened.len() as u64), (end, end));
         Ok(())
     });
 }
