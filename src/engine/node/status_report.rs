@@ -21,30 +21,9 @@ use crate::engine::types::status_gather::CoreReport;
 
 /// Returns the report of the current core.
 pub(in crate::engine) fn core(node: &CoreNode) -> CoreReport {
-    let core = Core::current();
-    let probe = core.probe();
-    let findings = probe.findings.iter().map(|finding| FindingStatus {
-        name: finding.name.to_owned(),
-        in_use: finding.in_use,
-        note: finding.note.clone(),
-    });
-    let status = CoreStatus {
-        core: node.parts.index,
-        backend: probe.backend.to_owned(),
-        host: node.parts.host.to_owned(),
-        kernel: probe.kernel.clone(),
-        findings: findings.collect(),
-        digest: node.parts.kernel.name().to_owned(),
-        buffers: core.slab().count(),
-        buffers_free: u16::try_from(core.slab().free()).unwrap_or(u16::MAX),
-        buffers_registered: if probe.uses(REGISTERED_BUFFERS) { core.slab().count() } else { 0 },
-        buffer_bytes: core.slab().buffer_bytes() as u64,
-        sent: node.transport.stats().sent.get(),
-        transport: TransportStatus::from(node.transport.stats()),
-    };
     let connections = node.transport.connections();
     let mut report = CoreReport {
-        core: status,
+        core: core_status(node),
         connections: connections.into_iter().map(|info| connection(node.parts.index, info)).collect(),
         groups: Vec::new(),
         shards: Vec::new(),
@@ -93,6 +72,30 @@ pub(in crate::engine) fn core(node: &CoreNode) -> CoreReport {
         report.shards.push(status);
     }
     report
+}
+
+fn core_status(node: &CoreNode) -> CoreStatus {
+    let core = Core::current();
+    let probe = core.probe();
+    let findings = probe.findings.iter().map(|finding| FindingStatus {
+        name: finding.name.to_owned(),
+        in_use: finding.in_use,
+        note: finding.note.clone(),
+    });
+    CoreStatus {
+        core: node.parts.index,
+        backend: probe.backend.to_owned(),
+        host: node.parts.host.to_owned(),
+        kernel: probe.kernel.clone(),
+        findings: findings.collect(),
+        digest: node.parts.kernel.name().to_owned(),
+        buffers: core.slab().count(),
+        buffers_free: u16::try_from(core.slab().free()).unwrap_or(u16::MAX),
+        buffers_registered: if probe.uses(REGISTERED_BUFFERS) { core.slab().count() } else { 0 },
+        buffer_bytes: core.slab().buffer_bytes() as u64,
+        sent: node.transport.stats().sent.get(),
+        transport: TransportStatus::from(node.transport.stats()),
+    }
 }
 
 fn connection(core: u16, info: ConnectionInfo) -> ConnectionStatus {
