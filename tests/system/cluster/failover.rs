@@ -68,14 +68,17 @@ impl Load {
         Self { writers: writers.collect(), stop, accepted }
     }
 
-    /// Returns the time from `since` to the first write that another node than `before` accepts.
-    fn first_elsewhere(&self, fleet: &Asked, before: u64, since: Instant) -> Duration {
+    /// Returns the first node other than `before` that accepts a write after `since`, and the time until then.
+    fn first_elsewhere(&self, fleet: &Asked, before: u64, since: Instant) -> (u64, Duration) {
         let first = || {
             let accepted = self.accepted.lock().expect("sound");
-            accepted.iter().find(|one| one.at > since && one.node != before).map(|one| one.at)
+            accepted
+                .iter()
+                .find(|one| one.at > since && one.node != before)
+                .map(|one| (one.node, one.at - since))
         };
         fleet.wait("another node accepts writes", |_| first().is_some());
-        first().expect("there is one") - since
+        first().expect("there is one")
     }
 
     /// Waits until a node has accepted a write.
@@ -103,11 +106,11 @@ fn primary(fleet: &Asked, node: u64) -> Option<u64> {
     report["leases"].as_array()?.iter().find(|lease| lease["lease"] == "writer")?["holder"].as_u64()
 }
 
-/// Waits until a node knows a primary other than `before`, and returns it. A node that has just started may know none.
-fn next_primary(fleet: &Asked, node: u64, before: Option<u64>) -> u64 {
+/// Waits until a node knows a primary, and returns it.
+fn first_primary(fleet: &Asked, node: u64) -> u64 {
     let mut known = None;
     fleet.wait("there is a primary", |_| {
-        known = primary(fleet, node).filter(|known| Some(*known) != before);
+        known = primary(fleet, node);
         known.is_some()
     });
     known.expect("the wait ends with one")
@@ -119,7 +122,7 @@ fn founded(mut fleet: Fleet) -> Fleet {
 
     let done = fleet.run(2, &["cluster", "lease", "writer", "--mode", "automatic"]);
     assert!(done.status.success(), "{}", errors(&done));
-    next_primary(&fleet, 1, None);
+    first_primary(&fleet, 1);
     fleet
 }
 
@@ -144,7 +147,7 @@ fn log_of(fleet: &Asked, node: u64) -> Vec<(String, u64)> {
 fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back: impl Fn(&mut Fleet, u64)) {
     let wanted = std::env::var(ROUNDS).ok().map(|rounds| rounds.parse().expect("a number"));
     let load = Load::start(&fleet.asked());
-    let mut primaries = vec![next_primary(&fleet, 1, None)];
+    let mut primaries = vec![first_primary(&fleet, 1)];
     load.wait_for(&fleet, primaries[0]);
     let mut times = Vec::new();
     for _ in 0..wanted.unwrap_or(rounds) {
@@ -152,9 +155,12 @@ fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back
         let before = *primaries.last().expect("there is one");
         let since = Instant::now();
         fail(&mut fleet, before);
-        times.push(load.first_elsewhere(&fleet, before, since));
+        let (next, time) = load.first_elsewhere(&fleet, before, since);
+        times.push(time);
+        primaries.push(next);
         back(&mut fleet, before);
-        primaries.push(next_primary(&fleet, before, Some(before)));
+        // A node that starts names earlier primaries while it applies its log.
+        fleet.wait("the former primary knows its successor", |fleet| primary(fleet, before) == Some(next));
         fleet.all_ready();
     }
     let accepted = load.end();
