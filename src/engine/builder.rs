@@ -252,7 +252,7 @@ impl Builder {
 
     /// Asks the cluster to keep these shards on this node, because its engine writes them. The node withdraws the
     /// request when it is opened without them. An [operator's pins](Engine::pin_shard) are independent, and come first.
-    /// It takes effect when the cluster has level 11.
+    /// The request takes effect when the cluster has level 11.
     #[must_use]
     pub fn pin_shards(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
         Self { pinned: shards.into_iter().collect(), ..self }
