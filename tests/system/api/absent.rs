@@ -8,11 +8,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use ringway::engine::{
-    ActiveFiles, Change, ChangeError, CommitError, DirectoryAdapter, Durability, Engine, EventCursor,
-    EventsError, Frozen, LocateError, Log, LogError, LogOptions, LogPosition, NewSegment, NoAnswer,
-    OpenError, PlacementChange, PlanChange, Problem, ProblemKind, RejoinError, RemovalOptions, RootError,
-    SealRule, SegmentFilter, Shard, ShardError, ShardRecoveryOptions, SyncError, Tail, TailOptions, Ticket,
-    TrashRules, View, ViewError, WaitError, block_on, rejoin,
+    ActiveFiles, BackupError, BackupOptions, Backups, Change, ChangeError, CommitError, DirectoryAdapter,
+    Durability, Engine, EventCursor, EventsError, Frozen, LocateError, Log, LogError, LogOptions,
+    LogPosition, NewSegment, NoAnswer, OpenError, PlacementChange, PlanChange, Problem, ProblemKind,
+    RejoinError, RemovalOptions, RootError, SealRule, SegmentFilter, Shard, ShardError, ShardRecoveryOptions,
+    SyncError, Tail, TailOptions, Ticket, TrashRules, View, ViewError, WaitError, block_on, rejoin,
 };
 use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
 
@@ -314,6 +314,10 @@ fn a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a_stop
     let failed = block_on(nodes.engine(3).sync_all(PATIENCE)).failed;
     assert!(matches!(failed[..], [(ShardId(0), SyncError::Elsewhere(holders))] if holders.is_unopened()));
     assert!(nodes.engine(3).raise_level(PATIENCE).wait().is_ok(), "the node knows that all groups exist");
+    let backups = nodes.root(3).with_file_name("backups");
+    let backup = Backups::create(&backups, nodes.engine(3), &BackupOptions::default());
+    let Err(BackupError::Incomplete(report)) = backup else { panic!("a shard is missing: {backup:?}") };
+    assert_eq!(report.missing.iter().map(|gap| gap.shard).collect::<Vec<_>>(), [0]);
     // The node's copy counts neither as a good one nor as an empty one.
     for (asked, node) in [(3, 2), (1, 2), (3, 3), (1, 3)] {
         let mut options = RemovalOptions::default();
