@@ -4,6 +4,7 @@
 
 pub mod again;
 pub mod binary;
+pub mod history;
 pub mod page;
 pub mod ports;
 pub mod seeds;

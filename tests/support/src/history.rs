@@ -1,0 +1,179 @@
+//! Checks the calls that clients made on one register for linearizability.
+//!
+//! The register begins with the value 0. Each swap writes a value that no other swap has, and expects one that its
+//! client has seen. So a swap without an answer has taken effect only if a read has seen its value, or a swap expects
+//! that value. Other such swaps are left out, which keeps the search short. A history has to end with a read.
+
+use std::cell::Cell;
+use std::collections::BTreeSet;
+
+use todc_utils::linearizability::WGLChecker;
+use todc_utils::linearizability::history::{Action, History};
+use todc_utils::specifications::Specification;
+
+/// Most steps of one search, for each call of the history.
+const STEPS_PER_CALL: u64 = 20_000;
+
+/// Call with its answer.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Op {
+    Read(u64),
+    /// Replaces the value `from`. `is_applied` is `None` if the client never learned the outcome.
+    Swap {
+        from: u64,
+        to: u64,
+        is_applied: Option<bool>,
+    },
+}
+
+/// Call with the times of its first attempt and of its answer, on a clock that all clients share.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Call {
+    pub began: u64,
+    pub ended: u64,
+    pub op: Op,
+}
+
+thread_local! {
+    /// Number of steps that the search may still take. The library has no limit of its own.
+    static STEPS_LEFT: Cell<u64> = const { Cell::new(0) };
+}
+
+struct Register;
+
+impl Specification for Register {
+    type State = u64;
+    type Operation = Op;
+
+    fn init() -> u64 {
+        0
+    }
+
+    fn apply(op: &Op, value: &u64) -> (bool, u64) {
+        let left = STEPS_LEFT.replace(STEPS_LEFT.get().saturating_sub(1));
+        let (is_valid, next) = match *op {
+            Op::Read(seen) => (seen == *value, *value),
+            Op::Swap { from, is_applied: Some(false), .. } => (from != *value, *value),
+            Op::Swap { from, to, .. } => (from == *value, to),
+        };
+        (is_valid && left > 0, next)
+    }
+}
+
+/// Checks that the calls have one order that agrees with their answers and their times.
+///
+/// # Errors
+/// No such order exists, or the search was too long. The text lists the calls around the first one without a place.
+pub fn check(calls: &[Call]) -> Result<(), String> {
+    let seen = |call: &Call| match call.op {
+        Op::Read(value) | Op::Swap { from: value, .. } => value,
+    };
+    let seen: BTreeSet<u64> = calls.iter().map(seen).collect();
+    let effective = |call: &Call| match call.op {
+        Op::Swap { to, is_applied: None, .. } => {
+            seen.contains(&to).then_some(Call { ended: u64::MAX, ..*call })
+        }
+        Op::Read(_) | Op::Swap { .. } => Some(*call),
+    };
+    let mut calls: Vec<Call> = calls.iter().filter_map(effective).collect();
+    calls.sort_by_key(|call| call.began);
+    if has_order(&calls) {
+        return Ok(());
+    }
+    if STEPS_LEFT.get() == 0 {
+        return Err(format!("the search through {} calls does not end", calls.len()));
+    }
+    let ends: Vec<u64> = calls.iter().map(|call| call.ended).collect::<BTreeSet<_>>().into_iter().collect();
+    let time = ends[ends.partition_point(|time| has_order(&known_at(&calls, *time))).min(ends.len() - 1)];
+    let before = &calls[..calls.partition_point(|call| call.began <= time)];
+    let is_near = |(index, call): &(usize, &Call)| index + 10 >= before.len() || call.ended == time;
+    let near: Vec<String> =
+        before.iter().enumerate().filter(is_near).map(|(_, call)| format!("{call:?}")).collect();
+    Err(format!("no order explains the answer at {time}:\n  {}", near.join("\n  ")))
+}
+
+/// Returns the calls that were answered by this time, and the swaps that may have taken effect by then.
+fn known_at(calls: &[Call], time: u64) -> Vec<Call> {
+    let writes = |call: &Call| matches!(call.op, Op::Swap { is_applied: None | Some(true), .. });
+    calls.iter().filter(|call| call.ended <= time || (call.began <= time && writes(call))).copied().collect()
+}
+
+fn has_order(calls: &[Call]) -> bool {
+    STEPS_LEFT.set(STEPS_PER_CALL * (calls.len() as u64 + 1));
+    // Calls come before answers of the same time, so that the two overlap.
+    let times = |(index, call): (usize, &Call)| [(call.began, false, index), (call.ended, true, index)];
+    let mut events: Vec<_> = calls.iter().enumerate().flat_map(times).collect();
+    events.sort_unstable();
+    let action = |(_, is_answer, index): (u64, bool, usize)| match is_answer {
+        false => (index, Action::Call(calls[index].op)),
+        true => (index, Action::Response(calls[index].op)),
+    };
+    calls.is_empty()
+        || WGLChecker::<Register>::is_linearizable(History::from_actions(
+            events.into_iter().map(action).collect(),
+        ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::seeds::Seeds;
+
+    fn read(began: u64, ended: u64, value: u64) -> Call {
+        Call { began, ended, op: Op::Read(value) }
+    }
+
+    fn swap(began: u64, ended: u64, (from, to): (u64, u64), is_applied: Option<bool>) -> Call {
+        Call { began, ended, op: Op::Swap { from, to, is_applied } }
+    }
+
+    #[test]
+    fn histories_that_are_known_to_be_bad_are_refused() {
+        let (won, lost) = (swap(1, 2, (0, 1), Some(true)), swap(1, 2, (0, 1), Some(false)));
+        let bad = [
+            ("a stale read", vec![won, read(3, 4, 0)]),
+            ("a lost write", vec![won, read(3, 4, 1), read(5, 6, 0)]),
+            ("two winners", vec![won, swap(1, 2, (0, 2), Some(true)), read(3, 4, 2)]),
+            ("a failure that took effect", vec![lost, read(3, 4, 1)]),
+            ("a failure without a rival", vec![lost, read(3, 4, 0)]),
+            ("a value before its swap", vec![read(1, 2, 1), swap(3, 4, (0, 1), None)]),
+            ("a value that comes and goes", vec![swap(1, 2, (0, 1), None), read(3, 4, 1), read(5, 6, 0)]),
+        ];
+        for (name, calls) in bad {
+            assert!(check(&calls).is_err_and(|why| why.starts_with("no order")), "{name}");
+        }
+    }
+
+    #[test]
+    fn a_swap_without_an_answer_may_take_effect_late_or_never() {
+        let unknown = swap(1, 2, (0, 1), None);
+        assert_eq!(check(&[unknown, read(3, 4, 0), read(5, 6, 1)]), Ok(()));
+        assert_eq!(check(&[unknown, read(3, 4, 0)]), Ok(()));
+    }
+
+    #[test]
+    fn overlapping_calls_of_a_real_register_pass_and_one_stale_read_among_them_is_named() {
+        for seed in Seeds::all_of(1..=20) {
+            let mut state = seed;
+            let mut below = |bound: u64| {
+                state = state.wrapping_mul(6_364_136_223_846_793_005).wrapping_add(1_442_695_040_888_963_407);
+                (state >> 33) % bound
+            };
+            let (mut values, mut calls) = (vec![0], Vec::new());
+            for number in 1..=200 {
+                let (began, ended) = (100 + 10 * number - below(30), 100 + 10 * number + below(30));
+                let (value, from) =
+                    (values[values.len() - 1], values[values.len().saturating_sub(1 + below(2) as usize)]);
+                if below(2) == 0 || number == 200 {
+                    calls.push(read(began, ended, value));
+                    continue;
+                }
+                values.extend((from == value).then_some(number));
+                calls.push(swap(began, ended, (from, number), (below(8) > 0).then_some(from == value)));
+            }
+            assert_eq!(check(&calls), Ok(()));
+            calls.push(read(1500, 1501, 0));
+            assert!(check(&calls).is_err_and(|why| why.contains("ended: 1501, op: Read(0)")));
+        }
+    }
+}
