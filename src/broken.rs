@@ -1,11 +1,11 @@
-//! Fault injection for the tests of the simulated clusters.
+//! Fault injection for the tests of clusters.
 //!
-//! Each fault breaks one guarantee of the product on purpose, which proves that the checkers of the simulated clusters
-//! can fail. At most one fault is active on a thread. Without the feature `sim`, `is` and `passes_command` are
-//! constants that return false, so the compiler removes the faults.
+//! Each fault breaks one guarantee of the product on purpose, which proves that the checkers of the tests can fail. At
+//! most one fault is active on a thread. Without the feature `sim`, `is` and `passes_command` are constants that return
+//! false, so the compiler removes the faults.
 
 #[cfg(feature = "sim")]
-use std::cell::Cell;
+use std::{cell::Cell, sync::LazyLock};
 
 /// Deliberate fault.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,11 +117,52 @@ pub enum Broken {
     TailFileLeft,
     /// A leader does not complete growing files without a writer.
     TailUncompleted,
+    /// The writer of a growing file counts an answer from before a cut for the bytes after it.
+    TailCutUncounted,
+    /// A node that has lost its copies of growing files takes part in openings as if it had never had any.
+    TailFolderTrusted,
+    /// A learner gets no vote while it lacks a file that no node has.
+    LostFileAwaited,
+    /// A small file that cannot land keeps the later ones waiting.
+    SmallFilesQueued,
+    /// A node lists no problems.
+    ProblemsHidden,
+    /// Placed shards have the writer of the cluster, even if that node does not hold them.
+    WriterWithoutCopy,
+    /// A node writes no shard until all of its shards have applied their latest fences.
+    AllFencesAwaited,
+    /// The queue takes changes of a node without the writer lease.
+    QueueUnleased,
+    /// A drain ends before this node has applied the changes of its queue.
+    DrainEarly,
+    /// Shards without a majority begin moves, and keep their slots.
+    SlotsHeld,
+    /// A recovery sets a log aside without landing the small files in it.
+    LoggedFilesDropped,
+    /// A shard that cannot be opened keeps its node from starting.
+    ShardStopsNode,
+    /// A shard whose deletion waits for a reader keeps the other shards of its core from opening and closing.
+    PinStopsShards,
+    /// A node does not ask for a connection from a node that it cannot dial.
+    CallBacksUnasked,
+    /// A read barrier returns what this node knows to be committed, without a question to the leader.
+    BarrierSkipped,
+    /// The cores flush no file and no directory.
+    FlushesSkipped,
 }
+
+/// Fault with which every thread begins. The tests of real processes choose it by the variable `RINGWAY_BROKEN`.
+#[cfg(feature = "sim")]
+static OF_PROCESS: LazyLock<Option<Broken>> =
+    LazyLock::new(|| match std::env::var("RINGWAY_BROKEN").ok()?.as_str() {
+        "barrier" => Some(Broken::BarrierSkipped),
+        "flushes" => Some(Broken::FlushesSkipped),
+        other => panic!("RINGWAY_BROKEN is {other:?}: give barrier or flushes, or unset it"),
+    });
 
 #[cfg(feature = "sim")]
 thread_local! {
-    static BROKEN: Cell<Option<Broken>> = const { Cell::new(None) };
+    static BROKEN: Cell<Option<Broken>> = Cell::new(*OF_PROCESS);
     static COMMANDS: Cell<u64> = const { Cell::new(0) };
 }
 

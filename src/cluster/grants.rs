@@ -15,6 +15,7 @@ use super::level::Level;
 use super::outcome::{Change, Refusal};
 use super::replicas::ReplicaState;
 use super::state::ClusterState;
+use crate::broken::{self, Broken};
 use crate::ids::{NodeId, ShardId};
 
 /// Distance by which the epochs leap when a lost cluster is continued. The shards may know later grants than the
@@ -172,7 +173,7 @@ impl ClusterState {
     }
 
     fn places_leases(&self) -> bool {
-        self.level >= Level::SHARDS && self.placements.is_in_use()
+        self.level >= Level::SHARDS && self.placements.is_in_use() && !broken::is(Broken::WriterWithoutCopy)
     }
 
     /// Returns the node that holds the cluster's lease, or is about to.

@@ -13,6 +13,7 @@ use super::placement::{Place, choose};
 use super::replicas::{MoveReason, Replica, ReplicaChange, ReplicaState, ShardReplicas, present};
 use super::state::ClusterState;
 use super::targets::Targets;
+use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, NodeId, ShardId};
 
 /// Number of voters of the cluster group, if there are enough nodes.
@@ -189,8 +190,9 @@ impl Look<'_> {
         };
         let is_silent = |node: NodeId| self.conditions.is_silent(node);
         let live = self.replicas.iter().filter(|(node, one)| may_vote(one) && !is_silent(**node)).count();
-        live > present(self.replicas).filter(|node| is_silent(*node)).count()
-            && !self.conditions.leaderless.contains(&self.shard)
+        let has_majority = live > present(self.replicas).filter(|node| is_silent(*node)).count()
+            && !self.conditions.leaderless.contains(&self.shard);
+        has_majority || broken::is(Broken::SlotsHeld)
     }
 
     /// Returns whether a new copy of the shard makes progress.
@@ -206,7 +208,12 @@ impl Look<'_> {
 
     /// Returns the reason for which the copy that a node has begun makes no progress.
     fn stall(&self, node: NodeId) -> Option<Wait> {
-        let stall = || self.conditions.stall(self.shard, node).map(|stall| Wait::Stalled(node, stall));
+        let stall = || {
+            self.conditions
+                .stall(self.shard, node)
+                .filter(|_| !broken::is(Broken::SlotsHeld))
+                .map(|stall| Wait::Stalled(node, stall))
+        };
         self.conditions.is_silent(node).then_some(Wait::Away(node)).or_else(stall)
     }
 

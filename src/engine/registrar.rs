@@ -57,6 +57,8 @@ impl Shard {
     /// Waits until the queue is empty, at most for this time, and returns the number of changes that are left. These
     /// changes stay queued on this disk, for later or for the next start. A node that shuts down does the same by
     /// itself for up to two seconds.
+    ///
+    /// Within the same time, the call also waits until this node's manifest shows the changes.
     pub fn drain(&self, within: impl Into<Nanos>) -> Reply<u64> {
         let within = within.into();
         self.registrar_ask(|replier| RegistrarRequest::Drain(within, replier))

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::broken::{self, Broken};
 use crate::ids::NodeId;
 
 use super::history::{History, Term};
@@ -45,7 +46,7 @@ impl Progress {
 
     /// Notes how much a replica has in a term. An answer from before a cut speaks of other bytes, and is ignored.
     pub fn has(&mut self, node: NodeId, term: Term, received: u64, durable: u64) {
-        if term == self.term {
+        if term == self.term || broken::is(Broken::TailCutUncounted) {
             self.replicas.insert(node, Replica { received, durable });
         }
     }

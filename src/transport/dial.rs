@@ -7,6 +7,7 @@ use std::net::SocketAddr;
 use std::rc::Rc;
 
 use crate::auth::TlsError;
+use crate::broken::{self, Broken};
 use crate::config::{TlsMode, UNKNOWN_HOST};
 use crate::ids::{GroupId, Nanos, NodeId};
 use crate::limits::{DIAL_BACKOFF_FIRST, DIAL_BACKOFF_MAX, DIAL_FAILURES_MAX, TLS_TRY_AGAIN};
@@ -139,7 +140,8 @@ impl Inner {
         class: Class,
     ) -> Result<Rc<Connection>, DialError> {
         let key = DialKey::new(peer, class);
-        if self.call_backs.is_on.get() && key.node.is_some() && self.standing(&key, group).is_none() {
+        let may_ask = self.call_backs.is_on.get() && !broken::is(Broken::CallBacksUnasked);
+        if may_ask && key.node.is_some() && self.standing(&key, group).is_none() {
             return Box::pin(self.either_way(key, group)).await;
         }
         self.connection_by(key, group).await

@@ -15,6 +15,7 @@ use super::handle::Handle;
 use super::map::Mapping;
 use super::op::{FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Space, Stat, Taken};
 use super::operation::Operation;
+use crate::broken::{self, Broken};
 
 /// Folder with a link for each open descriptor of this process (proc(5)).
 pub const DESCRIPTORS: &str = "/proc/self/fd/";
@@ -45,6 +46,13 @@ fn component(name: &str) -> Result<CString, Errno> {
 
 async fn done(op: Op) -> Result<(), Errno> {
     submit(op).await.0.map(|_| ())
+}
+
+async fn flush(file: &Rc<Handle>, data_only: bool) -> Result<(), Errno> {
+    if broken::is(Broken::FlushesSkipped) {
+        return Ok(());
+    }
+    done(Op::Sync { file: Rc::clone(file), data_only }).await
 }
 
 async fn opened(op: Op) -> Result<Rc<Handle>, Errno> {
@@ -195,7 +203,7 @@ impl File {
     /// # Errors
     /// The kernel's error.
     pub async fn sync_data(&self) -> Result<(), Errno> {
-        done(Op::Sync { file: Rc::clone(&self.0), data_only: true }).await
+        flush(&self.0, true).await
     }
 
     /// Flushes a segment. Flushes of segments use fewer workers than the ring has, so that the log's flush finds one.
@@ -365,7 +373,7 @@ impl Dir {
     /// # Errors
     /// The kernel's error.
     pub async fn sync(&self) -> Result<(), Errno> {
-        done(Op::Sync { file: Rc::clone(&self.0), data_only: false }).await
+        flush(&self.0, false).await
     }
 
     /// Renames a file to a name in `to_dir` and replaces the file there. The rename is durable only after a `sync` of

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use crate::broken::{self, Broken};
 use crate::ids::ShardId;
 
 use super::board::{ChangeUnderLease, DutyBoard, Tenure};
@@ -23,7 +24,8 @@ pub(in crate::engine) fn admitted(
             | ShardRequest::Checkpoint(CheckpointRequest::Register(..))
             | ShardRequest::Registrar(RegistrarRequest::Enqueue(..))
     );
-    if !compacts && !writes {
+    let is_free = broken::is(Broken::QueueUnleased) && matches!(request, ShardRequest::Registrar(_));
+    if (!compacts && !writes) || is_free {
         return Some((request, None));
     }
     let Tenure { epoch, holder, .. } = match duties.admit(shard, compacts) {

@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zeroize::Zeroizing;
 
 use crate::auth::{Secret, SecretSet};
+use crate::broken::{self, Broken};
 use crate::cluster::{
     ClusterState, Duty, HealthRules, LeaseId, LeaseKind, ReplicaChange, ReplicaState, Role, ShardReplicas,
 };
@@ -342,7 +343,10 @@ impl State {
         let Some(shard) = id.shard else { return is_ours && self.ready[id.kind as usize] == epoch };
         let fence = self.shards.get(shard.0 as usize).and_then(|shard| shard.fence);
         let right = fence.map(|fence| [fence.writer, fence.compactor][id.kind as usize]);
-        is_ours && right.is_some_and(|right| (right.epoch, Some(right.holder)) == (epoch, holder))
+        let is_earlier = |other: &ShardState| other.fence.is_some_and(|fence| fence.writer.epoch < epoch);
+        is_ours
+            && right.is_some_and(|right| (right.epoch, Some(right.holder)) == (epoch, holder))
+            && !(broken::is(Broken::AllFencesAwaited) && self.shards.iter().any(is_earlier))
     }
 
     fn held(&self, id: LeaseId, age: Option<Nanos>) -> Option<u64> {

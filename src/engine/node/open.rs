@@ -12,6 +12,7 @@ use std::sync::Arc;
 
 use futures_util::future::join;
 
+use crate::broken::{self, Broken};
 use crate::cluster::Lineage;
 use crate::config::{Direction, NodeConfig, Work};
 use crate::ids::ShardId;
@@ -211,7 +212,9 @@ async fn open_shards(
                 shards.gates.admit(&shard, None);
                 shards.insert(parts, shard);
             }
-            Err(ShardOpenError { error, concerns_node: true }) => return Err(error),
+            Err(failure) if failure.concerns_node || broken::is(Broken::ShardStopsNode) => {
+                return Err(failure.error);
+            }
             Err(failure) => {
                 shards.fail(parts, id, &failure, begun);
                 tell_founded(parts, root, id).await;
@@ -305,6 +308,7 @@ impl CoreNode {
                 self.found_group(&placement, shard.clone());
             }
         }
+        self.hooks.opened_shard(&shard);
         self.shards.insert(&self.parts, shard);
         true
     }

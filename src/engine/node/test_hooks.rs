@@ -10,6 +10,7 @@ use crate::limits::{DERIVE_PAGE_ENTRIES, LOOK_FIRST_RECORDS};
 use crate::manifest::State;
 use crate::raft::{GroupConfig, Hook};
 use crate::segment::{LockedStore, OpenError, Store, StoreOptions};
+use crate::shard::Shard;
 use crate::wire::{PROTOCOL, PROTOCOL_MIN};
 #[cfg(feature = "sim")]
 use crate::{raft::Applied, segment::Sabotage};
@@ -31,6 +32,11 @@ pub trait Watch {
 
     /// Called before a shard is opened on a running node.
     fn opens_shard(&self, shard: ShardId) {
+        let _unused = shard;
+    }
+
+    /// Called when a running node has opened a shard.
+    fn opened_shard(&self, shard: &Shard) {
         let _unused = shard;
     }
 
@@ -88,6 +94,16 @@ impl Hooks {
         #[cfg(feature = "sim")]
         if let Some(watch) = &self.watch {
             watch.opens_shard(shard);
+        }
+        #[cfg(not(feature = "sim"))]
+        let _unused = shard;
+    }
+
+    /// Reports that a shard was opened while the node runs.
+    pub(in crate::engine) fn opened_shard(&self, shard: &Shard) {
+        #[cfg(feature = "sim")]
+        if let Some(watch) = &self.watch {
+            watch.opened_shard(shard);
         }
         #[cfg(not(feature = "sim"))]
         let _unused = shard;

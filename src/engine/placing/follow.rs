@@ -129,10 +129,13 @@ pub(in crate::engine) async fn follow_placement(node: Rc<CoreNode>) {
             let Some(mut leftover) = slot.take() else { continue };
             let (node, id, slot, confirmations) =
                 (Rc::clone(&node), *id, Rc::clone(slot), Rc::clone(&confirmations));
-            drop(Core::current().spawn(Priority::Bulk, async move {
+            let task = Core::current().spawn(Priority::Bulk, async move {
                 settle(&node, id, &mut leftover, &confirmations).await;
                 slot.set(Some(leftover));
-            }));
+            });
+            if broken::is(Broken::PinStopsShards) {
+                task.await;
+            }
         }
         let _either = timeout(LOOK_INTERVAL, changed).await;
     }

@@ -3,6 +3,7 @@
 use openraft::errors::{LinearizableReadError, RaftError};
 use openraft::{Raft, ReadPolicy};
 
+use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
@@ -55,6 +56,9 @@ impl<M: Machine> Group<M> {
 
     async fn barrier(&self) -> Result<LogIndex, BarrierError> {
         let marks = self.watermarks();
+        if broken::is(Broken::BarrierSkipped) {
+            return Ok(marks.committed);
+        }
         // A sole voter leads also while its log may be of an earlier generation.
         let leader = marks.leader.filter(|_| !self.rpc_pool().is_silent()).ok_or(BarrierError::NoLeader)?;
         if leader == self.node() {

@@ -150,6 +150,7 @@ impl Inner {
                 let (queue, from) = (&registrar.queue, registrar.queue.done() + 1);
                 let count = (from..=last).filter(|number| !queue.is_refused(*number)).count() as u64;
                 registrar.count(|figures| figures.applied += count);
+                registrar.settled_at.set(answered.index);
                 queue.settle(last);
             }
             // The proposal was not applied, and under this number it never will be.
@@ -211,6 +212,7 @@ impl Inner {
                 registrar.number.take();
                 self.finish((session, number));
                 registrar.count(|figures| figures.applied += count);
+                registrar.settled_at.set(index);
                 let drafts = registrar.settle(last);
                 self.spawn(Priority::Urgent, Rc::clone(self).release_drafts(index, drafts));
                 BatchOutcome::Applied

@@ -11,6 +11,7 @@ use std::rc::Rc;
 
 use futures_util::{StreamExt, stream};
 
+use crate::broken::{self, Broken};
 use crate::ids::{Digest, Nanos, NodeId, SessionId, UnixNanos};
 use crate::journal::{Change, Held, Queue, Refused, decode_change, encode_change};
 use crate::limits::{
@@ -153,13 +154,20 @@ impl Shard {
         self.0.registrar().queue.refused_after(number)
     }
 
-    /// Waits until the queue is empty, or until `until`. Returns the number of changes that are left.
+    /// Waits until the queue is empty and this node has applied its changes, or until `until`. Returns the number of
+    /// changes that are left in the queue.
     pub async fn drain(&self, until: Nanos) -> u64 {
         let registrar = self.0.registrar();
         let depth = || registrar.queue.figures().changes;
         let is_over = || (depth() == 0 || self.0.stopped.get()).then_some(());
         let _in_time = deadline(until, registrar.queue.moved().until(is_over)).await;
-        depth()
+        // The leader's answer settles a change, and this node may be far behind the leader.
+        let (left, due) = (depth(), registrar.settled_at.get());
+        if left == 0 && !broken::is(Broken::DrainEarly) {
+            let is_here = || (self.watermarks().applied >= due || self.0.stopped.get()).then_some(());
+            let _in_time = deadline(until, self.0.changed.until(is_here)).await;
+        }
+        left
     }
 }
 
@@ -176,6 +184,7 @@ impl Inner {
             figures: Cell::default(),
             failures: Failures::default(),
             number: Cell::default(),
+            settled_at: Cell::default(),
             line: RefCell::default(),
             callers: Cell::default(),
         });

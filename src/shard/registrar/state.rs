@@ -4,7 +4,7 @@ use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::VecDeque;
 use std::rc::Rc;
 
-use crate::ids::{Digest, SessionId};
+use crate::ids::{Digest, LogIndex, SessionId};
 use crate::journal::Queue;
 use crate::manifest::Operation;
 use crate::segment::RelativePath;
@@ -30,6 +30,8 @@ pub(in crate::shard) struct Registrar {
     pub(super) failures: Failures,
     /// Number of the last proposal, while the manifest must keep its outcome.
     pub(in crate::shard) number: Cell<Option<(SessionId, u64)>>,
+    /// Index of the last entry that has settled a change.
+    pub(super) settled_at: Cell<LogIndex>,
     /// Callers that wait for space in the queue, in their order.
     pub(super) line: RefCell<VecDeque<u64>>,
     pub(super) callers: Cell<u64>,

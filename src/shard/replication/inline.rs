@@ -3,6 +3,7 @@
 
 use std::rc::Rc;
 
+use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
@@ -145,6 +146,7 @@ impl Inner {
                     continue;
                 }
                 Err(Failure::Disk) => {
+                    is_written &= !broken::is(Broken::SmallFilesQueued);
                     self.replication.inline.borrow_mut().fail(id, Core::current().now());
                     if self.replication.inline.borrow().is_refused(id) && self.lacks(id) {
                         self.fetch_from_others(entry, Work::CatchUp);

@@ -3,6 +3,7 @@
 
 use futures_util::future::join_all;
 
+use crate::broken::{self, Broken};
 use crate::cluster::Has;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId};
 use crate::raft::MemberState;
@@ -25,8 +26,8 @@ impl Shard {
     #[must_use]
     pub fn has_all_of_voters(&self, node: NodeId, life: Incarnation, index: LogIndex) -> bool {
         let Some(installed) = self.installed_by(node, life) else { return false };
-        if installed >= index {
-            return true;
+        if installed >= index || broken::is(Broken::LostFileAwaited) {
+            return installed >= index;
         }
         // This node is a voter. The learner needs at least the files before the first one that this node lacks.
         if self.first_denied().is_none_or(|first| first > index || installed.0 + 1 < first.0) {

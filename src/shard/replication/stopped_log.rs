@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
+use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, NodeId, ShardId};
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::State;
@@ -27,7 +28,7 @@ pub(crate) async fn land_logged_files(
 ) -> Result<(), String> {
     let mut wanted: BTreeMap<LogIndex, Vec<Want>> = BTreeMap::new();
     for entry in state.entries(None).filter(|entry| (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes)) {
-        if !store.is_held(entry.id, entry.root) {
+        if !store.is_held(entry.id, entry.root) && !broken::is(Broken::LoggedFilesDropped) {
             wanted.entry(entry.id.index).or_default().extend(segment_want(entry));
         }
     }

@@ -8,6 +8,7 @@
 
 use std::cell::Cell;
 
+use crate::broken::{self, Broken};
 use crate::ids::Nanos;
 use crate::journal::replace;
 use crate::problems::{Problem, ProblemKind};
@@ -62,6 +63,7 @@ impl Inner {
             // The root gets the id last, before the first step.
             (Ok(None), Ok(_)) if !self.group().is_log_lost() => {}
             (Ok(Some(root)), Ok(Some(own))) if root == own => self.tails.folder_state.set(Folder::Named),
+            _ if broken::is(Broken::TailFolderTrusted) => {}
             // A start that cannot write this finds the same reason again.
             _ => _ = self.distrust_folder().await,
         }

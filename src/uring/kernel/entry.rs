@@ -10,6 +10,7 @@ use std::ffi::CStr;
 use io_uring::types::{Fd, FsyncFlags, OpenHow};
 use io_uring::{opcode, squeue};
 
+use crate::broken::{self, Broken};
 use crate::uring::buffer::{Buffer, Span};
 use crate::uring::errno::Errno;
 use crate::uring::op::{Op, OpenOptions, Outcome, Taken};
@@ -215,7 +216,8 @@ fn content(op: &mut Op, registered: &Registration) -> squeue::Entry {
         Op::Write { file, buffer, span, offset, flushed } => {
             let slot = registered.index(buffer);
             let (start, bytes) = place(buffer, span);
-            let (file, flags) = (Fd(file.raw()), if *flushed { libc::RWF_DSYNC } else { 0 });
+            let flushed = *flushed && !broken::is(Broken::FlushesSkipped);
+            let (file, flags) = (Fd(file.raw()), if flushed { libc::RWF_DSYNC } else { 0 });
             match slot {
                 Some(slot) => {
                     opcode::WriteFixed::new(file, start, bytes, slot).offset(*offset).rw_flags(flags).build()
