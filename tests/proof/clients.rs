@@ -1,0 +1,223 @@
+//! Clients inside of a node. They change and read registers, and append to the log.
+//!
+//! A register is a folder with one registered file, whose name has the value. No client flushes a file's content.
+//! Without a journal, a client flushes its folders: Ringway makes only its own link of an engine's file durable.
+
+use std::fs::{self, File};
+use std::io::{ErrorKind, Read};
+use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
+
+use ringway::engine::{
+    Change, ChangeError, ChangeOptions, Committed, Condition, Durability, LocateError, Log, LogError,
+    LogOptions, SegmentFilter,
+};
+
+use crate::host::live;
+use crate::node::{Node, count, tell};
+use crate::notes::{Append, Chance, LOG, NODES, Note, SMALL_BYTES_MAX, Swap};
+use crate::notes::{file, file_bytes, now, parse_path, path, record};
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+/// Number of attempts at a change whose outcome stays unknown.
+const ATTEMPTS: u32 = 3;
+/// Level from which a shard takes tokens, and recognises repeated changes.
+const TOKEN_LEVEL: u32 = 9;
+/// Number of registers that the clients share at a time.
+const KEYS: usize = 3;
+/// Time after which the clients go on to new registers, which keeps each history short.
+const KEY_NANOS: u64 = 4_000_000_000;
+/// Time after which the next node opens the log. The earlier writer appends until it is refused.
+const TURN_NANOS: u64 = 2_000_000_000;
+
+/// Client of the registers.
+struct Client<'a> {
+    node: &'a Node,
+    chance: Chance,
+}
+
+/// Calls the registers until the node stops.
+pub fn use_registers(node: &Node) {
+    let mut client = Client { node, chance: Chance(node.new_id()) };
+    // Keys, with the values that this client has last seen.
+    let mut known = [(0, 0); KEYS];
+    while !node.is_stopping.load(Relaxed) {
+        client.chance.sleep(30);
+        let index = client.chance.below(KEYS);
+        let key = now() / KEY_NANOS * KEYS as u64 + index as u64;
+        let value = if known[index].0 == key { known[index].1 } else { 0 };
+        // Only one client ever creates a register, so its first change needs no condition.
+        let claim = || File::create_new(live(&node.dir).join(format!("claim-{key}"))).is_ok();
+        let seen = match client.chance.below(100) {
+            // A file that no client deletes is a register of its own.
+            0..3 => {
+                let own = node.new_id();
+                client.swap(own, 0, own);
+                Some(value)
+            }
+            3..40 if value != 0 || claim() => client.swap(key, value, node.new_id()),
+            40..55 if value != 0 => client.ask(key, value),
+            55..70 => client.read_content(key, value),
+            _ => client.read(key),
+        };
+        known[index] = (key, seen.unwrap_or(0));
+    }
+}
+
+// Each call returns the value that it has learned.
+impl Client<'_> {
+    fn swap(&mut self, key: u64, from: u64, to: u64) -> Option<u64> {
+        let own = self.node.shard.directory().join(path(key, to));
+        let write = || {
+            fs::create_dir_all(own.parent().expect("a folder"))?;
+            fs::write(&own, file(to))?;
+            let mut folders = own.ancestors().skip(1).take(if self.node.has_journal { 0 } else { 2 });
+            folders.try_for_each(|folder| File::open(folder)?.sync_all())
+        };
+        match write() {
+            // The node has removed the folder together with its last file.
+            Err(error) if error.kind() == ErrorKind::NotFound => return None,
+            written => written.expect("the disk takes a file"),
+        }
+        let mut swap =
+            Swap { key, from, to, began: now(), ended: 0, is_applied: None, is_on_majority: false };
+        tell(&Note::Swap(swap));
+        let wants_majority = key == to || self.chance.below(2) == 0;
+        let durability = if wants_majority { Durability::LandedQuorum } else { Durability::Committed };
+        let answer = self.propose(swap, ChangeOptions::durable(durability).within(TIMEOUT))?;
+        (swap.ended, swap.is_applied) = (now(), Some(answer.is_some()));
+        swap.is_on_majority = wants_majority && answer.as_ref().is_some_and(|done| done.reached);
+        tell(&Note::Swap(swap));
+        if answer.is_none() {
+            fs::remove_file(own).expect("the node leaves the file of a refused change");
+        }
+        answer.map(|_| to)
+    }
+
+    /// Returns the commit, or `Some(None)` if the condition has failed, or `None` if the outcome is unknown.
+    fn propose(&mut self, swap: Swap, options: ChangeOptions) -> Option<Option<Committed>> {
+        let (shard, new) = (&self.node.shard, path(swap.key, swap.to));
+        let old = (swap.from != 0).then(|| path(swap.key, swap.from));
+        let conditions = || old.iter().map(Condition::registered);
+        let deletions = || old.iter().map(|old| Change::delete(old, "swapped"));
+        let changes = || [Change::register(&*new)].into_iter().chain(deletions());
+        let has_receipts = self.node.has_receipts.load(Relaxed);
+        let takes_tokens = || self.node.engine.level().wait().is_ok_and(|now| now.level >= TOKEN_LEVEL);
+        let has_token = if has_receipts { self.chance.below(2) == 0 } else { takes_tokens() };
+        for attempt in 1..=ATTEMPTS {
+            let answer = match has_token {
+                true => shard.apply_once(&new, conditions(), changes(), options).wait(),
+                false => shard.apply_if(conditions(), changes(), options).wait(),
+            };
+            match answer {
+                Ok(done) => {
+                    self.node.has_receipts.fetch_or(has_token, Relaxed);
+                    return Some(Some(done));
+                }
+                Err(ChangeError::ConditionFailed { .. }) => return Some(None),
+                // The node has not learned the level yet.
+                Err(ChangeError::LevelTooLow) => return None,
+                Err(error) if error.is_retryable() && !has_token && !has_receipts => return None,
+                Err(error) if error.is_retryable() => {}
+                // An earlier attempt was applied, and another swap has deleted its file.
+                Err(ChangeError::File { .. }) if attempt > 1 => return None,
+                Err(error) => {
+                    tell(&Note::Wrong(format!("attempt {attempt} of {swap:?} is refused: {error}")));
+                    return None;
+                }
+            }
+        }
+        None
+    }
+
+    /// Asks whether the register has this value.
+    fn ask(&self, key: u64, value: u64) -> Option<u64> {
+        let began = now();
+        let is_equal = self.node.shard.are_registered(vec![path(key, value)], TIMEOUT).wait().ok()?[0];
+        tell(&Note::Read { key, value, is_equal, began, ended: now() });
+        is_equal.then_some(value)
+    }
+
+    /// Reads the register after a barrier.
+    fn read(&self, key: u64) -> Option<u64> {
+        let began = now();
+        self.node.shard.are_registered(Vec::new(), TIMEOUT).wait().ok()?;
+        self.look(key, began)
+    }
+
+    /// Reads the register and its file after a `sync`. The file of a value that was known before has to be here.
+    fn read_content(&self, key: u64, known: u64) -> Option<u64> {
+        let began = now();
+        self.node.shard.sync(TIMEOUT).wait().ok()?;
+        let value = self.look(key, began).filter(|value| *value != 0)?;
+        let (path, mut bytes) = (path(key, value), Vec::new());
+        match self.node.shard.open_file(&*path).wait() {
+            Ok(mut segment) => {
+                segment.file.read_to_end(&mut bytes).expect("the disk gives a file");
+                match (bytes == file(value), file_bytes(value) > SMALL_BYTES_MAX) {
+                    (true, true) => count("contents compared, above 16 KiB"),
+                    (true, false) => count("contents compared, up to 16 KiB"),
+                    (false, _) => tell(&Note::Wrong(format!("{path} was read with other content"))),
+                }
+            }
+            Err(LocateError::NotFound | LocateError::Behind { .. }) => {}
+            Err(LocateError::NotHere { .. }) if value != known => {}
+            Err(error) => tell(&Note::Wrong(format!("{path} does not open after a sync: {error}"))),
+        }
+        Some(value)
+    }
+
+    /// Reads the register in this node's manifest, as the end of a call.
+    fn look(&self, key: u64, began: u64) -> Option<u64> {
+        let found =
+            self.node.shard.find(SegmentFilter::prefix(format!("k{key}/")), None).wait().ok()?.segments;
+        if found.len() > 1 {
+            tell(&Note::Wrong(format!("a register has several files: {found:?}")));
+        }
+        let value = found.first().map_or(0, |file| parse_path(&file.path).expect("the path of a value").1);
+        tell(&Note::Read { key, value, is_equal: true, began, ended: now() });
+        Some(value)
+    }
+}
+
+/// Opens the log in each turn of this node, and appends, until the node stops.
+pub fn use_log(node: &Node) {
+    let mut chance = Chance(node.new_id());
+    let options = LogOptions::default().within(TIMEOUT).calls_within(TIMEOUT).file_bytes(100_000);
+    while !node.is_stopping.load(Relaxed) {
+        chance.sleep(200);
+        if NODES[(now() / TURN_NANOS) as usize % NODES.len()] == node.number {
+            let opened = node.shard.open_log(LOG, options).wait();
+            match opened.and_then(|log| append(node, &log, &mut chance)) {
+                Err(error @ (LogError::Damaged { .. } | LogError::Position { .. })) => {
+                    tell(&Note::Wrong(format!("the log does not open: {error}")));
+                }
+                Ok(()) | Err(LogError::LevelTooLow) => {}
+                Err(error) => tracing::info!(%error, "this node does not write the log"),
+            }
+        }
+    }
+}
+
+fn append(node: &Node, log: &Log, chance: &mut Chance) -> Result<(), LogError> {
+    count("openings of the log");
+    while !node.is_stopping.load(Relaxed) {
+        let begin = |_| {
+            let append = Append { id: node.new_id(), began: now(), answer: None };
+            tell(&Note::Append(append));
+            (append, log.append(&record(append.id)))
+        };
+        let waiting: Vec<_> = (0..=chance.below(4)).map(begin).collect();
+        for (append, reply) in waiting {
+            match reply.wait() {
+                Ok(at) => {
+                    tell(&Note::Append(Append { answer: Some((now(), (at.file, at.offset))), ..append }))
+                }
+                Err(LogError::TimedOut) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        chance.sleep(50);
+    }
+    Ok(())
+}

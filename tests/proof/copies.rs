@@ -1,0 +1,107 @@
+//! Checks the files of the shard: on the disks after a power cut and at the end, and in backups.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use ringway::engine::{Backups, RestoreOptions};
+use ringway::tail::{LOG_HEADER_BYTES, Records, first_log_record, parse_log_path};
+use support::binary::files;
+
+use crate::history::{Evidence, History};
+use crate::host::live;
+use crate::node::LAST_RECORD;
+use crate::notes::{NODES, Position, SMALL_BYTES_MAX, Swap};
+use crate::notes::{file, file_bytes, now, origin, parse_path, parse_record, path};
+
+fn segments(dir: &Path, node: usize) -> PathBuf {
+    live(dir).join(format!("node-{node}/root/shard-0000/segments"))
+}
+
+/// Checks the disk of a node after a power cut, before the node can repair it. The check covers the large files that
+/// no client deletes, and that were not acknowledged before `since`. Small files may be in Raft's log only.
+pub fn check_cut(history: &mut History, dir: &Path, node: usize, since: u64) {
+    let is_due = |swap: &&Swap| swap.key == swap.to && (swap.ended >= since || swap.is_applied.is_none());
+    let is_large = |swap: &&Swap| file_bytes(swap.to) > SMALL_BYTES_MAX;
+    let due: Vec<Swap> = history.swaps.values().filter(is_due).filter(is_large).copied().collect();
+    for swap in &due {
+        let (path, content) = (path(swap.key, swap.to), file(swap.to));
+        let is_right = |node| fs::read(segments(dir, node).join(&path)).ok().map(|found| found == content);
+        let copies = NODES.iter().filter(|node| is_right(**node) == Some(true)).count();
+        let is_wrong = match origin(swap.to) == node {
+            true => swap.is_applied == Some(true) && is_right(node) != Some(true),
+            false => is_right(node) == Some(false),
+        };
+        if is_wrong || (swap.is_on_majority && 2 * copies < NODES.len()) {
+            let found = NODES.map(is_right);
+            let finding =
+                format!("{path} is lost or wrong after a power cut of node {node}; is right: {found:?}");
+            history.find(Evidence::Files, finding);
+        }
+    }
+    history.count("files compared on a disk right after its power cut", due.len() as u64);
+}
+
+/// Restores a backup, and checks it as a read of all registers and of the log.
+pub fn check_backup(history: &mut History, dir: &Path, name: &str, began: u64, ended: u64) {
+    let (to, options) = (live(dir).join("restored"), RestoreOptions::default().backup(name));
+    let restored = Backups::open(dir.join("backups")).and_then(|backups| backups.restore_to(&to, &options));
+    let checked = restored.map_err(|error| error.to_string());
+    if let Err(why) = checked.and_then(|_| check(history, &files(&to.join("shard-0000")), began, ended)) {
+        history.find(Evidence::Files, format!("backup {name}: {why}"));
+    }
+    fs::remove_dir_all(to).expect("the restore has made the folder");
+    history.count("backups restored and checked", 1);
+}
+
+/// Checks the files that a node lists at the end, on its disk. A reader has got `read` from the log.
+pub fn check_node(
+    history: &mut History,
+    dir: &Path,
+    node: usize,
+    paths: &[String],
+    read: &[(u64, Position)],
+) {
+    let content = |path: &String| match fs::read(segments(dir, node).join(path)) {
+        Ok(bytes) => Ok((path.clone(), bytes)),
+        Err(error) => Err(format!("{path}: {error}")),
+    };
+    let files: Result<_, String> = paths.iter().map(content).collect();
+    let checked = files.and_then(|files| check(history, &files, now(), now()));
+    if let Err(why) = checked.and_then(|()| history.check_log(read, now())) {
+        history.find(Evidence::Files, format!("node {node} at the end: {why}"));
+    }
+    history.count("files compared on the nodes at the end", paths.len() as u64);
+}
+
+/// Checks a version of the shard that was taken between two times.
+fn check(
+    history: &mut History,
+    files: &BTreeMap<String, Vec<u8>>,
+    began: u64,
+    ended: u64,
+) -> Result<(), String> {
+    let (mut values, mut records) = (BTreeMap::new(), Vec::new());
+    for (path, bytes) in files {
+        if let Some((_, number)) = parse_log_path(path) {
+            let (mut offset, end) = (0, Records::of(bytes).len);
+            while offset < end {
+                let record = first_log_record(&bytes[offset..]);
+                offset += LOG_HEADER_BYTES + record.len();
+                if record != LAST_RECORD {
+                    records.push((parse_record(record).unwrap_or(0), (number, offset as u64)));
+                }
+            }
+            continue;
+        }
+        let (key, value) = parse_path(path).ok_or(format!("no client has written {path}"))?;
+        if *bytes != file(value) {
+            return Err(format!("{path} has other content"));
+        }
+        if values.insert(key, value).is_some() {
+            return Err(format!("register {key} has several files"));
+        }
+    }
+    history.read_all(&values, began, ended);
+    history.check_log(&records, began)
+}

@@ -1,0 +1,187 @@
+//! Course of a run: the faults, the upgrade and the backups between them, and the checks at the end.
+
+use std::path::Path;
+
+use crate::cluster::Cluster;
+use crate::history::{Evidence, Shared};
+use crate::notes::{Chance, NODES, Note, Order, now};
+use crate::{Options, copies};
+
+/// Number of faults between two backups.
+const BACKUP_FAULTS: u64 = 10;
+/// Longest time for which a fault lasts. An election takes about half of that.
+const FAULT_MILLIS_MAX: usize = 1600;
+
+/// Driver of the cluster.
+struct Run<'a> {
+    cluster: Cluster<'a>,
+    options: &'a Options,
+    dir: &'a Path,
+    history: &'a Shared,
+    chance: &'a mut Chance,
+    faults: u64,
+    power_cuts: u64,
+}
+
+/// Runs a cluster through its faults. The faults end early at a finding in the history or the files.
+pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance) {
+    let cluster = Cluster::found(options, dir, history);
+    let mut run = Run { cluster, options, dir, history, chance, faults: 0, power_cuts: 0 };
+    let (mut upgrades, mut backups) = (0, 0);
+    while run.faults < options.faults && !run.has_failed() {
+        // The upgrade has a step for each node and one for the level, within the first fifth of the faults.
+        while upgrades <= NODES.len() && run.faults >= upgrades as u64 * options.faults / 15 {
+            run.upgrade(upgrades);
+            upgrades += 1;
+        }
+        // Some faults hit nodes that are still starting or catching up.
+        if run.faults == 0 || run.chance.below(4) > 0 {
+            run.work();
+        }
+        let node = run.any_node();
+        if run.faults >= (backups + 1) * BACKUP_FAULTS && run.cluster.has_clients(node) {
+            run.cluster.order(node, Order::Backup);
+            history.lock().event("backups begun", &[node]);
+            backups += 1;
+        }
+        for _ in 0..if run.chance.below(4) == 0 { 2 } else { 1 } {
+            if run.faults < options.faults && NODES.iter().any(|node| run.cluster.is_running(*node)) {
+                run.fault();
+                run.chance.sleep(FAULT_MILLIS_MAX);
+            }
+        }
+        run.cluster.heal();
+        history.lock().event("faults: rounds of one or two, each healed", &[]);
+    }
+    (upgrades..=NODES.len()).for_each(|step| run.upgrade(step));
+    run.work();
+    run.end();
+}
+
+impl Run<'_> {
+    fn upgrade(&mut self, step: usize) {
+        if step > 0 {
+            self.work();
+        }
+        // The founder comes last, because it raises the level of the new cluster to that of the older build.
+        match NODES.iter().rev().nth(step) {
+            Some(&node) => {
+                self.cluster.upgrade(node);
+                self.history.lock().event("nodes upgraded", &[node]);
+            }
+            None => self.cluster.obey(1, Order::RaiseLevel),
+        }
+    }
+
+    /// Waits until a new swap of every node is applied, and the calls have kept up with the faults. A majority of the
+    /// devices must have had a flush meanwhile.
+    fn work(&mut self) {
+        let (history, before, began) = (self.history, self.cluster.flushes(), now());
+        for node in NODES {
+            if self.cluster.has_clients(node) {
+                let is_applied = || history.lock().applied_at.get(&node) > Some(&began);
+                self.cluster.until(&format!("a swap of node {node} is applied"), is_applied);
+            }
+        }
+        let after = self.cluster.flushes();
+        let flushes = NODES.map(|node| after[node - 1] - before[node - 1]);
+        if 2 * flushes.iter().filter(|count| **count > 0).count() < NODES.len() {
+            let finding = format!("swaps were acknowledged after {began}, with the flushes {flushes:?}");
+            history.lock().find(Evidence::Flushes, finding);
+        }
+        history.lock().count("flushes: checks of the devices' counters", 1);
+        let due = self.options.calls * (self.faults + 1) / (self.options.faults + 1);
+        loop {
+            let calls = history.lock().calls;
+            if calls >= due {
+                break;
+            }
+            self.cluster.until("more calls are answered", || history.lock().calls >= due.min(calls + 100));
+        }
+    }
+
+    fn fault(&mut self) {
+        let node = self.any_node();
+        let others: Vec<usize> = NODES.into_iter().filter(|other| *other != node).collect();
+        let (other, network) = (others[self.chance.below(others.len())], &mut self.cluster.network);
+        let (faults_left, cuts_left) =
+            (self.options.faults - self.faults, self.options.power_cuts - self.power_cuts);
+        let is_cut = self.chance.below(faults_left as usize) < cuts_left as usize;
+        let kind = self.chance.below(10);
+        let (what, nodes) = match (is_cut, kind) {
+            // Every run has a cut of all nodes.
+            (true, _) if self.power_cuts == 0 || kind < 3 => ("power cuts of all nodes", NODES.to_vec()),
+            (true, 3..5) => ("power cuts of two nodes", others),
+            (true, _) => ("power cuts of one node", vec![node]),
+            (false, 0..3) => {
+                self.cluster.kill(node);
+                ("kills", vec![node])
+            }
+            (false, 3..5) => {
+                self.cluster.pause(node);
+                ("pauses", vec![node])
+            }
+            (false, 5..8) => {
+                for &other in if kind == 5 { std::slice::from_ref(&other) } else { &others } {
+                    network.drop_packets(node, other);
+                    network.drop_packets(other, node);
+                }
+                if kind == 5 {
+                    ("partitions of one link", vec![node, other])
+                } else {
+                    ("partitions of one node", vec![node])
+                }
+            }
+            (false, 8) => {
+                others.iter().for_each(|other| network.drop_packets(*other, node));
+                ("one-way partitions of packets", vec![node])
+            }
+            (false, _) => {
+                others.iter().for_each(|other| network.drop_dials(*other, node));
+                ("one-way partitions of connections", vec![node])
+            }
+        };
+        self.history.lock().event(&format!("faults: {what}"), &nodes);
+        self.history.lock().count("faults", 1);
+        if is_cut {
+            self.cluster.cut_power(&nodes, self.chance.below(3) == 0);
+        }
+        (self.faults, self.power_cuts) = (self.faults + 1, self.power_cuts + u64::from(is_cut));
+        if self.faults.is_multiple_of(20) {
+            println!("{} faults, {} calls", self.faults, self.history.lock().calls);
+        }
+    }
+
+    /// Makes a last backup while the clients work, and checks all backups and all nodes.
+    fn end(&mut self) {
+        let (history, dir) = (self.history, self.dir);
+        let made = history.lock().copies.len();
+        self.cluster.order(1, Order::Backup);
+        history.lock().event("backups begun", &[1]);
+        NODES.iter().for_each(|node| self.cluster.obey(*node, Order::StopClients));
+        assert!(history.lock().copies.len() > made, "a backup without faults has failed: see node-1.log");
+        self.cluster.obey(1, Order::SealLog);
+        for node in NODES {
+            self.cluster.obey(node, Order::List);
+            let mut history = history.lock();
+            for copy in std::mem::take(&mut history.copies) {
+                if let Note::Backup { name, began, ended } = copy {
+                    copies::check_backup(&mut history, dir, &name, began, ended);
+                } else if let Note::Listing { paths, records } = copy {
+                    copies::check_node(&mut history, dir, node, &paths, &records);
+                }
+            }
+        }
+    }
+
+    /// Returns a node that has a process.
+    fn any_node(&mut self) -> usize {
+        let running: Vec<usize> = NODES.into_iter().filter(|node| self.cluster.is_running(*node)).collect();
+        running[self.chance.below(running.len())]
+    }
+
+    fn has_failed(&self) -> bool {
+        let history = self.history.lock();
+        history.has(Evidence::History) || history.has(Evidence::Files)
+    }
+}

@@ -1,0 +1,141 @@
+//! Checks the safety of Ringway on real processes, disks and connections. `scripts/prove.sh` runs this program, and
+//! docs/proof.md describes the run.
+//!
+//! The driver (`faults`, `cluster`) starts this program again for each node (`node`, `clients`). The nodes send their
+//! calls as `notes`. `history` checks the calls, and `copies` checks the files on the disks and in the backups.
+
+mod clients;
+mod cluster;
+mod copies;
+mod disk;
+mod faults;
+mod history;
+mod host;
+mod network;
+mod node;
+mod notes;
+mod pull;
+
+use std::panic::{self, AssertUnwindSafe};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Instant;
+use std::{env, fs};
+
+use history::{Evidence, Shared};
+use notes::{Chance, now};
+
+const USAGE: &str =
+    "usage: scripts/prove.sh [--calls 100000] [--faults 200] [--power-cuts 50] [--pulls 3] [--seed N]
+    [--older BINARY] [--broken flushes|barrier] [--dir DIR]";
+
+/// Settings of a run.
+struct Options {
+    /// Least number of answered calls.
+    calls: u64,
+    faults: u64,
+    /// Number of power cuts among the faults.
+    power_cuts: u64,
+    /// Number of pulls on each file system.
+    pulls: u64,
+    seed: u64,
+    /// Program of an older release, with which the cluster begins.
+    older: Option<PathBuf>,
+    /// Fault of the product that the run has to find.
+    broken: Option<String>,
+    /// Directory in which the run creates its own one.
+    dir: PathBuf,
+}
+
+impl Options {
+    fn parse(args: &[String]) -> Result<Self, String> {
+        let (seed, dir) = (now() % 1_000_000, env::temp_dir());
+        let mut options = Self {
+            calls: 100_000,
+            faults: 200,
+            power_cuts: 50,
+            pulls: 3,
+            seed,
+            older: None,
+            broken: None,
+            dir,
+        };
+        for pair in args.chunks(2) {
+            let [flag, value] = pair else { return Err(format!("{} is no flag with a value", pair[0])) };
+            let number = || value.parse().map_err(|_| format!("{flag} takes a number, not {value}"));
+            let path = || fs::canonicalize(value).map_err(|error| format!("{flag} {value}: {error}"));
+            match flag.as_str() {
+                "--calls" => options.calls = number()?,
+                "--faults" => options.faults = number()?,
+                "--power-cuts" => options.power_cuts = number()?,
+                "--pulls" => options.pulls = number()?,
+                "--seed" => options.seed = number()?,
+                "--older" => options.older = Some(path()?),
+                "--dir" => options.dir = path()?,
+                "--broken" if ["flushes", "barrier"].contains(&value.as_str()) => {
+                    options.broken = Some(value.clone());
+                }
+                _ => return Err(format!("{flag} {value} is unknown")),
+            }
+        }
+        if !(1..=options.faults).contains(&options.power_cuts) {
+            return Err("--power-cuts must be at least 1, and at most --faults".to_owned());
+        }
+        Ok(options)
+    }
+}
+
+fn main() -> ExitCode {
+    let args: Vec<String> = env::args().skip(1).collect();
+    if let [role, number, has_journal, dir] = &args[..]
+        && role == "node"
+    {
+        node::run(number.parse().expect("the number of a node"), Path::new(dir), has_journal == "true");
+        return ExitCode::SUCCESS;
+    }
+    let options = Options::parse(&args).map_err(|why| format!("{why}\n{USAGE}"));
+    match options.and_then(|options| host::isolate(&args).map(|()| options)) {
+        Ok(options) => prove(&options),
+        Err(why) => {
+            eprintln!("{why}");
+            ExitCode::from(2)
+        }
+    }
+}
+
+fn prove(options: &Options) -> ExitCode {
+    let dir = tempfile::Builder::new().prefix("ringway-proof-").tempdir_in(&options.dir);
+    let (dir, began) = (dir.expect("--dir is writable").keep(), Instant::now());
+    println!("seed {}, in {}", options.seed, dir.display());
+    host::mount_live(&dir);
+    let (history, mut chance) = (Shared::new(&dir), Chance(options.seed));
+    // The history is checked after a failed step too, because it may show the cause.
+    let step = |name: &str, run: &mut dyn FnMut()| {
+        if panic::catch_unwind(AssertUnwindSafe(run)).is_err() {
+            history.lock().find(Evidence::Run, format!("{name} did not reach its end; the reason is above"));
+        }
+    };
+    step("the run of the pulls", &mut || pull::run(options, &dir, &history, &mut chance));
+    step("the run of the cluster", &mut || faults::run(options, &dir, &history, &mut chance));
+    let mut history = history.lock();
+    history.check();
+    history.print();
+    println!("{:>8}  seconds", began.elapsed().as_secs());
+    let is_passed = match options.broken {
+        Some(_) => history.has(Evidence::History) || history.has(Evidence::Files),
+        None => history.findings.is_empty(),
+    };
+    match (&options.broken, is_passed) {
+        (None, true) => println!("passed"),
+        (Some(broken), true) => println!("the build without {broken} has failed, as it must"),
+        (None, false) => println!("FAILED: seed {}; the evidence is in {}", options.seed, dir.display()),
+        (Some(broken), false) => {
+            println!("FAILED: no call or file shows the lack of {broken}: {}", dir.display())
+        }
+    }
+    if !is_passed {
+        return ExitCode::FAILURE;
+    }
+    host::remove(&dir);
+    ExitCode::SUCCESS
+}

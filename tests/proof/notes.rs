@@ -1,0 +1,161 @@
+//! Values that the driver and the nodes share: their messages, the clock, and the content of files and records.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use support::binary::content;
+
+/// Numbers of the nodes.
+pub const NODES: [usize; 3] = [1, 2, 3];
+pub const CLUSTER: &str = "5d2fc2f1b0e44a3c9a5e6b7081c2d3e4";
+/// Number of entries between two snapshots. A node that was away often needs one.
+pub const SNAPSHOT_ENTRIES: u64 = 500;
+/// Name of the log to which the clients append.
+pub const LOG: &str = "wal";
+/// Size of the largest file that travels in an entry of Raft's log.
+pub const SMALL_BYTES_MAX: usize = 16 << 10;
+
+/// Request of the driver, as a line on a node's standard input.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub enum Order {
+    Found,
+    RaiseLevel,
+    /// Makes a backup. This order alone gets no `Note::Done`.
+    Backup,
+    StopClients,
+    /// Appends a last record, and seals the files of the log.
+    SealLog,
+    /// Catches up, waits until the node has no problem, and sends a `Note::Listing`.
+    List,
+    ShutDown,
+}
+
+/// Conditional change of a register. A client sends it before the call, and again with the answer.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Swap {
+    pub key: u64,
+    /// Value that the register must have. A register without a file has the value 0.
+    pub from: u64,
+    pub to: u64,
+    pub began: u64,
+    pub ended: u64,
+    pub is_applied: Option<bool>,
+    /// Whether the answer says that a majority has the file.
+    pub is_on_majority: bool,
+}
+
+/// Position after a record of the log: the number of its file, and the offset.
+pub type Position = (u64, u64);
+
+/// Append to the log. A client sends it before the call, and again with the answer.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Append {
+    pub id: u64,
+    pub began: u64,
+    /// Time of the acknowledgement, and the position in it.
+    pub answer: Option<(u64, Position)>,
+}
+
+/// Line of the history. A node writes it to its standard output.
+#[derive(Debug, Serialize, Deserialize)]
+pub enum Note {
+    Swap(Swap),
+    Append(Append),
+    /// The register had this value, or with `is_equal` false another one.
+    Read {
+        key: u64,
+        value: u64,
+        is_equal: bool,
+        began: u64,
+        ended: u64,
+    },
+    /// A complete backup was made.
+    Backup {
+        name: String,
+        began: u64,
+        ended: u64,
+    },
+    /// Paths of the manifest, and the records that a reader of the log gets.
+    Listing {
+        paths: Vec<String>,
+        records: Vec<(u64, Position)>,
+    },
+    /// Event that the final table counts.
+    Event {
+        at: u64,
+        what: String,
+    },
+    /// An answer was wrong by itself.
+    Wrong(String),
+    /// The node has carried out an order.
+    Done,
+}
+
+/// Returns the nanoseconds of the monotonic clock, which all processes share.
+#[expect(unsafe_code, reason = "an `Instant` cannot leave its process")]
+pub fn now() -> u64 {
+    let mut time = libc::timespec { tv_sec: 0, tv_nsec: 0 };
+    // SAFETY: the call writes one `timespec`, and `time` outlives it.
+    assert_eq!(unsafe { libc::clock_gettime(libc::CLOCK_MONOTONIC, &raw mut time) }, 0);
+    time.tv_sec as u64 * 1_000_000_000 + time.tv_nsec as u64
+}
+
+/// Random numbers from a seed (SplitMix64).
+pub struct Chance(pub u64);
+
+impl Chance {
+    pub fn below(&mut self, end: usize) -> usize {
+        self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        let mixed = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
+        let mixed = (mixed ^ (mixed >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
+        ((mixed ^ (mixed >> 31)) % end as u64) as usize
+    }
+
+    pub fn sleep(&mut self, millis_max: usize) {
+        std::thread::sleep(Duration::from_micros(self.below(1000 * millis_max) as u64));
+    }
+}
+
+/// Returns the node that has drawn a value or the id of a record.
+pub fn origin(id: u64) -> usize {
+    (id % 10) as usize
+}
+
+/// Returns the path of the file that is the value of a register.
+pub fn path(key: u64, value: u64) -> String {
+    format!("k{key}/v{value}")
+}
+
+/// Returns the key and the value of such a path.
+pub fn parse_path(path: &str) -> Option<(u64, u64)> {
+    let (key, value) = path.strip_prefix('k')?.split_once("/v")?;
+    Some((key.parse().ok()?, value.parse().ok()?))
+}
+
+/// Returns the size of a value's file. A few files have more than one chunk.
+pub fn file_bytes(value: u64) -> usize {
+    let mut chance = Chance(value);
+    match chance.below(400) {
+        0 => (1 << 20) + chance.below(1 << 18),
+        1..120 => SMALL_BYTES_MAX + chance.below(40_000),
+        120..160 => SMALL_BYTES_MAX - 1 + chance.below(3),
+        _ => chance.below(6000),
+    }
+}
+
+/// Returns the content of a value's file.
+pub fn file(value: u64) -> Vec<u8> {
+    content(value, file_bytes(value))
+}
+
+/// Returns the record with this id.
+pub fn record(id: u64) -> Vec<u8> {
+    let mut chance = Chance(id);
+    let bytes_max = if chance.below(100) == 0 { 40_000 } else { 300 };
+    [&id.to_le_bytes()[..], &content(id, chance.below(bytes_max))].concat()
+}
+
+/// Returns the id of a record, if all of its bytes are right.
+pub fn parse_record(bytes: &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(*bytes.first_chunk()?)).filter(|id| record(*id) == bytes)
+}
