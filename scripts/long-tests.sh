@@ -17,6 +17,7 @@ scenes            the other simulated clusters
 layers            simulated disks, connections, transfers and consensus; formats; fuzzing; counts of instructions
 real              unit tests, the kernel, executors, the public API, and the quick and slow tests of real processes
 large             large clusters of real processes
+proof             the history of clients on real processes, under kills, pauses, partitions and power cuts; needs root
 without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
 engines           fjall, RocksDB, and Parquet with DuckDB'
 
@@ -48,6 +49,11 @@ run_part() {
             ;;
         large)
             each cargo test --test kernel --test system -- --ignored ::long_ --skip without_io_uring --skip parquet::
+            ;;
+        proof)
+            each scripts/prove.sh
+            each scripts/prove.sh --broken flushes --pulls 0
+            each scripts/prove.sh --broken barrier --pulls 0
             ;;
         without-io-uring) each cargo test --test system -- --ignored --nocapture without_io_uring::long_ ;;
         engines)

@@ -1,6 +1,6 @@
 //! Clients inside of a node. They change and read registers, and append to the log.
 //!
-//! A register is a folder with one registered file, whose name has the value. No client flushes a file's content.
+//! A register is one registered file, whose name has the key and the value. No client flushes a file's content.
 //! Without a journal, a client flushes its folders: Ringway makes only its own link of an engine's file durable.
 
 use std::fs::{self, File};
@@ -16,7 +16,7 @@ use ringway::engine::{
 use crate::host::live;
 use crate::node::{Node, count, tell};
 use crate::notes::{Append, Chance, LOG, NODES, Note, SMALL_BYTES_MAX, Swap};
-use crate::notes::{file, file_bytes, now, parse_path, path, record};
+use crate::notes::{file, file_bytes, now, parse_path, path, prefix, record};
 
 const TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of attempts at a change whose outcome stays unknown.
@@ -169,8 +169,7 @@ impl Client<'_> {
 
     /// Reads the register in this node's manifest, as the end of a call.
     fn look(&self, key: u64, began: u64) -> Option<u64> {
-        let found =
-            self.node.shard.find(SegmentFilter::prefix(format!("k{key}/")), None).wait().ok()?.segments;
+        let found = self.node.shard.find(SegmentFilter::prefix(prefix(key)), None).wait().ok()?.segments;
         if found.len() > 1 {
             tell(&Note::Wrong(format!("a register has several files: {found:?}")));
         }

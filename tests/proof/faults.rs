@@ -51,7 +51,7 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
             }
         }
         run.cluster.heal();
-        history.lock().event("faults: rounds of one or two, each healed", &[]);
+        history.lock().event("heals, each after one fault or two", &[]);
     }
     (upgrades..=NODES.len()).for_each(|step| run.upgrade(step));
     run.work();
@@ -90,8 +90,10 @@ impl Run<'_> {
             history.lock().find(Evidence::Flushes, finding);
         }
         history.lock().count("flushes: checks of the devices' counters", 1);
-        let due = self.options.calls * (self.faults + 1) / (self.options.faults + 1);
-        loop {
+        let calls = history.lock().calls;
+        let due = calls + self.options.calls.saturating_sub(calls) / (self.options.faults - self.faults + 1);
+        // The calls are left for later while older programs run.
+        while self.cluster.has_clients(1) {
             let calls = history.lock().calls;
             if calls >= due {
                 break;

@@ -121,14 +121,22 @@ pub fn origin(id: u64) -> usize {
     (id % 10) as usize
 }
 
+/// Returns the beginning of the paths of a register.
+///
+/// The folders are few and stay. Without a journal, a new folder may get the inode of a file whose name is still on the
+/// disk. After a power cut, e2fsck then gives the folder that name, in spite of all flushes.
+pub fn prefix(key: u64) -> String {
+    format!("{}/k{key}-v", key % 7)
+}
+
 /// Returns the path of the file that is the value of a register.
 pub fn path(key: u64, value: u64) -> String {
-    format!("k{key}/v{value}")
+    format!("{}{value}", prefix(key))
 }
 
 /// Returns the key and the value of such a path.
 pub fn parse_path(path: &str) -> Option<(u64, u64)> {
-    let (key, value) = path.strip_prefix('k')?.split_once("/v")?;
+    let (key, value) = path.split_once("/k")?.1.split_once("-v")?;
     Some((key.parse().ok()?, value.parse().ok()?))
 }
 
