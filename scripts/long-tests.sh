@@ -53,7 +53,7 @@ run_part() {
         proof)
             each scripts/prove.sh
             each scripts/prove.sh --broken flushes --pulls 0
-            each scripts/prove.sh --broken barrier --pulls 0
+            each scripts/prove.sh --broken barrier --pulls 0 --calls 5000 --faults 5 --power-cuts 1
             ;;
         without-io-uring) each cargo test --test system -- --ignored --nocapture without_io_uring::long_ ;;
         engines)

@@ -71,6 +71,10 @@ pub fn check_node(
     if let Err(why) = checked.and_then(|()| history.check_log(read, now())) {
         history.find(Evidence::Files, format!("node {node} at the end: {why}"));
     }
+    let reversed = read.iter().rev().copied().collect();
+    for (name, bad) in [("lost", Vec::new()), ("doubled", read.repeat(2)), ("reversed", reversed)] {
+        assert!(history.check_log(&bad, now()).is_err(), "{name} records pass the check; give more --calls");
+    }
     history.count("files compared on the nodes at the end", paths.len() as u64);
 }
 

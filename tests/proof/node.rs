@@ -11,6 +11,7 @@ use ringway::engine::{
     block_on,
 };
 use ringway::ids::{ClusterId, NodeId, ShardId};
+use support::ports::until_free;
 use support::wait::{PATIENCE, until, until_or_tell};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
@@ -50,6 +51,7 @@ pub fn run(number: usize, dir: &Path, has_journal: bool) {
     }));
     let levels: Targets = "info,openraft=off".parse().expect("a filter");
     tracing_subscriber::fmt().with_writer(io::stderr).with_ansi(false).finish().with(levels).init();
+    until_free(address(number));
     let engine = open(number, dir);
     let node = Node {
         number,

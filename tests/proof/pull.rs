@@ -19,6 +19,9 @@ const CUTS: usize = 3;
 
 /// Runs the pulls on each file system.
 pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance) {
+    if options.pulls == 0 {
+        return;
+    }
     let (source, secret) = (live(dir).join("served"), secret(dir, "secret-of-pulls"));
     awkward_tree(&source, 200);
     (0..30).for_each(|seed| write(&source, &format!("large/{seed}"), &content(seed, chance.below(1 << 20))));
