@@ -18,6 +18,14 @@ use crate::engine::node::placement::Placement;
 /// Oldest protocol version of the builds that support level 2.
 const PROTOCOL_OF_LEVEL_2: u16 = 2;
 
+/// Incarnation that has answered at a node's address where the cluster knew another one. Recording it retires the known
+/// one for good. So it counts only until the known one answers again, or is replaced by a third.
+#[derive(Clone, Copy, Debug)]
+pub(in crate::engine) struct Returned {
+    pub(super) known: Incarnation,
+    pub(super) found: Incarnation,
+}
+
 /// Decides which peers may connect to one core.
 pub(in crate::engine) struct PeerAdmission {
     /// Members in the configuration.
@@ -30,8 +38,7 @@ pub(in crate::engine) struct PeerAdmission {
     joining: RefCell<Vec<NodeId>>,
     /// Latest nodes that were about to be added, with their addresses. A dial can outlast the request that began it.
     applicants: RefCell<Vec<(NodeId, SocketAddr)>>,
-    /// Incarnations that answered at a node's address where the cluster knows another one for that node.
-    returning: RefCell<BTreeMap<NodeId, Incarnation>>,
+    returning: RefCell<BTreeMap<NodeId, Returned>>,
     /// Voters of the shards' groups, on the core of the cluster group.
     voters: RefCell<BTreeMap<GroupId, BTreeSet<NodeId>>>,
     /// A peer was refused that may have become a member in the meantime.
@@ -69,6 +76,9 @@ impl PeerAdmission {
             self.called.set(true);
             self.knocked.notify();
         }
+        if admitted.is_ok() {
+            self.returning.borrow_mut().remove(&node);
+        }
         if admitted.is_err() && !peer.dialled {
             self.turned_away.set(true);
             self.knocked.notify();
@@ -80,9 +90,15 @@ impl PeerAdmission {
     /// answers where a node once asked for that number: that node has lost the number to the member.
     pub(in crate::engine) fn found_other_life(&self, peer: &PeerIdentity, address: SocketAddr) {
         let Some(node) = peer.node else { return };
-        let agreed = self.placement().and_then(|placement| Some(placement.nodes.get(&node)?.address));
-        if agreed == Some(address) || !self.applicants.borrow().contains(&(node, address)) {
-            self.returning.borrow_mut().insert(node, peer.incarnation);
+        let Some(placement) = self.placement() else { return };
+        let agreed = placement.nodes.get(&node);
+        let known = agreed.map(|agreed| agreed.life).or(placement.leaving.get(&node).copied());
+        if agreed.is_some_and(|agreed| agreed.address == address)
+            || !self.applicants.borrow().contains(&(node, address))
+        {
+            self.returning
+                .borrow_mut()
+                .extend(known.map(|known| (node, Returned { known, found: peer.incarnation })));
         }
     }
 
@@ -140,7 +156,7 @@ impl PeerAdmission {
     }
 
     /// Returns the incarnations that answered where the cluster knows another one.
-    pub(in crate::engine) fn returning(&self) -> &RefCell<BTreeMap<NodeId, Incarnation>> {
+    pub(in crate::engine) fn returning(&self) -> &RefCell<BTreeMap<NodeId, Returned>> {
         &self.returning
     }
 
@@ -223,6 +239,8 @@ mod tests {
         assert!(admission.returning().borrow().is_empty());
         admission.found_other_life(&loser, ([10, 0, 0, 1], 7400).into());
         assert_eq!(admission.returning().borrow().len(), 1);
+        assert_eq!(admission.admit(&peer(1, false)), Ok(()));
+        assert!(admission.returning().borrow().is_empty(), "the member's own root has answered since");
     }
 
     #[test]

@@ -23,7 +23,7 @@ use crate::raft::{Group, GroupRole, Machine, MemberState, MembersError};
 use crate::shard::Shard;
 use crate::uring::{Core, MailSender, sleep, timeout};
 
-use super::admission::PeerAdmission;
+use super::admission::{PeerAdmission, Returned};
 use crate::engine::node::placement::Placement;
 use crate::engine::placing::{ProgressReporter, away};
 use crate::engine::types::reply::{NoAnswer, Replier, reply};
@@ -248,13 +248,16 @@ async fn look<M: Machine>(group: &Group<M>, busy: Option<Nanos>) -> Option<Group
 fn wish(
     state: &ClusterState,
     voting: &BTreeMap<NodeId, Incarnation>,
-    returning: &mut BTreeMap<NodeId, Incarnation>,
+    returning: &mut BTreeMap<NodeId, Returned>,
 ) -> Option<NodeRecord> {
-    returning.retain(|node, life| state.admits(*node, *life) == Admission::Foreign);
-    let back = returning.iter().find_map(|(node, life)| {
+    returning.retain(|node, Returned { known, found }| {
+        matches!(state.admits(*node, *known), Admission::Current { .. })
+            && state.admits(*node, *found) == Admission::Foreign
+    });
+    let back = returning.iter().find_map(|(node, Returned { found, .. })| {
         let known = &state.node(*node)?.record;
         let role = if known.role == Role::NonVoter { Role::NonVoter } else { Role::Promotable };
-        Some(NodeRecord { incarnation: *life, role, ..known.clone() })
+        Some(NodeRecord { incarnation: *found, role, ..known.clone() })
     });
     let votes = |record: &NodeRecord| voting.get(&record.id) == Some(&record.incarnation);
     let promoted = || {
@@ -419,13 +422,31 @@ mod tests {
         }
     }
 
-    #[test]
-    fn a_record_says_voter_when_the_nodes_present_life_votes_and_not_while_it_learns() {
+    fn founded() -> ClusterState {
         let mut state = ClusterState::new();
         let nodes = vec![record(1, Role::Voter), record(2, Role::Voter)];
         let bootstrap =
             Bootstrap { cluster: ClusterId([1; 16]), nodes, shard_count: 1, replicas: Replicas::All };
         state.apply(LogIndex(1), &Command::Bootstrap(bootstrap).encode());
+        state
+    }
+
+    /// A node lost its disk twice. A follower had met the root in between, and recorded it when it became the leader.
+    /// That retired the living root, and the node was refused for good.
+    #[test]
+    fn a_root_that_answered_before_the_present_one_was_recorded_is_forgotten() {
+        let (mut state, [known, found, present]) = (founded(), [2, 8, 9].map(|life| Incarnation([life; 16])));
+        let mut returning = BTreeMap::from([(NodeId(2), Returned { known, found })]);
+        let record = wish(&state, &BTreeMap::new(), &mut returning).expect("the node has returned");
+        assert_eq!(record.incarnation, found);
+        let (record, seen) = (NodeRecord { incarnation: present, ..record }, state.nodes_changed());
+        state.apply(LogIndex(2), &Command::SetNode { record, seen }.encode());
+        assert_eq!(wish(&state, &BTreeMap::new(), &mut returning), None);
+    }
+
+    #[test]
+    fn a_record_says_voter_when_the_nodes_present_life_votes_and_not_while_it_learns() {
+        let mut state = founded();
         let (back, seen) = (record(2, Role::Promotable), state.nodes_changed());
         state.apply(LogIndex(2), &Command::SetNode { record: back, seen }.encode());
         let wish = |voting: &[(u64, u8)]| {
