@@ -160,7 +160,7 @@ impl Store {
         let folder = &self.0.folders.staging;
         let (mut maps, mut gone, mut swaps) = (Vec::new(), Vec::new(), Vec::new());
         for name in folder.list().await.map_err(failed(Doing::List, "staging"))? {
-            match staging_name(&name.bytes) {
+            match staging_name(&name.bytes).filter(|_| !name.is_dir) {
                 Some(StagingName::Data(stem)) => {
                     self.0.staged.borrow_mut().insert(stem);
                 }

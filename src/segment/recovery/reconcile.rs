@@ -280,8 +280,9 @@ impl Store {
             is_known || table.intents().any(is_landing) || self.0.staged.borrow().contains(stem)
         };
         let names = self.0.folders.digests.list().await.map_err(failed(Doing::List, "digests"))?;
-        let stems =
-            names.iter().filter_map(|name| SegmentVersion::parse(std::str::from_utf8(&name.bytes).ok()?));
+        // The check of a damaged file system may leave a folder under such a name.
+        let files = names.iter().filter(|name| !name.is_dir);
+        let stems = files.filter_map(|name| SegmentVersion::parse(std::str::from_utf8(&name.bytes).ok()?));
         for stem in stems.filter(|stem| !is_of_use(stem)).collect::<Vec<_>>() {
             self.0.unlink_list(stem).await?;
         }
