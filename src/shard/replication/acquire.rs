@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::config::Work;
 use crate::ids::{Nanos, SegmentId};
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, GENERATION_INDEX_LEAP};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::manifest::Entry;
 use crate::segment::{DigestError, PinError, Want as SegmentWant};
 use crate::uring::{Core, Priority, timeout};
@@ -71,14 +71,17 @@ impl Inner {
         }
     }
 
-    /// Returns whether the shard was recovered after a segment was registered. The indexes leap then.
-    fn is_before_recovery(&self, id: SegmentId) -> bool {
-        self.group().machine().borrow().applied().0.saturating_sub(id.index.0) > GENERATION_INDEX_LEAP / 2
+    /// Returns whether another node has announced that it holds a segment.
+    pub(in crate::shard) fn is_offered(&self, id: SegmentId) -> bool {
+        let driver = self.replication.driver.get();
+        driver.is_some_and(|driver| {
+            driver.with_sources(|sources| sources.nodes().any(|node| sources.offers(node, id)))
+        })
     }
 
     /// Pins the file of a segment at its origin. The file belongs to the storage engine, and may exist nowhere else.
     /// So a disk that refuses is asked again. Other content under the name is left alone, because the engine may
-    /// register it next. The segment is fetched only if no file exists at all.
+    /// register it next. The segment is fetched if no file exists at all, or beside such a file if other nodes have it.
     async fn pin(self: Rc<Self>, entry: Rc<Entry>, want: SegmentWant) {
         let (id, mut rest) = (want.id, BACKOFF_FIRST);
         let is_listed = || self.group().machine().borrow().entry(&id).is_some();
@@ -94,11 +97,6 @@ impl Inner {
                     tracing::warn!(%error, shard = %self.id, segment = %id, "a registered file was changed");
                     break false;
                 }
-                // A recovery has dropped the update that replaced the file here. The other nodes have this version.
-                Err(error) if error.is_other_content() && self.is_before_recovery(id) => {
-                    self.store.expect_engine_file(id);
-                    break false;
-                }
                 Err(error) if error.is_other_content() && self.is_inline(&entry) => {
                     // The power may have failed before the file was durable. The log has its content.
                     tracing::warn!(%error, shard = %self.id, segment = %id, "a file is taken from the log");
@@ -110,9 +108,12 @@ impl Inner {
                     }
                     break false;
                 }
-                // The log had the content, and has been cut since. The other replicas have the file.
+                // The log had the content, and has been cut since. Or the engine has replaced the file, and this node
+                // has no pin any more: the shard was away, or a recovery has dropped the update.
                 Err(error)
-                    if error.is_other_content() && rest > OTHERS_AFTER && self.may_be_inline(&entry) =>
+                    if error.is_other_content()
+                        && rest > OTHERS_AFTER
+                        && (self.may_be_inline(&entry) || self.is_offered(id)) =>
                 {
                     self.store.expect_engine_file(id);
                     tracing::warn!(%error, shard = %self.id, segment = %id, "a registered file is fetched again");

@@ -3,7 +3,6 @@
 
 use std::rc::Rc;
 
-use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
@@ -117,10 +116,8 @@ impl Inner {
 
     /// Returns whether another node holds a refused segment, and only this disk has made the latest fetch fail.
     fn is_served_by_others(&self, id: SegmentId) -> bool {
-        self.replication.driver.get().is_some_and(|driver| {
-            driver.with_plan(|plan| plan.is_blocked(id))
-                && driver.with_sources(|sources| sources.nodes().any(|node| sources.offers(node, id)))
-        })
+        self.replication.driver.get().is_some_and(|driver| driver.with_plan(|plan| plan.is_blocked(id)))
+            && self.is_offered(id)
     }
 
     /// Returns false if the disk is full. A segment that the disk refuses waits for another attempt.
@@ -146,7 +143,6 @@ impl Inner {
                     continue;
                 }
                 Err(Failure::Disk) => {
-                    is_written &= !broken::is(Broken::SmallFilesQueued);
                     self.replication.inline.borrow_mut().fail(id, Core::current().now());
                     if self.replication.inline.borrow().is_refused(id) && self.lacks(id) {
                         self.fetch_from_others(entry, Work::CatchUp);

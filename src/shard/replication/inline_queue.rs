@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::FETCH_ATTEMPTS_MAX;
 use crate::transfer::back_off;
@@ -50,7 +51,8 @@ impl InlineQueue {
         let rested = self.by_time.iter().take_while(|(at, _)| *at <= now).map(|(_, id)| *id);
         let rested: Vec<SegmentId> =
             rested.take(most.saturating_sub(self.fresh.len()).max(most / 4)).collect();
-        self.fresh.iter().copied().take(most - rested.len()).chain(rested).collect()
+        let is_open = self.failed.is_empty() || !broken::is(Broken::SmallFilesQueued);
+        self.fresh.iter().copied().filter(|_| is_open).take(most - rested.len()).chain(rested).collect()
     }
 
     /// Returns whether a segment waits to land.
