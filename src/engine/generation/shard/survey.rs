@@ -1,6 +1,7 @@
 //! Asks every member for its log of one shard.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -8,7 +9,9 @@ use rkyv::{Archive, Deserialize, Serialize};
 use crate::cluster::{ClusterState, NotHere, TakenLog};
 use crate::config::NodeConfig;
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::manifest::GrowingFile;
 use crate::raft::{Group, GroupRole, Member};
+use crate::tail::History;
 use crate::uring::MailSender;
 use crate::wire::{decode_value, encode_value};
 
@@ -56,12 +59,13 @@ impl ShardLog {
         self.log.end.1 > LogIndex(0)
     }
 
-    /// Returns the paths of the growing files of which `other` has appends that this member lacks.
+    /// Returns the paths of the growing files of which `other` has appends that this member lacks. A member names
+    /// every file of the entries that it has applied, unless that file has ended.
     pub(super) fn lacks_appends_of(&self, other: &Self) -> Vec<String> {
         let own: BTreeMap<String, Extent> =
             self.growing().into_iter().map(|copy| (copy.path.clone(), copy)).collect();
         let is_further =
-            |copy: &Extent| copy.id.is_some() && is_further(copy, own.get(&copy.path), self.log.end.1, None);
+            |copy: &Extent| copy.id.is_some() && is_further(copy, own.get(&copy.path), self.log.agreed, None);
         other.growing().into_iter().filter(is_further).map(|copy| copy.path).collect()
     }
 
@@ -86,6 +90,20 @@ pub(super) async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
         return ShardLog { is_opening, is_unopened, ..ShardLog::default() };
     };
     let (group, whole) = (shard.group(), copies.iter().filter(|copy| copy.is_whole));
+    let mut growing: Vec<Extent> = whole.map(|copy| Extent::of(id, copy)).collect();
+    // A listed file that this node has lost would otherwise pass for one that has ended.
+    let had: BTreeMap<String, Option<LogIndex>> =
+        growing.iter().map(|copy| (copy.path.clone(), copy.id)).collect();
+    let is_lost =
+        |file: &&Rc<GrowingFile>| had.get(&file.path).is_none_or(|id| id.is_some_and(|id| id < file.id));
+    for file in group.machine().borrow().all_growing().filter(is_lost) {
+        growing.push(Extent {
+            shard: id,
+            path: file.path.clone(),
+            id: Some(file.id),
+            history: History::default(),
+        });
+    }
     let (last, is_voter) =
         (group.figures().last, group.voters().get(&config.node) == Some(&node.identity.incarnation));
     ShardLog {
@@ -97,7 +115,7 @@ pub(super) async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
         votes: is_voter && !group.lacks_entries() && group.watermarks().role != GroupRole::Stopped,
         is_led: group.live_leader().is_some() && !shard.transport().is_silent(),
         missing: shard.files_beyond_log(PATHS_MAX),
-        growing: Taken(vec![(config.cluster, whole.map(|copy| Extent::of(id, copy)).collect())]).encode(),
+        growing: Taken(vec![(config.cluster, growing)]).encode(),
     }
 }
 
