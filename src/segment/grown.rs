@@ -3,6 +3,7 @@
 //! segment.
 
 use std::fmt;
+use std::ops::Range;
 use std::rc::Rc;
 
 use crate::digest::ChunkList;
@@ -245,7 +246,15 @@ pub async fn copy_start(from: &File, to: &File, len: u64) -> Result<(), DiskErro
     if len > 0 && from.reflink_to(to).await.is_ok() {
         return to.truncate(len).await.map_err(failed(Doing::Truncate, FOLDER));
     }
-    let (mut at, mut buffer) = (0, Buffer::heap(CHUNK_BYTES));
+    copy_range(from, to, 0..len).await
+}
+
+/// Copies bytes of a file to the same offsets of another one, or of the file itself.
+///
+/// # Errors
+/// The disk's error, or a file that is shorter.
+pub async fn copy_range(from: &File, to: &File, range: Range<u64>) -> Result<(), DiskError> {
+    let (mut at, len, mut buffer) = (range.start, range.end, Buffer::heap(CHUNK_BYTES));
     while at < len {
         let bytes = usize::try_from((len - at).min(CHUNK_BYTES as u64)).expect("a chunk fits the memory");
         let (read, back) = from.read_at(buffer, 0..bytes, at).await;

@@ -48,7 +48,7 @@ pub use disk_error::{DiskError, Doing};
 pub use file::chunked::{ChunkUnread, ChunkedFile, is_resident};
 pub use file::identity::Identity;
 pub use file::reader::{ReadError, Reader};
-pub use grown::{FOLDER as TAILS_FOLDER, LandGrownError, copy_start, quarantine_appends};
+pub use grown::{FOLDER as TAILS_FOLDER, LandGrownError, copy_range, copy_start, quarantine_appends};
 pub use healing::engine_file::EngineName;
 pub use healing::missing_name::Named;
 pub use healing::scrub::Scrubbed;

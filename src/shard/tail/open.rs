@@ -5,8 +5,8 @@ use std::rc::Rc;
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos};
 use crate::manifest::{GrowingFile, Opener};
-use crate::segment::RelativePath;
-use crate::tail::{Ballot, Term, fewest_copies};
+use crate::segment::{RelativePath, copy_range};
+use crate::tail::{Ballot, History, Term, fewest_copies};
 use crate::transport::Stream;
 use crate::uring::{Buffer, Core, Priority, sleep, timeout};
 use crate::wire::{Body, Tail as Step, TailAnswer, TailStep};
@@ -286,6 +286,13 @@ impl Inner {
         }
         if !tail.state.borrow().is_writer {
             file.truncate(best.history.len()).await.map_err(disk)?;
+        } else if own != History::default() && tail.writing.borrow().is_none() {
+            // An earlier process may have failed to flush the engine's last bytes. The page cache then has them as
+            // clean pages, which no flush writes. The engine reads them at its next opening, and counts on them.
+            let unflushed = best.history.len()..file.stat().await.map_err(disk)?.bytes;
+            if !unflushed.is_empty() {
+                copy_range(&file, &file, unflushed).await.map_err(disk)?;
+            }
         }
         file.sync_data().await.map_err(disk)?;
         tail.state.borrow_mut().file = Some(file);
