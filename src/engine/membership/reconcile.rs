@@ -142,7 +142,6 @@ pub(in crate::engine) async fn reconcile_shard(
             (reconciler, reporter) = Default::default();
             continue;
         };
-        shard.takes_members_only(!whole.replicas.is_empty());
         let departing = reporter.departing(&shard, &whole);
         let mut placement = whole.of_shard(shard.id(), &departing);
         if takes_away(&shard.group().members(), &placement) {

@@ -37,6 +37,7 @@ use crate::engine::node::dispatch;
 use crate::engine::node::links::{helpers, neighbours, transport};
 use crate::engine::node::observe::observe;
 use crate::engine::node::open_shards::OpenShards;
+use crate::engine::node::place::obey;
 use crate::engine::node::sleeping::look_after_sleep;
 use crate::engine::node::test_hooks::Hooks;
 use crate::engine::node::unopened::ShardOpenError;
@@ -302,8 +303,7 @@ impl CoreNode {
         let placement = self.admission.placement();
         self.shards.gates.admit(&shard, placement.as_ref().map(|now| &now.generations));
         if let Some(placement) = placement {
-            shard.has_level(placement.level);
-            shard.demand_fence(placement.fence_of(id));
+            obey(&shard, &placement);
             if self.shards.is_unopened(id) {
                 self.found_group(&placement, shard.clone());
             }

@@ -29,8 +29,7 @@ impl CoreNode {
         self.placed.notify();
         self.shards.values().for_each(|shard| {
             self.shards.gates.admit(&shard, Some(&placement.generations));
-            shard.has_level(placement.level);
-            shard.demand_fence(placement.fence_of(shard.id()));
+            obey(&shard, placement);
         });
         tell_refill(self);
         let is_known = |node, life| self.admission.knows(node, life).is_ok();
@@ -61,4 +60,12 @@ impl CoreNode {
         };
         drop(Core::current().spawn(Priority::Urgent, founding));
     }
+}
+
+/// Gives a shard the rules of a placement. Every holder needs them before it is elected, because a leader takes
+/// proposals at once.
+pub(super) fn obey(shard: &Shard, placement: &Placement) {
+    shard.has_level(placement.level);
+    shard.demand_fence(placement.fence_of(shard.id()));
+    shard.takes_members_only(!placement.replicas.is_empty());
 }
