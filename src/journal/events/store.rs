@@ -64,8 +64,15 @@ impl EventFiles {
         let inner =
             Inner { dir, heads: RefCell::default(), active: RefCell::default(), is_dirty: Cell::new(false) };
         let files = Self(Rc::new(inner));
-        let mut names: Vec<u64> =
-            files.0.dir.list().await?.iter().filter_map(|name| after_of(&name.bytes)).collect();
+        let mut names: Vec<u64> = files
+            .0
+            .dir
+            .list()
+            .await?
+            .iter()
+            .filter(|name| !name.is_dir)
+            .filter_map(|name| after_of(&name.bytes))
+            .collect();
         names.sort_unstable();
         for after in names {
             let bytes = readable(files.read_file(after, HEAD_BYTES).await)?;

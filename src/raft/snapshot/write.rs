@@ -181,7 +181,7 @@ async fn settle_step(
 async fn prune(dir: &Dir, latest: &str) -> Result<(), Errno> {
     let mut older: Vec<String> = Vec::new();
     for found in dir.list().await? {
-        if number(&found.bytes).is_some() && found.bytes.as_slice() < latest.as_bytes() {
+        if !found.is_dir && number(&found.bytes).is_some() && found.bytes.as_slice() < latest.as_bytes() {
             older.extend(String::from_utf8(found.bytes).ok());
         }
     }

@@ -197,8 +197,8 @@ impl Store {
         let folder = &self.0.folders.checkpoints;
         for name in folder.list().await.map_err(failed(Doing::List, "checkpoints"))? {
             match std::str::from_utf8(&name.bytes) {
-                Ok(name) if is_captured(name) => {
-                    folder.remove(name).await.map_err(failed(Doing::Unlink, name))?;
+                Ok(file) if is_captured(file) && !name.is_dir => {
+                    folder.remove(file).await.map_err(failed(Doing::Unlink, file))?;
                 }
                 Ok(_) | Err(_) => recovery.strangers.push(stranger("checkpoints", &name.bytes)),
             }
