@@ -4,7 +4,8 @@
 //! folder was lost. So the folder has an id, which the data root has too. While the two differ, the node takes no step
 //! for a file without a record. It then gives each such file a record that says that the copy is partial.
 //!
-//! The loss of a single record shows by the private copy that stays. An engine's file has a marker for that purpose.
+//! The loss of a single record shows by the private copy that stays. A record without such a copy has a marker
+//! for that purpose: that of an engine's file, and that of a copy which may be lost.
 
 use std::cell::Cell;
 
@@ -117,6 +118,8 @@ impl Inner {
                 state.copy.promised = Ballot { epoch: file.epoch, node: file.writer };
                 state.set_partial(true);
             }
+            // Without the marker, the loss of this record would give the node its vote back.
+            tail.mark().await.map_err(disk)?;
             tail.flush().await.map_err(disk)?;
             tracing::info!(shard = %self.id, path = %tail.path, "this node may have lost its copy of a growing file");
         }
@@ -143,6 +146,10 @@ impl Tail {
         if !self.state.borrow().is_writer || self.id().is_none() {
             return Ok(());
         }
+        self.mark().await
+    }
+
+    async fn mark(&self) -> Result<(), Errno> {
         let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
         self.folder.open(&format!("{}{MARKER}", self.name), options).await?;
         self.folder.sync().await

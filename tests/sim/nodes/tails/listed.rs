@@ -4,10 +4,9 @@ use ringway::engine::{PlacementChange, PlanChange, TailError, TailOptions};
 use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
-use crate::nodes::campaign::three;
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
-use crate::nodes::host::Shape;
+use crate::nodes::host::{Shape, three};
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::Loss;
 
@@ -50,6 +49,12 @@ impl Tails {
             host.disk.remove(&file());
         }
     }
+
+    fn loses_record(&mut self, node: NodeId) {
+        let mut host = self.cluster.sim.host(node);
+        let names = host.disk.paths(&tails_folder());
+        host.disk.remove(names.iter().find(|name| name.ends_with(".record")).expect("the node has a record"));
+    }
 }
 
 /// Only a writer copied a file. After two moves and one kill, an opening gave an empty file.
@@ -87,14 +92,33 @@ fn w1_a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening()
         if seed.is_multiple_of(2) {
             tails.cluster.kill(replica, secs(8));
             tails.cluster.kill(writer, millis(100));
-            let mut host = tails.cluster.sim.host(writer);
-            let names = host.disk.paths(&tails_folder());
-            host.disk
-                .remove(names.iter().find(|name| name.ends_with(".record")).expect("the node has a record"));
+            tails.loses_record(writer);
         } else {
             tails.cluster.kill(writer, secs(8));
             tails.loses_folder(replica);
         }
+        tails.cluster.go_on(secs(3))?;
+        let opening = tails.shard(late).open_tail(PATH, TailOptions::default().within(secs(3)));
+        let refused = tails.cluster.answer_of(opening)?;
+        assert!(matches!(refused, Err(TailError::NoQuorum { .. })), "{refused:?}");
+        let tail = tails.opened_by(late)?;
+        tails.opened(late, tail)
+    });
+}
+
+/// The record that a node writes after the loss of its folder had no marker. Its loss gave the node its vote back.
+#[test]
+fn w1_a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_an_opening() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, [writer, replica, late]) = Tails::written(seed)?;
+        tails.cluster.kill(late, secs(3));
+        tails.work(millis(2900))?;
+        tails.appender = None;
+        tails.cluster.kill(writer, secs(12));
+        tails.loses_folder(replica);
+        tails.cluster.go_on(secs(3))?;
+        tails.cluster.kill(replica, millis(100));
+        tails.loses_record(replica);
         tails.cluster.go_on(secs(3))?;
         let opening = tails.shard(late).open_tail(PATH, TailOptions::default().within(secs(3)));
         let refused = tails.cluster.answer_of(opening)?;
