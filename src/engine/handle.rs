@@ -6,6 +6,7 @@ use std::fs::File;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use crate::broken::{self, Broken};
 use crate::config::{NodeConfig, Rates};
 use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::limits::{BOOTSTRAP_TIMEOUT, OPEN_ATTEMPTS_MAX};
@@ -243,7 +244,7 @@ impl Engine {
     /// Returns everything that waits, is skipped or was given up on this node. The node may be ready all the same.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
-        self.0.problems.list()
+        if broken::is(Broken::ProblemsHidden) { Vec::new() } else { self.0.problems.list() }
     }
 
     /// Returns a handle by which the embedding program adds problems of its own to the node's list.

@@ -58,7 +58,8 @@ impl Shard {
     /// changes stay queued on this disk, for later or for the next start. A node that shuts down does the same by
     /// itself for up to two seconds.
     ///
-    /// Within the same time, the call also waits until this node's manifest shows the changes.
+    /// Within the same time, the call also waits until this node's manifest shows the changes that this process has
+    /// settled. Only [`sync`](Self::sync) tells whether a node has caught up.
     pub fn drain(&self, within: impl Into<Nanos>) -> Reply<u64> {
         let within = within.into();
         self.registrar_ask(|replier| RegistrarRequest::Drain(within, replier))

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use crate::broken::{self, Broken};
 use crate::ids::Nanos;
 
 use super::kind::ProblemKind;
@@ -95,12 +94,7 @@ impl Problems {
             let age = state.seen.get(&key).map_or(Nanos(0), |seen| state.now.since(seen.since));
             (age >= problem.kind.patience()).then(|| aged(problem, age))
         };
-        state
-            .present()
-            .into_iter()
-            .filter_map(shown)
-            .filter(|_| !broken::is(Broken::ProblemsHidden))
-            .collect()
+        state.present().into_iter().filter_map(shown).collect()
     }
 
     fn lock(&self) -> MutexGuard<'_, State> {

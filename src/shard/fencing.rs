@@ -141,7 +141,8 @@ impl Inner {
         loop {
             let ticket = self.ticket(until).await?;
             let has_compactor = fence().compactor.epoch.max(self.fencing.wanted.get().compactor.epoch) > 0;
-            if compacts || !has_compactor || broken::is(Broken::FenceIgnored) {
+            let is_unchecked = broken::is(Broken::FenceIgnored) || broken::is(Broken::QueueUnleased);
+            if compacts || !has_compactor || is_unchecked {
                 return Ok(ticket);
             }
             let is_known = || self.group().machine().borrow().applied() >= self.fencing.session_since.get();

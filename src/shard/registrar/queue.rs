@@ -162,12 +162,12 @@ impl Shard {
         let is_over = || (depth() == 0 || self.0.stopped.get()).then_some(());
         let _in_time = deadline(until, registrar.queue.moved().until(is_over)).await;
         // The leader's answer settles a change, and this node may be far behind the leader.
-        let (left, due) = (depth(), registrar.settled_at.get());
-        if left == 0 && !broken::is(Broken::DrainEarly) {
+        let due = registrar.settled_at.get();
+        if depth() == 0 && !broken::is(Broken::DrainEarly) {
             let is_here = || (self.watermarks().applied >= due || self.0.stopped.get()).then_some(());
             let _in_time = deadline(until, self.0.changed.until(is_here)).await;
         }
-        left
+        depth()
     }
 }
 
