@@ -123,7 +123,9 @@ impl History {
         }
         for (key, calls) in &registers {
             if let Err(why) = history::check(calls) {
-                self.find(Evidence::History, format!("register {key}: {why}"));
+                // A search without an end shows no fault of the product.
+                let evidence = if why.starts_with("no order") { Evidence::History } else { Evidence::Run };
+                self.find(evidence, format!("register {key}: {why}"));
             }
         }
         let swaps = |answer| self.swaps.values().filter(|swap| swap.is_applied == answer).count() as u64;

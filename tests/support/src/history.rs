@@ -5,7 +5,8 @@
 //! that value. Other such swaps are left out, which keeps the search short. A history has to end with a read.
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
 
 use todc_utils::linearizability::WGLChecker;
 use todc_utils::linearizability::history::{Action, History};
@@ -76,7 +77,19 @@ pub fn check(calls: &[Call]) -> Result<(), String> {
         Op::Read(_) | Op::Swap { .. } => Some(*call),
     };
     let mut calls: Vec<Call> = calls.iter().filter_map(effective).collect();
-    calls.sort_by_key(|call| call.began);
+    calls.sort_by_key(|call| (call.began, Reverse(call.ended)));
+    // A call that changes nothing can take the place of a like call within its time. Each such call doubles the search.
+    let mut ends = BTreeMap::new();
+    calls.reverse();
+    calls.retain(|call| {
+        let (Op::Read(value) | Op::Swap { from: value, is_applied: Some(false), .. }) = call.op else {
+            return true;
+        };
+        let end = ends.entry((matches!(call.op, Op::Read(_)), value)).or_insert(u64::MAX);
+        let first = call.ended.min(*end);
+        call.ended < std::mem::replace(end, first)
+    });
+    calls.reverse();
     if has_order(&calls) {
         return Ok(());
     }
