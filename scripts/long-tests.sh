@@ -12,7 +12,8 @@ cd "$(dirname "$0")/.."
 . scripts/steps.sh
 export RINGWAY_TIER=long
 
-parts='campaigns         simulated clusters under random faults, with changing members and lost logs
+parts='pairs             the campaign of simulated clusters, until each pair of features, faults and commands has met
+campaigns         its first seeds, its injected faults, and the campaign of lost logs
 scenes            the other simulated clusters
 layers            simulated disks, connections, transfers and consensus; formats; fuzzing; counts of instructions
 real              unit tests, the kernel, executors, the public API, and the quick and slow tests of real processes
@@ -21,7 +22,7 @@ proof             the history of clients on real processes, under kills, pauses,
 without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
 engines           fjall, RocksDB, and Parquet with DuckDB'
 
-campaigns=(nodes::campaign:: nodes::churn:: nodes::history:: nodes::compacted::)
+campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
 
 # each COMMAND...: runs a command, and notes its failure.
 each() {
@@ -30,7 +31,8 @@ each() {
 
 run_part() {
     case $1 in
-        campaigns) each cargo test --test sim -- --include-ignored "${campaigns[@]}" ;;
+        pairs) each cargo test --test sim -- --ignored --nocapture nodes::campaign::verdict::long_ ;;
+        campaigns) each cargo test --test sim -- --include-ignored "${campaigns[@]}" --skip verdict::long_ ;;
         scenes) each cargo test --test sim -- --include-ignored nodes:: "${campaigns[@]/#/--skip=}" ;;
         layers)
             each install_debian valgrind

@@ -10,9 +10,8 @@ use ringway::limits::{BOOTSTRAP_TIMEOUT, MAILBOX_MESSAGES_MAX};
 
 use crate::simulator::SimOptions;
 
-use super::campaign::three;
 use super::cluster::Cluster;
-use super::host::poll;
+use super::host::{poll, three};
 use super::{millis, secs};
 
 const FIRST: NodeId = NodeId(1);

@@ -4,10 +4,9 @@ use ringway::engine::{ChangeError, ChangeOptions, Durability, NewSegment};
 use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::placed::Placed;
 use super::workload::content;
 use super::{millis, secs, seeds};

@@ -11,10 +11,9 @@ use support::seeds::{Seeds, search};
 
 use crate::simulator::{Chance, Loss, SimOptions};
 
-use super::campaign::{run, shape, three};
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::ledger::{Task, Wish};
 use super::seeds;
 use super::workload::content;
@@ -48,26 +47,6 @@ pub fn found_by(
     let (seed, found) = with(broken, || search(&format!("{broken:?}"), recorded, 1..=SEEDS, attempt));
     eprintln!("{checker}: {}", found.what);
     (seed, found.what)
-}
-
-/// Checks that this checker finds a broken product in the plain campaign.
-fn campaign_finds(checker: &str, broken: Broken, recorded: u64) {
-    found_by(checker, broken, recorded, |seed| {
-        let ended = catch_unwind(|| run(seed, &mut Cluster::new(seed, SimOptions::default(), shape(seed))));
-        // A broken product may also fail an assertion. The search then goes on.
-        let ended = ended.unwrap_or_else(|_| Err(Found { checker: "a panic", what: String::new() }));
-        ended.map(drop).inspect_err(|found| eprintln!("seed {seed} ends with {}", found.checker))
-    });
-}
-
-#[test]
-fn manifest_agreement_finds_a_replica_that_passes_over_a_command() {
-    campaign_finds("manifest_agreement", Broken::CommandPassed, 4);
-}
-
-#[test]
-fn watermark_order_finds_entries_that_are_installed_before_they_landed() {
-    campaign_finds("watermark_order", Broken::InstalledEarly, 1);
 }
 
 /// Corrupts some of the bytes that the origin sends.
@@ -117,16 +96,6 @@ fn cut_off(seed: u64) -> Result<(), Found> {
 fn fetched_once_finds_an_attempt_that_begins_anew() {
     seeds::campaign(Seeds::one_of(1..=8), cut_off);
     found_by("fetched_once", Broken::ProgressForgotten, 1, cut_off);
-}
-
-#[test]
-fn converges_finds_a_start_that_forgets_what_is_missing() {
-    campaign_finds("converges", Broken::MissingForgotten, 1);
-}
-
-#[test]
-fn one_leader_finds_a_vote_that_a_restart_forgets() {
-    campaign_finds("one_leader", Broken::VoteForgotten, 1);
 }
 
 /// Five nodes lose their leader again and again, so that several nodes become candidates at the same time.

@@ -10,10 +10,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{ROOT, Shape};
+use super::host::{ROOT, Shape, three};
 use super::ledger::{Known, Task, file};
 use super::workload::content;
 use super::{millis, secs};

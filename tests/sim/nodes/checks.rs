@@ -9,7 +9,7 @@ use std::rc::Rc;
 use ringway::cluster::Level;
 use ringway::engine::{Seat, Watch};
 use ringway::ids::{Digest, GroupId, LogIndex, NodeId, SegmentId, ShardId};
-use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, PROPOSALS_IN_FLIGHT_MAX};
+use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, GENERATION_INDEX_LEAP, PROPOSALS_IN_FLIGHT_MAX};
 use ringway::manifest::{Change, Entry, State};
 use ringway::raft::{Applied, Group, GroupConfig, GroupRole, Machine};
 use ringway::segment::Sabotage;
@@ -75,12 +75,17 @@ pub struct Checks {
     pub versions_read: u64,
     /// Bytes that each process may fetch.
     pub budgets: BTreeMap<(NodeId, GroupId), Budget>,
-    /// Checker of a scene that uses names again. `applied_once` then allows several deletions of a path.
+    /// Checker of the campaign, which uses names again and moves shards. `applied_once` then allows several deletions
+    /// of a path, and the checkers follow the shards that open after a start.
     pub observer: Option<Observer>,
+    /// Number of such shards.
+    pub opened_late: u32,
+    /// Last entries that recoveries have taken over. Entries of the old logs after them do not count.
+    pub taken: Vec<(GroupId, LogIndex)>,
 }
 
 /// Checker that sees a manifest after each command that some node applies.
-pub type Observer = Box<dyn FnMut(LogIndex, &State) -> Result<(), Found>>;
+pub type Observer = Box<dyn FnMut(ShardId, &[Change], &State) -> Result<(), Found>>;
 
 pub type SharedChecks = Rc<RefCell<Checks>>;
 
@@ -111,6 +116,8 @@ impl Default for Checks {
             versions_read: 0,
             budgets: BTreeMap::new(),
             observer: None,
+            opened_late: 0,
+            taken: Vec::new(),
         }
     }
 }
@@ -121,6 +128,12 @@ impl Checks {
         if let (Err(violation), None) = (verdict, &self.found) {
             self.found = Some(Found { checker, what: violation.0 });
         }
+    }
+
+    /// Returns whether an entry belongs to a history that a recovery has given up.
+    pub fn is_void(&self, group: GroupId, index: LogIndex) -> bool {
+        let is_after = |last: LogIndex| last < index && index.0 - last.0 < GENERATION_INDEX_LEAP / 2;
+        self.taken.iter().any(|(of, last)| *of == group && is_after(*last))
     }
 
     fn command(&mut self, node: NodeId, shard: ShardId, index: LogIndex, changes: &[Change], entry: u64) {
@@ -218,16 +231,36 @@ pub struct Watcher {
     pub has_placement: bool,
 }
 
+impl Watcher {
+    /// Starts the checkers and the readers of a shard.
+    fn follow(&self, shard: &Shard, opening: u32) {
+        watch_group(&Core::current(), self.node, shard.id().group(), shard.group().clone(), &self.checks);
+        shard.spawn_call(follow(self.node, shard.clone(), Rc::clone(&self.checks)));
+        if self.checks.borrow().reads_versions {
+            shard.spawn_call(read_versions(self.node, shard.clone(), Rc::clone(&self.checks)));
+        }
+        shard.spawn_call(watch_shard(
+            self.node,
+            (self.life, opening),
+            shard.clone(),
+            Rc::clone(&self.checks),
+        ));
+    }
+}
+
 impl Watch for Watcher {
     fn applied(&self, shard: ShardId, applied: &Applied<'_, State>) {
         let mut checks = self.checks.borrow_mut();
         match applied {
+            Applied::Command { index, .. } if checks.is_void(shard.group(), *index) => {}
             Applied::Command { index, effect, state } => {
                 // `repeated` is not compared: a process may keep or forget the outcome of an earlier command.
                 let entry = hash(format!("{:?} {:?}", effect.outcome, effect.changes).as_bytes());
                 checks.command(self.node, shard, *index, &effect.changes.0, entry);
                 checks.state(self.node, shard, state);
-                if let Some(Err(found)) = checks.observer.as_mut().map(|observer| observer(*index, state)) {
+                let observed =
+                    checks.observer.as_mut().map(|observer| observer(shard, &effect.changes.0, state));
+                if let Some(Err(found)) = observed {
                     checks.found.get_or_insert(found);
                 }
                 let seats = self.seats.borrow();
@@ -253,25 +286,30 @@ impl Watch for Watcher {
     }
 
     fn opened(&self, seat: Seat) {
-        let core = Core::current();
         if let Some(group) = seat.cluster() {
-            watch_group(&core, self.node, GroupId::CLUSTER, group, &self.checks);
+            watch_group(&Core::current(), self.node, GroupId::CLUSTER, group, &self.checks);
         }
         for shard in seat.shards() {
-            watch_group(&core, self.node, shard.id().group(), shard.group().clone(), &self.checks);
-            let follower = follow(self.node, shard.clone(), Rc::clone(&self.checks));
-            shard.spawn_call(follower);
-            if self.checks.borrow().reads_versions {
-                let reader = read_versions(self.node, shard.clone(), Rc::clone(&self.checks));
-                shard.spawn_call(reader);
-            }
-            shard.spawn_call(watch_shard(self.node, self.life, shard.clone(), Rc::clone(&self.checks)));
+            self.follow(&shard, self.life);
         }
         self.seats.borrow_mut().push(seat);
     }
 
     fn opens_shard(&self, shard: ShardId) {
         begins(&self.checks, self.node, shard);
+    }
+
+    fn opened_shard(&self, shard: &Shard) {
+        let mut checks = self.checks.borrow_mut();
+        if checks.observer.is_some() {
+            // The shard may have another log than before, and its counters begin anew as in another process.
+            checks.opened_late += 1;
+            checks.leaders.emptied(self.node);
+            checks.budgets.remove(&(self.node, shard.id().group()));
+            let opening = u32::MAX - checks.opened_late;
+            drop(checks);
+            self.follow(shard, opening);
+        }
     }
 
     fn supported_level(&self) -> Level {
@@ -338,12 +376,12 @@ fn watch_group<M: Machine>(core: &Core, node: NodeId, id: GroupId, group: Group<
     }));
 }
 
-async fn watch_shard(node: NodeId, life: u32, shard: Shard, checks: SharedChecks) {
+async fn watch_shard(node: NodeId, (life, opening): (u32, u32), shard: Shard, checks: SharedChecks) {
     loop {
         // A node deletes the segments of a shard that it has stopped and given up.
         if !shard.is_stopped() {
             let mut checks = checks.borrow_mut();
-            observe(node, life, &shard, &mut checks);
+            observe(node, opening, &shard, &mut checks);
             let budget = checks.budgets.entry((node, shard.id().group())).or_default();
             let verdict = budget.look(life, &shard);
             checks.hold("fetched_once", verdict);

@@ -1,6 +1,4 @@
-//! Changes of members under faults: nodes are removed and added, and lose and regain their votes.
-
-use std::cell::Cell;
+//! Changes of members: the requests that scenes share, and leaders that are removed or lose their votes.
 
 use ringway::broken::Broken;
 use ringway::engine::{MemberError, MemberRole, Reply};
@@ -10,16 +8,12 @@ use support::seeds::{Seeds, search};
 use crate::simulator::SimOptions;
 
 use super::broken::found_by;
-use super::campaign::shape;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::faults::Storm;
-use super::host::{Shape, poll};
+use super::host::{poll, three};
+use super::secs;
 use super::seeds;
-use super::{millis, secs};
 
-/// Number of seeds in the long tier.
-const SEEDS: u64 = 4;
 /// Number of seeds for the scene in which a node loses its vote.
 const VOTES: u64 = 12;
 
@@ -27,8 +21,6 @@ const VOTES: u64 = 12;
 #[derive(Default)]
 pub struct Churn {
     waiting: Vec<Reply<(), MemberError>>,
-    /// Number of changes that were committed.
-    pub done: u64,
     pub refused: Vec<String>,
 }
 
@@ -46,7 +38,7 @@ impl Churn {
         for mut reply in std::mem::take(&mut self.waiting) {
             match poll(&mut reply) {
                 None => self.waiting.push(reply),
-                Some(Ok(())) => self.done += 1,
+                Some(Ok(())) => {}
                 Some(Err(error)) => self.refused.push(error.to_string()),
             }
         }
@@ -145,49 +137,10 @@ fn sound<T>(seed: u64, done: Result<T, Found>) -> T {
     done.unwrap_or_else(|found| panic!("seed {seed}: {}: {}", found.checker, found.what))
 }
 
-fn churned(seed: u64) -> Result<(Cluster, u64), Found> {
-    let shape = Shape { churn: true, ..shape(seed) };
-    let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
-    cluster.until(secs(20), |cluster| cluster.is_founded())?;
-    let calm = millis(cluster.sim.draw(2000));
-    cluster.go_on(calm)?;
-    let faults = 6 + cluster.sim.draw(12);
-    Storm::new(&cluster).rage(&mut cluster, faults)?;
-    cluster.assemble()?;
-    cluster.settle()?;
-    let done = cluster.churning.done;
-    Ok((cluster, done))
-}
-
-fn campaign(part: u64) {
-    let totals = Cell::new((0, 0));
-    let ran = seeds::campaign(Seeds::one_of(1..=SEEDS).part(part, 2), |seed| {
-        let (cluster, done) = churned(seed)?;
-        let (changes, acknowledged) = totals.get();
-        totals.set((changes + done, acknowledged + cluster.ledger.acknowledged));
-        Ok(())
-    });
-    let (changes, acknowledged) = totals.get();
-    eprintln!("of these: {changes} changes of members, {acknowledged} batches acknowledged");
-    assert!(!ran.is_complete || (changes > 0 && acknowledged > 0), "nothing was changed");
-}
-
-#[test]
-#[ignore = "CI tier"]
-fn slow_r2_members_come_and_go_and_nothing_is_lost_first_half() {
-    campaign(0);
-}
-
-#[test]
-#[ignore = "long tier"]
-fn long_r2_members_come_and_go_and_nothing_is_lost_second_half() {
-    campaign(1);
-}
-
 /// Kills the leader after it has begun to take another node's vote. That node may still be elected, and then completes
 /// the change that takes its own vote. Returns whether it led without a vote. It must not stay the leader.
 fn losing_its_vote(seed: u64) -> Result<bool, Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), super::campaign::three());
+    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     cluster.go_on(secs(2))?;
@@ -245,7 +198,7 @@ fn that_a_leader_without_a_vote_stays_is_found() {
 #[test]
 fn r3_a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {
     for seed in Seeds::one_of(1..=4) {
-        let mut cluster = Cluster::new(seed, SimOptions::default(), super::campaign::three());
+        let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
         assert!(sound(seed, cluster.until(secs(20), |cluster| cluster.is_founded())));
         sound(seed, cluster.go_on(secs(2)));

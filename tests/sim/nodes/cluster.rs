@@ -1,8 +1,11 @@
 //! A simulated cluster with its hosts, its embedders' engines and the checkers. It runs in slices of simulated time.
 
+use std::cell::RefCell;
 use std::pin::{Pin, pin};
+use std::rc::Rc;
 use std::task::{Context, Poll, Waker};
 
+use ringway::cluster::{ClusterState, ReplicaState};
 use ringway::config::{NodeConfig, Rates};
 use ringway::engine::{BootstrapError, Reply};
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
@@ -98,6 +101,23 @@ impl Cluster {
             role == Some(GroupRole::Leader)
         };
         self.hosts.iter().find(|host| leads(host)).map(|host| host.node)
+    }
+
+    /// Returns the newest state of the cluster that a running node has.
+    pub fn state(&self) -> Option<Rc<RefCell<ClusterState>>> {
+        let of = |host: &Host| host.seats.borrow().iter().find_map(|seat| Some(seat.cluster()?.machine()));
+        self.hosts.iter().filter_map(of).max_by_key(|machine| machine.borrow().applied())
+    }
+
+    /// Returns the nodes that are to have a complete copy of a shard.
+    pub fn holders(&self, shard: ShardId) -> Vec<NodeId> {
+        let state = self.state();
+        let holds = |node: &NodeId| {
+            state
+                .as_ref()
+                .is_none_or(|state| state.borrow().copy(*node, shard) == Some(ReplicaState::Present))
+        };
+        self.nodes().into_iter().filter(holds).collect()
     }
 
     /// Kills a node's process (SIGKILL). Another process starts after `rest`.

@@ -11,10 +11,9 @@ use support::seeds::Seeds;
 use crate::simulator::SimOptions;
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::faults::Storm;
+use super::host::three;
 use super::ledger::{Known, Task, Wish};
 use super::workload::content;
 use super::{millis, secs, seeds};
@@ -80,7 +79,9 @@ fn compacting(seed: u64) -> Result<u64, Found> {
         met += u64::from(cluster.fetching() > 0);
         cluster.compact(node, round, inputs);
         if seed.is_multiple_of(2) && round % 3 == 1 {
-            Storm::new(&cluster).rage(&mut cluster, 1)?;
+            let rest = millis(20 + cluster.sim.draw(300));
+            cluster.go_on(rest)?;
+            cluster.power_cut(NodeId(1 + cluster.sim.draw(3)), rest);
         }
     }
     cluster.settle()?;

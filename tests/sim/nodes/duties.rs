@@ -14,10 +14,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{Shape, poll};
+use super::host::{Shape, poll, three};
 use super::workload::content;
 use super::{millis, secs, seeds};
 

@@ -24,12 +24,6 @@ pub struct Follower {
     paths: BTreeMap<String, SegmentId>,
     /// Segments that events reported as installed on the node.
     here: BTreeSet<SegmentId>,
-    /// Number of walks through the manifest.
-    pub walks: u64,
-    /// Number of events received.
-    pub heard: u64,
-    /// Number of the node's restarts after which the consumer continued without a walk.
-    pub crossed: u64,
     /// Time of the last comparison with the manifest. A comparison covers all of both states, so it is not made at each
     /// event.
     compared: Nanos,
@@ -71,7 +65,6 @@ impl Follower {
         let is_here = |entry: &Rc<Entry>| shard.is_here(entry);
         self.here = state.entries(None).filter(|entry| is_here(entry)).map(|entry| entry.id).collect();
         self.place = Some(now);
-        self.walks += 1;
     }
 
     fn hear(&mut self, event: Event) -> Result<(), Violation> {
@@ -79,9 +72,7 @@ impl Follower {
         if event.cursor.number != place.number + 1 {
             return Err(Violation(format!("event {:?} follows {place:?}", event.cursor)));
         }
-        self.crossed += u64::from(event.cursor.life != place.life);
         self.place = Some(event.cursor);
-        self.heard += 1;
         let Some(EventSegment { id, path }) = event.segment else { return Ok(()) };
         let before = self.paths.get(&path).copied();
         let is_odd = match event.what {

@@ -8,8 +8,9 @@ use std::task::{Context, Poll, Waker};
 
 use ringway::cluster::Level;
 use ringway::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TransferConfig};
-use ringway::engine::{Engine, NoAnswer, OpenError, Opened, Opening, Reply, Seat};
+use ringway::engine::{Engine, NoAnswer, OpenError, Opened, Opening, Reply, Seat, TrashRules};
 use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
+use ringway::limits::{APPEND_ENTRIES_MAX, LOG_FILE_BYTES};
 use ringway::raft::GroupRole;
 use ringway::segment::Sabotage;
 use ringway::shard::Shard;
@@ -19,6 +20,8 @@ use crate::simulator::Sim;
 use super::checks::{SharedChecks, Watcher, begins};
 
 pub const ROOT: &str = "/data/node";
+/// Data root of a node whose segments have `ROOT` for themselves.
+const OTHER_ROOT: &str = "/system";
 pub const PORT: u16 = 7400;
 
 /// Shape of a cluster and of its workload.
@@ -31,7 +34,7 @@ pub struct Shape {
     pub sabotage: Sabotage,
     /// Whether engines update any segment on their node, including those that another node's engine sealed.
     pub anyone_updates: bool,
-    /// Whether members are removed and added.
+    /// Whether the holders of a shard change. An engine then gives a request up that its node can no longer take.
     pub churn: bool,
     /// Limits of bytes per second of every node.
     pub rates: Rates,
@@ -47,6 +50,38 @@ pub struct Shape {
     pub has_duties: bool,
     /// Whether the nodes take part at the level of placement.
     pub has_placement: bool,
+    /// Whether the data root is on another file system than the segments.
+    pub has_other_disk: bool,
+    pub has_trash: bool,
+}
+
+impl Shape {
+    /// Returns the data root of each node.
+    pub fn root(&self) -> &'static str {
+        if self.has_other_disk { OTHER_ROOT } else { ROOT }
+    }
+}
+
+/// Returns the shape from which scenes derive theirs.
+pub fn three() -> Shape {
+    Shape {
+        nodes: 3,
+        shards: 1,
+        cores: 1,
+        snapshot_entries: 1000,
+        sabotage: Sabotage::None,
+        anyone_updates: false,
+        churn: false,
+        rates: Rates::default(),
+        grows: false,
+        log_file_bytes: LOG_FILE_BYTES,
+        append_entries: APPEND_ENTRIES_MAX,
+        is_old: false,
+        has_duties: false,
+        has_placement: false,
+        has_other_disk: false,
+        has_trash: false,
+    }
 }
 
 /// State of a node's process.
@@ -88,14 +123,15 @@ pub fn config(sim: &Sim, shape: &Shape, node: NodeId, ports: &BTreeMap<NodeId, u
     let address = |node| sim.address(node, ports.get(&node).copied().unwrap_or(PORT));
     let known = if shape.grows && node == NodeId(1) { 1 } else { shape.nodes };
     let members: BTreeMap<_, _> = (1..=known).map(NodeId).map(|node| (node, address(node))).collect();
+    let segments = |shard| (ShardId(shard), format!("{ROOT}/shard-{shard:04}/segments").into());
     NodeConfig {
         cluster: ClusterId([5; 16]),
         node,
-        root: ROOT.into(),
+        root: shape.root().into(),
         listen: address(node),
         members,
         shards: shape.shards,
-        segments: BTreeMap::new(),
+        segments: (0..shape.shards).filter(|_| shape.has_other_disk).map(segments).collect(),
         cores: CoreConfig { count: shape.cores, ..CoreConfig::default() },
         raft: RaftConfig { snapshot_entries: shape.snapshot_entries, ..RaftConfig::default() },
         transfer: TransferConfig { rates: shape.rates, ..TransferConfig::default() },
@@ -134,15 +170,6 @@ impl Host {
     /// Returns the running part of a shard on this node.
     pub fn shard(&self, id: ShardId) -> Option<Shard> {
         self.seats.borrow().iter().flat_map(Seat::shards).find(|shard| shard.id() == id)
-    }
-
-    /// Returns whether a change of some group's voters is half done.
-    pub fn is_changing(&self) -> bool {
-        let changing = |seat: &Seat| {
-            seat.cluster().is_some_and(|group| group.is_changing())
-                || seat.shards().iter().any(|shard| shard.group().is_changing())
-        };
-        self.seats.borrow().iter().any(changing)
     }
 
     /// Returns whether a group has stopped because its log failed. The process is then useless.
@@ -185,6 +212,9 @@ impl Host {
             sim.restart(self.node);
         }
         self.life += 1;
+        if shape.has_other_disk && sim.host(self.node).disk.absolute(OTHER_ROOT.as_bytes()).is_err() {
+            sim.host(self.node).disk.plant_mount(OTHER_ROOT, 1 << 40);
+        }
         for shard in 0..shape.shards {
             sim.host(self.node).disk.plant_dir(&format!("{ROOT}/shard-{shard:04}/segments"));
             begins(checks, self.node, ShardId(shard));
@@ -208,6 +238,9 @@ impl Host {
         let boot = boot.try_into().expect("sixteen bytes");
         let opening = Opening::new(config, &secret(), boot, Rc::new(watcher));
         let mut opening = Box::new(opening.expect("a sound configuration"));
+        if shape.has_trash {
+            opening.use_trash(TrashRules::default());
+        }
         let waiting = opening.start(&sim.core(self.node, 0)).expect("a node has a core");
         self.stage = Stage::Opening { opening, waiting, first: None };
     }

@@ -15,8 +15,8 @@ use ringway::wire::{Body, Propose, RaftRequest};
 
 use crate::simulator::SimOptions;
 
-use super::campaign::three;
 use super::cluster::Cluster;
+use super::host::three;
 use super::secs;
 
 const SHARD: ShardId = ShardId(0);

@@ -7,10 +7,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::{Fault, Loss, OpKind, Rule};
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{ROOT, Shape};
+use super::host::{ROOT, Shape, three};
 use super::ledger::{file, root_of};
 use super::placed::Placed;
 use super::workload::content;

@@ -16,10 +16,9 @@ use crate::simulator::SimOptions;
 use crate::simulator::disk::Disk;
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::{Cluster, poll_call};
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::workload::content;
 use super::{millis, secs, seeds};
 

@@ -61,7 +61,7 @@ pub struct Ledger {
     pub rotten: BTreeSet<(NodeId, ShardId, String)>,
     /// Rotten files by their inodes, because a linked file has several names.
     pub rotten_files: BTreeSet<(NodeId, u64)>,
-    /// Replicas that somebody has overwritten: node, shard and path.
+    /// Files that were overwritten with a content that is not registered: node, shard and path.
     pub overwritten: BTreeSet<(NodeId, ShardId, String)>,
     /// Engines that sealed a content under a path, with the content.
     pub sealed: BTreeMap<(ShardId, String), BTreeSet<(NodeId, Digest)>>,
@@ -72,8 +72,10 @@ pub struct Ledger {
     pub readings: Vec<Reading>,
     /// Number of slices in which versions and readers were checked.
     pub looks: u64,
-    /// Number of damaged segments that the nodes have repaired.
-    pub repaired: u64,
+    /// Fewest bytes of a file.
+    pub bytes_min: usize,
+    /// Whether a fault has destroyed files that had landed.
+    pub has_lost: bool,
     /// Number of updates by an engine that had not sealed the version before.
     pub handed_over: u64,
     /// Number of files that slow readers have read to their end.
@@ -158,10 +160,24 @@ impl Cluster {
             }
             Some(Err(error)) => {
                 task.reply = None;
+                let is_moot = matches!(
+                    error,
+                    ChangeError::NotHolder { .. } | ChangeError::Elsewhere(_) | ChangeError::File { .. }
+                );
+                if self.shape.churn && is_moot {
+                    self.give_up(task);
+                    return true;
+                }
                 self.refused(task, &error);
                 false
             }
         }
+    }
+
+    /// Leaves the paths of a task alone from now on. Its new versions may be in the place of the registered ones.
+    pub fn give_up(&mut self, task: &Task) {
+        let updates = task.wishes.iter().filter(|wish| matches!(wish, Wish::Put { update: true, .. }));
+        self.ledger.overwritten.extend(updates.map(|wish| (task.node, task.shard, wish.path().to_owned())));
     }
 
     fn refused(&mut self, task: &Task, error: &ChangeError) {
@@ -241,8 +257,7 @@ impl Cluster {
             Durability::Landed(count) => u64::from(count).min(self.shape.nodes),
             Durability::LandedQuorum => self.shape.nodes / 2 + 1,
         };
-        // A fault may have removed a landed file while its node was down.
-        if !committed.reached || self.ledger.struck.contains_key("file lost or changed") {
+        if !committed.reached || self.ledger.has_lost {
             return;
         }
         let mut standing = 0;

@@ -8,10 +8,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::{Loss, SimOptions};
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::ledger::{Task, Wish};
 use super::workload::content;
 use super::{millis, secs};

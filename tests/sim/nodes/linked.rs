@@ -10,10 +10,9 @@ use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 use ringway::uring::Errno;
 use support::seeds::{Seeds, search};
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{ROOT, Shape};
+use super::host::{ROOT, Shape, three};
 use super::workload::content;
 use super::{millis, secs};
 

@@ -5,8 +5,8 @@ use ringway::ids::{NodeId, ShardId};
 
 use crate::simulator::SimOptions;
 
-use super::campaign::three;
 use super::cluster::Cluster;
+use super::host::three;
 use super::workload::content;
 use super::{millis, secs};
 

@@ -4,10 +4,9 @@ use ringway::ids::{NodeId, ShardId};
 
 use crate::simulator::{Fault, Loss, OpKind, Rule};
 
-use super::campaign::three;
 use super::checks::Found;
 use super::history::History;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::{millis, secs};
 
 /// A leader that was cut off has entries that no other node has, and gets a snapshot instead. It installs the snapshot

@@ -2,8 +2,8 @@
 //! handle to the disk, through its public API and under every kind of fault.
 //!
 //! `cluster.rs` drives a cluster in slices of time. `host.rs` starts and ends the nodes' processes. `workload.rs` and
-//! `ledger.rs` play the storage engines, `faults.rs` injects faults, and `checks.rs` feeds the checkers of
-//! `simulator::check`. `settle.rs` ends a run and compares all nodes. The other files are scenes and campaigns.
+//! `ledger.rs` play the storage engines, and `checks.rs` feeds the checkers of `simulator::check`. `settle.rs` ends a
+//! run and compares all nodes. `campaign` mixes all features, faults and commands. The other files are scenes.
 //!
 //! `support::seeds` selects the seeds of each tier. `scripts/simulate.sh --seeds N` runs many more.
 
@@ -18,7 +18,6 @@ mod cluster;
 mod compacted;
 mod duties;
 mod elsewhere;
-mod faults;
 mod fetched;
 mod follow;
 mod history;

@@ -8,11 +8,10 @@ use ringway::engine::{Seat, seal_here};
 use ringway::ids::{GroupId, NodeId};
 use support::seeds::Seeds;
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::history::{History, Struck};
-use super::host::{PORT, Shape};
+use super::host::{PORT, Shape, three};
 use super::seeds;
 use super::{millis, secs};
 

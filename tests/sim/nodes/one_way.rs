@@ -15,10 +15,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::{Rng, Wall};
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::{Cluster, poll_call};
-use super::host::{Host, PORT, ROOT, Shape};
+use super::host::{Host, PORT, ROOT, Shape, three};
 use super::placed::Placed;
 use super::workload::content;
 use super::{millis, secs, seeds};

@@ -8,9 +8,8 @@ use support::seeds::search;
 use crate::simulator::SimOptions;
 
 use super::broken::{SEEDS, with};
-use super::campaign::three;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::secs;
 
 /// Time within which nodes have compared their manifests.

@@ -8,10 +8,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::poll;
+use super::host::{poll, three};
 use super::workload::content;
 use super::{millis, secs, seeds};
 

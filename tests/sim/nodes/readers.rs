@@ -29,7 +29,7 @@ pub async fn read_versions(node: NodeId, shard: Shard, checks: SharedChecks) {
         // The second look comes after the files of newer versions have landed.
         for _ in 0..2 {
             let listed = list(&shard, held.index());
-            if !held.has_ended() {
+            if !held.has_ended() && !checks.borrow().is_void(shard.id().group(), held.index()) {
                 let applied = shard.group().machine().borrow().applied();
                 let verdict = log.matches(&checks, shard.id().group(), held.index(), &listed);
                 let verdict =

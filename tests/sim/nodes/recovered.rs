@@ -19,10 +19,9 @@ use support::seeds::Seeds;
 use crate::simulator::SimOptions;
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{ROOT, Shape, secret};
+use super::host::{Shape, secret, three};
 use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
@@ -40,6 +39,55 @@ struct Scene {
 
 fn found(what: impl Into<String>) -> Found {
     Found { checker: "recovered", what: what.into() }
+}
+
+impl Cluster {
+    /// Runs `ringway recover --yes`. Sometimes the power is cut in the middle of it, and it is run again.
+    pub fn recover(&mut self, node: NodeId, roots: &[PathBuf]) -> Result<Recovery, Found> {
+        loop {
+            if self.sim.is_up(node) {
+                self.power_cut(node, secs(1000));
+            }
+            self.sim.restart(node);
+            let (core, config) = (self.sim.core(node, 0), self.config(node));
+            let mut request = RecoverRequest::new(config);
+            (request.roots, request.confirmed) = (roots.to_vec(), true);
+            let told: Rc<RefCell<Option<Result<Recovery, RecoverError>>>> = Rc::default();
+            let answer = Rc::clone(&told);
+            drop(core.spawn(Priority::Urgent, async move {
+                let done = recover_here(request, &secret()).await;
+                answer.replace(Some(done));
+            }));
+            let patience = match self.sim.draw(3) {
+                0 => millis(self.sim.draw(2500)),
+                _ => secs(60),
+            };
+            let end = self.sim.now().plus(patience);
+            // A command that has written the root's generation has done its work. Another one would begin the next.
+            let phase = |cluster: &mut Cluster| {
+                cluster
+                    .sim
+                    .host(node)
+                    .disk
+                    .file(&format!("{}/generation", cluster.shape.root()))
+                    .filter(|file| file[12] == 2)
+            };
+            let before = phase(self);
+            while told.borrow().is_none()
+                && (self.sim.now() < end || phase(self).is_some_and(|now| Some(now) != before))
+            {
+                self.sim.run_for(millis(1));
+            }
+            let done = told.take();
+            self.power_cut(node, millis(50));
+            self.checks.borrow_mut().leaders.emptied(node);
+            match done {
+                Some(Ok(done)) => return Ok(done),
+                Some(Err(error)) => return Err(found(format!("node {node} cannot recover: {error}"))),
+                None => {}
+            }
+        }
+    }
 }
 
 impl Scene {
@@ -67,47 +115,8 @@ impl Scene {
         machine.entries(None).map(|entry| entry.path().as_str().to_owned()).collect()
     }
 
-    /// Runs `ringway recover --yes`. Sometimes the power is cut in the middle of it, and it is run again.
     fn recover(&mut self, node: NodeId) -> Result<Recovery, Found> {
-        loop {
-            if self.cluster.sim.is_up(node) {
-                self.cluster.power_cut(node, secs(1000));
-            }
-            self.cluster.sim.restart(node);
-            let (core, config) = (self.cluster.sim.core(node, 0), self.cluster.config(node));
-            let mut request = RecoverRequest::new(config);
-            (request.roots, request.confirmed) = (self.roots.clone(), true);
-            let told: Rc<RefCell<Option<Result<Recovery, RecoverError>>>> = Rc::default();
-            let answer = Rc::clone(&told);
-            drop(core.spawn(Priority::Urgent, async move {
-                let done = recover_here(request, &secret()).await;
-                answer.replace(Some(done));
-            }));
-            let patience = match self.cluster.sim.draw(3) {
-                0 => millis(self.cluster.sim.draw(2500)),
-                _ => secs(60),
-            };
-            let end = self.cluster.sim.now().plus(patience);
-            // A command that has written the root's generation has done its work. Another one would begin the next.
-            let phase = |cluster: &mut Cluster| {
-                cluster.sim.host(node).disk.file(&format!("{ROOT}/generation")).filter(|file| file[12] == 2)
-            };
-            let before = phase(&mut self.cluster);
-            while told.borrow().is_none()
-                && (self.cluster.sim.now() < end
-                    || phase(&mut self.cluster).is_some_and(|now| Some(now) != before))
-            {
-                self.cluster.sim.run_for(millis(1));
-            }
-            let done = told.take();
-            self.cluster.power_cut(node, millis(50));
-            self.cluster.checks.borrow_mut().leaders.emptied(node);
-            match done {
-                Some(Ok(done)) => return Ok(done),
-                Some(Err(error)) => return Err(found(format!("node {node} cannot recover: {error}"))),
-                None => {}
-            }
-        }
+        self.cluster.recover(node, &self.roots)
     }
 
     /// Checks that old nodes do not join by themselves.

@@ -1,18 +1,16 @@
-//! The registrar in a cluster whose nodes are killed, lose their power and are cut off. Each queued change happens
-//! once, in the order in which its engine queued it.
+//! The registrar beside a restart, and on a node that is behind its leader.
 
 use ringway::broken::Broken;
-use ringway::engine::{Change, ChangeOptions, EnqueueError, Reply, Ticket};
+use ringway::engine::{Change, ChangeOptions, Shard};
 use ringway::ids::{NodeId, ShardId, UnixNanos};
 use support::seeds::Seeds;
 
-use crate::simulator::SimOptions;
+use crate::simulator::{Fault, Rule, SimOptions};
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::poll;
+use super::host::{poll, three};
 use super::ledger::file;
 use super::seeds;
 use super::workload::content;
@@ -20,173 +18,48 @@ use super::{millis, secs};
 
 const SHARD: ShardId = ShardId(0);
 
-/// State of a change that an engine has queued.
-enum Asked {
-    Waiting(Reply<Ticket, EnqueueError>),
-    Acknowledged,
-    /// The process ended before it answered, or the disk refused the queue's write.
-    Unknown,
+fn handle(cluster: &Cluster, node: NodeId) -> Shard {
+    cluster.host(node).engine().expect("it is up").shard(SHARD).expect("there is one")
 }
 
-/// One path that its engine registers, and perhaps deletes later.
-struct Queued {
-    node: NodeId,
-    path: String,
-    registered: Asked,
-    deleted: Option<Asked>,
-}
-
-impl Asked {
-    fn hear(&mut self) {
-        let Self::Waiting(reply) = self else { return };
-        match poll(reply) {
-            None => {}
-            Some(Ok(_)) => *self = Self::Acknowledged,
-            Some(Err(_)) => *self = Self::Unknown,
-        }
-    }
-
-    fn is_acknowledged(&self) -> bool {
-        matches!(self, Self::Acknowledged)
-    }
-}
-
-fn enqueue(cluster: &Cluster, node: NodeId, change: Change) -> Asked {
-    let engine = cluster.host(node).engine().expect("it is up");
-    Asked::Waiting(engine.shard(SHARD).expect("there is one").enqueue(change))
-}
-
-/// Lets each running engine queue a change now and then.
-fn work(cluster: &mut Cluster, queued: &mut Vec<Queued>) {
-    for node in cluster.nodes() {
-        if cluster.host(node).engine().is_none() {
-            continue;
-        }
-        if cluster.sim.draw(3) > 0 {
-            let number = queued.len() as u64;
-            let path = format!("n{node}/s-{number}");
-            let len = cluster.sim.draw(9000) as usize + 8;
-            cluster.seal_bytes(node, SHARD, path.clone(), &content(number + 1, len), false);
-            let registered = enqueue(cluster, node, Change::register(path.as_str()));
-            queued.push(Queued { node, path, registered, deleted: None });
-        }
-        let of_node =
-            |one: &&mut Queued| one.node == node && one.deleted.is_none() && one.registered.is_acknowledged();
-        if cluster.sim.draw(3) == 0
-            && let Some(one) = queued.iter_mut().find(of_node)
-        {
-            one.deleted = Some(enqueue(cluster, node, Change::delete(one.path.as_str(), "compacted")));
-        }
-    }
-}
-
-fn strike(cluster: &mut Cluster) {
-    let node = NodeId(1 + cluster.sim.draw(3));
-    let rest = millis(10 + cluster.sim.draw(400));
-    match cluster.sim.draw(4) {
-        0 => cluster.kill(node, rest),
-        1 => cluster.power_cut(node, rest),
-        2 => {
-            let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|other| *other != node).collect();
-            cluster.sim.partition(&[node], &others);
-        }
-        _ => cluster.sim.heal(),
-    }
-}
-
-fn depth(cluster: &Cluster) -> Option<u64> {
-    cluster
-        .nodes()
-        .into_iter()
-        .map(|node| Some(cluster.shard(node, SHARD)?.registrar(UnixNanos(0)).depth))
-        .sum()
-}
-
-fn found(what: String) -> Found {
-    Found { checker: "queued_once", what }
-}
-
-fn scene(seed: u64) -> Result<(), Found> {
+fn founded(seed: u64) -> Result<Cluster, Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
-    let mut queued = Vec::new();
-    for _ in 0..120 {
-        work(&mut cluster, &mut queued);
-        if cluster.sim.draw(12) == 0 {
-            strike(&mut cluster);
+    cluster.go_on(millis(500)).map(|()| cluster)
+}
+
+/// A drain ended when the leader had answered. The manifest of a node that was behind did not show the change yet.
+fn drained(seed: u64) -> Result<(), Found> {
+    let mut cluster = founded(seed)?;
+    let node = NodeId(1 + cluster.leader_of(SHARD.group()).expect("there is one").0 % 3);
+    let shard = handle(&cluster, node);
+    for path in ["opens the session", "a"] {
+        cluster.seal_bytes(node, SHARD, path.to_owned(), &content(seed, 3000), false);
+        cluster.answer_of(shard.enqueue(Change::register(path)))?.expect("it is queued");
+        assert_eq!(cluster.answer_of(shard.drain(secs(20)))?, Ok(0));
+        let page = cluster.answer_of(shard.segments(None, 9))?.expect("it runs");
+        if page.segments.iter().all(|segment| segment.path != path) {
+            return Err(Found { checker: "drained", what: format!("node {node} does not list {path:?}") });
         }
-        let pause = millis(4 + cluster.sim.draw(30));
-        cluster.go_on(pause)?;
-        hear(&mut queued);
-    }
-    cluster.sim.heal();
-    if !cluster.until(secs(90), |cluster| depth(cluster) == Some(0))? {
-        return Err(found(format!("{:?} changes are queued still", depth(&cluster))));
-    }
-    hear(&mut queued);
-    cluster.go_on(secs(2))?;
-    let refused: Vec<_> = cluster
-        .nodes()
-        .into_iter()
-        .flat_map(|node| cluster.shard(node, SHARD).map_or(Vec::new(), |shard| shard.refused_after(0)))
-        .collect();
-    if !refused.is_empty() {
-        return Err(found(format!("nothing was to be refused: {refused:?}")));
-    }
-    for one in &queued {
-        judge(&mut cluster, one)?;
-    }
-    let acknowledged = queued.iter().filter(|one| one.registered.is_acknowledged()).count();
-    let deleted = queued.iter().filter(|one| one.deleted.as_ref().is_some_and(Asked::is_acknowledged));
-    assert!(acknowledged > 50 && deleted.count() > 15, "seed {seed}: {acknowledged} acknowledged");
-    cluster.settle()
-}
-
-fn hear(queued: &mut [Queued]) {
-    for one in queued {
-        one.registered.hear();
-        one.deleted.iter_mut().for_each(Asked::hear);
-    }
-}
-
-/// Compares the changes of a path in the log with the answers that its engine got. Removes the file of an unlisted
-/// path, as the engine does.
-fn judge(cluster: &mut Cluster, one: &Queued) -> Result<(), Found> {
-    let (mut came, mut went) = (0, 0);
-    for fact in cluster.checks.borrow().log.values().flatten().filter(|fact| fact.path == one.path) {
-        if fact.content.is_some() { came += 1 } else { went += 1 }
-    }
-    let is_deleted = one.deleted.as_ref().is_some_and(Asked::is_acknowledged);
-    let is_due = one.registered.is_acknowledged();
-    if came > 1 || went > 1 || (is_due && came == 0) || (is_deleted && went == 0) {
-        let what = format!("{} of {}: registered {came} times, deleted {went} times", one.path, one.node);
-        return Err(found(format!("{what}; acknowledged: {is_due}, {is_deleted}")));
-    }
-    if came == went {
-        cluster.sim.host(one.node).disk.remove(&file(SHARD, &one.path));
+        cluster.sim.fault(node, Rule::new(Fault::Slow(millis(200))).path("raft/log").times(4));
     }
     Ok(())
 }
 
-/// Arc's registrar loses queued changes when its process ends, and loses changes that are applied while there is no
-/// leader.
 #[test]
-fn weak_06_each_queued_change_happens_once_whatever_befalls_the_nodes() {
-    seeds::campaign(Seeds::one_of(1..=12), scene);
+fn m5_after_a_drain_the_node_lists_what_it_had_queued() {
+    seeds::campaign(Seeds::all_of(1..=4), drained);
+    found_by("drained", Broken::DrainEarly, 37, drained);
 }
 
 /// Ends a node after its queued change is registered and before the node has recorded this. Another node deletes the
 /// path meanwhile, but the file still exists on the first node.
 fn deleted_meanwhile(seed: u64) -> Result<(), Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
-    cluster.working = false;
-    cluster.until(secs(20), |cluster| cluster.is_founded())?;
-    cluster.go_on(millis(500))?;
+    let mut cluster = founded(seed)?;
     let (node, other) = (NodeId(1 + seed % 3), NodeId(1 + (seed + 1) % 3));
     cluster.seal_bytes(node, SHARD, "a".to_owned(), &content(seed, 3000), false);
-    let registered = enqueue(&cluster, node, Change::register("a"));
-    let one = Queued { node, path: "a".to_owned(), registered, deleted: None };
+    let _ticket = handle(&cluster, node).enqueue(Change::register("a"));
     let came = |cluster: &mut Cluster| cluster.checks.borrow().log.values().flatten().any(|f| f.path == "a");
     assert!(cluster.until(secs(20), came)?, "seed {seed}");
     match seed % 2 {
@@ -204,9 +77,11 @@ fn deleted_meanwhile(seed: u64) -> Result<(), Found> {
             break;
         }
     }
-    cluster.until(secs(60), |cluster| depth(cluster) == Some(0))?;
+    let is_empty = |shard: ringway::shard::Shard| shard.registrar(UnixNanos(0)).depth == 0;
+    assert!(cluster.until(secs(60), |cluster| cluster.shard(node, SHARD).is_some_and(is_empty))?);
     cluster.go_on(secs(2))?;
-    judge(&mut cluster, &one)?;
+    assert!(is_gone(&cluster), "seed {seed}");
+    cluster.sim.host(node).disk.remove(&file(SHARD, "a"));
     cluster.settle()
 }
 

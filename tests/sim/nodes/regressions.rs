@@ -1,16 +1,14 @@
 //! Bugs that simulated clusters have found. Each one is described and reproduced.
 
-use ringway::config::Rates;
-use ringway::engine::{ChangeOptions, Durability, NewSegment, Seat};
+use ringway::engine::{ChangeOptions, Durability, NewSegment, Seat, TailOptions};
 use ringway::ids::{NodeId, ShardId};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::simulator::{Fault, OpKind, Rule, SimOptions};
+use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
-use super::campaign::{run, shape, three};
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{ROOT, Shape, three};
 use super::ledger::{Task, Wish, file};
 use super::placed::Placed;
 use super::workload::content;
@@ -150,18 +148,6 @@ fn a_founding_goes_on_when_its_founder_was_killed_in_the_middle() {
     }
 }
 
-/// Runs seeds that once found a bug, with the workload of that time: no engine updated a segment that another node had
-/// sealed.
-#[test]
-fn seeds_that_found_a_bug_stay_quiet() {
-    for seed in Seeds::recorded([144, 237, 254, 528, 624, 625, 1208, 1368, 1600, 2208, 2440, 2853]) {
-        let as_it_was = Shape { anyone_updates: false, rates: Rates::default(), ..shape(seed) };
-        let mut cluster = Cluster::new(seed, SimOptions::default(), as_it_was);
-        let done = run(seed, &mut cluster);
-        done.unwrap_or_else(|found| panic!("seed {seed}: {}: {}", found.checker, found.what));
-    }
-}
-
 /// Campaign seed 7238: a removal that the disk refused once was never tried again.
 #[test]
 fn a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
@@ -227,6 +213,72 @@ fn a_question_for_registered_paths_waits_for_a_new_leader() {
         let engine = cluster.host(NodeId(1 + leader.0 % 3)).engine().expect("it runs");
         let asked = engine.shard(SHARD).expect("it exists").are_registered(vec!["a".to_owned()], secs(20));
         assert_eq!(cluster.answer_of(asked)?, Ok(vec![false]));
+        Ok(())
+    });
+}
+
+/// An engine had replaced its file, and the update was never registered. When the shard returned to that node, the
+/// node waited for the registered content under the name for ever, although the other nodes had it.
+#[test]
+fn an_origin_without_its_pin_fetches_the_registered_version_beside_the_next_one() {
+    let (mut cluster, origin, next) = (quiet(1), NodeId(2), content(2, 30_000));
+    let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
+    cluster.ask(origin, SHARD, vec![("a".to_owned(), content(1, 30_000).to_vec())], ask);
+    assert_eq!(cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty()), Ok(true));
+    cluster.power_cut(origin, millis(50));
+    cluster.seal_bytes(origin, SHARD, "a".to_owned(), &next, true);
+    cluster.sim.host(origin).disk.remove(&format!("{ROOT}/shard-0000/.ringway"));
+    let holds = |cluster: &mut Cluster| {
+        cluster.shard(origin, SHARD).is_some_and(|shard| shard.store().held().count() == 1)
+    };
+    assert_eq!(cluster.until(secs(30), holds), Ok(true));
+    assert_eq!(cluster.sim.host(origin).disk.file(&file(SHARD, "a")), Some(next.to_vec()));
+}
+
+/// After a real power cut, the check of ext4 without a journal left a folder under the name of a chunk list. The node
+/// failed to remove it, and did not start.
+#[test]
+fn a_folder_under_the_name_of_a_private_file_keeps_no_shard_from_opening() {
+    let (mut cluster, node) = (quiet(1), NodeId(2));
+    cluster.power_cut(node, millis(50));
+    let stem = format!("0000000000000002-00000000-{}", "2d".repeat(32));
+    for name in [format!("digests/{stem}"), format!("staging/{stem}.map")] {
+        cluster.sim.host(node).disk.plant_dir(&format!("{ROOT}/shard-0000/.ringway/{name}"));
+    }
+    settles(1, &mut cluster);
+}
+
+/// The flush of an engine's growing file failed, and the node was restarted as its problem asked. The engine found its
+/// last bytes in the page cache. They were acknowledged, although no flush ever wrote them.
+#[test]
+fn bytes_whose_flush_has_failed_are_written_again_before_they_count() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut placed, node, name) = (Placed::found(seed, three())?, NodeId(1), file(SHARD, "wal"));
+        let (cluster, bytes) = (&mut placed.cluster, content(seed, 100_000));
+        for (appended, fails) in [(0..1000, false), (1000..bytes.len(), true), (0..0, false)] {
+            assert!(cluster.until(secs(20), |cluster| cluster.host(node).engine().is_some())?);
+            let shard = cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists");
+            let tail = cluster.answer_of(shard.open_tail("wal", TailOptions::default()))?.expect("it opens");
+            cluster.sim.host(node).disk.append(&name, &bytes[appended]);
+            if fails {
+                cluster
+                    .sim
+                    .fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("segments/wal"));
+            }
+            tail.advance(cluster.sim.host(node).disk.file(&name).expect("it exists").len() as u64);
+            assert_eq!(cluster.answer_of(tail.wait_durable(3, secs(5)))?.is_err(), fails);
+            // The replicas get no bytes that a later opening could fetch.
+            [2, 3]
+                .into_iter()
+                .filter(|_| fails)
+                .for_each(|other| cluster.power_cut_with(NodeId(other), Loss::All, millis(50)));
+            cluster.kill(node, millis(50));
+        }
+        cluster.power_cut_with(node, Loss::All, secs(10));
+        assert!(
+            cluster.sim.host(node).disk.file(&name) == Some(bytes.to_vec()),
+            "the disk lacks acknowledged bytes"
+        );
         Ok(())
     });
 }

@@ -8,10 +8,9 @@ use support::seeds::Seeds;
 use crate::simulator::{Loss, SimOptions};
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::losses::Losses;
 use super::seeds;
 use super::{millis, secs};

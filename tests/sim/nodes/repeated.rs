@@ -10,10 +10,9 @@ use support::seeds::Seeds;
 use crate::simulator::SimOptions;
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::workload::content;
 use super::{millis, secs, seeds};
 

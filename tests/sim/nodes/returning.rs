@@ -10,9 +10,8 @@ use support::seeds::Seeds;
 use crate::simulator::disk::Disk;
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
-use super::campaign::three;
 use super::cluster::Cluster;
-use super::host::{PORT, Shape};
+use super::host::{PORT, Shape, three};
 use super::workload::content;
 use super::{millis, secs};
 

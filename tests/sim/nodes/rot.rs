@@ -2,15 +2,15 @@
 //! and writes that went to another place. Replicas, origins and chunk lists are damaged alike.
 
 use ringway::broken::Broken;
-use ringway::ids::{NodeId, ShardId};
+use ringway::ids::{Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
+use super::host::three;
 use super::ledger::{Wish, file};
 use super::seeds;
 use super::{millis, secs};
@@ -20,7 +20,64 @@ const BLOCK: usize = 4096;
 /// Number of sound copies on other nodes that allow the damage of one more.
 const SOUND_MIN: usize = 2;
 
+/// Content that another program writes to a replica.
+pub(super) const OVERWRITTEN: &[u8] = b"not what was verified";
+
 impl Cluster {
+    /// Returns a file that exists on a node and was registered by another one.
+    fn replica_on(&mut self, node: NodeId) -> Option<(ShardId, String)> {
+        let shard = ShardId(self.sim.draw(u64::from(self.shape.shards)) as u32);
+        let running = self.shard(node, shard)?;
+        let machine = running.group().machine();
+        let machine = machine.borrow();
+        let held = machine.entries(None).filter(|entry| {
+            entry.origin != node && entry.bytes > 0 && running.store().is_held(entry.id, entry.root)
+        });
+        // A file that the node's engine is about to replace belongs to the engine. Files that have grown have
+        // checkers that know of no damage.
+        let is_kept = |path: &String| {
+            self.ledger.kept.contains_key(&(node, shard, path.clone()))
+                || !self.ledger.sealed.contains_key(&(shard, path.clone()))
+        };
+        let paths: Vec<String> =
+            held.map(|entry| entry.path().as_str().to_owned()).filter(|path| !is_kept(path)).collect();
+        if paths.is_empty() {
+            return None;
+        }
+        let path = paths[self.sim.draw(paths.len() as u64) as usize].clone();
+        let stands = self.sim.host(node).disk.file(&file(shard, &path)).is_some();
+        stands.then_some((shard, path))
+    }
+
+    /// Removes or overwrites one of a node's replicas while the node is down.
+    pub(super) fn spoil(&mut self, node: NodeId, rest: Nanos) -> Option<()> {
+        let (shard, path) = self.replica_on(node)?;
+        let name = file(shard, &path);
+        let shards = self.shards();
+        self.kill(node, rest);
+        let removes = self.sim.draw(2) == 0;
+        let disk = &mut self.sim.host(node).disk;
+        disk.file(&name)?;
+        if removes {
+            disk.remove(&name);
+        } else {
+            // Open readers of the file read wrong bytes from now on. This is no fault of the product, so they are
+            // dropped.
+            let inode = disk.absolute(name.as_bytes()).ok()?;
+            self.ledger.readings.retain(|reading| !reading.is_of(node, inode));
+            disk.overwrite(&name, OVERWRITTEN);
+            // Segments with the same content may share one file, also across shards.
+            for shard in shards {
+                let folder = file(shard, "");
+                let all = disk.paths(folder.trim_end_matches('/'));
+                let names = all.iter().filter(|name| disk.absolute(name.as_bytes()).ok() == Some(inode));
+                let paths = names.filter_map(|name| name.strip_prefix(&folder));
+                self.ledger.overwritten.extend(paths.map(|path| (node, shard, path.to_owned())));
+            }
+        }
+        Some(())
+    }
+
     /// Damages one file of a node. Returns the name of the fault.
     pub(super) fn rot(&mut self, node: NodeId) -> Option<&'static str> {
         if self.sim.draw(5) == 0 {
@@ -105,6 +162,7 @@ impl Cluster {
         let wishes: Vec<&Wish> = open.flat_map(|task| &task.wishes).collect();
         let is_safe = |path: &String| {
             !self.ledger.kept.contains_key(&(node, shard, path.clone()))
+                && self.ledger.sealed.contains_key(&(shard, path.clone()))
                 && !wishes.iter().any(|wish| matches!(wish, Wish::Put { path: put, .. } if put == path))
                 && self.sound_copies(node, &(shard, path.clone())) >= SOUND_MIN
         };

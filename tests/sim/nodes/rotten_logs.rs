@@ -8,10 +8,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::Loss;
 
-use super::campaign::three;
 use super::checks::Found;
 use super::history::History;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::losses::{folder, rejoin};
 use super::{millis, secs, seeds};
 

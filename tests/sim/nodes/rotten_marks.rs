@@ -9,10 +9,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::Loss;
 
-use super::campaign::three;
 use super::checks::Found;
 use super::history::History;
-use super::host::{ROOT, Shape, poll};
+use super::host::{ROOT, Shape, poll, three};
 use super::losses::rejoin;
 use super::workload::content;
 use super::{millis, secs, seeds};

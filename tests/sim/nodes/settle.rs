@@ -2,7 +2,7 @@
 //! every acknowledged entry is present.
 
 use ringway::engine::ScrubReport;
-use ringway::ids::{LogIndex, NodeId, ShardId};
+use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
 use ringway::shard::Shard;
 
 use crate::simulator::check::Violation;
@@ -10,9 +10,9 @@ use crate::simulator::trace::hash;
 
 use super::checks::{Found, digest_of, observe};
 use super::cluster::Cluster;
-use super::faults::OVERWRITTEN;
 use super::host::poll;
 use super::ledger::{file, root_of};
+use super::rot::OVERWRITTEN;
 use super::{millis, secs};
 
 impl Cluster {
@@ -29,7 +29,8 @@ impl Cluster {
             && marks.installed == marks.applied
             && marks.applied == marks.committed
             && marks.applied >= self.last_committed(shard.id())
-            && shard.group().watermarks().leader.is_some();
+            && shard.group().watermarks().leader.is_some()
+            && !shard.group().is_changing();
         is_done.then(|| (marks.applied, digest_of(&machine)))
     }
 
@@ -41,12 +42,14 @@ impl Cluster {
     }
 
     fn is_settled(&self) -> bool {
-        let nodes = self.nodes();
         let same = |shard| {
+            let nodes = self.holders(shard);
             let first = self.standing(nodes[0], shard);
             first.is_some() && nodes.iter().all(|node| self.standing(*node, shard) == first)
         };
-        self.hosts.iter().all(|host| host.engine().is_some() && !host.is_changing())
+        self.nodes()
+            .into_iter()
+            .all(|node| self.view(node, GroupId::CLUSTER).is_some_and(|view| view.sets.len() < 2))
             && self.ledger.tasks.is_empty()
             && self.shards().into_iter().all(same)
     }
@@ -56,12 +59,7 @@ impl Cluster {
     /// # Errors
     /// The violation that a checker found.
     pub fn settle(&mut self) -> Result<(), Found> {
-        self.working = false;
-        if !self.until(secs(90), |cluster| cluster.is_settled())? {
-            return Err(Found { checker: "converges", what: self.unsettled() });
-        }
-        self.restore_overwritten()?;
-        self.scrub()?;
+        self.mend()?;
         let content = |cluster: &Self, node| {
             let shards = cluster.shards().into_iter();
             let all: Vec<u8> = shards
@@ -77,6 +75,21 @@ impl Cluster {
         // A leader may just have committed an entry that changes no segment.
         let _settled = self.until(secs(5), |cluster| cluster.is_settled())?;
         self.feed_converges(content);
+        self.compare()
+    }
+
+    /// Runs until the holders of each shard have the same state, and lets them repair all damage.
+    pub fn mend(&mut self) -> Result<(), Found> {
+        self.working = false;
+        if !self.until(secs(90), |cluster| cluster.is_settled())? {
+            return Err(Found { checker: "converges", what: self.unsettled() });
+        }
+        self.restore_overwritten()?;
+        self.scrub()
+    }
+
+    /// Checks every entry and every byte of every holder.
+    pub fn compare(&mut self) -> Result<(), Found> {
         // A group's role may change at this moment, so the consumers get some time.
         let _checked_below = self.until(secs(5), Self::have_heard_all)?;
         self.check_everything();
@@ -86,10 +99,12 @@ impl Cluster {
         }
     }
 
-    /// Returns every shard of every node.
+    /// Returns every holder of every shard.
     fn places(&self) -> Vec<(NodeId, ShardId)> {
-        let of = |node| self.shards().into_iter().map(move |id| (node, id));
-        self.nodes().into_iter().flat_map(of).collect()
+        let of = |id| self.holders(id).into_iter().map(move |node| (node, id));
+        let mut places: Vec<_> = self.shards().into_iter().flat_map(of).collect();
+        places.sort();
+        places
     }
 
     /// Plays the operator, who decides about files that somebody has written to. The node leaves them alone, because an
@@ -98,7 +113,8 @@ impl Cluster {
         let mut asked = Vec::new();
         for (node, id, path) in self.ledger.overwritten.clone() {
             let is_listed = |shard: &Shard| shard.group().machine().borrow().by_path(&path).is_some();
-            if self.shard(node, id).is_some_and(|shard| is_listed(&shard)) {
+            if self.holders(id).contains(&node) && self.shard(node, id).is_some_and(|shard| is_listed(&shard))
+            {
                 let host = self.hosts.iter().find(|host| host.node == node);
                 let engine = host.and_then(|host| host.engine()).expect("all nodes run");
                 let shard = engine.shard(id).expect("it has all shards");
@@ -130,7 +146,7 @@ impl Cluster {
         // Removed files stay for their grace time.
         self.go_on(secs(1))?;
         // A scrub would also repair what no fault has damaged. Damage may spread to files that share their blocks.
-        if self.ledger.rotten_files.is_empty() {
+        if self.ledger.rotten_files.is_empty() && !self.ledger.has_lost {
             for (node, id) in self.places() {
                 self.check_files(node, id);
             }
@@ -139,11 +155,9 @@ impl Cluster {
             return Err(found);
         }
         let mut scrubs = Vec::new();
-        for engine in self.hosts.iter().filter_map(|host| host.engine()) {
-            for id in self.shards() {
-                let shard = engine.shard(id).expect("it has all shards");
-                scrubs.push((engine.config().node, id, shard.scrub(secs(80)), None));
-            }
+        for (node, id) in self.places() {
+            let shard = self.host(node).engine().and_then(|engine| engine.shard(id).ok());
+            scrubs.push((node, id, shard.expect("all nodes run").scrub(secs(80)), None));
         }
         self.until(secs(90), |_| {
             let waiting = scrubs.iter_mut().filter(|(.., report)| report.is_none());
@@ -163,9 +177,6 @@ impl Cluster {
         if !self.until(secs(30), |cluster| cluster.is_settled())? {
             return Err(Found { checker: "heals", what: self.unsettled() });
         }
-        let repaired = |(node, id)| self.shard(node, id).map(|shard| shard.health().repaired);
-        let repaired: u64 = self.places().into_iter().filter_map(repaired).sum();
-        self.ledger.repaired += repaired;
         self.ledger.rotten.clear();
         self.ledger.rotten_files.clear();
         Ok(())
@@ -263,27 +274,25 @@ impl Cluster {
     /// Checks that every node holds all acknowledged entries, and that every file under a final name is what the
     /// manifest says.
     fn check_everything(&mut self) {
-        for node in self.nodes() {
-            for id in self.shards() {
-                let Some(shard) = self.shard(node, id) else { continue };
-                let mut checks = self.checks.borrow_mut();
-                let (base, entries) = checks.applied.get(&(node, id.group())).cloned().unwrap_or_default();
-                // Entries that the node's own snapshot restored at the start come before the first applied one.
-                let own = shard.group().figures().snapshot.map_or(LogIndex(0), |(point, _)| point.index);
-                let from = entries.keys().next().map_or(own, |first| LogIndex(first.0 - 1)).max(base);
-                let verdict = checks.commits.holds(node, id.group(), from, &entries);
-                checks.hold("no_lost_commit", verdict);
-                let life = u32::MAX; // this last check is separate from those of the processes
-                observe(node, life, &shard, &mut checks);
-                let heard = checks.followers.entry((node, id.group())).or_default().has_heard_all(&shard);
-                checks.hold("event_line", heard);
-                let parted = shard.parted();
-                let is_same =
-                    if parted.is_empty() { Ok(()) } else { Err(Violation(format!("{node}: {parted:?}"))) };
-                checks.hold("same_manifest", is_same);
-                drop(checks);
-                self.check_files(node, id);
-            }
+        for (node, id) in self.places() {
+            let Some(shard) = self.shard(node, id) else { continue };
+            let mut checks = self.checks.borrow_mut();
+            let (base, entries) = checks.applied.get(&(node, id.group())).cloned().unwrap_or_default();
+            // Entries that the node's own snapshot restored at the start come before the first applied one.
+            let own = shard.group().figures().snapshot.map_or(LogIndex(0), |(point, _)| point.index);
+            let from = entries.keys().next().map_or(own, |first| LogIndex(first.0 - 1)).max(base);
+            let verdict = checks.commits.holds(node, id.group(), from, &entries);
+            checks.hold("no_lost_commit", verdict);
+            let life = u32::MAX; // this last check is separate from those of the processes
+            observe(node, life, &shard, &mut checks);
+            let heard = checks.followers.entry((node, id.group())).or_default().has_heard_all(&shard);
+            checks.hold("event_line", heard);
+            let parted = shard.parted();
+            let is_same =
+                if parted.is_empty() { Ok(()) } else { Err(Violation(format!("{node}: {parted:?}"))) };
+            checks.hold("same_manifest", is_same);
+            drop(checks);
+            self.check_files(node, id);
         }
     }
 

@@ -3,7 +3,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::broken::Broken;
 use ringway::cluster::{ClusterState, LeaseId, Level, ReplicaState};
 use ringway::engine::{
     Capability, Change, ChangeError, ChangeOptions, ClusterEvent, Committed, Durability, DutyError, Engine,
@@ -16,11 +15,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
-use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{Shape, poll};
+use super::host::{Shape, poll, three};
 use super::leases::check_epochs;
 use super::workload::content;
 use super::{millis, secs, seeds};
@@ -38,11 +35,8 @@ struct Run {
     cluster: Cluster,
     outstanding: Vec<(NodeId, ShardId, Reply<Committed, ChangeError>)>,
     queued: Vec<Reply<Ticket, EnqueueError>>,
-    /// Commands whose outcome does not matter.
-    commands: Vec<Reply<(), DutyError>>,
     next: u64,
     refused: Vec<String>,
-    drained: Option<NodeId>,
 }
 
 impl Run {
@@ -55,8 +49,8 @@ impl Run {
         cluster.working = false;
         cluster.hosts.iter_mut().for_each(|host| host.held_at = level);
         cluster.until(secs(20), |cluster| cluster.is_founded())?;
-        let (outstanding, queued, commands, refused) = Default::default();
-        Ok(Self { cluster, outstanding, queued, commands, next: 0, refused, drained: None })
+        let (outstanding, queued, refused) = Default::default();
+        Ok(Self { cluster, outstanding, queued, next: 0, refused })
     }
 
     fn draw(&self, below: u64) -> u64 {
@@ -77,15 +71,7 @@ impl Run {
 
     /// Returns the newest state of the cluster that a node has.
     fn state(&self) -> ClusterState {
-        let of = |node: NodeId| {
-            let seats = self.cluster.host(node).seats.borrow();
-            seats.iter().find_map(|seat| Some(seat.cluster()?.machine()))
-        };
-        let machines = self.running().into_iter().filter_map(of);
-        machines
-            .max_by_key(|machine| machine.borrow().applied())
-            .map(|one| one.borrow().clone())
-            .unwrap_or_default()
+        self.cluster.state().map(|state| state.borrow().clone()).unwrap_or_default()
     }
 
     /// Returns the nodes whose engines take their node for the writer of a shard, with the epoch.
@@ -237,45 +223,10 @@ impl Run {
         Ok(())
     }
 
-    /// Lets a fault strike the writer of a shard, or gives a command.
-    fn event(&mut self) -> Result<(), Found> {
-        let (shard, other) =
-            (ShardId(self.draw(self.cluster.shape.shards.into()) as u32), NodeId(1 + self.draw(5)));
-        let node = self.writers(shard).first().map_or(other, |writer| writer.0);
-        let (length, running) = (millis(200 + self.draw(5000)), self.running());
-        let Some(engine) = running.first().map(|node| self.engine(*node)) else { return self.work(secs(1)) };
-        let to = (self.draw(2) == 0).then_some(other);
-        match self.draw(12) {
-            0 => self.cluster.kill(node, length),
-            1 => self.cluster.power_cut(node, length),
-            2 | 3 if running.contains(&node) => self.cluster.sim.pause(node, length),
-            2..=4 => {
-                let (apart, rest): (Vec<_>, Vec<_>) =
-                    self.cluster.nodes().into_iter().partition(|one| *one == node || Some(*one) == to);
-                self.cluster.sim.partition(&apart, &rest);
-                self.work(length)?;
-                self.cluster.sim.heal();
-            }
-            5 => self.lose_two([node, NodeId((node.0 + self.draw(4)) % 5 + 1)])?,
-            6 => self.commands.push(engine.hand_lease_over(WRITER, to, secs(5))),
-            7 => self.commands.push(engine.hand_shard_lease_over(shard, WRITER, to, secs(5))),
-            8 => self.place([0, 3, 3, 4][self.draw(4) as usize])?,
-            9 => {
-                let mode = if to.is_some() { LeaseMode::Automatic } else { LeaseMode::Off };
-                self.commands.push(engine.set_shard_lease(shard, WRITER, rule(mode), secs(5)));
-            }
-            _ => self.vacate(self.drained.is_none().then_some(node))?,
-        }
-        self.work(millis(self.draw(3000)))?;
-        check_epochs(&self.cluster)
-    }
-
-    /// Moves the shards away from a node, or lets them return.
-    fn vacate(&mut self, node: Option<NodeId>) -> Result<(), Found> {
-        let Some(planned) = std::mem::replace(&mut self.drained, node).or(node) else { return Ok(()) };
-        let priority = if node.is_some() { 0 } else { 100 };
-        self.insist(&|engine| engine.plan_member(planned, PlanChange::Drained(node.is_some()), secs(5)))?;
-        self.insist(&|engine| engine.plan_member(planned, PlanChange::Priority(priority), secs(5)))
+    /// Moves the shards away from a node.
+    fn vacate(&mut self, node: NodeId) -> Result<(), Found> {
+        self.insist(&|engine| engine.plan_member(node, PlanChange::Drained(true), secs(5)))?;
+        self.insist(&|engine| engine.plan_member(node, PlanChange::Priority(0), secs(5)))
     }
 
     fn upgrade(&mut self) -> Result<(), Found> {
@@ -299,37 +250,6 @@ impl Run {
         let vacant = problems.filter(|problem| problem.kind == ProblemKind::LeaseVacant);
         vacant.filter_map(|problem| Some((problem.shard?, problem.message))).collect()
     }
-}
-
-fn scene(seed: u64) -> Result<(), Found> {
-    let is_old = seed.is_multiple_of(3);
-    let mut run = Run::found(seed, (5, 3), is_old.then_some(Level::GROWING))?;
-    run.insist(&|engine| engine.set_lease(WRITER, rule(LeaseMode::Automatic), secs(5)))?;
-    if seed.is_multiple_of(2) {
-        run.insist(&|engine| engine.set_lease(LeaseKind::Compactor, rule(LeaseMode::Automatic), secs(5)))?;
-    }
-    run.place(3)?;
-    for event in 0..6 {
-        if is_old && event == 2 {
-            run.upgrade()?;
-        }
-        run.event()?;
-    }
-    let shards = run.cluster.shards();
-    // A pause or a restart may last for five more seconds.
-    run.work(secs(5))?;
-    run.takes_writes(&shards)
-}
-
-#[test]
-fn k3_placed_shards_have_one_writer_at_a_time_and_soon_another_one() {
-    seeds::campaign(Seeds::one_of(1..=24), scene);
-}
-
-#[test]
-#[ignore = "CI tier"]
-fn slow_one_epoch_finds_a_placed_shard_that_ignores_its_fence() {
-    found_by("one_epoch", Broken::FenceIgnored, 2, scene);
 }
 
 #[test]
@@ -371,7 +291,7 @@ fn k3_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
                 run.cluster.answer_of(event)?.map(|(number, event)| (number, Some(event))).expect("it runs");
         }
         let begun = run.next;
-        run.vacate(Some(writer))?;
+        run.vacate(writer)?;
         run.until("the drained node writes nothing", secs(2), &mut |run| {
             shards.iter().all(|shard| run.writers(*shard).iter().any(|now| now.0 != writer))
         })?;

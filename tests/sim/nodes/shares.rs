@@ -14,10 +14,9 @@ use crate::simulator::SimOptions;
 use crate::simulator::check::{Limit, Passed};
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::{Checks, Found};
 use super::cluster::Cluster;
-use super::host::{Host, Shape};
+use super::host::{Host, Shape, three};
 use super::seeds;
 use super::workload::content;
 use super::{millis, secs};

@@ -9,10 +9,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::secs;
 use super::workload::content;
 

@@ -7,9 +7,8 @@ use ringway::engine::{
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
-use super::campaign::three;
 use super::checks::Found;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::placed::{Placed, is_even};
 use super::workload::content;
 use super::{millis, secs, seeds};

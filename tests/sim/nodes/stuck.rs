@@ -11,10 +11,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::ledger::file;
 use super::returning::{empty, empty_for};
 use super::workload::content;

@@ -5,9 +5,8 @@ use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::campaign::three;
 use super::cluster::Cluster;
-use super::host::poll;
+use super::host::{poll, three};
 use super::returning::empty;
 use super::{secs, seeds};
 

@@ -1,8 +1,6 @@
-//! Growing files in simulation. `campaign` draws files, engines and faults from its seed. The other modules are fixed
-//! scenes with one file, for which this file has an engine, readers and checkers. Scenes of files that the manifest
-//! does not list hold their cluster at level 9.
+//! Fixed scenes with one growing file, for which this file has an engine, readers and checkers. Scenes of files that
+//! the manifest does not list hold their cluster at level 9.
 
-mod campaign;
 mod copies;
 mod deleted;
 mod fenced;
@@ -28,17 +26,16 @@ use support::seeds::Seeds;
 use crate::simulator::SimOptions;
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{ROOT, Shape, poll};
+use super::host::{ROOT, Shape, poll, three};
 use super::returning::empty;
 use super::{millis, secs, seeds};
 
 /// Last level at which the manifest does not list growing files.
-const UNLISTED: Level = Level(9);
+pub(super) const UNLISTED: Level = Level(9);
 /// Size of the largest record in bytes.
-const RECORD_BYTES_MAX: usize = 3012;
+pub(super) const RECORD_BYTES_MAX: usize = 3012;
 const PATH: &str = "wal/1.log";
 /// Time in which some engine can open the file after the last fault.
 const OPENS_WITHIN: Nanos = secs(30);
@@ -47,12 +44,12 @@ fn file() -> String {
     file_at(PATH)
 }
 
-fn file_at(path: &str) -> String {
+pub(super) fn file_at(path: &str) -> String {
     format!("{ROOT}/shard-0000/segments/{path}")
 }
 
 /// Returns the folder of the copies and their records.
-fn tails_folder() -> String {
+pub(super) fn tails_folder() -> String {
     format!("{ROOT}/shard-0000/.ringway/tails")
 }
 
@@ -66,7 +63,7 @@ fn founded(shape: Shape, level: Option<Level>, seed: u64) -> Result<Cluster, Fou
 }
 
 /// Returns a record: its number, its length, its content and a checksum.
-fn record(number: u32) -> Vec<u8> {
+pub(super) fn record(number: u32) -> Vec<u8> {
     let len = 1 + number.wrapping_mul(2_654_435_761) % 3000;
     let mut out = [number.to_le_bytes(), len.to_le_bytes()].concat();
     out.extend((0..len).map(|at| (at ^ number) as u8));
@@ -76,7 +73,7 @@ fn record(number: u32) -> Vec<u8> {
 }
 
 /// Returns the numbers of the whole records at the start of a log, and the end of the last one.
-fn whole(log: &[u8]) -> (Vec<u32>, usize) {
+pub(super) fn whole(log: &[u8]) -> (Vec<u32>, usize) {
     let (mut numbers, mut at) = (Vec::new(), 0);
     while let Some(head) = log.get(at..at + 4) {
         let number = u32::from_le_bytes(head.try_into().expect("four bytes"));
@@ -90,7 +87,7 @@ fn whole(log: &[u8]) -> (Vec<u32>, usize) {
     (numbers, at)
 }
 
-type Reading = Pin<Box<dyn Future<Output = (Follower, Result<TailBytes, FollowError>)>>>;
+pub(super) type Reading = Pin<Box<dyn Future<Output = (Follower, Result<TailBytes, FollowError>)>>>;
 
 /// Reader on one node. It keeps its place and what it has read over restarts of the node.
 #[derive(Default)]
@@ -126,7 +123,7 @@ struct Tails {
     may_open: bool,
 }
 
-fn found(checker: &'static str, what: String) -> Found {
+pub(super) fn found(checker: &'static str, what: String) -> Found {
     Found { checker, what }
 }
 

@@ -14,12 +14,11 @@ use support::seeds::Seeds;
 
 use crate::simulator::{Fault, OpKind, Rule};
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::follow::follow;
 use super::history::History;
-use super::host::{ROOT, Shape, poll};
+use super::host::{ROOT, Shape, poll, three};
 use super::workload::content;
 use super::{millis, secs, seeds};
 

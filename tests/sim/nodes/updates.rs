@@ -8,10 +8,9 @@ use support::seeds::Seeds;
 use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::broken::{found_by, leader_first};
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::ledger::{Task, Wish};
 use super::seeds;
 use super::workload::content;

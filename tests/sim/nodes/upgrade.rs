@@ -10,10 +10,9 @@ use ringway::ids::NodeId;
 use support::seeds::Seeds;
 
 use super::broken::found_by;
-use super::campaign::three;
 use super::checks::Found;
 use super::history::History;
-use super::host::{Shape, poll};
+use super::host::{Shape, poll, three};
 use super::seeds;
 use super::{millis, secs};
 

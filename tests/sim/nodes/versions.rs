@@ -12,10 +12,9 @@ use support::seeds::Seeds;
 
 use crate::simulator::SimOptions;
 
-use super::campaign::three;
 use super::checks::Found;
 use super::cluster::{Cluster, poll_call};
-use super::host::Shape;
+use super::host::{Shape, three};
 use super::workload::content;
 use super::{secs, seeds};
 

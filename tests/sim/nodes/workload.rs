@@ -12,7 +12,7 @@ use super::ledger::{Known, Task, Wish, file, root_of};
 use super::secs;
 
 /// Most batches that the engine of one node has outstanding.
-const OUTSTANDING_MAX: usize = 2;
+pub const OUTSTANDING_MAX: usize = 2;
 /// File sizes at the bounds of blocks and leaves.
 const AWKWARD: [usize; 8] = [0, 1, 4095, 4096, 4097, 65_535, 65_537, 100_000];
 const LARGE: [usize; 4] = [CHUNK_BYTES - 1, CHUNK_BYTES, CHUNK_BYTES + 1, 2 * CHUNK_BYTES + 77];
@@ -35,12 +35,16 @@ impl Cluster {
         for node in self.nodes() {
             let busy = self.ledger.tasks.iter().filter(|task| task.node == node).count();
             if busy < OUTSTANDING_MAX && self.host(node).engine().is_some() && self.sim.draw(20) == 0 {
-                let wishes = self.wishes(node);
-                if let Some((shard, wishes)) = wishes {
-                    let ask = self.drawn_ask();
-                    self.ledger.tasks.push(Task { node, shard, wishes, ask, reply: None, attempts: 0 });
-                }
+                self.begin_task(node, ShardId(self.sim.draw(u64::from(self.shape.shards)) as u32));
             }
+        }
+    }
+
+    /// Lets the engine of a node begin a batch.
+    pub fn begin_task(&mut self, node: NodeId, shard: ShardId) {
+        if let Some(wishes) = self.wishes(node, shard) {
+            let ask = self.drawn_ask();
+            self.ledger.tasks.push(Task { node, shard, wishes, ask, reply: None, attempts: 0 });
         }
     }
 
@@ -54,8 +58,7 @@ impl Cluster {
         ChangeOptions { durability, timeout: secs(1 + self.sim.draw(3)) }
     }
 
-    fn wishes(&mut self, node: NodeId) -> Option<(ShardId, Vec<Wish>)> {
-        let shard = ShardId(self.sim.draw(u64::from(self.shape.shards)) as u32);
+    fn wishes(&mut self, node: NodeId, shard: ShardId) -> Option<Vec<Wish>> {
         let wishes = match self.sim.draw(10) {
             0..5 => vec![self.register(node, shard)],
             5 => (0..2 + self.sim.draw(3)).map(|_| self.register(node, shard)).collect(),
@@ -71,7 +74,7 @@ impl Cluster {
                 vec![Wish::Delete { path }]
             }
         };
-        Some((shard, wishes))
+        Some(wishes)
     }
 
     /// Makes a new version of a path that this engine or another one has sealed.
@@ -136,7 +139,7 @@ impl Cluster {
             1..20 => AWKWARD[self.sim.draw(8) as usize],
             _ => self.sim.draw(20_000) as usize,
         };
-        (self.ledger.next, len)
+        (self.ledger.next, self.ledger.bytes_min + len)
     }
 
     /// Puts these bytes under their final name.

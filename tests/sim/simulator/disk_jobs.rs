@@ -4,7 +4,7 @@ use ringway::ids::{Nanos, UnixNanos};
 use ringway::limits::IO_ALIGNMENT;
 use ringway::uring::{Errno, Mapping, OpenOptions, Outcome, Taken};
 
-use super::disk::{BLOCK_BYTES, Disk};
+use super::disk::{BLOCK_BYTES, Content, Disk};
 use super::faults::Fault;
 use super::job::{Ask, Job, OpKind};
 use super::node::{Node, Target};
@@ -282,7 +282,31 @@ impl Run<'_> {
         self.disk().alter(to, now, |content| content.share(&source))
     }
 
+    /// Returns the file whose name an operation deletes or replaces, or that it moves to the trash.
+    fn victim_of(&mut self, ask: &Ask) -> Option<(String, Content)> {
+        let folder = |raw: &i32| self.node.descriptors.get(raw).map(|descriptor| descriptor.path.as_str());
+        let (dir, name) = match ask {
+            _ if self.node.deleted.is_none() => return None,
+            Ask::Unlink { dir, name } => (dir, name),
+            Ask::Rename { from_dir, from, to_dir, .. } if folder(to_dir)?.contains("/trash") => {
+                (from_dir, from)
+            }
+            Ask::Rename { to_dir, to, taken: Taken::Replaced, .. } => (to_dir, to),
+            _ => return None,
+        };
+        let path = format!("{}/{}", folder(dir)?, String::from_utf8_lossy(name));
+        let inode = self.node.disk.named(self.node.inode(*dir).ok()?, name).ok()?;
+        Some((path, self.disk().content(inode).ok()?.clone()))
+    }
+
     fn names(&mut self, ask: &Ask) -> Result<(), Errno> {
+        let victim = self.victim_of(ask);
+        self.change_names(ask)?;
+        self.node.deleted.iter_mut().zip(victim).for_each(|(deleted, victim)| deleted.push(victim));
+        Ok(())
+    }
+
+    fn change_names(&mut self, ask: &Ask) -> Result<(), Errno> {
         let Self { node, rng, now } = self;
         let at = |raw: i32| node.inode(raw);
         match ask {

@@ -98,6 +98,11 @@ impl Rule {
         self
     }
 
+    /// Applies the fault no more.
+    pub fn end(&mut self) {
+        self.times = 0;
+    }
+
     /// Returns how often the fault has been applied.
     #[must_use]
     pub fn hits(&self) -> u64 {

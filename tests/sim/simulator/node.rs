@@ -6,8 +6,8 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use ringway::ids::{Nanos, NodeId};
 use ringway::uring::Errno;
 
-use super::disk::Disk;
 use super::disk::names::Inode;
+use super::disk::{Content, Disk};
 use super::faults::Rule;
 use super::options::DiskOptions;
 use super::rng::Rng;
@@ -90,6 +90,8 @@ pub struct Node {
     pub rules: Vec<Rule>,
     /// Number of submitted disk operations, and the number of durable steps among them.
     pub asked: (u64, u64),
+    /// Files that have lost a name or gone to the trash, each with that name. A test sets this to get them.
+    pub deleted: Option<Vec<(String, Content)>>,
     /// Port of the next outgoing connection.
     pub next_port: u16,
 }
@@ -115,6 +117,7 @@ impl Node {
             stuck: Vec::new(),
             rules: Vec::new(),
             asked: (0, 0),
+            deleted: None,
             next_port: 32_768,
         }
     }

@@ -10,10 +10,9 @@ use ringway::ids::NodeId;
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
-use crate::nodes::campaign::three;
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
-use crate::nodes::host::{ROOT, Shape};
+use crate::nodes::host::{ROOT, Shape, three};
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::SimOptions;

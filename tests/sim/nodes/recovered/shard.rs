@@ -13,10 +13,9 @@ use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
-use crate::nodes::campaign::three;
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
-use crate::nodes::host::{ROOT, Shape, poll};
+use crate::nodes::host::{ROOT, Shape, poll, three};
 use crate::nodes::ledger::file;
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs, seeds};
@@ -424,6 +423,22 @@ fn scene_with_lost_update(seed: u64) -> Result<(), Found> {
         true => Ok(()),
         false => Err(found("the engine's file is not kept")),
     }
+}
+
+/// Two survivors had equal logs, and one had lost its growing files. It was chosen, and the file went on empty.
+#[test]
+fn r1_a_survivor_that_has_lost_a_growing_file_is_not_preferred() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut scene = Scene::new(seed, 4, false)?;
+        let holders = scene.settle(NodeId(1), 4)?;
+        let appended = scene.append(holders[3], &[], 4)?;
+        holders[2..].iter().for_each(|node| scene.cluster.power_cut(*node, secs(1000)));
+        scene.cluster.power_cut(holders[0], millis(50));
+        scene.cluster.sim.host(holders[0]).disk.remove(&format!("{ROOT}/shard-0001/.ringway/tails"));
+        scene.cluster.go_on(secs(5))?;
+        scene.recover_from(holders[0], holders[1])?;
+        scene.append(holders[1], &appended, 1).map(drop)
+    });
 }
 
 #[test]

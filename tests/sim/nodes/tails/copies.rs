@@ -7,9 +7,8 @@ use ringway::ids::{Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
-use crate::nodes::campaign::three;
 use crate::nodes::checks::Found;
-use crate::nodes::host::ROOT;
+use crate::nodes::host::{ROOT, three};
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::Loss;
 

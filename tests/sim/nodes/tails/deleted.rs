@@ -4,9 +4,8 @@ use ringway::engine::{ChangeOptions, NewSegment};
 use ringway::ids::NodeId;
 use support::seeds::Seeds;
 
-use crate::nodes::campaign::three;
 use crate::nodes::checks::Found;
-use crate::nodes::host::Shape;
+use crate::nodes::host::{Shape, three};
 use crate::nodes::{millis, secs, seeds};
 
 use super::{PATH, Tails, UNLISTED, file, found};

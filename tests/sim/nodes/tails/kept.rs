@@ -5,7 +5,7 @@ use ringway::ids::NodeId;
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::nodes::campaign::three;
+use crate::nodes::host::three;
 use crate::nodes::returning::empty;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, OpKind, Rule};

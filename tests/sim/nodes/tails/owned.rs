@@ -10,10 +10,9 @@ use ringway::uring::Errno;
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
-use crate::nodes::campaign::three;
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::{Cluster, poll_call};
-use crate::nodes::host::{ROOT, Shape, poll};
+use crate::nodes::host::{ROOT, Shape, poll, three};
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 

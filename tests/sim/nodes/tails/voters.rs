@@ -7,9 +7,8 @@ use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::tail::{Spread, Term, quorum};
 use support::seeds::Seeds;
 
-use crate::nodes::campaign::three;
 use crate::nodes::checks::Found;
-use crate::nodes::host::{ROOT, Shape};
+use crate::nodes::host::{ROOT, Shape, three};
 use crate::nodes::returning::empty;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::Rng;

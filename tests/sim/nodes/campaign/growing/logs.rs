@@ -15,7 +15,8 @@ use crate::nodes::cluster::poll_call;
 use crate::nodes::tails::{found, record, whole};
 use crate::nodes::{millis, secs};
 
-use super::run::{Process, Run};
+use super::SHARD;
+use crate::nodes::campaign::run::{Process, Run};
 
 pub const LOG: &str = "log";
 
@@ -87,14 +88,6 @@ impl Logs {
         self.writers.clear();
     }
 
-    pub fn totals(&self) -> String {
-        format!(
-            "{} records of the log in {} files",
-            self.records.len(),
-            self.last().map_or(0, |last| last.file)
-        )
-    }
-
     pub fn last(&self) -> Option<LogPosition> {
         self.records.keys().next_back().copied()
     }
@@ -154,13 +147,13 @@ impl Run {
         let is_taken = !self.logs.openings.is_empty()
             || self.logs.writers.iter().any(|writer| writer.closes_at.is_none());
         if !is_taken && self.is_wanted(LOG) && self.draw(20) == 0 {
-            self.open_log(self.any_writing_node());
+            self.open_log(self.any_writer(SHARD));
         }
         self.step_log_readers()
     }
 
     pub fn open_log(&mut self, node: NodeId) {
-        let Some((process, shard)) = self.handle(node).filter(|_| self.is_upgraded) else { return };
+        let Some((process, shard)) = self.handle(node, SHARD).filter(|_| self.is_upgraded) else { return };
         self.tell(format_args!("{process:?} opens the log"));
         // Some time-outs of a log's calls count real time, so they are out of reach here.
         let options = LogOptions::default().within(secs(1 + self.draw(5))).calls_within(secs(3600));
@@ -205,7 +198,7 @@ impl Run {
 
     fn step_log_readers(&mut self) -> Result<(), Found> {
         if let Some(from) = self.logs.follower.filter(|_| self.is_upgraded && self.draw(20) == 0)
-            && let Some((process, shard)) = self.handle(self.any_node())
+            && let Some((process, shard)) = self.handle(self.any_member(SHARD), SHARD)
         {
             self.logs.follower = None;
             self.logs.readings.push(Reading::new(process, shard.follow_log(LOG, from), None));

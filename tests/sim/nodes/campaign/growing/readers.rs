@@ -8,7 +8,8 @@ use crate::nodes::cluster::poll_call;
 use crate::nodes::millis;
 use crate::nodes::tails::{Reading, found, whole};
 
-use super::run::{Process, Run};
+use super::SHARD;
+use crate::nodes::campaign::run::{Process, Run};
 
 pub struct Reader {
     pub path: &'static str,
@@ -91,10 +92,10 @@ impl Run {
         if self.now() < reader.rests_until {
             return;
         }
-        if !self.is_member(reader.node) || self.draw(200) == 0 {
-            reader.node = self.any_node();
+        if !self.is_member(reader.node, SHARD) || self.draw(200) == 0 {
+            reader.node = self.any_member(SHARD);
         }
-        let Some((process, shard)) = self.handle(reader.node) else { return };
+        let Some((process, shard)) = self.handle(reader.node, SHARD) else { return };
         let mut follower = shard.follow_tail(reader.path).from(reader.place);
         if reader.is_durable {
             follower = follower.durable();

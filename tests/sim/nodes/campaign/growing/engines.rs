@@ -14,8 +14,9 @@ use crate::simulator::Rng;
 use crate::simulator::disk::names::Inode;
 
 use super::ledger::{Listing, WriterId, bytes_of};
-use super::plan::PATHS;
-use super::run::{Process, Run, SHARD};
+use super::{PATHS, SHARD};
+use crate::nodes::campaign::plan::Item;
+use crate::nodes::campaign::run::{Process, Run};
 
 /// Number of records in a large append, which travels in several pieces.
 const BURST: u64 = 200;
@@ -75,7 +76,9 @@ impl Run {
             }
         }
         // A node that gives the shard up leaves its engine's files alone.
-        for host in self.cluster.hosts.iter().filter(|host| self.plan.is_placed && host.engine().is_some()) {
+        for host in
+            self.cluster.hosts.iter().filter(|host| self.plan.has(Item::Copies) && host.engine().is_some())
+        {
             if host.shard(SHARD).is_none() {
                 self.ledger.borrow_mut().forgets(host.node);
             }
@@ -86,7 +89,7 @@ impl Run {
             if listing == Listing::Sealed && self.deletes && self.draw(150) == 0 {
                 self.delete(path);
             } else if listing != Listing::Sealed && is_wanted && !self.is_taken(path) && self.draw(20) == 0 {
-                self.open(path, self.any_writing_node(), false);
+                self.open(path, self.any_writer(SHARD), false);
             }
         }
         Ok(())
@@ -99,7 +102,7 @@ impl Run {
     }
 
     pub fn open(&mut self, path: &'static str, node: NodeId, cuts_at_once: bool) {
-        let Some((process, shard)) = self.handle(node) else { return };
+        let Some((process, shard)) = self.handle(node, SHARD) else { return };
         self.close_where(|writer| (writer.id.file.path, writer.id.node) == (path, node));
         self.openings.retain(|opening| (opening.path, opening.process.node) != (path, node));
         let mut options = TailOptions::default().within(millis(500 + self.draw(3000)));
@@ -149,8 +152,8 @@ impl Run {
         Ok(())
     }
 
-    fn append(&mut self, writer: &mut Writer) {
-        if !matches!(writer.stage, Stage::Appending) {
+    pub fn append(&mut self, writer: &mut Writer) {
+        if !matches!(writer.stage, Stage::Appending) || !self.runs(writer.process) {
             return;
         }
         for _ in 0..if self.draw(300) == 0 { BURST } else { 1 } {
@@ -166,7 +169,7 @@ impl Run {
             let within = millis(200 + self.draw(8000));
             let reply = match (self.survives_on(writer.id.file.path), self.draw(2)) {
                 (Some(replicas), _) => writer.tail.wait_durable(replicas, within),
-                (None, 0) => writer.tail.wait_durable(self.plan.nodes as u32 / 2 + 1, within),
+                (None, 0) => writer.tail.wait_durable(self.cluster.shape.nodes as u32 / 2 + 1, within),
                 (None, _) => writer.tail.wait_majority(within),
             };
             writer.waits.push((writer.records.len(), reply));
@@ -210,7 +213,7 @@ impl Run {
 
     /// Cuts the file at any record, also below the acknowledged ones.
     pub fn cut(&mut self, writer: &mut Writer) {
-        if !matches!(writer.stage, Stage::Appending) {
+        if !matches!(writer.stage, Stage::Appending) || !self.runs(writer.process) {
             return;
         }
         let count = writer.records.len() as u64;
@@ -239,16 +242,16 @@ impl Run {
     }
 
     pub fn remove(&mut self, path: &'static str) {
-        let Some((process, shard)) = self.handle(self.any_writing_node()) else { return };
+        let Some((process, shard)) = self.handle(self.any_writer(SHARD), SHARD) else { return };
         self.tell(format_args!("{process:?} removes {path}"));
         self.ledger.borrow_mut().removes(path, process.node);
-        self.keep(shard.remove_tail(path, secs(3)));
+        self.keep(None, shard.remove_tail(path, secs(3)));
     }
 
     fn delete(&mut self, path: &'static str) {
-        let Some((process, shard)) = self.handle(self.any_writing_node()) else { return };
+        let Some((process, shard)) = self.handle(self.any_writer(SHARD), SHARD) else { return };
         self.tell(format_args!("{process:?} deletes {path}"));
-        self.keep(shard.delete(path, "trimmed", ChangeOptions::default().within(secs(3))));
+        self.keep(None, shard.delete(path, "trimmed", ChangeOptions::default().within(secs(3))));
     }
 
     pub fn close_where(&mut self, is_closed: impl Fn(&Writer) -> bool) {

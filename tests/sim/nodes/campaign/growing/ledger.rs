@@ -11,7 +11,7 @@ use ringway::manifest::State;
 use crate::nodes::checks::Found;
 use crate::nodes::tails::{found, record};
 
-use super::plan::PATHS;
+use super::PATHS;
 
 /// One of the files that have had a path.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -77,7 +77,8 @@ pub fn bytes_of(records: &[u32]) -> Vec<u8> {
 
 impl Ledger {
     /// Notes the manifest after an entry of the log.
-    pub fn applied(&mut self, index: LogIndex, state: &State) -> Result<(), Found> {
+    pub fn applied(&mut self, state: &State) -> Result<(), Found> {
+        let index = state.applied();
         if index <= self.applied {
             return Ok(());
         }
@@ -249,13 +250,6 @@ impl Ledger {
 
     pub fn sealed_by(&self, file: FileId) -> Option<NodeId> {
         self.sealed.get(&file).map(|(node, _)| *node)
-    }
-
-    /// Returns the numbers of records, openings, seals and files.
-    pub fn totals(&self) -> String {
-        let files: u32 = self.names.values().map(|name| name.ordinal).sum();
-        let (records, openings, seals) = (self.records.len(), self.tenures.len(), self.sealed.len());
-        format!("{records} records, {openings} openings, {seals} seals, {files} names used again")
     }
 
     fn tenure(&mut self, writer: WriterId) -> &mut Tenure {

@@ -1,0 +1,275 @@
+//! Checks at each deletion of a file, and at each removal of a node, that committed bytes keep a good copy.
+//!
+//! The checker reads the disks, and asks no node. A file that a fault has left without a good copy is excused.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use ringway::cluster::ReplicaState;
+use ringway::ids::{Digest, GroupId, LogIndex, NodeId, SegmentId, ShardId};
+use ringway::limits::INLINE_FILE_BYTES_MAX;
+use ringway::segment::SegmentVersion;
+
+use crate::nodes::checks::Found;
+use crate::nodes::host::ROOT;
+use crate::nodes::ledger::root_of;
+use crate::nodes::tails::{file_at, found, tails_folder};
+
+use super::faults::Span;
+use super::growing::SHARD;
+use super::growing::ledger::{Listing, bytes_of};
+use super::run::Run;
+
+/// Folders in which a file counts as a copy. The trash, the quarantine and unfinished files do not.
+const PLACES: [&str; 3] = ["/segments/", "/pins/", "/tails/"];
+
+/// Id, root digest and size of a segment.
+type Segment = (SegmentId, Digest, u64);
+
+#[derive(Default)]
+pub struct Copies {
+    /// Last entry of each log that `live` shows.
+    read_to: BTreeMap<GroupId, LogIndex>,
+    live: BTreeMap<ShardId, BTreeMap<String, Segment>>,
+    excused: BTreeSet<(ShardId, SegmentId)>,
+    /// Nodes that the cluster had at the last look.
+    members: Vec<NodeId>,
+    /// Nodes that have ever lost files.
+    damaged: BTreeSet<NodeId>,
+    /// Number of deletions of a committed content.
+    pub checked: u64,
+}
+
+/// State of the best copy of a content.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Best {
+    None,
+    /// The copy has rotted, and no node may know that.
+    Rotten,
+    Good,
+}
+
+impl Copies {
+    pub fn paths(&self, shard: ShardId) -> impl Iterator<Item = &String> {
+        self.live.get(&shard).into_iter().flat_map(BTreeMap::keys)
+    }
+
+    /// Returns the root digest of a registered path.
+    pub fn root(&self, shard: ShardId, path: &str) -> Option<Digest> {
+        Some(self.live.get(&shard)?.get(path)?.1)
+    }
+
+    pub fn is_excused(&self, shard: ShardId, id: SegmentId) -> bool {
+        self.excused.contains(&(shard, id))
+    }
+
+    /// Returns the paths of the excused files.
+    pub fn excused_paths(&self, shard: ShardId) -> Vec<String> {
+        let live = self.live.get(&shard).into_iter().flatten();
+        live.filter(|(_, (id, ..))| self.is_excused(shard, *id)).map(|(path, _)| path.clone()).collect()
+    }
+
+    /// Returns the segments that have to keep a copy.
+    fn due(&self, shard: ShardId) -> Vec<(String, Segment)> {
+        let live = self.live.get(&shard).into_iter().flatten();
+        let due = live.filter(|(_, (id, ..))| !self.is_excused(shard, *id));
+        due.map(|(path, segment)| (path.clone(), *segment)).collect()
+    }
+}
+
+impl Run {
+    pub fn step_copies(&mut self) -> Result<(), Found> {
+        self.read_logs();
+        for node in self.cluster.nodes() {
+            let deleted = self.cluster.sim.host(node).deleted.replace(Vec::new()).unwrap_or_default();
+            let mut lost: BTreeMap<ShardId, BTreeSet<Digest>> = BTreeMap::new();
+            for (name, mut content) in deleted.into_iter().filter(|(name, _)| is_copy(name)) {
+                let shard =
+                    self.cluster.shards().into_iter().find(|shard| name.contains(&shard.group().folder()));
+                let (shard, mut bytes) =
+                    (shard.expect("copies are in shards"), vec![0; content.bytes() as usize]);
+                if content.read(0, &mut bytes, false).is_ok() {
+                    lost.entry(shard).or_default().insert(root_of(&bytes));
+                    self.check_growing(&format!("node {node} has deleted {name}"), &bytes)?;
+                }
+            }
+            for (shard, roots) in lost {
+                let due: Vec<_> =
+                    self.copies.due(shard).into_iter().filter(|(_, one)| roots.contains(&one.1)).collect();
+                self.check_kept(shard, due, &format!("node {node} has deleted its copy"))?;
+            }
+        }
+        self.check_members()
+    }
+
+    /// Takes the new entries of the logs. The origin of one may have lost its file between the proposal and the commit.
+    fn read_logs(&mut self) {
+        for shard in self.cluster.shards() {
+            let (group, checks, mut new) = (shard.group(), self.cluster.checks.borrow(), Vec::new());
+            let Copies { read_to, live, .. } = &mut self.copies;
+            let (read_to, live) = (read_to.entry(group).or_default(), live.entry(shard).or_default());
+            for ((_, index), facts) in
+                checks.log.range((group, LogIndex(read_to.0 + 1))..=(group, LogIndex(u64::MAX)))
+            {
+                *read_to = *index;
+                for fact in facts {
+                    live.remove(&fact.path);
+                    live.extend(fact.content.map(|segment| (fact.path.clone(), segment)));
+                    new.extend(fact.content.map(|segment| (fact.path.clone(), segment)));
+                }
+            }
+            drop(checks);
+            let sealed = &self.cluster.ledger.sealed;
+            new.retain(|(path, _)| {
+                let sealers = sealed.get(&(shard, path.clone()));
+                sealers.into_iter().flatten().any(|(node, _)| self.copies.damaged.contains(node))
+            });
+            self.excuse(shard, new);
+        }
+    }
+
+    /// Checks the files when a node is removed. A node that may not have answered is removed as the operator has asked.
+    fn check_members(&mut self) -> Result<(), Found> {
+        let Some(state) = self.cluster.state() else { return Ok(()) };
+        let members: Vec<NodeId> = state.borrow().nodes().map(|node| node.record.id).collect();
+        let before = std::mem::replace(&mut self.copies.members, members);
+        let is_gone = |node: &NodeId| !self.copies.members.contains(node) && self.orders.away == Some(*node);
+        let Some(gone) = before.into_iter().find(is_gone) else { return Ok(()) };
+        for shard in self.cluster.shards() {
+            match !self.spans.iter().any(Span::may_silence) {
+                true => self.check_kept(shard, self.copies.due(shard), &format!("node {gone} is removed"))?,
+                false => self.excuse(shard, self.copies.due(shard)),
+            }
+        }
+        Ok(())
+    }
+
+    /// Excuses the files that are without a good copy after a node's loss.
+    pub fn excuse_lost(&mut self, node: NodeId) {
+        self.copies.damaged.insert(node);
+        self.read_logs();
+        self.cluster.shards().into_iter().for_each(|shard| self.excuse(shard, self.copies.due(shard)));
+    }
+
+    fn excuse(&mut self, shard: ShardId, segments: Vec<(String, Segment)>) {
+        // A node that runs may have had the word of the other holders before their loss.
+        let state = self.cluster.state();
+        let deletes = |node: &NodeId| {
+            let copy = state.as_ref().and_then(|state| state.borrow().copy(*node, shard));
+            copy == Some(ReplicaState::Deleting) && self.cluster.host(*node).engine().is_some()
+        };
+        let keepers: Vec<NodeId> = self.keepers(shard).into_iter().filter(|node| !deletes(node)).collect();
+        let best = self.best_copies(shard, &keepers, &segments);
+        for ((path, (id, ..)), _) in segments.into_iter().zip(best).filter(|(_, best)| *best < Best::Good) {
+            self.tell(format_args!("{path} of shard {shard} may be lost"));
+            self.copies.excused.insert((shard, id));
+        }
+    }
+
+    fn check_kept(
+        &mut self,
+        shard: ShardId,
+        segments: Vec<(String, Segment)>,
+        after: &str,
+    ) -> Result<(), Found> {
+        let keepers = self.keepers(shard);
+        let best = self.best_copies(shard, &keepers, &segments);
+        self.copies.checked += segments.len() as u64;
+        for ((path, (id, _, bytes)), best) in segments.into_iter().zip(best) {
+            let may_be_logged = |node: &NodeId| match self.cluster.host(*node).engine() {
+                Some(_) => {
+                    self.cluster.shard(*node, shard).is_some_and(|shard| shard.group().has_files(id.index))
+                }
+                None => true,
+            };
+            if best == Best::Rotten {
+                self.copies.excused.insert((shard, id));
+            } else if best == Best::None
+                && !(bytes <= INLINE_FILE_BYTES_MAX && keepers.iter().any(may_be_logged))
+            {
+                return Err(found(
+                    "last_copy",
+                    format!("{after}, and {keepers:?} lack {path} of shard {shard}"),
+                ));
+            }
+        }
+        Ok(())
+    }
+
+    /// Checks the growing files whose acknowledged bytes a deleted content had.
+    fn check_growing(&mut self, after: &str, deleted: &[u8]) -> Result<(), Found> {
+        for path in self.paths() {
+            let ledger = self.ledger.borrow();
+            let records = ledger.due(ledger.present(path))?;
+            let first = bytes_of(&records[..records.len().min(1)]);
+            let is_concerned = !first.is_empty() && deleted.starts_with(&first);
+            if !is_concerned || !matches!(ledger.listing(path), Listing::Growing(_)) {
+                continue;
+            }
+            // A node that is down may have the last bytes in its record only.
+            let (due, keepers) = (bytes_of(records), self.keepers(SHARD));
+            let has = |node: &NodeId| {
+                let host = self.cluster.sim.host(*node);
+                let mut names = host.disk.paths(&tails_folder()).into_iter().chain([file_at(path)]);
+                self.cluster.shard(*node, SHARD).is_none() && self.cluster.holders(SHARD).contains(node)
+                    || names.any(|name| host.disk.file(&name).is_some_and(|copy| copy.starts_with(&due)))
+            };
+            if !keepers.iter().any(has) {
+                return Err(found("last_copy", format!("{after}, and {keepers:?} lack bytes of {path}")));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the members that have not begun to delete a shard.
+    fn keepers(&self, shard: ShardId) -> Vec<NodeId> {
+        let marker = format!("{}/{}/elsewhere", self.cluster.shape.root(), shard.group().folder());
+        let keeps = |node: &NodeId| {
+            let is_removed = self.orders.away == Some(*node) && !self.copies.members.contains(node);
+            !is_removed && self.cluster.sim.host(*node).disk.absolute(marker.as_bytes()).is_err()
+        };
+        self.cluster.nodes().into_iter().filter(keeps).collect()
+    }
+
+    fn best_copies(&self, shard: ShardId, nodes: &[NodeId], segments: &[(String, Segment)]) -> Vec<Best> {
+        let mut best = vec![Best::None; segments.len()];
+        for node in nodes {
+            if best.iter().all(|best| *best == Best::Good) {
+                break;
+            }
+            let disk = &self.cluster.sim.host(*node).disk;
+            for name in
+                disk.paths(&format!("{ROOT}/{}", shard.group().folder())).iter().filter(|name| is_copy(name))
+            {
+                let Ok(inode) = disk.absolute(name.as_bytes()) else { continue };
+                let (bytes, mut root) = (disk.stat(inode).bytes, None);
+                let open = segments.iter().zip(&mut best).filter(|((path, one), best)| {
+                    one.2 == bytes && **best < Best::Good && belongs(name, path, one)
+                });
+                for ((path, (_, wanted, _)), best) in open {
+                    if self.cluster.ledger.rotten_files.contains(&(*node, inode)) {
+                        let is_its = self.cluster.ledger.rotten.contains(&(*node, shard, path.clone()));
+                        *best = if is_its { Best::Rotten } else { *best };
+                    } else if *root.get_or_insert_with(|| disk.file(name).map(|bytes| root_of(&bytes)))
+                        == Some(*wanted)
+                    {
+                        *best = Best::Good;
+                    }
+                }
+            }
+        }
+        best
+    }
+}
+
+fn is_copy(name: &str) -> bool {
+    !name.ends_with('/') && PLACES.iter().any(|place| name.contains(place)) && !name.contains("/trash/")
+}
+
+/// Returns whether a file may be the copy of a segment. The equal content of another segment repairs nothing.
+fn belongs(name: &str, path: &str, (id, root, bytes): &Segment) -> bool {
+    match (name.split_once("/segments/"), name.rsplit('/').next().and_then(SegmentVersion::parse)) {
+        (Some((_, own)), _) => own == path,
+        // The folder of growing files has empty markers.
+        (None, pin) => pin.map_or(*bytes > 0, |pin| (pin.id, pin.root) == (*id, *root)),
+    }
+}

@@ -1,0 +1,193 @@
+//! Events of the campaign. They begin one after the other and may overlap.
+
+use ringway::cluster::Level;
+use ringway::ids::{Nanos, NodeId, ShardId};
+
+use crate::nodes::checks::Found;
+use crate::nodes::{millis, secs};
+use crate::simulator::Rng;
+
+use super::growing::logs::LOG;
+use super::growing::{PATHS, SHARD};
+use super::plan::{CALLS, COMMANDS, Event, FAULTS, Item, LOSSES};
+use super::run::Run;
+
+/// Place of an event.
+#[derive(Clone, Copy, Debug)]
+pub struct Aim {
+    pub node: NodeId,
+    pub other: NodeId,
+    pub shard: ShardId,
+    /// One of the growing files.
+    pub path: &'static str,
+    /// Whether the event has to happen at once, because it is to overlap with another one.
+    pub is_urgent: bool,
+}
+
+impl Run {
+    /// Lets an event happen, and the engines work until the next one.
+    pub fn event(&mut self, Event { first, second, seed }: Event) -> Result<(), Found> {
+        self.choices.replace(Rng::new(seed));
+        // Below the newest level a cluster outlives faults only.
+        let is_possible = |item: &Item| self.plan.has(*item) && (self.is_upgraded || FAULTS.contains(item));
+        let mut items: Vec<Item> = [Some(first), second].into_iter().flatten().filter(is_possible).collect();
+        // What lasts longer comes first. A node joins after it has left.
+        items.sort_by_key(|item| {
+            let is_early = [*item == Item::RecoverCluster, item.is_recovery(), CALLS.contains(item)];
+            (is_early.map(|is_early| !is_early), COMMANDS.contains(item), *item == Item::Join)
+        });
+        if items.is_empty() {
+            return Ok(());
+        }
+        if self.plan.has(Item::Sleep) && self.choose(3) == 0 {
+            self.rests_until = self.now().plus(millis(1500 + self.choose(1000)));
+            self.work(millis(1500))?;
+        }
+        self.load(millis(60))?;
+        if items.len() > 1 && self.cluster.hosts.iter().all(|host| host.engine().is_none()) {
+            // A pair needs a node to happen on.
+            self.end_where(|span| span.is_down() && !span.item.is_recovery());
+            self.work(millis(100))?;
+        }
+        let mut aim = self.aim();
+        for (place, item) in items.iter().enumerate() {
+            aim.is_urgent = place > 0;
+            self.tell(format_args!("{item:?}: {aim:?}"));
+            self.begin(*item, aim)?;
+            self.note_overlaps();
+            // A fault of a disk takes effect with the next operation.
+            for _ in 0..if place + 1 < items.len() && self.is_dormant(*item) { 100 } else { 0 } {
+                if self.is_dormant(*item) {
+                    self.load(millis(4))?;
+                }
+            }
+            if CALLS.contains(item) {
+                // The fault hits the engine in the middle of its call.
+                aim.node = self.appender(aim.path).unwrap_or(aim.node);
+                aim.other = if aim.other == aim.node { NodeId(1 + aim.node.0 % 3) } else { aim.other };
+                self.cluster.sim.run_for(Nanos(self.choose(if *item == Item::Seal {
+                    5_000_000
+                } else {
+                    1_500_000
+                })));
+            } else if self.choose(2) == 0 {
+                aim = self.aim();
+            }
+        }
+        let most = [20, 300, 2000, 4000][self.choose(4) as usize];
+        self.load(millis(self.choose(most)))
+    }
+
+    /// Chooses the place of an event. Writers and leaders are hit more often than other nodes.
+    pub fn aim(&self) -> Aim {
+        let Self { cluster, plan, .. } = self;
+        let (nodes, shard) = (cluster.shape.nodes, ShardId(self.choose(cluster.shape.shards.into()) as u32));
+        let (path, any) =
+            (PATHS[self.choose(plan.files.len() as u64) as usize], NodeId(1 + self.choose(nodes)));
+
+        let writer = || plan.has(Item::WriterLease).then(|| self.any_writer(shard));
+        let node = match self.choose(5) {
+            0 | 1 => self.appender(path).or_else(writer),
+            2 => cluster.leader_of(shard.group()),
+            3 => writer(),
+            _ => None,
+        };
+        let node = node.unwrap_or(any);
+        Aim {
+            node,
+            other: NodeId(1 + (node.0 + self.choose(nodes - 1)) % nodes),
+            shard,
+            path,
+            is_urgent: false,
+        }
+    }
+
+    /// Returns the node of a growing file's latest writer.
+    fn appender(&self, path: &str) -> Option<NodeId> {
+        self.writers.iter().rev().find(|writer| writer.id.file.path == path).map(|writer| writer.id.node)
+    }
+
+    fn begin(&mut self, item: Item, aim: Aim) -> Result<(), Found> {
+        if item.is_recovery() {
+            return self.begin_recovery(item, aim);
+        } else if COMMANDS.contains(&item) {
+            return self.command(item, aim);
+        } else if LOSSES.contains(&item) {
+            return self.lose(item, aim);
+        } else if CALLS.contains(&item) {
+            self.call(item, aim.path);
+            return Ok(());
+        }
+        // Some faults are longer than a placed shard waits for a node.
+        let length = millis(50 + self.choose(if self.choose(4) == 0 { 10_000 } else { 2500 }));
+        self.strike(item, aim, length);
+        if self.appender(aim.path) == Some(aim.node) && self.plan.has(Item::Race) && self.choose(4) > 0 {
+            self.open(aim.path, aim.other, false);
+        }
+        Ok(())
+    }
+
+    fn call(&mut self, call: Item, path: &'static str) {
+        let (later, is_log) =
+            (self.now().plus(secs(3 + self.choose(20))), self.plan.has(Item::Log) && self.choose(2) == 0);
+        if call == Item::Abandon {
+            self.abandon(if is_log { LOG } else { path }, later);
+        } else if call == Item::Race && is_log {
+            self.open_log(self.any_writer(SHARD));
+        } else if call == Item::Race {
+            (0..=self.choose(2)).for_each(|_| self.open(path, self.any_writer(SHARD), false));
+        } else if call == Item::CutAfterOpening {
+            self.open(path, self.any_writer(SHARD), true);
+        } else if call != Item::Remove {
+            let mut writers = std::mem::take(&mut self.writers);
+            for writer in writers.iter_mut().filter(|writer| writer.id.file.path == path) {
+                if call == Item::Cut {
+                    // Answers to an append are on their way during the cut.
+                    self.append(writer);
+                    self.cluster.sim.run_for(Nanos(self.choose(1_500_000)));
+                    self.cut(writer);
+                } else {
+                    self.seal(writer)
+                }
+            }
+            self.writers = writers;
+        } else if !self.ledger.borrow().is_unlisted(path) {
+            self.remove(path);
+        }
+    }
+
+    /// Lets no engine have a file until this time.
+    pub fn abandon(&mut self, path: &'static str, until: Nanos) {
+        self.close_where(|writer| writer.id.file.path == path);
+        self.openings.retain(|opening| opening.path != path);
+        if path == LOG {
+            self.logs.close();
+        }
+        self.abandoned.insert(path, until);
+    }
+
+    /// Replaces the builds one after the other amid faults, and raises the level. Some growing files have a writer
+    /// then, and some do not.
+    pub fn upgrade(&mut self) -> Result<(), Found> {
+        let mut events = self.plan.events.clone().into_iter();
+        for node in self.cluster.nodes() {
+            events.next().map_or(Ok(()), |event| self.event(event))?;
+            self.cluster.host_mut(node).held_at = None;
+            self.stop(Item::Upgrade, node, millis(50 + self.choose(300)));
+            self.load(millis(self.choose(800)))?;
+        }
+        self.calm()?;
+        self.work(secs(2))?;
+        for path in self.paths() {
+            if self.choose(2) == 0 {
+                self.abandon(path, self.now().plus(secs(5 + self.choose(30))));
+            }
+        }
+        self.tell(format_args!("the level is raised"));
+        let level = self.insist("the level rises", |engine| engine.raise_level(secs(5)))?;
+        assert_eq!(level, Level::BUILD.0);
+        self.is_upgraded = true;
+        // A loss has to wait until the growing files are listed.
+        self.make_whole()
+    }
+}

@@ -1,0 +1,28 @@
+//! The campaign. Its seed draws the cluster, some features, some kinds of faults and some commands of an operator.
+//!
+//! - `plan` has the choices of a seed, and `run` drives the cluster and its engines in steps.
+//! - `files`, `queue`, `registers` and `growing` are the engines, each with the checker of its answers.
+//! - `events` orders what happens: `faults`, `losses`, `commands` and `recoveries`.
+//! - `copies` checks each deletion. `progress` checks the shards while some trouble stays, and `settle` after it.
+//! - `pairs` counts what has really overlapped. `verdict` has the tests, and reduces a seed that fails.
+//! - `broken` shows that the campaign finds injected faults.
+//!
+//! docs/proof.md says how to run it.
+
+mod broken;
+mod commands;
+mod copies;
+mod events;
+mod faults;
+mod files;
+mod growing;
+mod losses;
+mod pairs;
+mod plan;
+mod progress;
+mod queue;
+mod recoveries;
+mod registers;
+mod run;
+mod settle;
+mod verdict;

@@ -1,0 +1,111 @@
+//! Tests of the campaign, and the reduction of a seed that fails.
+
+use std::env;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::sync::Mutex;
+use std::thread;
+use std::time::Instant;
+
+use support::seeds::Seeds;
+
+use crate::nodes::checks::Found;
+use crate::nodes::seeds;
+use crate::nodes::tails::found;
+use crate::simulator::twice;
+
+use super::pairs::Table;
+use super::plan::{ALL, Plan, pair_count};
+use super::run::Run;
+
+/// Number of seeds of which the quick tier and CI run some.
+const SEEDS: u64 = 64;
+
+/// Plays a plan. A panic counts as a violation.
+pub fn play(seed: u64, plan: Plan) -> (Run, Result<(), Found>) {
+    let mut run = Run::new(seed, plan);
+    let played = catch_unwind(AssertUnwindSafe(|| run.play()));
+    (run, played.unwrap_or_else(|_| Err(found("a panic", "see above".to_owned()))))
+}
+
+/// Returns a plan from which no single item can be left out without the checker falling silent.
+pub fn reduce(seed: u64, mut plan: Plan, checker: &str) -> Plan {
+    loop {
+        let before = plan.items.len();
+        // The events go before the features that they need.
+        for item in plan.items.clone().into_iter().rev() {
+            let less = plan.only(|other| other != item);
+            if less.items != plan.items
+                && play(seed, less.clone()).1.is_err_and(|found| found.checker == checker)
+            {
+                plan = less;
+            }
+        }
+        if plan.items.len() == before {
+            return plan;
+        }
+    }
+}
+
+/// Runs the seeds. A seed that fails is reduced, unless the variable `ONLY` has chosen its items.
+fn campaign(all: Seeds, table: &Mutex<Table>) {
+    let only = env::var("ONLY").ok().filter(|names| names != "all").map(|names| {
+        let item = |name: &str| ALL.iter().copied().find(|item| format!("{item:?}") == name);
+        let known =
+            |name| item(name).unwrap_or_else(|| panic!("ONLY has {name:?}: give all, or some of {ALL:?}"));
+        names.split(',').filter(|name| !name.is_empty()).map(known).collect::<Vec<_>>()
+    });
+    seeds::campaign(all.clone(), |seed| {
+        let plan = Plan::drawn(seed).only(|item| only.as_ref().is_none_or(|only| only.contains(&item)));
+        let (begun, (run, played)) = (Instant::now(), play(seed, plan.clone()));
+        eprintln!(
+            "seed {seed}, {} s simulated in {:.1?}: {plan}",
+            run.now().0 / 1_000_000_000,
+            begun.elapsed()
+        );
+        table.lock().expect("no panic has the table").add(&run.overlaps);
+        drop(run);
+        played.map_err(|mut found| {
+            if env::var_os("ONLY").is_none() {
+                let reduced = reduce(seed, plan, found.checker);
+                found.what += &format!("\nreduced: ONLY={reduced} {}", all.replay_command(seed));
+            }
+            found
+        })
+    });
+}
+
+#[test]
+fn x3_every_promise_holds_whatever_the_seed_draws_first_half() {
+    campaign(Seeds::two_of(1..=SEEDS).part(0, 2), &Mutex::new(Table::new()));
+}
+
+#[test]
+fn x3_every_promise_holds_whatever_the_seed_draws_second_half() {
+    campaign(Seeds::two_of(1..=SEEDS).part(1, 2), &Mutex::new(Table::new()));
+}
+
+#[test]
+#[ignore = "long tier"]
+fn long_x3_every_pair_of_features_faults_and_commands_overlaps() {
+    let all = Seeds::all_of(SEEDS + 1..=SEEDS + pair_count());
+    let (table, parts) =
+        (Mutex::new(Table::new()), thread::available_parallelism().map_or(1, |count| count.get() as u64));
+    let passed = thread::scope(|scope| {
+        let spawn = |part| (all.clone().part(part, parts), &table);
+        let threads: Vec<_> =
+            (0..parts).map(spawn).map(|(seeds, table)| scope.spawn(move || campaign(seeds, table))).collect();
+        threads.into_iter().filter_map(|thread| thread.join().ok()).count() as u64
+    });
+    let table = table.into_inner().expect("no panic has the table");
+    eprintln!("runs in which two items have overlapped:\n{table}\nempty cells: {:?}", table.empty_cells());
+    assert_eq!(passed, parts, "some seeds fail");
+    assert!(!all.is_complete() || table.empty_cells().is_empty(), "some pairs have never overlapped");
+}
+
+#[test]
+fn x3_the_same_seed_gives_the_same_run() {
+    for seed in Seeds::one_of([2, 5, 9]) {
+        // A failing seed must be reproducible too.
+        twice(seed, |seed| play(seed, Plan::drawn(seed)).0.cluster.digest());
+    }
+}
