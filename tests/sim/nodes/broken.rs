@@ -71,7 +71,7 @@ fn corrupted(seed: u64) -> Result<(), Found> {
 #[test]
 fn no_unverified_byte_finds_chunks_that_nobody_hashed() {
     seeds::campaign(Seeds::one_of(1..=4), corrupted);
-    found_by("no_unverified_byte", Broken::ChunksUnverified, 2, corrupted);
+    found_by("no_unverified_byte", Broken::ChunksUnverified, 1, corrupted);
 }
 
 /// Breaks connections while segments of several chunks are transferred.
@@ -95,7 +95,7 @@ fn cut_off(seed: u64) -> Result<(), Found> {
 #[test]
 fn fetched_once_finds_an_attempt_that_begins_anew() {
     seeds::campaign(Seeds::one_of(1..=8), cut_off);
-    found_by("fetched_once", Broken::ProgressForgotten, 1, cut_off);
+    found_by("fetched_once", Broken::ProgressForgotten, 3, cut_off);
 }
 
 /// Five nodes lose their leader again and again, so that several nodes become candidates at the same time.
@@ -137,7 +137,7 @@ fn darkness(seed: u64) -> Result<(), Found> {
 #[test]
 fn no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
     seeds::campaign(Seeds::one_of(1..=4), darkness);
-    found_by("no_lost_commit", Broken::EntriesUnflushed, 2, darkness);
+    found_by("no_lost_commit", Broken::EntriesUnflushed, 5, darkness);
 }
 
 /// Cuts a follower's power after an acknowledgement. The leader then remembers more of the follower's log than the

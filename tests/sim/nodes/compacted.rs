@@ -112,6 +112,6 @@ fn p8_what_a_source_compacts_away_while_it_is_fetched_leaves_nothing_and_holds_n
 /// One of these products keeps a removed segment in the fetch plan, the other keeps its staged file.
 #[test]
 fn that_something_stays_planned_or_staged_is_found() {
-    found_by("gone", Broken::GoneStillWanted, 7, |seed| compacting(seed).map(drop));
+    found_by("gone", Broken::GoneStillWanted, 4, |seed| compacting(seed).map(drop));
     found_by("gone", Broken::GoneStaysStaged, 1, |seed| compacting(seed).map(drop));
 }

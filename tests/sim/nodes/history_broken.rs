@@ -41,12 +41,12 @@ fn is_found_in(first: u64, broken: Broken, recorded: u64, scene: impl Fn(u64) ->
 /// In this product a log takes memberships that mean its predecessor for its own.
 #[test]
 fn that_a_log_takes_itself_for_the_one_before_is_found() {
-    is_found(Broken::PredecessorTaken, 5);
+    is_found(Broken::PredecessorTaken, 13);
 }
 
 #[test]
 fn that_a_missing_log_begins_anew_unnoticed_is_found() {
-    is_found_from(121, Broken::LogLossForgotten, 123);
+    is_found_from(121, Broken::LogLossForgotten, 151);
 }
 
 #[test]
@@ -63,30 +63,30 @@ fn that_nobody_tells_a_node_that_was_set_back_is_found() {
 /// In this product a node founds a cluster without checking whether one exists.
 #[test]
 fn that_an_emptied_founder_founds_a_second_cluster_is_found() {
-    is_found(Broken::FoundedUnheard, 7);
+    is_found(Broken::FoundedUnheard, 5);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
 #[test]
 fn that_rejoin_takes_all_votes_of_a_node_is_found() {
-    is_found(Broken::RejoinRenews, 17);
+    is_found(Broken::RejoinRenews, 11);
 }
 
 #[test]
 fn that_a_leader_without_a_quorum_keeps_its_followers_is_found() {
-    is_found(Broken::QuorumLossUnprobed, 3);
+    is_found(Broken::QuorumLossUnprobed, 7);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
 #[test]
 fn that_a_snapshot_outruns_the_log_is_found() {
-    is_found_in(1, Broken::SnapshotOutrunsLog, 5, outruns);
+    is_found_in(1, Broken::SnapshotOutrunsLog, 10, outruns);
 }
 
 /// In this product a leader keeps asking its log for purged entries, and sends the member neither them nor a snapshot.
 #[test]
 fn that_a_follower_waits_for_purged_entries_is_found() {
-    is_found_in(1, Broken::PurgedAwaited, 32, purged);
+    is_found_in(1, Broken::PurgedAwaited, 7, purged);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
