@@ -154,29 +154,32 @@ fn slow_n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
     *avoided.lock().expect("sound") = Some(lost);
     fleet.kill(lost);
     let asked = 1;
-    let after = settled(&fleet, asked, Some(lost));
+    settled(&fleet, asked, Some(lost));
     fleet.wait("the load went on", |_| load.registered.lock().expect("sound").len() > 8);
     let registered = load.end();
     eprintln!("{} files were registered; node {lost} was lost", registered.len());
 
+    // The shards may move on, to spread evenly.
+    let holders_now = |fleet: &Asked| placement(fleet, asked).map(|placement| holders(&placement));
     fleet.wait("every file is on every holder", |fleet| {
+        let Some(now) = holders_now(fleet) else { return false };
         registered.iter().all(|(shard, number)| {
-            let nodes = after[shard].iter().filter(|node| **node != lost);
             let file = |node: &u64| segments(fleet, *node, *shard).join(format!("file-{number}"));
-            nodes.map(file).all(|file| fs::read(file).is_ok_and(|found| found == content(*number, BYTES)))
+            let is_whole =
+                |file: std::path::PathBuf| fs::read(file).is_ok_and(|found| found == content(*number, BYTES));
+            now[shard].len() == 3 && now[shard].iter().map(file).all(is_whole)
         })
     });
     // The nodes close a shard soon after its last move.
     fleet.wait("nobody else runs a shard", |fleet| {
+        let Some(now) = holders_now(fleet) else { return false };
         let runs = |node: u64, shard: u64| {
             let status = fleet.status(node)?;
             Some(status["shards"].as_array()?.iter().any(|open| open["shard"] == shard))
         };
-        let others = |nodes: &BTreeSet<u64>| {
-            let nodes = nodes.clone();
-            fleet.others(lost).filter(move |node| !nodes.contains(node))
-        };
-        after.iter().all(|(shard, nodes)| others(nodes).all(|node| runs(node, *shard) == Some(false)))
+        let is_right =
+            |node| now.iter().all(|(shard, nodes)| runs(node, *shard) == Some(nodes.contains(&node)));
+        fleet.others(lost).all(is_right)
     });
 }
 
