@@ -117,8 +117,9 @@ pub(super) struct Inner {
     pub(super) staged: RefCell<BTreeSet<SegmentVersion>>,
     /// Open files of the engine for which no link could be made.
     pub(super) held_open: RefCell<BTreeMap<SegmentId, File>>,
-    /// Names of drafts in `pins/`, including those that are about to be created.
-    pub(super) draft_names: RefCell<BTreeSet<String>>,
+    /// Names of drafts in `pins/`, including those that are about to be created. A draft of this process has the path
+    /// for which it was digested.
+    pub(super) draft_names: RefCell<BTreeMap<String, Option<RelativePath>>>,
     /// Engine files that were digested and have no segment yet.
     pub(super) drafts: RefCell<BTreeMap<(RelativePath, Digest), Drafts>>,
     /// Staging files that cannot be trusted after a failed fsync, and that could not be removed.

@@ -45,7 +45,7 @@ impl Store {
         };
         for number in 0..DRAFTS_OF_FILE_MAX {
             let name = taken_name(&identity, number);
-            if !self.0.draft_names.borrow_mut().insert(name.clone()) {
+            if !self.0.note_draft(&name, None) {
                 continue;
             }
             match folder.link(from, pins, &name).await {

@@ -67,7 +67,7 @@ impl Inner {
                 // A draft of this process may have become a pin since it was listed.
                 Ok(text) if is_draft(text) => {
                     if !matches!(self.folders.pins.stat_name(text).await, Err(Errno::NOT_FOUND)) {
-                        self.draft_names.borrow_mut().insert(text.to_owned());
+                        self.note_draft(text, None);
                     }
                 }
                 Ok(_) | Err(_) => strangers.push(name),

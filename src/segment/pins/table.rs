@@ -193,7 +193,7 @@ impl Store {
         let mut linked = None;
         for number in 0..DRAFTS_OF_FILE_MAX {
             let name = draft_name(identity, number);
-            if !self.0.draft_names.borrow_mut().insert(name.clone()) {
+            if !self.0.note_draft(&name, Some(path)) {
                 continue; // the name belongs to another digest of the same file
             }
             match folder.link(path.name(), pins, &name).await {

@@ -96,7 +96,13 @@ impl Inner {
     /// Returns the names of drafts that an earlier process has left.
     fn unclaimed(&self) -> Vec<String> {
         let mine: BTreeSet<String> = self.drafts.borrow().values().flat_map(Drafts::names).cloned().collect();
-        self.draft_names.borrow().difference(&mine).cloned().collect()
+        self.draft_names.borrow().keys().filter(|name| !mine.contains(*name)).cloned().collect()
+    }
+
+    /// Notes the name of a draft. Returns false if another draft has that name.
+    pub(in crate::segment) fn note_draft(&self, name: &str, path: Option<&RelativePath>) -> bool {
+        let mut names = self.draft_names.borrow_mut();
+        !names.contains_key(name) && names.insert(name.to_owned(), path.cloned()).is_none()
     }
 
     /// Takes one draft of a file with this content out of the store.
@@ -131,7 +137,11 @@ impl Inner {
         want: &Want,
     ) -> Result<Option<UnregisteredFile>, DiskError> {
         self.list_pins().await?;
-        let names = self.draft_names.borrow().iter().filter(|name| !is_taken(name)).cloned().collect();
+        // Another path may have equal content, and needs its own draft.
+        let may_be_its = |(name, path): (&String, &Option<RelativePath>)| {
+            (!is_taken(name) && path.as_ref().is_none_or(|path| *path == want.path)).then(|| name.clone())
+        };
+        let names = self.draft_names.borrow().iter().filter_map(may_be_its).collect();
         self.find_among(names, want).await
     }
 
@@ -197,7 +207,7 @@ impl Inner {
         self.list_pins().await?;
         let names: Vec<String> = {
             let (drafts, table) = (self.draft_names.borrow(), self.inventory.table());
-            let drafts = drafts.iter().filter(|name| is_draft_of(name, found)).cloned();
+            let drafts = drafts.keys().filter(|name| is_draft_of(name, found)).cloned();
             let unrecorded = table.loose_pins().filter(|stem| table.known(stem.id).is_none());
             drafts.chain(unrecorded.map(SegmentVersion::to_string)).collect()
         };

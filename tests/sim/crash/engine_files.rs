@@ -498,3 +498,15 @@ fn a_draft_whose_sectors_are_gone_keeps_nobody_from_fetching_the_segment() {
         assert!(refused.is_gone(), "{refused}");
     });
 }
+
+/// A segment whose file was gone took the draft of another path. That path then had no content if its file was gone too.
+#[test]
+fn a_segment_does_not_take_the_draft_of_another_path_with_equal_content() {
+    let (mut sim, node, core, store) = origin(12);
+    let made = digested(&mut sim, node, &core, &store, 1);
+    let other = Want { id: id(2), path: path("other.seg"), ..made.want.clone() };
+    sim.block_on(&core, async move {
+        assert!(store.pin(&other).await.is_err_and(|error| error.is_gone()));
+        store.pin(&made.want).await.expect("its draft is there");
+    });
+}
