@@ -16,7 +16,7 @@ use std::sync::Arc;
 use futures_util::FutureExt;
 
 use crate::broken::{self, Broken};
-use crate::cluster::{Level, Replica, ReplicaChange, ReplicaState};
+use crate::cluster::{Level, MoveReason, Replica, ReplicaChange, ReplicaState};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::raft::Member;
 use crate::shard::Shard;
@@ -229,7 +229,10 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
         if left > 0 {
             // Only a member can register them.
             inquiry.keeps(&format!("its engine has queued {left} changes"), "the node registers them first");
-            report(node, id, replica, Some(ReplicaState::Copying));
+            // A node with an empty disk opens every shard, so its engine may have queued without a replica.
+            let none =
+                Replica { state: ReplicaState::Deleting, since: LogIndex(0), reason: MoveReason::Rules };
+            report(node, id, replica.or(Some(none)), Some(ReplicaState::Copying));
             return true;
         }
         node.close_shard(id).await;
