@@ -13,10 +13,14 @@ use rkyv::{Archive, Deserialize, Serialize};
 use super::changes::Effect;
 use super::command;
 use super::outcome::{Outcome, Refusal};
+use super::session::Session;
 use super::state::State;
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, NodeId, SessionId};
 use crate::wire::{DecodeError, ValueBytes, access_value, encode_value};
+
+/// Most ended sessions whose outcomes a state keeps.
+const FENCED_SESSIONS_MAX: usize = 64;
 
 /// Command that exists from level 5 of the cluster on.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
@@ -112,13 +116,25 @@ impl State {
         let fence = self.fence;
         let ends =
             |session: &SessionId| !fence.allows(session.node()) || lost.contains(&Some(session.node()));
-        let ended: Vec<SessionId> = self.sessions.iter().map(|(id, _)| id).filter(ends).collect();
+        let ended: Vec<_> = self
+            .sessions
+            .iter()
+            .filter(|(id, _)| ends(id))
+            .map(|(id, session)| (id, session.clone()))
+            .collect();
         if !broken::is(Broken::FenceIgnored) {
-            for session in ended {
-                self.sessions.retire(session, index);
+            for (id, session) in ended {
+                self.sessions.retire(id, index);
+                self.fenced_sessions.push((id, session));
             }
+            self.fenced_sessions.drain(..self.fenced_sessions.len().saturating_sub(FENCED_SESSIONS_MAX));
         }
         Effect::new(Outcome::Applied { index, changed: 1, unchanged: 0 })
+    }
+
+    /// Returns a session as it was when a fence ended it, if this state has applied that fence from the log.
+    pub(crate) fn fenced_session(&self, id: SessionId) -> Option<&Session> {
+        self.fenced_sessions.iter().find(|(ended, _)| *ended == id).map(|(_, session)| session)
     }
 
     /// Opens a session, if its node may have one.

@@ -51,6 +51,12 @@ impl Session {
     pub fn next_number(&self) -> u64 {
         self.outcomes.last_key_value().map_or(self.low_water, |(last, _)| self.low_water.max(last + 1))
     }
+
+    /// Returns the answer to a repetition of this proposal, or `None` if the proposal was never performed.
+    pub(crate) fn outcome(&self, number: u64) -> Option<Outcome> {
+        let expired = Outcome::Refused(Refusal::Expired { low_water: self.low_water });
+        self.outcomes.get(&number).copied().or((number < self.low_water).then_some(expired))
+    }
 }
 
 impl Sessions {

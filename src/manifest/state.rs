@@ -37,6 +37,8 @@ pub struct State {
     pub(super) labels: LabelIndex,
     pub(super) bytes_total: u64,
     pub(super) sessions: Sessions,
+    /// Sessions that a fence has ended, with their outcomes. No snapshot has them, so no command depends on them.
+    pub(super) fenced_sessions: Vec<(SessionId, Session)>,
     pub(super) receipts: Receipts,
     pub(super) growing: Growing,
     pub(super) watches: Watches,

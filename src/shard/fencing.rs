@@ -9,12 +9,13 @@ use std::rc::Rc;
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId, SessionId};
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::manifest::{CommandV5, Fence, Refusal, Right, State};
+use crate::manifest::{CommandV5, Fence, Outcome, Refusal, Right, State};
 use crate::raft::{CommandBytes, CommandFormat, GroupRole};
 use crate::uring::{Priority, deadline, timeout};
 
 use super::context::{Inner, Shard};
 use super::proposals::error::ProposalError;
+use super::proposals::propose::Answered;
 use super::proposals::session_numbers::ProposalId;
 use super::registrar::state::Registrar;
 
@@ -173,6 +174,30 @@ impl Inner {
             self.forget_session(session);
         }
         if is_first { ProposalError::Refused(refusal) } else { ProposalError::OutcomeUnknown }
+    }
+
+    /// Looks up what became of the earlier attempts at a proposal whose session a fence has ended. Returns the outcome
+    /// of the attempt that was performed, or the refusal as a first answer if none was. The answer stays as it is if
+    /// this node has the fence from a snapshot only.
+    pub(super) async fn before_fence(
+        &self,
+        (session, number): (SessionId, u64),
+        answered: Answered,
+    ) -> Answered {
+        if answered.is_first || !matches!(answered.outcome, Outcome::Refused(Refusal::Fenced { .. })) {
+            return answered;
+        }
+        let is_applied = || {
+            (self.group().machine().borrow().applied() >= answered.index || self.stopped.get()).then_some(())
+        };
+        let _in_time = timeout(PROPOSE_TIMEOUT, self.changed.until(is_applied)).await;
+        let found =
+            self.group().machine().borrow().fenced_session(session).map(|ended| ended.outcome(number));
+        match found {
+            Some(Some(outcome)) => Answered { outcome, ..answered },
+            Some(None) => Answered { is_first: true, ..answered },
+            None => answered,
+        }
     }
 
     /// Refuses those of the queued changes that were queued before this node lost a right. Returns whether there were

@@ -58,6 +58,19 @@ fn k3_a_fence_ends_the_sessions_of_all_but_the_primary() {
 }
 
 #[test]
+fn k3_the_outcomes_of_an_ended_session_can_be_looked_up() {
+    let mut state = State::new();
+    let one = session(1, 1);
+    open(&mut state, one);
+    let applied = write(&mut state, one, 1);
+    assert!(state.fenced_session(one).is_none());
+    fence(&mut state, right(1, 2), NOBODY);
+    assert!(is_fenced(write(&mut state, one, 2), 1, 2));
+    let ended = state.fenced_session(one).expect("the fence has ended it");
+    assert_eq!((ended.outcome(1), ended.outcome(2)), (Some(applied), None));
+}
+
+#[test]
 fn k3_an_older_fence_does_nothing() {
     let mut state = State::new();
     fence(&mut state, right(3, 2), NOBODY);

@@ -8,7 +8,8 @@
 //!    answers with the outcome of that number. If it has none, it records that nothing was applied under this number,
 //!    and never will be.
 //!
-//! There is one exception: if the session is lost with its outcomes, the change is proposed again.
+//! A fence may end the session meanwhile. The node then has the outcomes from its own log. There is one exception: if
+//! the session is lost with its outcomes, the change is proposed again.
 //!
 //! Success is recorded lazily. So the manifest may forget the outcome of a number that was applied, and then answers
 //! that the number has expired. The outcome of a number that was not applied is kept longer. The queue must first have
@@ -145,6 +146,7 @@ impl Inner {
         let Sent { last, session, number } = sent;
         let bytes = batch((session, number, number), Vec::new());
         let Some(answered) = self.propose_until_known(registrar, &bytes).await else { return false };
+        let answered = self.before_fence((session, number), Answered { is_first: false, ..answered }).await;
         match answered.outcome {
             Outcome::Applied { .. } | Outcome::Refused(Refusal::Expired { .. }) => {
                 let (queue, from) = (&registrar.queue, registrar.queue.done() + 1);
@@ -153,15 +155,14 @@ impl Inner {
                 registrar.settled_at.set(answered.index);
                 queue.settle(last);
             }
-            // The proposal was not applied, and under this number it never will be.
-            Outcome::Refused(Refusal::BatchEmpty | Refusal::Operation { .. }) => {
-                if !self.note_idle(registrar).await {
-                    return false;
+            // Under this number the proposal will never be applied.
+            outcome => {
+                let is_sure =
+                    matches!(outcome, Outcome::Refused(Refusal::BatchEmpty | Refusal::Operation { .. }));
+                if !is_sure && !answered.is_first {
+                    let shard = self.id;
+                    tracing::warn!(%shard, %outcome, "a change proposed before the start may be applied twice");
                 }
-            }
-            Outcome::Refused(_) | Outcome::SessionOpened | Outcome::SessionRetired => {
-                let (shard, outcome) = (self.id, answered.outcome);
-                tracing::warn!(%shard, %outcome, "a change proposed before the start may be applied twice");
                 if !self.note_idle(registrar).await {
                     return false;
                 }
@@ -207,6 +208,7 @@ impl Inner {
         let Some(answered) = self.propose_until_known(registrar, &bytes).await else {
             return BatchOutcome::Stopped;
         };
+        let answered = self.before_fence((session, number), answered).await;
         match answered.outcome {
             Outcome::Applied { index, .. } => {
                 registrar.number.take();

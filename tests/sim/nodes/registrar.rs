@@ -1,7 +1,7 @@
 //! The registrar beside a restart, and on a node that is behind its leader.
 
 use ringway::broken::Broken;
-use ringway::engine::{Change, ChangeOptions, Shard};
+use ringway::engine::{Change, ChangeOptions, LeaseKind, LeaseMode, LeaseRule, PlacementChange, Shard};
 use ringway::ids::{NodeId, ShardId, UnixNanos};
 use support::seeds::Seeds;
 
@@ -10,8 +10,9 @@ use crate::simulator::{Fault, Rule, SimOptions};
 use super::broken::found_by;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{poll, three};
+use super::host::{Shape, poll, three};
 use super::ledger::file;
+use super::returning::empty_for;
 use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
@@ -22,8 +23,8 @@ fn handle(cluster: &Cluster, node: NodeId) -> Shard {
     cluster.host(node).engine().expect("it is up").shard(SHARD).expect("there is one")
 }
 
-fn founded(seed: u64) -> Result<Cluster, Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), three());
+fn founded(seed: u64, shape: Shape) -> Result<Cluster, Found> {
+    let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     cluster.go_on(millis(500)).map(|()| cluster)
@@ -31,7 +32,7 @@ fn founded(seed: u64) -> Result<Cluster, Found> {
 
 /// A drain ended when the leader had answered. The manifest of a node that was behind did not show the change yet.
 fn drained(seed: u64) -> Result<(), Found> {
-    let mut cluster = founded(seed)?;
+    let mut cluster = founded(seed, three())?;
     let node = NodeId(1 + cluster.leader_of(SHARD.group()).expect("there is one").0 % 3);
     let shard = handle(&cluster, node);
     for path in ["opens the session", "a"] {
@@ -56,8 +57,11 @@ fn m5_after_a_drain_the_node_lists_what_it_had_queued() {
 /// Ends a node after its queued change is registered and before the node has recorded this. Another node deletes the
 /// path meanwhile, but the file still exists on the first node.
 fn deleted_meanwhile(seed: u64) -> Result<(), Found> {
-    let mut cluster = founded(seed)?;
-    let (node, other) = (NodeId(1 + seed % 3), NodeId(1 + (seed + 1) % 3));
+    ends_after_its_change(seed, founded(seed, three())?, NodeId(1 + seed % 3))
+}
+
+fn ends_after_its_change(seed: u64, mut cluster: Cluster, node: NodeId) -> Result<(), Found> {
+    let other = NodeId(1 + node.0 % 3);
     cluster.seal_bytes(node, SHARD, "a".to_owned(), &content(seed, 3000), false);
     let _ticket = handle(&cluster, node).enqueue(Change::register("a"));
     let came = |cluster: &mut Cluster| cluster.checks.borrow().log.values().flatten().any(|f| f.path == "a");
@@ -90,8 +94,58 @@ fn m5_what_was_registered_and_deleted_while_its_node_was_down_does_not_come_back
     seeds::campaign(Seeds::one_of(1..=6), deleted_meanwhile);
 }
 
+/// The lease left the node while it was down, which ended its session. The node proposed its change again.
+#[test]
+fn m5_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanwhile() {
+    seeds::campaign(Seeds::all_of(1..=4), |seed| {
+        let mut cluster = founded(seed, Shape { has_duties: true, ..three() })?;
+        let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
+        let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
+        cluster.answer_of(engine.set_lease(LeaseKind::Compactor, rule, secs(5)))?.expect("the lease is on");
+        let holder = |cluster: &Cluster| {
+            cluster.nodes().into_iter().find(|node| handle(cluster, *node).compactor().is_some())
+        };
+        assert!(cluster.until(secs(20), |cluster| holder(cluster).is_some())?);
+        let node = holder(&cluster).expect("a node compacts");
+        ends_after_its_change(seed, cluster, node)
+    });
+}
+
 /// This registrar takes proposals of an earlier process for ones that never happened, and proposes them again.
 #[test]
 fn applied_once_finds_a_registrar_that_asks_again_for_what_may_have_happened() {
     found_by("applied_once", Broken::AskedAgain, 1, deleted_meanwhile);
+}
+
+/// The node did not know yet that other nodes hold the shard. Only members may propose, so its queue waited for ever.
+#[test]
+fn m5_what_a_node_queues_after_the_loss_of_its_disk_is_registered_although_it_holds_no_copy() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut cluster = founded(seed, Shape { nodes: 4, has_placement: true, ..three() })?;
+        let mut change = PlacementChange::default();
+        change.copies = Some(3);
+        let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
+        cluster.answer_of(engine.set_placement(change, secs(20)))?.expect("it is committed");
+        let idle = |cluster: &Cluster| {
+            cluster.nodes().into_iter().find(|node| cluster.shard(*node, SHARD).is_none())
+        };
+        assert!(cluster.until(secs(30), |cluster| idle(cluster).is_some())?);
+        cluster.go_on(secs(2))?;
+        let node = idle(&cluster).expect("a node has no copy");
+        let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|other| *other != node).collect();
+        cluster.sim.partition(&[node], &others);
+        empty_for(&mut cluster, node, millis(100));
+        assert!(cluster.until(secs(10), |cluster| cluster.shard(node, SHARD).is_some())?);
+        cluster.seal_bytes(node, SHARD, "a".to_owned(), &content(seed, 30_000), false);
+        cluster.answer_of(handle(&cluster, node).enqueue(Change::register("a")))?.expect("it is queued");
+        cluster.sim.heal();
+        let has_file =
+            |cluster: &Cluster, node| cluster.sim.host(node).disk.file(&file(SHARD, "a")).is_some();
+        let is_done = |cluster: &mut Cluster| {
+            let holders = cluster.holders(SHARD);
+            holders.len() == 3 && holders.into_iter().all(|holder| has_file(cluster, holder))
+        };
+        assert!(cluster.until(secs(60), is_done)?, "seed {seed}");
+        Ok(())
+    });
 }
