@@ -33,10 +33,13 @@ fn rules(copies: u32) -> PlacementChange {
 
 impl Run {
     pub fn command(&mut self, item: Item, aim: Aim) -> Result<(), Found> {
+        // Two voters do not outlive the loss of one. A holder gives its vote up before another node has its shards.
+        let may_leave_two = self.cluster.shape.nodes == 3
+            || self.recovery.is_some()
+            || (item == Item::Vote && (self.plan.has(Item::Copies) || self.plan.has(Item::Replicas)));
         let node = match (matches!(item, Item::Join | Item::Leave | Item::Vote), self.orders.away) {
             (true, Some(away)) => away,
-            // Two voters do not outlive the loss of one.
-            (true, None) if self.cluster.shape.nodes == 3 || self.recovery.is_some() => self.victim(aim)?,
+            (true, None) if may_leave_two => self.victim(aim)?,
             _ => aim.node,
         };
         let running =

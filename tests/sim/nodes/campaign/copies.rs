@@ -157,7 +157,13 @@ impl Run {
             let copy = state.as_ref().and_then(|state| state.borrow().copy(*node, shard));
             copy == Some(ReplicaState::Deleting) && self.cluster.host(*node).engine().is_some()
         };
-        let keepers: Vec<NodeId> = self.keepers(shard).into_iter().filter(|node| !deletes(node)).collect();
+        // A node that a recovery has left out may not get the shard again. It keeps its files for the operator then.
+        let is_left_out = |node: &NodeId| {
+            self.is_placed() && self.recovery.as_ref().is_some_and(|one| one.lost.contains(node))
+                || self.keeps_own_files(*node, shard)
+        };
+        let keeps = |node: &NodeId| !deletes(node) && !is_left_out(node);
+        let keepers: Vec<NodeId> = self.keepers(shard).into_iter().filter(keeps).collect();
         let best = self.best_copies(shard, &keepers, &segments);
         for ((path, (id, ..)), _) in segments.into_iter().zip(best).filter(|(_, best)| *best < Best::Good) {
             self.tell(format_args!("{path} of shard {shard} may be lost"));

@@ -29,7 +29,9 @@ impl Run {
 
     /// Lets the engine of a node that has lost its files forget its requests.
     pub fn forget_work(&mut self, node: NodeId) {
-        self.cluster.ledger.tasks.retain(|task| task.node != node);
+        for task in self.cluster.ledger.tasks.extract_if(.., |task| task.node == node).collect::<Vec<_>>() {
+            self.cluster.give_up(&task);
+        }
         self.queued.forget(node);
     }
 

@@ -32,7 +32,7 @@ const RECOVERIES_MAX: u32 = 2;
 #[derive(Clone)]
 pub struct Recovery {
     item: Item,
-    lost: Vec<NodeId>,
+    pub lost: Vec<NodeId>,
     /// Shards that need `recover_shard`.
     shards: Vec<ShardId>,
     /// Node that has registered a file which the survivor lacks.

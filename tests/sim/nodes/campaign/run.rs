@@ -245,7 +245,7 @@ impl Run {
     fn restart_failed(&mut self) {
         let problems = if self.plan.has(Item::FailingDisk) { self.problems() } else { Vec::new() };
         for (node, _) in
-            problems.iter().filter(|(_, one)| one.remedy == "check the disk, and restart the node")
+            problems.iter().filter(|(_, one)| one.remedy.ends_with("the disk, and restart the node"))
         {
             self.cluster.kill(*node, millis(20));
         }

@@ -128,9 +128,17 @@ impl Run {
                 format!("{id:?} has records to {end}, and begins at {start}"),
             ));
         }
-        // An engine deletes the file that it has sealed or removed by itself.
+        // An engine empties the file that it has sealed or removed by itself. Readers of old versions lose it then.
         if start == 0 && records.first().is_some_and(|first| self.ledger.borrow().is_left(*first, id.node)) {
             (records, end) = (Vec::new(), 0);
+            let checks = &mut *self.cluster.checks.borrow_mut();
+            let sealed = checks
+                .log
+                .values()
+                .flatten()
+                .filter(|fact| fact.path == path)
+                .filter_map(|fact| fact.content);
+            checks.overlaid.extend(sealed.map(|(segment, ..)| (id.node, SHARD.group(), segment)));
         }
         self.ledger.borrow_mut().opened(id, &records)?;
         let inode = {
