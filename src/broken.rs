@@ -101,6 +101,8 @@ pub enum Broken {
     TailUnpromised,
     /// The voters of a shard change while only the former ones have the last bytes of a growing file.
     TailVotersUnasked,
+    /// A learner leaves its group while growing files count on its copies.
+    TailLearnerDropped,
     /// A start does not write the bytes to the copy of a growing file that only its record has.
     TailBytesForgotten,
     /// A record empties the journal of a growing file before the file is flushed.

@@ -150,7 +150,10 @@ pub(in crate::engine) async fn reconcile_shard(
                 None => continue,
             }
         }
-        reconciler.step(shard.group(), &placement, has_installed, |_, _| true).await;
+        let members = shard.group().members().into_iter();
+        let going = members.filter(|member| !member.voter && !placement.nodes.contains_key(&member.node));
+        let needed = Box::pin(shard.needed_by_tails(going.map(|member| member.node).collect())).await;
+        reconciler.step(shard.group(), &placement, has_installed, |node, _| !needed.contains(&node)).await;
         reporter.look(&shard, &whole, &cluster).await;
     }
 }

@@ -142,6 +142,23 @@ impl Shard {
         only_here.map(|(path, _)| path.clone()).collect()
     }
 
+    /// Returns those of the learners that have to stay members, because growing files still count on their copies. A
+    /// promotion that was called off leaves such files. They are moved back to the voters meanwhile.
+    pub(crate) async fn needed_by_tails(&self, mut learners: BTreeSet<NodeId>) -> BTreeSet<NodeId> {
+        let (inner, machine) = (&self.0, self.0.group().machine());
+        learners.retain(|learner| {
+            let state = machine.borrow();
+            state
+                .all_growing()
+                .flat_map(|file| &file.voters)
+                .chain(state.aim())
+                .any(|(node, _)| node == learner)
+        });
+        let voters = inner.group().voters().into_keys().collect();
+        let is_moot = learners.is_empty() || broken::is(Broken::TailLearnerDropped);
+        if is_moot || inner.has_tails_on(&voters).await { BTreeSet::new() } else { learners }
+    }
+
     /// Returns whether this node has a copy at this path whose file has or had an entry in the manifest.
     #[must_use]
     pub fn has_listed_copy(&self, path: &str) -> bool {

@@ -76,6 +76,8 @@ faults! {
     a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 5413, [Growing, Seal, Race, Partition];
     voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
+    a_learner_that_leaves_with_a_growing_file_is_found:
+        "voters", TailLearnerDropped, 2649, [Copies, Growing, Log, Sleep, LostFolder, HandOver, CutAfterOpening];
     a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 15, [Growing, Remove];
     bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 15, [Growing, Remove];

@@ -54,6 +54,7 @@ enum Stage {
 impl Run {
     /// Takes the answers that have come, and lets the engines go on.
     pub fn step_engines(&mut self) -> Result<(), Found> {
+        self.check_aim()?;
         for mut writer in std::mem::take(&mut self.writers) {
             self.hear(&mut writer)?;
             if !self.runs(writer.process) || writer.closes_at.is_some_and(|at| at <= self.now()) {
@@ -247,6 +248,19 @@ impl Run {
             let options = ChangeOptions::default().within(secs(1 + self.draw(12)));
             writer.stage = Stage::Sealing(writer.tail.seal(NewSegment::at(writer.tail.path()), options));
         }
+    }
+
+    /// Checks that no file is to move to a node that has left the shard. A new disk may leave such an aim for a while.
+    fn check_aim(&self) -> Result<(), Found> {
+        let is_sound = !self.plan.has(Item::LostDisk) && self.recoveries == 0;
+        let leader = self.cluster.leader_of(SHARD.group()).filter(|_| is_sound);
+        let Some(shard) = leader.and_then(|leader| self.cluster.shard(leader, SHARD)) else { return Ok(()) };
+        let (members, machine) = (shard.group().agreed_members(), shard.group().machine());
+        let gone =
+            machine.borrow().aim().iter().map(|(node, _)| *node).find(|node| !members.contains_key(node));
+        gone.map_or(Ok(()), |node| {
+            Err(found("voters", format!("growing files move to node {node}, which has left")))
+        })
     }
 
     pub fn remove(&mut self, path: &'static str) {
