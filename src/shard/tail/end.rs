@@ -204,6 +204,10 @@ impl Inner {
         if why.is_some() {
             self.report_appends_set_aside();
         }
+        if is_origin && tail.is_owned() && matches!(end, End::Registered(_)) {
+            // No engine removes this file, so one of its two records has to outlive a power cut.
+            self.store.write_records().await;
+        }
         tail.remove_files().await.map_err(disk)
     }
 }

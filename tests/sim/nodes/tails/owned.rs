@@ -4,7 +4,9 @@
 use std::collections::BTreeMap;
 
 use ringway::broken::Broken;
-use ringway::engine::{ChangeOptions, FollowError, NewSegment, Reply, Shard, Tail, TailError, TailOptions};
+use ringway::engine::{
+    ChangeOptions, FollowError, LogOptions, NewSegment, Reply, Shard, Tail, TailError, TailOptions,
+};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
@@ -397,5 +399,42 @@ fn w1_an_append_whose_time_is_over_stays_in_the_file() {
         // The streams tell the replicas before they end, so no completion is needed.
         owned.writer = None;
         owned.all_is_read(secs(2))
+    });
+}
+
+/// The writer lost its power before it had a record of the file that it had sealed. A trim left that file for ever.
+#[test]
+fn w1_a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let mut cluster = Cluster::new(
+            seed,
+            SimOptions::default(),
+            Shape { has_duties: true, snapshot_entries: 16, ..three() },
+        );
+        cluster.working = false;
+        cluster.until(secs(20), |cluster| cluster.is_founded())?;
+        let write = |cluster: &mut Cluster, node: u64, count: u32| {
+            let shard = cluster.host(NodeId(node)).engine().expect("it runs").shard(ShardId(0)).expect("one");
+            let options = LogOptions::default().within(secs(20)).calls_within(secs(3600)).file_bytes(20_000);
+            let log = cluster.answer_of(shard.open_log("log", options))?.expect("it opens");
+            let mut last = None;
+            for _ in 0..count {
+                last = cluster.answer_of(log.append(&[7; 18_000]))?.ok();
+            }
+            Ok::<_, Found>((log, last.expect("a majority runs")))
+        };
+        cluster.go_on(secs(1))?;
+        cluster.sim.fault(NodeId(1), Rule::new(Fault::Hang).on(OpKind::Write).path("inventory"));
+        let _first = write(&mut cluster, 1, 3)?;
+        cluster.go_on(millis(100))?;
+        cluster.power_cut(NodeId(1), secs(15));
+        let (log, last) = write(&mut cluster, 2, 40)?;
+        cluster.answer_of(log.trim(last))?.expect("it is trimmed");
+        cluster.go_on(secs(25))?;
+        let names =
+            |node| cluster.sim.host(NodeId(node)).disk.paths(&format!("{ROOT}/shard-0000/segments/log"));
+        let (old, present) = (names(1), names(3));
+        assert!(old.iter().all(|name| present.contains(name) || name.ends_with('/')), "{old:?}");
+        Ok(())
     });
 }
