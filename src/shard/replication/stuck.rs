@@ -180,7 +180,8 @@ fn problem(why: Absence, detail: Option<String>) -> Problem {
         ),
         Absence::Unavailable => (
             ProblemKind::FileUnavailable,
-            "start the nodes that are down, and check the network; `ringway cluster` shows them",
+            "start the nodes that are down, and check the network; `ringway cluster` shows them; if all nodes answer, \
+             run `ringway scrub` on the holders",
         ),
         Absence::Blocked => (
             ProblemKind::FileBlocked,

@@ -6,7 +6,9 @@ use std::fmt::{Arguments, Debug};
 use std::pin::{Pin, pin};
 use std::rc::Rc;
 
-use ringway::engine::{Engine, LeaseKind, LeaseMode, LeaseRule, PlacementChange, PlanChange, Problem, Shard};
+use ringway::engine::{
+    Engine, LeaseKind, LeaseMode, LeaseRule, PlacementChange, PlanChange, Problem, ProblemKind, Shard,
+};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::{Change, State};
@@ -236,6 +238,7 @@ impl Run {
                 return Err(found(lacks.checker, format!("{}{problems}", lacks.what)));
             }
             self.restart_failed();
+            self.scrub_unserved();
             self.work(millis(100))?;
         }
         Ok(())
@@ -248,6 +251,21 @@ impl Run {
             problems.iter().filter(|(_, one)| one.remedy.ends_with("the disk, and restart the node"))
         {
             self.cluster.kill(*node, millis(20));
+        }
+    }
+
+    /// Scrubs a shard whose file no node has served for long, as that problem says. Its holders may not know of rot.
+    fn scrub_unserved(&mut self) {
+        let problems =
+            if self.plan.has(Item::Rot) && self.calls.is_empty() { self.problems() } else { Vec::new() };
+        let is_old = |one: &Problem| one.kind == ProblemKind::FileUnavailable && one.seconds >= 30;
+        let Some(shard) = problems.iter().find_map(|(_, one)| one.shard.filter(|_| is_old(one))) else {
+            return;
+        };
+        for node in self.cluster.nodes() {
+            if let Some((_, handle)) = self.handle(node, ShardId(shard)) {
+                self.keep(None, handle.scrub(secs(10)));
+            }
         }
     }
 
