@@ -6,6 +6,7 @@ use std::rc::Rc;
 use ringway::digest::{Kernel, TreeHasher};
 use ringway::engine::{Change, ChangeError, ChangeOptions, Committed, Durability, NewSegment, Reply};
 use ringway::ids::{Digest, GroupId, LogIndex, NodeId, ShardId};
+use ringway::segment::{Ownership, RelativePath};
 
 use crate::simulator::disk::Disk;
 
@@ -243,6 +244,16 @@ impl Cluster {
             let Some(root) = host.disk.file(&file).map(|bytes| root_of(&bytes)) else { continue };
             if node == owner || sealed.contains(&(node, root)) {
                 host.disk.remove(&file);
+                drop(host);
+                // A node that has fetched its engine's file again has no pin of it, so its readers lose the file.
+                let (store, path) =
+                    (self.shard(node, key.0), RelativePath::parse(&key.1).expect("it was registered"));
+                let record = store.and_then(|shard| shard.store().record(shard.store().id_at(&path)?));
+                let fetched = record.filter(|record| record.owner == Ownership::Ours && self.ledger.has_lost);
+                self.checks
+                    .borrow_mut()
+                    .overlaid
+                    .extend(fetched.map(|record| (node, key.0.group(), record.id)));
             }
         }
     }

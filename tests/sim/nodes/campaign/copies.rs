@@ -157,10 +157,11 @@ impl Run {
             let copy = state.as_ref().and_then(|state| state.borrow().copy(*node, shard));
             copy == Some(ReplicaState::Deleting) && self.cluster.host(*node).engine().is_some()
         };
-        // A node that a recovery has left out may not get the shard again. It keeps its files for the operator then.
+        // A node that has left, or was left out, may not get the shard again. It keeps its files for the operator then.
         let is_left_out = |node: &NodeId| {
-            self.is_placed() && self.recovery.as_ref().is_some_and(|one| one.lost.contains(node))
-                || self.keeps_own_files(*node, shard)
+            let was_away = self.recoveries > 0 || self.orders.leavers.contains(node);
+            let is_lost = self.recovery.as_ref().is_some_and(|one| one.lost.contains(node));
+            self.is_placed() && (is_lost || (was_away && !self.cluster.holders(shard).contains(node)))
         };
         let keeps = |node: &NodeId| !deletes(node) && !is_left_out(node);
         let keepers: Vec<NodeId> = self.keepers(shard).into_iter().filter(keeps).collect();
