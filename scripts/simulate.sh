@@ -11,10 +11,14 @@ while [ $# -gt 0 ]; do
         --first) first=${2:?--first needs a number}; shift ;;
         --churn) ;; # The campaign draws changes of members by itself.
         --histories) tests=(nodes::history::r1) ;;
-        *) echo "usage: $0 [--seeds N] [--first N] [--histories]" >&2; exit 2 ;;
+        *) echo "$1 is unknown; usage: $0 [--seeds N] [--first N] [--histories]" >&2; exit 2 ;;
     esac
     shift
 done
+if ! [[ $seeds =~ ^[1-9][0-9]*$ && $first =~ ^[1-9][0-9]*$ ]]; then
+    echo "--seeds and --first take numbers from 1 on, not $seeds and $first" >&2
+    exit 2
+fi
 cd "$(dirname "$0")/.."
 FIRST_SEED=$first SEEDS=$((first + seeds - 1)) RUST_BACKTRACE=0 \
     exec cargo test --quiet --test sim -- "${tests[@]}" --include-ignored --nocapture

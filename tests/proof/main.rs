@@ -61,7 +61,9 @@ impl Options {
             dir,
         };
         for pair in args.chunks(2) {
-            let [flag, value] = pair else { return Err(format!("{} is no flag with a value", pair[0])) };
+            let [flag, value] = pair else {
+                return Err(format!("{} is unknown, or lacks its value", pair[0]));
+            };
             let number = || value.parse().map_err(|_| format!("{flag} takes a number, not {value}"));
             let path = || fs::canonicalize(value).map_err(|error| format!("{flag} {value}: {error}"));
             match flag.as_str() {

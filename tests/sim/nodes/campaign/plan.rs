@@ -202,7 +202,7 @@ pub fn pair_count() -> u64 {
 }
 
 /// Returns the two kinds of events that a seed lets happen together. Chance alone would need many times the seeds.
-fn pair_of(seed: u64) -> (Item, Item) {
+pub fn pair_of(seed: u64) -> (Item, Item) {
     let kinds = event_kinds();
     let pairs =
         kinds.iter().enumerate().flat_map(|(at, one)| kinds[at + 1..].iter().map(|other| (*one, *other)));

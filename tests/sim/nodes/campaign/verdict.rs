@@ -14,11 +14,13 @@ use crate::nodes::tails::found;
 use crate::simulator::twice;
 
 use super::pairs::Table;
-use super::plan::{ALL, Plan, pair_count};
+use super::plan::{ALL, Plan, pair_count, pair_of};
 use super::run::Run;
 
 /// Number of seeds of which the quick tier and CI run some.
 const SEEDS: u64 = 64;
+/// Most further seeds for a pair whose cell is empty.
+const RETRIES: u32 = 8;
 
 /// Plays a plan. A panic counts as a violation.
 pub fn play(seed: u64, plan: Plan) -> (Run, Result<(), Found>) {
@@ -74,6 +76,17 @@ fn campaign(all: Seeds, table: &Mutex<Table>) {
     });
 }
 
+/// Runs the seeds side by side. Returns whether all of them pass.
+fn on_all_cores(all: &Seeds, table: &Mutex<Table>) -> bool {
+    let parts = thread::available_parallelism().map_or(1, |count| count.get() as u64);
+    thread::scope(|scope| {
+        let shares = (0..parts).map(|part| all.clone().part(part, parts));
+        let shares = shares.filter(|seeds| !seeds.selected().is_empty());
+        let threads: Vec<_> = shares.map(|seeds| scope.spawn(move || campaign(seeds, table))).collect();
+        threads.into_iter().fold(true, |is_passed, thread| thread.join().is_ok() && is_passed)
+    })
+}
+
 #[test]
 fn x3_every_promise_holds_whatever_the_seed_draws_first_half() {
     campaign(Seeds::two_of(1..=SEEDS).part(0, 2), &Mutex::new(Table::new()));
@@ -88,18 +101,24 @@ fn x3_every_promise_holds_whatever_the_seed_draws_second_half() {
 #[ignore = "long tier"]
 fn long_x3_every_pair_of_features_faults_and_commands_overlaps() {
     let all = Seeds::all_of(SEEDS + 1..=SEEDS + pair_count());
-    let (table, parts) =
-        (Mutex::new(Table::new()), thread::available_parallelism().map_or(1, |count| count.get() as u64));
-    let passed = thread::scope(|scope| {
-        let spawn = |part| (all.clone().part(part, parts), &table);
-        let threads: Vec<_> =
-            (0..parts).map(spawn).map(|(seeds, table)| scope.spawn(move || campaign(seeds, table))).collect();
-        threads.into_iter().filter_map(|thread| thread.join().ok()).count() as u64
-    });
-    let table = table.into_inner().expect("no panic has the table");
-    eprintln!("runs in which two items have overlapped:\n{table}\nempty cells: {:?}", table.empty_cells());
-    assert_eq!(passed, parts, "some seeds fail");
-    assert!(!all.is_complete() || table.empty_cells().is_empty(), "some pairs have never overlapped");
+    let (table, mut next) = (Mutex::new(Table::new()), all.selected().last().map_or(0, |last| last + 1));
+    let mut is_passed = on_all_cores(&all, &table);
+    let empty_cells = || table.lock().expect("no panic has the table").empty_cells();
+    // The two events of a seed may miss each other, for example if a command is refused at once.
+    for _ in (0..RETRIES).filter(|_| all.is_complete()) {
+        let (empty, later) = (empty_cells(), next..next + pair_count());
+        let is_due = |(one, other)| empty.contains(&(one, other)) || empty.contains(&(other, one));
+        is_passed &= on_all_cores(&Seeds::recorded(later.filter(|seed| is_due(pair_of(*seed)))), &table);
+        next += pair_count();
+    }
+    if all.is_complete() {
+        eprintln!(
+            "runs in which two items have overlapped:\n{}",
+            table.lock().expect("no panic has the table")
+        );
+        assert_eq!(empty_cells(), [], "these pairs have never overlapped");
+    }
+    assert!(is_passed, "some seeds fail");
 }
 
 #[test]
