@@ -3,10 +3,10 @@
 
 use std::net::SocketAddr;
 
-use crate::cluster::{Command, NodeRecord, Outcome, Refusal, Role};
+use crate::cluster::{ClusterState, Command, NodeRecord, Outcome, Refusal, Role};
 use crate::ids::{Nanos, NodeId};
-use crate::raft::Member;
-use crate::uring::{Core, deadline};
+use crate::raft::{Group, GroupRole, Member};
+use crate::uring::{Core, deadline, sleep};
 
 use super::cluster_rpc::{NoOutcome, propose};
 use super::found::life_of;
@@ -21,10 +21,12 @@ use crate::engine::types::request::MemberChange;
 
 /// Time for the commit of a removal, if the question about the node's copies has used the time-out up.
 const COMMIT_TIME: Nanos = Nanos::from_secs(2);
+/// Pause before the leader is asked again.
+const RETRY: Nanos = Nanos::from_millis(100);
 /// Largest number of files that the log names after a removal. The caller gets all of them.
 const LOGGED_MAX: usize = 100;
 
-/// Commits a membership change. Succeeds at once if the membership is already as requested.
+/// Commits a membership change. Commits nothing if the leader confirms that the membership is as requested.
 pub(in crate::engine) async fn change_members(
     node: &CoreNode,
     change: MemberChange,
@@ -71,6 +73,8 @@ pub(in crate::engine) async fn remove_member(
 
 async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(), MemberError> {
     let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
+    // No leader answers a node that was removed, so its own state has to do.
+    let mut is_current = matches!(change, MemberChange::Remove(id) if id == node.parts.config.node);
     loop {
         // This node's state may be outdated. The leader then answers `Stale`.
         let (seen, wished) = {
@@ -85,7 +89,12 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
             (state.nodes_changed(), wished(change, known.map(|known| &known.record))?)
         };
         let command = match wished {
-            PlannedChange::Nothing => return Ok(()),
+            PlannedChange::Nothing if is_current => return Ok(()),
+            PlannedChange::Nothing => {
+                Box::pin(catch_up(seat.group(), until)).await?;
+                is_current = true;
+                continue;
+            }
             PlannedChange::Gone(id) => Command::RemoveNode { node: id, seen },
             PlannedChange::Known(record) => Command::SetNode { record, seen },
             PlannedChange::New(id, address, role) => {
@@ -126,6 +135,20 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
             Err(NoOutcome::Stopped) => return Err(MemberError::Stopped),
         }
     }
+}
+
+/// Waits until this node has applied all that the cluster had committed before the call.
+async fn catch_up(group: &Group<ClusterState>, until: Nanos) -> Result<(), MemberError> {
+    while group.read_barrier(COMMIT_TIME).await.is_err() {
+        if group.watermarks().role == GroupRole::Stopped {
+            return Err(MemberError::Stopped);
+        }
+        if Core::current().now() >= until {
+            return Err(MemberError::NoLeader { last: group.leader() });
+        }
+        sleep(RETRY).await;
+    }
+    Ok(())
 }
 
 /// Waits until the shards' groups are founded. The first node may be about to found them with the present members.

@@ -1,7 +1,7 @@
 //! Removal of members while another member has lost its log.
 
 use ringway::broken::Broken;
-use ringway::engine::RemovalOptions;
+use ringway::engine::{MemberError, MemberRole, RemovalOptions};
 use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
@@ -87,4 +87,26 @@ fn a_healthy_member_is_removed_once_those_that_stay_are_a_majority_by_themselves
 fn a_removed_member_stays_until_no_group_needs_its_vote() {
     seeds::campaign(Seeds::one_of(1..=4), while_the_leader_is_away);
     found_by("takes_writes", Broken::VoterDismissed, 1, while_the_leader_is_away);
+}
+
+/// A node that had missed a removal found the member in its own state, and answered that it was added.
+#[test]
+fn r2_a_node_that_is_cut_off_confirms_no_change_of_the_members() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let mut cluster = assembled(seed, 5)?;
+        let [one, gone, stale] = [1, 4, 5].map(NodeId);
+        let engine = |cluster: &Cluster, node| cluster.host(node).engine().expect("it runs").clone();
+        let (address, others) = (cluster.config(gone).listen, [1, 2, 3, 4].map(NodeId));
+        cluster.sim.partition(&[stale], &others);
+        cluster.go_on(secs(5))?;
+        cluster.answer_of(engine(&cluster, one).remove_member(gone, secs(15)))?.expect("a majority runs");
+        let add =
+            |cluster: &Cluster| engine(cluster, stale).add_member(gone, address, MemberRole::Voter, secs(10));
+        let answer = cluster.answer_of(add(&cluster))?;
+        assert!(matches!(answer, Err(MemberError::NoLeader { .. })), "{answer:?}");
+        cluster.sim.heal();
+        assert_eq!(cluster.answer_of(add(&cluster))?, Ok(()));
+        assert!(cluster.state().is_some_and(|state| state.borrow().node(gone).is_some()));
+        Ok(())
+    });
 }
