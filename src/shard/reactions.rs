@@ -1,5 +1,6 @@
 //! Reactions of a shard to applied log entries, and to segments that have landed or could not be fetched.
 
+use std::collections::BTreeSet;
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
@@ -17,17 +18,20 @@ impl Inner {
     pub(super) fn applied(self: &Rc<Self>, index: LogIndex, effect: &Effect) {
         self.events.log.borrow_mut().begin(index);
         self.readers.borrow_mut().reach(index);
+        // A batch may remove a segment that it has added.
+        let own = effect.changes.went().map(|entry| entry.id).filter(|id| id.index == index);
+        let gone: BTreeSet<SegmentId> = own.collect();
         for change in &effect.changes.0 {
             self.note_change_for_trash(change);
             match change {
-                Change::Registered(entry) => self.segment_added(entry, EventKind::Registered),
+                Change::Registered(entry) => self.segment_added(entry, EventKind::Registered, &gone),
                 Change::Updated { entry, previous } => {
                     self.segment_removed(previous, index);
                     let mut olds =
                         self.replication.superseded.borrow_mut().remove(&previous.id).unwrap_or_default();
                     olds.push(previous.id);
                     self.replication.superseded.borrow_mut().insert(entry.id, olds);
-                    self.segment_added(entry, EventKind::Updated);
+                    self.segment_added(entry, EventKind::Updated, &gone);
                 }
                 Change::Deleted { entry, reason } => {
                     self.segment_removed(entry, index);
@@ -46,10 +50,13 @@ impl Inner {
     }
 
     /// Reacts to a segment that the manifest has added.
-    fn segment_added(self: &Rc<Self>, entry: &Rc<Entry>, what: EventKind) {
+    fn segment_added(self: &Rc<Self>, entry: &Rc<Entry>, what: EventKind, gone: &BTreeSet<SegmentId>) {
         self.events.log.borrow_mut().entry_event(entry, what);
         if self.store.is_held(entry.id, entry.root) {
-            self.events.log.borrow_mut().change_here(entry, Local::Held);
+            // An earlier start may have reported the removal, and no event follows that.
+            if !gone.contains(&entry.id) {
+                self.events.log.borrow_mut().change_here(entry, Local::Held);
+            }
             self.replication.stats.held_already.count();
             return self.remove_superseded(entry.id);
         }
