@@ -6,7 +6,7 @@ use ringway::engine::{Engine, LeaseKind, LeaseMode, LeaseRule, MemberRole, Place
 use ringway::ids::{GroupId, NodeId, ShardId};
 
 use crate::nodes::checks::Found;
-use crate::nodes::secs;
+use crate::nodes::{millis, secs};
 
 use super::events::Aim;
 use super::plan::Item;
@@ -113,7 +113,10 @@ impl Run {
 
     /// Makes all nodes ordinary voters again, and repeats the last number of copies.
     pub fn withdraw_orders(&mut self) -> Result<(), Found> {
-        // A removal that was under way may end after the first round.
+        while self.calls.iter().any(|(item, _)| *item == Some(Item::Leave)) {
+            self.work(millis(100))?;
+        }
+        // A removal whose call has failed may end after the first round.
         for pause in [2, 0].into_iter().take(1 + usize::from(self.orders.away.is_some())) {
             if let Some(node) = self.orders.away {
                 let address = self.cluster.config(node).listen;

@@ -55,6 +55,21 @@ impl Run {
         })
     }
 
+    /// Lets the operator restore an engine's file that has rotted while its shard was away. The node has fetched the
+    /// content beside that file, which it cannot tell from a new version.
+    pub fn restore_rotten(&mut self) {
+        for (node, id, path) in self.cluster.ledger.rotten.clone() {
+            let Some(shard) = self.cluster.shard(node, id) else { continue };
+            let entry = shard.group().machine().borrow().by_path(&path).cloned();
+            let record =
+                entry.filter(|entry| entry.origin == node).and_then(|entry| shard.store().record(entry.id));
+            let named = self.cluster.sim.host(node).disk.absolute(file(id, &path).as_bytes()).ok();
+            if record.zip(named).is_some_and(|(record, inode)| record.identity.inode != inode) {
+                self.cluster.ledger.overwritten.insert((node, id, path));
+            }
+        }
+    }
+
     /// Lets the engines remove their files that are not registered, and the operator those that a recovery has left.
     pub fn remove_unregistered(&mut self) {
         for (node, shard, path) in &self.cluster.ledger.overwritten {

@@ -58,6 +58,7 @@ impl Run {
         self.cluster.shards().into_iter().try_for_each(|shard| self.delete_lost(shard))?;
         self.soon(|run| Ok(run.cluster.shards().into_iter().find_map(|shard| run.missing_file(shard))))?;
         self.remove_unregistered();
+        self.restore_rotten();
         self.cluster.mend()?;
         self.cluster.compare()?;
         self.soon(|run| {
