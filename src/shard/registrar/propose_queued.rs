@@ -156,7 +156,7 @@ impl Inner {
                 queue.settle(last);
             }
             // Under this number the proposal will never be applied.
-            outcome => {
+            outcome @ (Outcome::Refused(_) | Outcome::SessionOpened | Outcome::SessionRetired) => {
                 let is_sure =
                     matches!(outcome, Outcome::Refused(Refusal::BatchEmpty | Refusal::Operation { .. }));
                 if !is_sure && !answered.is_first {

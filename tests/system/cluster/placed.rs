@@ -165,8 +165,7 @@ fn slow_n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
         let Some(now) = holders_now(fleet) else { return false };
         registered.iter().all(|(shard, number)| {
             let file = |node: &u64| segments(fleet, *node, *shard).join(format!("file-{number}"));
-            let is_whole =
-                |file: std::path::PathBuf| fs::read(file).is_ok_and(|found| found == content(*number, BYTES));
+            let is_whole = |file: PathBuf| fs::read(file).is_ok_and(|found| found == content(*number, BYTES));
             now[shard].len() == 3 && now[shard].iter().map(file).all(is_whole)
         })
     });

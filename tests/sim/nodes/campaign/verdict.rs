@@ -83,7 +83,7 @@ fn on_all_cores(all: &Seeds, table: &Mutex<Table>) -> bool {
         let shares = (0..parts).map(|part| all.clone().part(part, parts));
         let shares = shares.filter(|seeds| !seeds.selected().is_empty());
         let threads: Vec<_> = shares.map(|seeds| scope.spawn(move || campaign(seeds, table))).collect();
-        threads.into_iter().fold(true, |is_passed, thread| thread.join().is_ok() && is_passed)
+        threads.into_iter().filter_map(|thread| thread.join().err()).count() == 0
     })
 }
 
