@@ -190,7 +190,9 @@ impl Inner {
         let is_applied = || {
             (self.group().machine().borrow().applied() >= answered.index || self.stopped.get()).then_some(())
         };
-        let _in_time = timeout(PROPOSE_TIMEOUT, self.changed.until(is_applied)).await;
+        while timeout(PROPOSE_TIMEOUT, self.changed.until(is_applied)).await.is_err() {
+            self.registrar().failed("this node has not applied the log up to the leader's answer".to_owned());
+        }
         let found =
             self.group().machine().borrow().fenced_session(session).map(|ended| ended.outcome(number));
         match found {

@@ -3,17 +3,17 @@
 
 use std::net::SocketAddr;
 
-use crate::cluster::{ClusterState, Command, NodeRecord, Outcome, Refusal, Role};
+use crate::cluster::{Command, NodeRecord, Outcome, Refusal, Role};
 use crate::ids::{Nanos, NodeId};
-use crate::raft::{Group, GroupRole, Member};
-use crate::uring::{Core, deadline, sleep};
+use crate::raft::Member;
+use crate::uring::{Core, deadline};
 
 use super::cluster_rpc::{NoOutcome, propose};
 use super::found::life_of;
 use super::level::check_newcomer;
 use crate::engine::duties::change_duties;
 use crate::engine::node::core_node::CoreNode;
-use crate::engine::placing::{member_error, vacate};
+use crate::engine::placing::{catch_up, member_error, vacate};
 use crate::engine::types::copies::{CopyReport, RemovalOptions};
 use crate::engine::types::duties::{DutyChange, PlanChange};
 use crate::engine::types::members::{MemberError, MemberRole};
@@ -21,8 +21,6 @@ use crate::engine::types::request::MemberChange;
 
 /// Time for the commit of a removal, if the question about the node's copies has used the time-out up.
 const COMMIT_TIME: Nanos = Nanos::from_secs(2);
-/// Pause before the leader is asked again.
-const RETRY: Nanos = Nanos::from_millis(100);
 /// Largest number of files that the log names after a removal. The caller gets all of them.
 const LOGGED_MAX: usize = 100;
 
@@ -73,8 +71,8 @@ pub(in crate::engine) async fn remove_member(
 
 async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(), MemberError> {
     let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
-    // No leader answers a node that was removed, so its own state has to do.
-    let mut is_current = matches!(change, MemberChange::Remove(id) if id == node.parts.config.node);
+    // A removal has caught up before it checked the copies, and must not meet a node that was added since.
+    let mut is_current = matches!(change, MemberChange::Remove(_));
     loop {
         // This node's state may be outdated. The leader then answers `Stale`.
         let (seen, wished) = {
@@ -91,7 +89,7 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
         let command = match wished {
             PlannedChange::Nothing if is_current => return Ok(()),
             PlannedChange::Nothing => {
-                Box::pin(catch_up(seat.group(), until)).await?;
+                Box::pin(catch_up(node, seat.group(), until)).await?;
                 is_current = true;
                 continue;
             }
@@ -135,20 +133,6 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
             Err(NoOutcome::Stopped) => return Err(MemberError::Stopped),
         }
     }
-}
-
-/// Waits until this node has applied all that the cluster had committed before the call.
-async fn catch_up(group: &Group<ClusterState>, until: Nanos) -> Result<(), MemberError> {
-    while group.read_barrier(COMMIT_TIME).await.is_err() {
-        if group.watermarks().role == GroupRole::Stopped {
-            return Err(MemberError::Stopped);
-        }
-        if Core::current().now() >= until {
-            return Err(MemberError::NoLeader { last: group.leader() });
-        }
-        sleep(RETRY).await;
-    }
-    Ok(())
 }
 
 /// Waits until the shards' groups are founded. The first node may be about to found them with the present members.

@@ -51,5 +51,5 @@ pub(super) use progress::ProgressReporter;
 pub(crate) use question::{MemberShard, PlacingAnswer, PlacingQuestion};
 pub(super) use question::{answer_placing, open_shards};
 pub(super) use survey::answer_about_copy;
-pub(super) use vacate::{member_error, vacate};
+pub(super) use vacate::{catch_up, member_error, vacate};
 pub(super) use waits::{placement_problems, removal_problem};

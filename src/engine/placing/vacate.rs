@@ -133,7 +133,11 @@ pub(super) async fn wait_for_copies(node: &CoreNode, until: Nanos) -> Result<Cop
 }
 
 /// Waits until this node has applied everything that the cluster had agreed on.
-async fn catch_up(node: &CoreNode, group: &Group<ClusterState>, until: Nanos) -> Result<(), MemberError> {
+pub(in crate::engine) async fn catch_up(
+    node: &CoreNode,
+    group: &Group<ClusterState>,
+    until: Nanos,
+) -> Result<(), MemberError> {
     loop {
         let is_removed = {
             let machine = group.machine();

@@ -198,7 +198,11 @@ impl Store {
             }
             match folder.link(path.name(), pins, &name).await {
                 Ok(()) => linked = Some(name),
-                Err(Errno::EXISTS) => continue,
+                Err(Errno::EXISTS) => {
+                    // An earlier process has left this draft, maybe for another path.
+                    self.0.draft_names.borrow_mut().entry(name).and_modify(|path| *path = None);
+                    continue;
+                }
                 Err(errno) => {
                     self.0.draft_names.borrow_mut().remove(&name);
                     if errno == Errno::NOT_FOUND {

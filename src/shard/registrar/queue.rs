@@ -48,7 +48,7 @@ impl Registrar {
     }
 
     /// Notes a failed attempt, which is repeated.
-    pub(super) fn failed(&self, why: String) {
+    pub(in crate::shard) fn failed(&self, why: String) {
         self.count(|figures| figures.errors += 1);
         self.failures.set_attempt(Some(why));
     }
