@@ -499,7 +499,7 @@ fn a_draft_whose_sectors_are_gone_keeps_nobody_from_fetching_the_segment() {
     });
 }
 
-/// A segment whose file was gone took the draft of another path. That path then had no content if its file was gone too.
+/// A segment whose file was gone took the draft of another path. That path may have had no other content.
 #[test]
 fn a_segment_does_not_take_the_draft_of_another_path_with_equal_content() {
     let (mut sim, node, core, store) = origin(12);
