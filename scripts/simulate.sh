@@ -15,8 +15,8 @@ while [ $# -gt 0 ]; do
     esac
     shift
 done
-if ! [[ $seeds =~ ^[1-9][0-9]*$ && $first =~ ^[1-9][0-9]*$ ]]; then
-    echo "--seeds and --first take numbers from 1 on, not $seeds and $first" >&2
+if ! [[ $seeds =~ ^[1-9][0-9]*$ && $first =~ ^(0|[1-9][0-9]*)$ ]]; then
+    echo "--seeds takes a number from 1 on and --first from 0 on, not $seeds and $first" >&2
     exit 2
 fi
 cd "$(dirname "$0")/.."
