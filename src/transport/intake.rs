@@ -16,7 +16,8 @@ use super::secure_socket::Inbound;
 /// Liveness of a peer. The reader updates it, and the periodic check of all connections evaluates it.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    /// Time when bytes were last received.
+    /// Time when a read was last completed. Part of a frame does not count: after a damaged length, a peer's pings would
+    /// keep the connection open for hours, with nothing delivered.
     pub(super) heard: Cell<Nanos>,
     /// Time that a long receive may take on top of the idle time-out.
     pub(super) patience: Cell<Nanos>,
@@ -95,7 +96,9 @@ impl FrameReader {
             let (count, back) = self.socket.receive(buffer, self.end..most).await;
             self.buffer = Some(back);
             self.end += count?;
-            self.pulse.now();
+            if self.end - self.start >= bytes {
+                self.pulse.now();
+            }
         }
         Ok(())
     }
@@ -103,13 +106,12 @@ impl FrameReader {
     /// Consumes `bytes` into a vector of their own, for a body that is larger than the read-ahead buffer.
     pub(super) async fn long(&mut self, bytes: usize) -> Result<AlignedVec, Cut> {
         let mut out = AlignedVec::with_capacity(bytes);
-        let here = bytes.min(self.end - self.start);
-        out.extend_from_slice(self.ahead().get(..here).unwrap_or_default());
-        self.consume(here);
-        let rest = bytes - here;
-        if rest > 0 {
-            let buffer = self.receive_all(Buffer::heap(rest), 0, rest).await?;
-            out.extend_from_slice(buffer.memory().get(..rest).unwrap_or_default());
+        while out.len() < bytes {
+            // Each piece has to come in time, since the length is not verified yet.
+            let piece = self.capacity().min(bytes - out.len()).max(1);
+            self.fill(piece).await?;
+            out.extend_from_slice(self.ahead().get(..piece).unwrap_or_default());
+            self.consume(piece);
         }
         Ok(out)
     }
@@ -122,16 +124,11 @@ impl FrameReader {
         buffer.append(self.ahead().get(..here).unwrap_or_default());
         self.consume(here);
         if here < bytes {
-            buffer = self.receive_all(buffer, here, bytes).await?;
+            self.pulse.patience.set(patience(bytes - here));
+            buffer = self.socket.receive_all(buffer, here..bytes).await?;
+            self.pulse.now();
         }
         buffer.set_filled(bytes);
         Ok((buffer, here))
-    }
-
-    async fn receive_all(&mut self, buffer: Buffer, from: usize, to: usize) -> Result<Buffer, Cut> {
-        self.pulse.patience.set(patience(to - from));
-        let buffer = self.socket.receive_all(buffer, from..to).await?;
-        self.pulse.now();
-        Ok(buffer)
     }
 }

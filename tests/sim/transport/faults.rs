@@ -1,7 +1,7 @@
 //! Tests broken networks: cuts, partitions and corruption. Bytes arrive unchanged or not at all.
 
 use ringway::transport::{Class, Cut, Purpose, StreamError};
-use ringway::uring::{Priority, sleep};
+use ringway::uring::{Priority, sleep, timeout};
 use ringway::wire::RaftRequest;
 use support::seeds::Seeds;
 
@@ -64,6 +64,30 @@ fn corruption_on_the_way_never_delivers_a_changed_control_frame() {
     if seeds.is_complete() {
         assert!(noticed > 20, "{noticed} connections cut: corruption was there");
         assert!(damaged > 0, "payload is not ours to check");
+    }
+}
+
+#[test]
+fn a_damaged_length_ends_its_connection_although_further_bytes_come() {
+    for seed in Seeds::two_of(1..=6) {
+        let mut pair = Pair::new(seed, NetOptions::default());
+        let (user, peer) = (pair.user(), pair.peer());
+        let mut longest = secs(0);
+        for _ in 0..1000 {
+            let mut is_answered = |corruption| {
+                pair.sim.link(pair.nodes[1], pair.nodes[0]).corruption = corruption;
+                let user = user.clone();
+                let answer = pair.run(async move { timeout(secs(1), call(&user, peer, GROUP, 1)).await });
+                pair.sim.run_for(secs(1));
+                (matches!(answer, Ok(Ok(()))), pair.sim.now())
+            };
+            let (_, damaged) = is_answered(Chance::percent(100));
+            let mut calls = (0..30).map(|_| is_answered(Chance::NEVER));
+            let (_, answered) = calls.find(|(is_answered, _)| *is_answered).expect("the connection ends");
+            longest = longest.max(answered.since(damaged));
+        }
+        // Any other damage ends the connection at once.
+        assert!(secs(10) < longest && longest < secs(25), "{longest} without an answer, with seed {seed}");
     }
 }
 
