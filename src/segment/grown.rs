@@ -138,7 +138,10 @@ impl Store {
         };
         let own = identity_of(file, path.as_str()).await?;
         let found = look_at(&folder, path.name(), path.as_str()).await?;
-        let is_named = found.is_some_and(|found| found.inode == own.inode) && self.id_at(path).is_none();
+        // The record of a deleted segment stays for a while, also if its engine has begun another file at the path.
+        let record = self.id_at(path).and_then(|id| self.record(id));
+        let is_segment = record.is_some_and(|record| record.identity.inode == own.inode);
+        let is_named = found.is_some_and(|found| found.inode == own.inode) && !is_segment;
         Ok(is_named.then_some((folder, own)))
     }
 

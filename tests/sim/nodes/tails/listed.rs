@@ -152,6 +152,23 @@ fn w1_the_file_of_a_former_writer_is_no_part_of_a_copy_or_of_the_next_file() {
     });
 }
 
+/// The record of the deleted segment made the removed file look like a segment, so it stayed at the path.
+#[test]
+fn w1_a_removed_file_is_no_part_of_the_next_one_while_a_deleted_segment_of_its_path_is_kept() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, [writer, other, _]) = Tails::written(seed)?;
+        tails.sealed_and_deleted_by(writer)?;
+        let tail = tails.opened_by(writer)?;
+        tails.cluster.sim.host(writer).disk.append(&file(), b"removed");
+        tail.advance(7);
+        let removing = tails.shard(other).remove_tail(PATH, secs(5));
+        assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
+        tails.opened_by(writer)?;
+        assert_eq!(tails.cluster.sim.host(writer).disk.file(&file()), Some(Vec::new()));
+        Ok(())
+    });
+}
+
 /// A copy that had lost its end was still the furthest one. The next writer began with it, inside of a record.
 #[test]
 fn w1_an_opening_does_not_go_on_with_a_copy_that_ends_inside_of_an_append() {
