@@ -4,7 +4,7 @@
 //! name that matches the intent was renamed there by this node, after its content was durable. So only the last steps
 //! of landing are left to do. An intent without such a file has had no effect.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::stream::{self, StreamExt};
 
@@ -125,18 +125,21 @@ impl Inner {
         why: Option<&Why>,
     ) -> Result<Gone, DiskError> {
         let of_id = |intent: &&Record| intent.id == id;
+        let paths: BTreeSet<RelativePath> =
+            self.inventory.table().intents().filter(of_id).map(|intent| intent.path.clone()).collect();
+        let _names = self.names.lock_all(paths).await;
+        // The segment may have landed while this call waited for the name's lock.
         let intents: Vec<Record> = self.inventory.table().intents().filter(of_id).cloned().collect();
         let mut gone = Gone::Unknown;
-        for intent in intents {
-            let _name = self.names.lock(intent.path.clone()).await;
-            if !self.inventory.table().intents_at(&intent.path).contains(&intent) {
-                continue; // the segment has landed while this call waited for the name's lock
-            }
+        for intent in &intents {
             match self.landed_by(intent.clone(), &Folders::default()).await? {
                 Some(record) => gone = self.take_file(&record, why).await?,
                 None => self.keep_name(&intent.path).await?,
             }
-            self.forget(&intent).await?;
+        }
+        // Each attempt has left an intent, and forgetting one forgets them all.
+        for intent in &intents {
+            self.forget(intent).await?;
         }
         Ok(gone)
     }

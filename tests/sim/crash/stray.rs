@@ -239,6 +239,23 @@ fn a_landing_that_failed_behind_its_rename_leaves_a_file_that_is_replaced_or_rem
 }
 
 #[test]
+fn the_file_of_the_last_of_several_failed_landings_is_removed() {
+    let (mut sim, node, core, store) = replica(1);
+    let segment = segment(1, "x/a.seg", 1000);
+    sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("segments/x").times(3));
+    let wanted = segment.clone();
+    let gone = sim.block_on(&core, async move {
+        for _ in 0..3 {
+            let landing = store.begin(wanted.want.clone(), wanted.chunks.clone()).await.expect("new");
+            fill(&landing, &wanted).await;
+            assert!(matches!(landing.land().await, Err(LandError::SyncFailed(_))));
+        }
+        store.remove(id(1)).await
+    });
+    assert_eq!((gone, sim.host(node).disk.file(&segment.file())), (Ok(Gone::File), None));
+}
+
+#[test]
 fn an_inventory_of_the_version_before_is_read_and_gone_on_with_as_one_of_ours() {
     let (mut sim, node, core, store) = replica(1);
     let (first, second) = (segment(1, "a.seg", 10), segment(2, "b.seg", 20));
