@@ -161,8 +161,14 @@ impl EventLog {
 
     /// Notes an event that an earlier start has emitted.
     pub fn restore(&mut self, event: &Event) {
-        if let (Some(segment), EventKind::Installed | EventKind::Repaired) = (&event.segment, &event.what) {
-            self.told.insert(segment.id);
+        let Some(EventSegment { id, .. }) = event.segment else { return };
+        if matches!(event.what, EventKind::Installed | EventKind::Repaired) {
+            self.told.insert(id);
+            self.damaged.remove(&id);
+        } else if matches!(event.what, EventKind::Damaged) {
+            self.damaged.insert(id);
+        } else if matches!(event.what, EventKind::Deleted { .. }) {
+            self.forget(id);
         }
     }
 
@@ -245,7 +251,8 @@ impl EventLog {
     pub fn change_here(&mut self, entry: &Entry, what: Local) {
         let is_news = match &what {
             Local::Landed | Local::Lost(_) => true,
-            Local::Held => !self.told.has(entry.id),
+            // A kill may have come between a repair and its event.
+            Local::Held => !self.told.has(entry.id) || self.damaged.contains(&entry.id),
             Local::Unavailable(_) => !self.unavailable.contains(&entry.id),
         };
         match (is_news, self.progress.is_behind()) {
@@ -278,6 +285,11 @@ impl EventLog {
     /// Returns the log index up to which all installed segments are reported.
     pub fn reported_to(&self) -> LogIndex {
         self.told.to
+    }
+
+    /// Returns the segments whose last event says that they are damaged.
+    pub fn damaged(&self) -> Vec<SegmentId> {
+        self.damaged.iter().copied().collect()
     }
 
     /// Notes that the manifest no longer has a segment.

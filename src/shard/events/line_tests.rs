@@ -154,8 +154,13 @@ fn m6_after_a_kill_what_stands_here_and_was_not_told_is_told() {
     let mut line = EventLog::new(2, found(5, 3, false));
     let segment = Some(EventSegment { id: entry.id, path: "a".to_owned() });
     let cursor = after(1, 4);
-    line.restore(&Event { cursor, applied: LogIndex(3), segment, what: EventKind::Repaired });
+    let repaired = Event { cursor, applied: LogIndex(3), segment, what: EventKind::Repaired };
+    let damaged = Event { what: EventKind::Damaged, ..repaired.clone() };
+    [&damaged, &repaired].into_iter().for_each(|event| line.restore(event));
     assert_eq!(told(&mut line), [""; 0], "it was told");
+    let mut line = EventLog::new(2, found(5, 3, false));
+    [&repaired, &damaged].into_iter().for_each(|event| line.restore(event));
+    assert_eq!(told(&mut line), ["repaired"], "its damage was told, and not the repair");
     let kept = found(5, 3, false).map(|found| EventsFound { installed_first: LogIndex(2), ..found });
     assert_eq!(told(&mut EventLog::new(2, kept)), [""; 0], "before the first file was begun");
 }
