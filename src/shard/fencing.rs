@@ -130,7 +130,7 @@ impl Inner {
     }
 
     /// Returns the number for a proposal, if this node has the right for it. The manifest lets the compactor have a
-    /// session, and cannot tell a compaction from other batches. So the proposer refuses the others.
+    /// session, and cannot tell a compaction from other batches. So the proposer compares its work with its right.
     ///
     /// The fence at the session's opening decides, because a fence that takes a right away ends the session.
     pub(super) async fn ticket_for(
@@ -143,11 +143,15 @@ impl Inner {
             let ticket = self.ticket(until).await?;
             let has_compactor = fence().compactor.epoch.max(self.fencing.wanted.get().compactor.epoch) > 0;
             let is_unchecked = broken::is(Broken::FenceIgnored) || broken::is(Broken::QueueUnleased);
-            if compacts || !has_compactor || is_unchecked {
+            if !has_compactor || is_unchecked {
                 return Ok(ticket);
             }
             let is_known = || self.group().machine().borrow().applied() >= self.fencing.session_since.get();
-            let Right { epoch, holder } = fence().writer;
+            // A lease that was switched off is no reason to refuse while its last fence is under way.
+            let (compactor, wanted) = (fence().compactor, self.fencing.wanted.get().compactor);
+            let latest = if wanted.epoch > compactor.epoch { wanted } else { compactor };
+            let is_leased = compacts && latest.holder != NodeId(0);
+            let Right { epoch, holder } = if is_leased { compactor } else { fence().writer };
             if is_known() && (holder == NodeId(0) || holder == self.node) {
                 return Ok(ticket);
             }

@@ -1,7 +1,9 @@
 //! The registrar beside a restart, and on a node that is behind its leader.
 
 use ringway::broken::Broken;
-use ringway::engine::{Change, ChangeOptions, LeaseKind, LeaseMode, LeaseRule, PlacementChange, Shard};
+use ringway::engine::{
+    Change, ChangeError, ChangeOptions, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlacementChange, Shard,
+};
 use ringway::ids::{NodeId, ShardId, UnixNanos};
 use support::seeds::Seeds;
 
@@ -108,6 +110,32 @@ fn m5_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanw
         assert!(cluster.until(secs(20), |cluster| holder(cluster).is_some())?);
         let node = holder(&cluster).expect("a node compacts");
         ends_after_its_change(seed, cluster, node)
+    });
+}
+
+/// The node had no session that the fence could end. Without a writer lease it got a new one.
+#[test]
+fn k4_a_compaction_that_waits_while_its_node_loses_the_lease_is_refused() {
+    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+        let mut cluster = founded(seed, Shape { has_duties: true, ..three() })?;
+        let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
+        let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
+        cluster.answer_of(engine.set_lease(LeaseKind::Compactor, rule, secs(5)))?.expect("the lease is on");
+        let holder = |cluster: &Cluster| {
+            cluster.nodes().into_iter().find(|node| handle(cluster, *node).compactor().is_some())
+        };
+        assert!(cluster.until(secs(20), |cluster| holder(cluster).is_some())?);
+        let node = holder(&cluster).expect("a node compacts");
+        let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|other| *other != node).collect();
+        cluster.sim.partition(&[node], &others);
+        cluster.seal_bytes(node, SHARD, "a".to_owned(), &content(seed, 3000), false);
+        let (output, options) = (vec![NewSegment::at("a")], ChangeOptions::default().within(secs(30)));
+        let compaction = handle(&cluster, node).compact("job", output, Vec::new(), options);
+        assert!(cluster.until(secs(20), |cluster| holder(cluster).is_some_and(|next| next != node))?);
+        cluster.sim.heal();
+        let answer = cluster.answer_of(compaction)?;
+        assert!(matches!(answer, Err(ChangeError::NotHolder { .. })), "{answer:?}");
+        Ok(())
     });
 }
 
