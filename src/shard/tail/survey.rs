@@ -24,6 +24,7 @@ pub(super) const ANSWER: Nanos = Nanos::from_millis(500);
 /// Growing files of the members that have answered.
 #[derive(Default)]
 pub(super) struct Survey {
+    asked: BTreeSet<NodeId>,
     /// Members that have answered, with their incarnations.
     answered: BTreeMap<NodeId, Incarnation>,
     pub(super) files: BTreeMap<String, Copies>,
@@ -86,9 +87,12 @@ impl Survey {
         self.files.get(path).and_then(|copies| copies.reach.values().max()).copied().unwrap_or_default()
     }
 
-    /// Returns whether a file has a writer. The node of the last opening knows best, if it answers.
+    /// Returns whether a file has a writer. The node of the last opening knows best, if it answers. A writer that
+    /// is no member any more may still be heard, but learns of no change of the voters.
     pub(super) fn has_writer(&self, path: &str, file: Option<&GrowingFile>) -> bool {
-        let is_known = file.is_some_and(|file| self.answered.contains_key(&file.writer));
+        let is_known = file.is_some_and(|file| {
+            self.answered.contains_key(&file.writer) || !self.asked.contains(&file.writer)
+        });
         self.files
             .get(path)
             .is_some_and(|copies| !copies.writers.is_empty() || (copies.is_written && !is_known))
@@ -141,7 +145,7 @@ impl Inner {
     /// Asks these nodes for their growing files. Registered files are left out: segments have rules of their own.
     pub(super) async fn survey_tails(&self, nodes: &BTreeSet<NodeId>) -> Survey {
         let asked = nodes.iter().map(|node| async { Some((*node, self.tails_of(*node).await?)) });
-        let mut survey = Survey::default();
+        let mut survey = Survey { asked: nodes.clone(), ..Survey::default() };
         for (node, (incarnation, list)) in join_all(asked).await.into_iter().flatten() {
             survey.answered.insert(node, incarnation);
             for Listed { path, reach, flags } in list {
