@@ -38,6 +38,13 @@ impl Run {
             || self.recovery.is_some()
             || (item == Item::Vote && (self.plan.has(Item::Copies) || self.plan.has(Item::Replicas)));
         let node = match (matches!(item, Item::Join | Item::Leave | Item::Vote), self.orders.away) {
+            // A removal moves the shards first, so its node was no victim.
+            (true, Some(away)) if may_leave_two && item == Item::Vote => {
+                if *self.victim.get_or_insert(away) != away {
+                    return Ok(());
+                }
+                away
+            }
             (true, Some(away)) => away,
             (true, None) if may_leave_two => self.victim(aim)?,
             _ => aim.node,

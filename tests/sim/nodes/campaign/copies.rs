@@ -150,6 +150,15 @@ impl Run {
         self.cluster.shards().into_iter().for_each(|shard| self.excuse(shard, self.copies.due(shard)));
     }
 
+    /// Excuses the files of which the holders have only rotten copies. The last good one may have gone without a
+    /// deletion: an engine's own file stays on a node that gives its shard up.
+    pub fn excuse_rotten(&mut self, shard: ShardId) {
+        let due = self.copies.due(shard);
+        let best = self.best_copies(shard, &self.cluster.holders(shard), &due);
+        let rotten = due.into_iter().zip(best).filter(|(_, best)| *best == Best::Rotten);
+        self.copies.excused.extend(rotten.map(|((_, (id, ..)), _)| (shard, id)));
+    }
+
     fn excuse(&mut self, shard: ShardId, segments: Vec<(String, Segment)>) {
         // A node that runs may have had the word of the other holders before their loss.
         let state = self.cluster.state();

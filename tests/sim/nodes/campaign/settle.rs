@@ -21,6 +21,9 @@ impl Run {
     pub fn make_whole(&mut self) -> Result<(), Found> {
         self.calm()?;
         self.make_voters_whole()?;
+        if self.victim.is_some_and(|node| self.without_records.contains(&node)) && self.has_empty_file() {
+            self.work(secs(5))?;
+        }
         self.victim = None;
         Ok(())
     }
@@ -72,6 +75,7 @@ impl Run {
 
     /// Deletes the files that faults may have taken.
     fn delete_lost(&mut self, shard: ShardId) -> Result<(), Found> {
+        self.excuse_rotten(shard);
         self.soon(|run| {
             let lost = run.copies.excused_paths(shard);
             let Some(first) = lost.first().cloned() else { return Ok(None) };

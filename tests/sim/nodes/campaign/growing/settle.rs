@@ -36,7 +36,7 @@ impl Run {
             let open = open.or((run.plan.has(Item::Log) && run.logs.last() == last).then_some(LOG));
             Ok(open.map(|path| found("opens", format!("no engine can open {path} and go on"))))
         })?;
-        self.abandon(LOG, FOREVER);
+        self.paths().into_iter().chain([LOG]).for_each(|path| self.abandon(path, FOREVER));
         self.soon(|run| Ok(run.other_content()?.or(run.ended_copy()?)))
     }
 
@@ -74,6 +74,15 @@ impl Run {
             }
         }
         Ok(None)
+    }
+
+    /// Returns whether a growing file has no acknowledged byte. No status tells whether its copies are complete.
+    pub fn has_empty_file(&self) -> bool {
+        let ledger = self.ledger.borrow();
+        self.paths().into_iter().any(|path| {
+            matches!(ledger.listing(path), Listing::Growing(_))
+                && ledger.due(ledger.present(path)).is_ok_and(|records| records.is_empty())
+        })
     }
 
     /// Returns the paths of the growing files that the shard's leader knows.
