@@ -433,6 +433,13 @@ impl PinError {
         matches!(self, Self::OtherContent { .. } | Self::Changed { .. })
     }
 
+    /// Returns whether the disk cannot read a part of the file.
+    #[must_use]
+    pub fn is_unreadable(&self) -> bool {
+        let (Self::Digest(DigestError::Disk(error)) | Self::Disk(error)) = self else { return false };
+        (error.doing, error.errno) == (Doing::Read, Errno::IO)
+    }
+
     /// Returns whether there is no file of this name, and none that was kept.
     #[must_use]
     pub fn is_gone(&self) -> bool {

@@ -109,9 +109,9 @@ impl Inner {
                     break false;
                 }
                 // The log had the content, and has been cut since. Or the engine has replaced the file, and this node
-                // has no pin any more: the shard was away, or a recovery has dropped the update.
+                // has no pin any more: the shard was away, or a recovery has dropped the update. Or a block is bad.
                 Err(error)
-                    if error.is_other_content()
+                    if (error.is_other_content() || error.is_unreadable())
                         && rest > OTHERS_AFTER
                         && (self.may_be_inline(&entry) || self.is_offered(id)) =>
                 {

@@ -2,10 +2,11 @@
 //! and writes that went to another place. Replicas, origins and chunk lists are damaged alike.
 
 use ringway::broken::Broken;
+use ringway::engine::{ChangeOptions, NewSegment};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
 
-use crate::simulator::SimOptions;
+use crate::simulator::{Fault, Loss, Rule, SimOptions};
 
 use super::broken::found_by;
 use super::checks::Found;
@@ -13,6 +14,7 @@ use super::cluster::Cluster;
 use super::host::three;
 use super::ledger::{Wish, file};
 use super::seeds;
+use super::workload::content;
 use super::{millis, secs};
 
 /// Unit in which a disk loses or misdirects writes.
@@ -233,4 +235,29 @@ fn a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
     cluster.sim.host(NodeId(2)).disk.remove(&name);
     let back = cluster.until(secs(90), |cluster| cluster.sim.host(NodeId(2)).disk.file(&name).is_some());
     assert!(back.is_ok_and(|back| back), "{name}");
+}
+
+/// The origin read the file again for ever, although the other nodes had it. No move of its shard ended.
+#[test]
+fn an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut cluster, node, shard) =
+            (Cluster::new(seed, SimOptions::default(), three()), NodeId(1), ShardId(0));
+        cluster.working = false;
+        cluster.until(secs(20), |cluster| cluster.is_founded())?;
+        let handle = cluster.host(node).engine().expect("it is up").shard(shard).expect("there is one");
+        cluster.seal_bytes(node, shard, "a".to_owned(), &content(seed, 30_000), false);
+        let slow =
+            cluster.sim.fault(node, Rule::new(Fault::Slow(secs(60))).path("inventory").times(u64::MAX));
+        let _unanswered = handle.register(NewSegment::at("a"), ChangeOptions::default());
+        let holds = |cluster: &Cluster, node| {
+            cluster.shard(node, shard).is_some_and(|one| one.store().held().count() == 1)
+        };
+        assert!(cluster.until(secs(10), |cluster| holds(cluster, NodeId(2)))?);
+        cluster.power_cut_with(node, Loss::All, millis(100));
+        cluster.sim.host(node).rules[slow].end();
+        cluster.sim.host(node).disk.make_unreadable(&file(shard, "a"), 0);
+        assert!(cluster.until(secs(30), |cluster| holds(cluster, node))?, "the origin has no copy");
+        Ok(())
+    });
 }
