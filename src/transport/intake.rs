@@ -16,8 +16,8 @@ use super::secure_socket::Inbound;
 /// Liveness of a peer. The reader updates it, and the periodic check of all connections evaluates it.
 #[derive(Debug, Default)]
 pub(super) struct Liveness {
-    /// Time when a read was last completed. Part of a frame does not count: after a damaged length, a peer's pings would
-    /// keep the connection open for hours, with nothing delivered.
+    /// Time when a read was last completed. Part of a frame does not count: after a damaged length, a peer's pings
+    /// would keep the connection open for hours, with nothing delivered.
     pub(super) heard: Cell<Nanos>,
     /// Time that a long receive may take on top of the idle time-out.
     pub(super) patience: Cell<Nanos>,
