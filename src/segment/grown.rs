@@ -78,17 +78,22 @@ impl Store {
     pub async fn give_growing(&self, tails: &Dir, name: &str, path: &RelativePath) -> Result<(), DiskError> {
         let _name = self.0.names.lock(path.clone()).await;
         // After an attempt that failed half-way, the file under the name is the copy itself.
-        tails.stat_name(name).await.map_err(failed(Doing::Stat, path))?;
+        let own = tails.stat_name(name).await.map_err(failed(Doing::Stat, path))?;
         let folder = self.0.make_folder(path.folder()).await?;
-        match folder.open(path.name(), OpenOptions::default()).await {
-            Ok(old) => {
-                let found = identity_of(&old, path.as_str()).await?;
+        let found = match folder.open(path.name(), OpenOptions::default()).await {
+            Ok(old) => Some(identity_of(&old, path.as_str()).await?),
+            Err(Errno::NOT_FOUND) => None,
+            Err(errno) => return Err(failed(Doing::Open, path)(errno)),
+        };
+        if found.is_some_and(|found| found.inode == own.inode) {
+            // A power cut between the two flushes below has left both names.
+            tails.remove(name).await.map_err(failed(Doing::Unlink, path))?;
+        } else {
+            if let Some(found) = found {
                 self.0.set_aside(&folder, path, &found, &Why::Unknown(found)).await?;
             }
-            Err(Errno::NOT_FOUND) => {}
-            Err(errno) => return Err(failed(Doing::Open, path)(errno)),
+            tails.rename(name, &folder, path.name()).await.map_err(failed(Doing::Rename, path))?;
         }
-        tails.rename(name, &folder, path.name()).await.map_err(failed(Doing::Rename, path))?;
         folder.sync().await.map_err(failed(Doing::SyncFolder, path))?;
         tails.sync().await.map_err(failed(Doing::SyncFolder, FOLDER))
     }
