@@ -96,19 +96,26 @@ fn m5_what_was_registered_and_deleted_while_its_node_was_down_does_not_come_back
     seeds::campaign(Seeds::one_of(1..=6), deleted_meanwhile);
 }
 
+fn compactor(cluster: &Cluster) -> Option<NodeId> {
+    cluster.nodes().into_iter().find(|node| handle(cluster, *node).compactor().is_some())
+}
+
+/// Founds a cluster with the compactor lease alone. Returns it with the holder.
+fn with_compactor(seed: u64) -> Result<(Cluster, NodeId), Found> {
+    let mut cluster = founded(seed, Shape { has_duties: true, ..three() })?;
+    let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
+    let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
+    cluster.answer_of(engine.set_lease(LeaseKind::Compactor, rule, secs(5)))?.expect("the lease is on");
+    assert!(cluster.until(secs(20), |cluster| compactor(cluster).is_some())?);
+    let node = compactor(&cluster).expect("a node compacts");
+    Ok((cluster, node))
+}
+
 /// The lease left the node while it was down, which ended its session. The node proposed its change again.
 #[test]
 fn m5_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanwhile() {
     seeds::campaign(Seeds::all_of(1..=4), |seed| {
-        let mut cluster = founded(seed, Shape { has_duties: true, ..three() })?;
-        let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-        let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
-        cluster.answer_of(engine.set_lease(LeaseKind::Compactor, rule, secs(5)))?.expect("the lease is on");
-        let holder = |cluster: &Cluster| {
-            cluster.nodes().into_iter().find(|node| handle(cluster, *node).compactor().is_some())
-        };
-        assert!(cluster.until(secs(20), |cluster| holder(cluster).is_some())?);
-        let node = holder(&cluster).expect("a node compacts");
+        let (cluster, node) = with_compactor(seed)?;
         ends_after_its_change(seed, cluster, node)
     });
 }
@@ -117,21 +124,13 @@ fn m5_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanw
 #[test]
 fn k4_a_compaction_that_waits_while_its_node_loses_the_lease_is_refused() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
-        let mut cluster = founded(seed, Shape { has_duties: true, ..three() })?;
-        let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-        let engine = cluster.host(NodeId(1)).engine().expect("it is up").clone();
-        cluster.answer_of(engine.set_lease(LeaseKind::Compactor, rule, secs(5)))?.expect("the lease is on");
-        let holder = |cluster: &Cluster| {
-            cluster.nodes().into_iter().find(|node| handle(cluster, *node).compactor().is_some())
-        };
-        assert!(cluster.until(secs(20), |cluster| holder(cluster).is_some())?);
-        let node = holder(&cluster).expect("a node compacts");
+        let (mut cluster, node) = with_compactor(seed)?;
         let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|other| *other != node).collect();
         cluster.sim.partition(&[node], &others);
         cluster.seal_bytes(node, SHARD, "a".to_owned(), &content(seed, 3000), false);
         let (output, options) = (vec![NewSegment::at("a")], ChangeOptions::default().within(secs(30)));
         let compaction = handle(&cluster, node).compact("job", output, Vec::new(), options);
-        assert!(cluster.until(secs(20), |cluster| holder(cluster).is_some_and(|next| next != node))?);
+        assert!(cluster.until(secs(20), |cluster| compactor(cluster).is_some_and(|next| next != node))?);
         cluster.sim.heal();
         let answer = cluster.answer_of(compaction)?;
         assert!(matches!(answer, Err(ChangeError::NotHolder { .. })), "{answer:?}");
