@@ -99,7 +99,10 @@ impl Tail {
         if self.state.borrow().has_failed {
             return Err(Errno::IO); // A second flush would report success for bytes that are lost.
         }
-        let flushed = self.flush_all(is_busy).await;
+        let flushed = match self.flush_all(is_busy).await {
+            Ok(()) => self.mark().await,
+            failed => failed,
+        };
         self.note("made durable", &flushed);
         flushed
     }

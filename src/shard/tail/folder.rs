@@ -4,8 +4,7 @@
 //! folder was lost. So the folder has an id, which the data root has too. While the two differ, the node takes no step
 //! for a file without a record. It then gives each such file a record that says that the copy is partial.
 //!
-//! The loss of a single record shows by the private copy that stays. A record without such a copy has a marker
-//! for that purpose: that of an engine's file, and that of a copy which may be lost.
+//! The loss of a single record shows by its marker, an empty file beside it.
 
 use std::cell::Cell;
 
@@ -118,8 +117,6 @@ impl Inner {
                 state.copy.promised = Ballot { epoch: file.epoch, node: file.writer };
                 state.set_partial(true);
             }
-            // Without the marker, the loss of this record would give the node its vote back.
-            tail.mark().await.map_err(disk)?;
             tail.flush().await.map_err(disk)?;
             tracing::info!(shard = %self.id, path = %tail.path, "this node may have lost its copy of a growing file");
         }
@@ -141,18 +138,17 @@ impl Inner {
 }
 
 impl Tail {
-    /// Creates the marker if the copy is an engine's listed file. The caller has the turn, and has flushed the record.
-    pub(super) async fn mark_engine(&self) -> Result<(), Errno> {
-        if !self.state.borrow().is_writer || self.id().is_none() {
+    /// Sees to it that the record of a listed file has its marker. The caller has the turn, and has flushed the record:
+    /// after a crash, a marker alone would look like a loss.
+    pub(super) async fn mark(&self) -> Result<(), Errno> {
+        if self.state.borrow().is_marked || self.id().is_none() || self.is_gone.get() {
             return Ok(());
         }
-        self.mark().await
-    }
-
-    async fn mark(&self) -> Result<(), Errno> {
         let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
         self.folder.open(&format!("{}{MARKER}", self.name), options).await?;
-        self.folder.sync().await
+        self.folder.sync().await?;
+        self.state.borrow_mut().is_marked = true;
+        Ok(())
     }
 }
 

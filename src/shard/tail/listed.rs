@@ -299,8 +299,8 @@ impl Tail {
     async fn record_adoption(self: Rc<Self>) {
         let _turn = self.turn().await;
         let is_recorded = !self.is_gone.get() && self.state.borrow().has_record();
-        if is_recorded && self.restore().await.is_ok() && self.flush().await.is_ok() {
-            self.note("marked", &self.mark_engine().await);
+        if is_recorded && self.restore().await.is_ok() {
+            let _logged = self.flush().await;
         }
     }
 

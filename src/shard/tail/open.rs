@@ -241,7 +241,6 @@ impl Inner {
             state.cuts += 1;
         }
         tail.flush().await.map_err(disk)?;
-        tail.mark_engine().await.map_err(disk)?;
         let writing = Writing::new(*claim, tail.place(), may_write, survives_on);
         self.begin_term(tail, &writing, claim.id.map(|_| voters.clone()));
         let before = tail.writing.replace(Some(Rc::clone(&writing)));

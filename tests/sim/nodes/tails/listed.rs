@@ -50,10 +50,11 @@ impl Tails {
         }
     }
 
-    fn loses_record(&mut self, node: NodeId) {
+    /// Removes the file with this ending from a node's folder of copies.
+    fn loses(&mut self, node: NodeId, ending: &str) {
         let mut host = self.cluster.sim.host(node);
         let names = host.disk.paths(&tails_folder());
-        host.disk.remove(names.iter().find(|name| name.ends_with(".record")).expect("the node has a record"));
+        host.disk.remove(names.iter().find(|name| name.ends_with(ending)).expect("the node has the file"));
     }
 }
 
@@ -80,19 +81,24 @@ fn w1_a_file_without_a_writer_moves_with_its_shard() {
     });
 }
 
-/// A node that had lost the folder, or the record of its engine's file, kept its vote. With a node that lagged, it
-/// elected a writer without the acknowledged appends.
+/// A node kept its vote when it had lost the folder, the record of its engine's file, or both a copy and its record.
+/// With a node that lagged, it elected a writer without the acknowledged appends.
 #[test]
 fn w1_a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening() {
-    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+    seeds::campaign(Seeds::all_of(1..=3), |seed| {
         let (mut tails, [writer, replica, late]) = Tails::written(seed)?;
         tails.cluster.kill(late, secs(3));
         tails.work(millis(2900))?;
         tails.appender = None;
-        if seed.is_multiple_of(2) {
+        if seed % 3 == 2 {
             tails.cluster.kill(replica, secs(8));
             tails.cluster.kill(writer, millis(100));
-            tails.loses_record(writer);
+            tails.loses(writer, ".record");
+        } else if seed % 3 == 0 {
+            tails.cluster.kill(writer, secs(8));
+            tails.cluster.kill(replica, millis(100));
+            tails.loses(replica, ".record");
+            tails.loses(replica, ".data");
         } else {
             tails.cluster.kill(writer, secs(8));
             tails.loses_folder(replica);
@@ -118,7 +124,7 @@ fn w1_a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_an_
         tails.loses_folder(replica);
         tails.cluster.go_on(secs(3))?;
         tails.cluster.kill(replica, millis(100));
-        tails.loses_record(replica);
+        tails.loses(replica, ".record");
         tails.cluster.go_on(secs(3))?;
         let opening = tails.shard(late).open_tail(PATH, TailOptions::default().within(secs(3)));
         let refused = tails.cluster.answer_of(opening)?;
@@ -139,9 +145,7 @@ fn w1_the_file_of_a_former_writer_is_no_part_of_a_copy_or_of_the_next_file() {
         tails.taken_over_by(second)?;
         drop(tails.durable_on_three()?);
         tails.cluster.kill(first, millis(100));
-        let names = tails.cluster.sim.host(first).disk.paths(&tails_folder());
-        let copy = names.iter().find(|name| name.ends_with(".data")).expect("the node has a copy");
-        tails.cluster.sim.host(first).disk.remove(copy);
+        tails.loses(first, ".data");
         tails.cluster.go_on(secs(10))?;
         assert!(tails.has_acknowledged_copy(first));
         let removing = tails.shard(second).remove_tail(PATH, secs(5));
