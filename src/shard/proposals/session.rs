@@ -10,7 +10,7 @@ use std::rc::Rc;
 use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Nanos, NodeId, SessionId, ShardId};
 use crate::journal::{SessionFileError, SessionRecord};
-use crate::limits::{PROPOSE_TIMEOUT, SESSION_NUMBERS_RESERVED};
+use crate::limits::{PROPOSE_TIMEOUT, SESSION_NUMBERS_RESERVED, SESSIONS_MAX};
 use crate::manifest::{Command, Outcome, Refusal};
 use crate::raft::GroupRole;
 use crate::uring::{Core, Dir, Errno, Priority, deadline};
@@ -213,7 +213,10 @@ impl Inner {
         let state = machine.borrow();
         let sessions: Vec<_> = state.sessions().map(|(id, session)| (id, session.opened)).collect();
         let is_leader = self.group().watermarks().role == GroupRole::Leader;
-        let members: Option<BTreeSet<NodeId>> = is_leader.then(|| self.members().into_iter().collect());
+        // A node that returns asks for the outcome of its last proposal, so its session goes only to make room.
+        let is_crowded = sessions.len() > SESSIONS_MAX / 2;
+        let members: Option<BTreeSet<NodeId>> =
+            (is_leader && is_crowded).then(|| self.members().into_iter().collect());
         let open = self.proposals.session.borrow().as_ref().map(Session::id);
         left_behind(&sessions, self.node, open, members.as_ref())
     }

@@ -2,7 +2,8 @@
 
 use ringway::broken::Broken;
 use ringway::engine::{
-    Change, ChangeError, ChangeOptions, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlacementChange, Shard,
+    Change, ChangeError, ChangeOptions, LeaseKind, LeaseMode, LeaseRule, MemberRole, NewSegment,
+    PlacementChange, Shard,
 };
 use ringway::ids::{NodeId, ShardId, UnixNanos};
 use support::seeds::Seeds;
@@ -59,10 +60,15 @@ fn m5_after_a_drain_the_node_lists_what_it_had_queued() {
 /// Ends a node after its queued change is registered and before the node has recorded this. Another node deletes the
 /// path meanwhile, but the file still exists on the first node.
 fn deleted_meanwhile(seed: u64) -> Result<(), Found> {
-    ends_after_its_change(seed, founded(seed, three())?, NodeId(1 + seed % 3))
+    ends_after_its_change(seed, founded(seed, three())?, NodeId(1 + seed % 3), |_| Ok(()))
 }
 
-fn ends_after_its_change(seed: u64, mut cluster: Cluster, node: NodeId) -> Result<(), Found> {
+fn ends_after_its_change(
+    seed: u64,
+    mut cluster: Cluster,
+    node: NodeId,
+    meanwhile: impl FnOnce(&mut Cluster) -> Result<(), Found>,
+) -> Result<(), Found> {
     let other = NodeId(1 + node.0 % 3);
     cluster.seal_bytes(node, SHARD, "a".to_owned(), &content(seed, 3000), false);
     let _ticket = handle(&cluster, node).enqueue(Change::register("a"));
@@ -83,6 +89,7 @@ fn ends_after_its_change(seed: u64, mut cluster: Cluster, node: NodeId) -> Resul
             break;
         }
     }
+    meanwhile(&mut cluster)?;
     let is_empty = |shard: ringway::shard::Shard| shard.registrar(UnixNanos(0)).depth == 0;
     assert!(cluster.until(secs(60), |cluster| cluster.shard(node, SHARD).is_some_and(is_empty))?);
     cluster.go_on(secs(2))?;
@@ -94,6 +101,25 @@ fn ends_after_its_change(seed: u64, mut cluster: Cluster, node: NodeId) -> Resul
 #[test]
 fn m5_what_was_registered_and_deleted_while_its_node_was_down_does_not_come_back() {
     seeds::campaign(Seeds::one_of(1..=6), deleted_meanwhile);
+}
+
+/// The leader retired the session of the node that had left. The node proposed its change again when it was back.
+#[test]
+fn m5_a_change_is_not_repeated_by_a_node_that_was_removed_and_added_meanwhile() {
+    seeds::campaign(Seeds::two_of(1..=6), |seed| {
+        let cluster = founded(seed, three())?;
+        let leader = cluster.leader_of(SHARD.group()).expect("there is one");
+        let node = NodeId(1 + leader.0 % 3);
+        ends_after_its_change(seed, cluster, node, |cluster| {
+            let engine = cluster.host(leader).engine().expect("it is up").clone();
+            cluster.answer_of(engine.remove_member(node, secs(20)))?.expect("a majority runs");
+            cluster.go_on(millis(500))?;
+            let address = cluster.config(node).listen;
+            let added = engine.add_member(node, address, MemberRole::Voter, secs(30));
+            cluster.answer_of(added)?.expect("the node returns");
+            Ok(())
+        })
+    });
 }
 
 fn compactor(cluster: &Cluster) -> Option<NodeId> {
@@ -116,7 +142,7 @@ fn with_compactor(seed: u64) -> Result<(Cluster, NodeId), Found> {
 fn m5_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanwhile() {
     seeds::campaign(Seeds::all_of(1..=4), |seed| {
         let (cluster, node) = with_compactor(seed)?;
-        ends_after_its_change(seed, cluster, node)
+        ends_after_its_change(seed, cluster, node, |_| Ok(()))
     });
 }
 
