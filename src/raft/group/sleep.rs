@@ -153,7 +153,7 @@ impl<M: Machine> Group<M> {
             sleep.signs.replace(Some(Arc::clone(signs)));
         }
         if sleep.is_awake.get() {
-            if may_fall_asleep && self.is_idle(signs.idle()) {
+            if may_fall_asleep && self.is_idle(signs.idle()) && self.is_answered() {
                 drop(Core::current().spawn(Priority::Urgent, self.clone().fall_asleep(Arc::clone(signs))));
             }
         } else if self.has_to_wake(signs) {
@@ -178,6 +178,13 @@ impl<M: Machine> Group<M> {
                 false
             }
         }
+    }
+
+    /// Returns whether a quorum has answered this leader within a lease. Signs of life do not tell that: a voter with a
+    /// new disk gives them too.
+    fn is_answered(&self) -> bool {
+        let is_fresh = |at| Core::current().now().since(at) < self.config().election_max;
+        self.voters().len() < 2 || self.sleep().beats.confirmed().is_some_and(is_fresh)
     }
 
     fn has_to_wake(&self, signs: &NodeSigns) -> bool {

@@ -1,6 +1,6 @@
 //! Groups that sleep: they cost no message, wake for every change, and have another leader as soon as theirs is lost.
 
-use ringway::engine::{ChangeError, ChangeOptions, Durability, NewSegment};
+use ringway::engine::{ChangeError, ChangeOptions, Durability, NewSegment, ProblemKind};
 use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
@@ -8,6 +8,7 @@ use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::{Shape, three};
 use super::placed::Placed;
+use super::returning::empty_for;
 use super::workload::content;
 use super::{millis, secs, seeds};
 
@@ -122,5 +123,28 @@ fn n2_a_sleeping_leader_that_was_replaced_confirms_nothing() {
         }
         cluster.sim.heal();
         sleep(cluster, "after the partition")
+    });
+}
+
+/// The signs of a node with a new disk counted for the quorum, so the leader tried to send the group to sleep again and
+/// again. Each waking counted as contact.
+#[test]
+fn a_leader_without_a_majority_reports_that_although_an_emptied_voter_runs() {
+    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+        let mut placed = Placed::found(seed, Shape { nodes: 5, shards: 1, ..three() })?;
+        placed.change(|rules| rules.copies = Some(3))?;
+        placed.settle(3)?;
+        let (cluster, shard) = (&mut placed.cluster, ShardId(0));
+        let leader = cluster.leader_of(shard.group()).expect("there is one");
+        let others: Vec<NodeId> = cluster.holders(shard).into_iter().filter(|node| *node != leader).collect();
+        cluster.kill(others[0], secs(60));
+        empty_for(cluster, others[1], millis(100));
+        cluster.go_on(secs(8))?;
+        let is_silent = |cluster: &mut Cluster| {
+            let problems = cluster.host(leader).engine().expect("it runs").problems();
+            !problems.iter().any(|one| (one.kind, one.shard) == (ProblemKind::NoLeader, Some(shard.0)))
+        };
+        assert!(!cluster.until(secs(20), is_silent)?, "seed {seed}");
+        Ok(())
     });
 }
