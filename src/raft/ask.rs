@@ -6,7 +6,6 @@ use std::pin::Pin;
 use std::rc::Rc;
 
 use crate::ids::{Nanos, NodeId};
-use crate::uring::timeout;
 
 use super::call::Call;
 use super::group::Group;
@@ -62,8 +61,7 @@ impl<M: Machine> Group<M> {
 
     async fn succeeds(&self, (node, member): (NodeId, &Member), call: Call, within: Nanos) -> bool {
         let target = (RaftId::of(node.0), member);
-        let calling = self.rpc_pool().call(target, ChannelUse::Signs, (call, Vec::new()), within);
-        matches!(timeout(within, calling).await, Ok(Ok(_)))
+        self.rpc_pool().call(target, ChannelUse::Signs, (call, Vec::new()), within).await.is_ok()
     }
 
     async fn ask_over(

@@ -7,11 +7,10 @@ use std::pin::Pin;
 use std::rc::{Rc, Weak};
 use std::task::{Context, Poll};
 
-use crate::ids::Nanos;
 use crate::raft::call::Call;
 use crate::raft::rpc_log::LOG_LOST;
 use crate::transport::{Stream, StreamError, StreamReceiver, StreamSender};
-use crate::uring::{Core, Notify, OneshotReceiver, OneshotSender, Priority, Task, oneshot, timeout};
+use crate::uring::{Core, Notify, OneshotReceiver, OneshotSender, Priority, Task, oneshot};
 use crate::wire::{Body, RaftRequest};
 
 use super::error::CallError;
@@ -81,13 +80,6 @@ impl Drop for RpcChannel {
     fn drop(&mut self) {
         self.tasks.iter().for_each(Task::abort);
         self.shared.end(CallError::Closed);
-    }
-}
-
-impl Pending {
-    /// Waits for the answer, with a time-out.
-    pub(super) async fn within(self, length: Nanos) -> Outcome {
-        timeout(length, self).await.unwrap_or(Err(CallError::TimedOut { after: length }))
     }
 }
 
@@ -166,9 +158,10 @@ async fn receive(shared: Rc<Shared>, mut receiver: StreamReceiver) {
 mod tests {
     use super::*;
     use crate::auth::{Secret, SecretSet};
-    use crate::ids::{ClusterId, GroupId, Incarnation, NodeId};
+    use crate::ids::{ClusterId, GroupId, Incarnation, Nanos, NodeId};
     use crate::raft::testing::on_core;
     use crate::transport::{Class, Peer, Purpose, Transport, TransportOptions};
+    use crate::uring::timeout;
 
     fn transport(node: u64) -> Transport {
         let mut random: [u8; 32] = std::array::from_fn(|place| place as u8 ^ 9);
@@ -194,7 +187,7 @@ mod tests {
                     .map(|_| channel.start(Call::Append, vec![0; 50_000]).expect("it stands"))
                     .collect();
                 for call in calls {
-                    assert_eq!(call.within(never).await, Err(CallError::TimedOut { after: never }));
+                    assert!(timeout(never, call).await.is_err());
                 }
             }
             assert_eq!((channel.shared.outbox.borrow().len(), channel.shared.waiting.borrow().len()), (0, 0));

@@ -18,7 +18,7 @@ use crate::raft::own_log::{Challenge, OwnLog};
 use crate::raft::rpc_log::{LogVerdict, write_verdict};
 use crate::raft::types::{LogId, LogPosition, Member, RaftId, ReplicaId, Types, Vote};
 use crate::transport::{Class, Peer, Purpose, Transport};
-use crate::uring::{Core, Notify, Priority};
+use crate::uring::{Core, Notify, Priority, timeout};
 
 use super::acknowledged::{Acknowledged, Noted, Sent};
 use super::channel::RpcChannel;
@@ -233,7 +233,7 @@ impl RpcPool {
         Ok(RpcChannel::new(stream))
     }
 
-    /// Makes a call and waits for its answer.
+    /// Makes a call and waits for its answer. The time includes the dial, which goes on for later calls.
     pub(in crate::raft) async fn call(
         &self,
         (to, member): (RaftId, &Member),
@@ -241,8 +241,8 @@ impl RpcPool {
         (call, bytes): (Call, Vec<u8>),
         length: Nanos,
     ) -> Result<Vec<u8>, CallError> {
-        let channel = self.channel(to, member, purpose).await?;
-        channel.start(call, bytes)?.within(length).await
+        let answer = async { self.channel(to, member, purpose).await?.start(call, bytes)?.await };
+        timeout(length, answer).await.unwrap_or(Err(CallError::TimedOut { after: length }))
     }
 
     /// Closes all channels. No channel can be opened afterwards.

@@ -176,6 +176,20 @@ fn k3_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
     eprintln!("the longest failover took {} ms", longest.get().0 / Nanos::MILLISECOND.0);
 }
 
+/// The new leader asked all members before it granted the lease. Its time limit did not cover the dial.
+#[test]
+fn k3_a_primary_that_stays_without_power_does_not_delay_its_successor() {
+    seeds::campaign(Seeds::two_of(1..=6), |seed| {
+        let mut leases = Leases::begin(seed)?;
+        let primary = leases.primaries()[0].0;
+        for node in leases.cluster.nodes() {
+            leases.cluster.power_cut(node, if node == primary { secs(60) } else { millis(100) });
+        }
+        leases.outstanding.clear();
+        leases.takes_writes(secs(6), "the power is back").map(drop)
+    });
+}
+
 #[test]
 fn k3_a_switchover_by_hand_refuses_no_write() {
     seeds::campaign(Seeds::two_of(1..=12), |seed| {
