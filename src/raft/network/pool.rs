@@ -17,8 +17,8 @@ use crate::raft::log::Log;
 use crate::raft::own_log::{Challenge, OwnLog};
 use crate::raft::rpc_log::{LogVerdict, write_verdict};
 use crate::raft::types::{LogId, LogPosition, Member, RaftId, ReplicaId, Types, Vote};
-use crate::transport::{Class, Peer, Purpose, Transport};
-use crate::uring::{Core, Notify, Priority, timeout};
+use crate::transport::{Class, DialError, DialPhase, Peer, Purpose, Transport};
+use crate::uring::{Core, Notify, Priority, deadline};
 
 use super::acknowledged::{Acknowledged, Noted, Sent};
 use super::channel::RpcChannel;
@@ -241,8 +241,10 @@ impl RpcPool {
         (call, bytes): (Call, Vec<u8>),
         length: Nanos,
     ) -> Result<Vec<u8>, CallError> {
-        let answer = async { self.channel(to, member, purpose).await?.start(call, bytes)?.await };
-        timeout(length, answer).await.unwrap_or(Err(CallError::TimedOut { after: length }))
+        let end = Core::current().now().plus(length);
+        let unsent = CallError::Dial(DialError::TimedOut { phase: DialPhase::Connect });
+        let channel = deadline(end, self.channel(to, member, purpose)).await.unwrap_or(Err(unsent))?;
+        deadline(end, channel.start(call, bytes)?).await.unwrap_or(Err(CallError::TimedOut { after: length }))
     }
 
     /// Closes all channels. No channel can be opened afterwards.

@@ -12,7 +12,7 @@ use ringway::engine::{
 use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
-use crate::simulator::SimOptions;
+use crate::simulator::{SimOptions, Wall};
 
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -211,6 +211,14 @@ fn k6_a_request_is_answered_here_or_by_the_node_whose_duty_it_is() {
         })?;
         assert_eq!(answered, Some(Ok((NodeId(3), b"stored".to_vec()))), "seed {seed}");
         assert_eq!((router.stats().answered, router.stats().failed), (1, 1));
+        // The connections end, and no dial has an answer. The request is certainly not sent.
+        [Wall::Refuses, Wall::Drops]
+            .into_iter()
+            .for_each(|wall| cluster.sim.set_wall(NodeId(1), NodeId(3), wall));
+        cluster.sim.block(NodeId(3), NodeId(1));
+        cluster.go_on(millis(5))?;
+        let unsent = ended(&mut cluster, router.send(Capability::Ingest, b"row".to_vec()))?;
+        assert!(matches!(unsent, Err(RouteError::Failed { .. })), "{unsent:?}");
         Ok(())
     });
 }
