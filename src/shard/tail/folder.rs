@@ -109,6 +109,7 @@ impl Inner {
             let Some(tail) = self.copy_of(file).await? else { continue };
             let _turn = tail.turn().await;
             if tail.is_gone.get() || tail.state.borrow().has_record() {
+                tail.mark().await.map_err(disk)?;
                 continue;
             }
             {

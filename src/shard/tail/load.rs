@@ -144,6 +144,10 @@ impl Inner {
                 file => tail.state.borrow_mut().file = file.ok(),
             }
         }
+        // A kill or an earlier build may have left the record without its marker.
+        let is_marked = folder.stat_name(&format!("{name}{MARKER}")).await.is_ok();
+        tail.state.borrow_mut().is_marked = is_marked;
+        tail.note("made durable", &tail.mark().await);
         self.tails.all.borrow_mut().insert(record.path, Rc::clone(&tail));
         Ok(Some(tail))
     }

@@ -102,7 +102,7 @@ pub(super) struct State {
     /// File of a copy after a start, and the record's bytes that are yet to be written to it.
     pub(super) unrestored: Option<(File, Vec<u8>)>,
     pub(super) record: Option<File>,
-    /// Whether the record's marker is known to be durable.
+    /// Whether the record is known to have its marker.
     pub(super) is_marked: bool,
     pub(super) journal: Journal,
     /// Value of `majority` that a start would find.

@@ -112,6 +112,24 @@ fn w1_a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening()
     });
 }
 
+/// Earlier builds gave the record of a replica no marker, and nothing flushes the copy of a file that rests.
+#[test]
+fn w1_a_start_gives_a_record_without_a_marker_one() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let (mut tails, [writer, replica, _]) = Tails::written(seed)?;
+        tails.closed()?;
+        tails.cluster.go_on(secs(10))?;
+        tails.cluster.kill(writer, secs(60));
+        tails.cluster.kill(replica, millis(100));
+        tails.loses(replica, ".engine");
+        tails.cluster.sim.partition(&[replica], &tails.cluster.nodes());
+        assert!(tails.cluster.until(secs(5), |cluster| cluster.host(replica).engine().is_some())?);
+        let names = tails.cluster.sim.host(replica).disk.paths(&tails_folder());
+        assert!(names.iter().any(|name| name.ends_with(".engine")), "{names:?}");
+        Ok(())
+    });
+}
+
 /// The record that a node writes after the loss of its folder had no marker. Its loss gave the node its vote back.
 #[test]
 fn w1_a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_an_opening() {
