@@ -119,10 +119,11 @@ impl Inner {
         let machine = self.group().machine();
         let state = machine.borrow();
         // A writer that has just ended was heard lately. A move does not wait for that time to pass.
+        // One that is no member any more sends nothing to new members.
+        let members = self.members();
         let is_written = |file: &GrowingFile| {
-            self.tails
-                .get(&file.path)
-                .is_some_and(|tail| tail.writes() || (tail.is_heard() && file.voters == *state.aim()))
+            let stays = file.voters == *state.aim() && members.contains(&file.writer);
+            self.tails.get(&file.path).is_some_and(|tail| tail.writes() || (tail.is_heard() && stays))
         };
         let listed = state.all_growing().filter(|file| is_leader && !is_written(file));
         let unlisted = self.unlisted_paths().into_iter().map(|path| (path, 0));
