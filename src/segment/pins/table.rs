@@ -437,7 +437,7 @@ impl PinError {
     #[must_use]
     pub fn is_unreadable(&self) -> bool {
         let (Self::Digest(DigestError::Disk(error)) | Self::Disk(error)) = self else { return false };
-        (error.doing, error.errno) == (Doing::Read, Errno::IO)
+        error.doing == Doing::Read && error.errno.is_damage()
     }
 
     /// Returns whether there is no file of this name, and none that was kept.

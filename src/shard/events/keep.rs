@@ -67,10 +67,7 @@ impl Inner {
     pub(in crate::shard) fn report_held(&self, state: &State) {
         let mut events = self.events.log.borrow_mut();
         let told_to = SegmentId { index: events.reported_to(), ordinal: u32::MAX };
-        let damaged =
-            events.damaged().into_iter().filter(|id| *id <= told_to).filter_map(|id| state.entry(&id));
-        let untold = damaged.chain(state.entries(Some(told_to)));
-        for entry in untold.filter(|entry| self.store.is_held(entry.id, entry.root)) {
+        for entry in state.entries(Some(told_to)).filter(|entry| self.store.is_held(entry.id, entry.root)) {
             events.change_here(entry, Local::Held);
         }
     }

@@ -251,8 +251,8 @@ impl EventLog {
     pub fn change_here(&mut self, entry: &Entry, what: Local) {
         let is_news = match &what {
             Local::Landed | Local::Lost(_) => true,
-            // A kill may have come between a repair and its event.
-            Local::Held => !self.told.has(entry.id) || self.damaged.contains(&entry.id),
+            // A start does not read a file, so it cannot tell whether damage is repaired.
+            Local::Held => !self.told.has(entry.id) && !self.damaged.contains(&entry.id),
             Local::Unavailable(_) => !self.unavailable.contains(&entry.id),
         };
         match (is_news, self.progress.is_behind()) {
@@ -290,6 +290,13 @@ impl EventLog {
     /// Returns the segments whose last event says that they are damaged.
     pub fn damaged(&self) -> Vec<SegmentId> {
         self.damaged.iter().copied().collect()
+    }
+
+    /// Notes that a segment was read and is sound. A kill may have come between its repair and the event.
+    pub fn verified(&mut self, id: SegmentId) {
+        if self.damaged.contains(&id) {
+            self.later.push((id, Local::Landed));
+        }
     }
 
     /// Notes that the manifest no longer has a segment.

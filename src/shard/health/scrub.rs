@@ -58,7 +58,8 @@ impl Inner {
     /// Reads segments until the shard stops.
     pub(in crate::shard) async fn scrub_forever(self: Rc<Self>) {
         // A kill has come between the discovery of these and their repair.
-        let left: Vec<SegmentId> = self.health.times.borrow().damaged.iter().copied().collect();
+        let mut left = self.health.times.borrow().damaged.clone();
+        left.extend(self.events.log.borrow().damaged());
         for id in left {
             self.scrub_one((id, None), false).await;
         }
@@ -163,6 +164,8 @@ impl Inner {
                 times.verified(id, began, after, span);
                 times.damaged.remove(&id);
                 health.note_times();
+                self.events.log.borrow_mut().verified(id);
+                self.report_held_back();
             }
             Ok(Scrubbed::Damaged { chunks }) => {
                 self.heal(id, u32::try_from(chunks.len()).unwrap_or(u32::MAX)).await;

@@ -79,6 +79,15 @@ impl Inner {
         })
     }
 
+    /// Returns whether an origin gives its own file up after this error. A disk that cannot read the file may recover,
+    /// so another copy has to be known then.
+    fn is_better_fetched(&self, entry: &Entry, error: &PinError) -> bool {
+        match error.is_other_content() {
+            true => self.may_be_inline(entry) || self.is_offered(entry.id),
+            false => error.is_unreadable() && (self.is_inline(entry) || self.is_offered(entry.id)),
+        }
+    }
+
     /// Pins the file of a segment at its origin. The file belongs to the storage engine, and may exist nowhere else.
     /// So a disk that refuses is asked again. Other content under the name is left alone, because the engine may
     /// register it next. The segment is fetched if no file exists at all, or beside such a file if other nodes have it.
@@ -110,11 +119,7 @@ impl Inner {
                 }
                 // The log had the content, and has been cut since. Or the engine has replaced the file, and this node
                 // has no pin any more: the shard was away, or a recovery has dropped the update. Or a block is bad.
-                Err(error)
-                    if (error.is_other_content() || error.is_unreadable())
-                        && rest > OTHERS_AFTER
-                        && (self.may_be_inline(&entry) || self.is_offered(id)) =>
-                {
+                Err(error) if rest > OTHERS_AFTER && self.is_better_fetched(&entry, &error) => {
                     self.store.expect_engine_file(id);
                     tracing::warn!(%error, shard = %self.id, segment = %id, "a registered file is fetched again");
                     break false;

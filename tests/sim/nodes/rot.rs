@@ -2,16 +2,18 @@
 //! and writes that went to another place. Replicas, origins and chunk lists are damaged alike.
 
 use ringway::broken::Broken;
-use ringway::engine::{ChangeOptions, NewSegment};
+use ringway::engine::{Change, ChangeOptions, EventKind, NewSegment, Shard};
 use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::limits::INLINE_CHANGES_MAX;
+use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::simulator::{Fault, Loss, Rule, SimOptions};
+use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
 use super::broken::found_by;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::three;
+use super::host::{Shape, three};
 use super::ledger::{Wish, file};
 use super::seeds;
 use super::workload::content;
@@ -237,15 +239,23 @@ fn a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
     assert!(back.is_ok_and(|back| back), "{name}");
 }
 
+fn idle(seed: u64) -> Result<Cluster, Found> {
+    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
+    cluster.working = false;
+    cluster.until(secs(20), |cluster| cluster.is_founded())?;
+    cluster.go_on(secs(2)).map(|()| cluster)
+}
+
+fn handle(cluster: &Cluster, node: NodeId) -> Shard {
+    cluster.host(node).engine().expect("it is up").shard(ShardId(0)).expect("there is one")
+}
+
 /// The origin read the file again for ever, although the other nodes had it. No move of its shard ended.
 #[test]
 fn an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let (mut cluster, node, shard) =
-            (Cluster::new(seed, SimOptions::default(), three()), NodeId(1), ShardId(0));
-        cluster.working = false;
-        cluster.until(secs(20), |cluster| cluster.is_founded())?;
-        let handle = cluster.host(node).engine().expect("it is up").shard(shard).expect("there is one");
+        let (mut cluster, node, shard) = (idle(seed)?, NodeId(1), ShardId(0));
+        let handle = handle(&cluster, node);
         cluster.seal_bytes(node, shard, "a".to_owned(), &content(seed, 30_000), false);
         let slow =
             cluster.sim.fault(node, Rule::new(Fault::Slow(secs(60))).path("inventory").times(u64::MAX));
@@ -258,6 +268,72 @@ fn an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
         cluster.sim.host(node).rules[slow].end();
         cluster.sim.host(node).disk.make_unreadable(&file(shard, "a"), 0);
         assert!(cluster.until(secs(30), |cluster| holds(cluster, node))?, "the origin has no copy");
+        Ok(())
+    });
+}
+
+/// The origin took a small file for one that the log had brought to the others. It then fetched it for ever.
+#[test]
+fn an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_recovered() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut cluster, node, shard) = (idle(seed)?, NodeId(1), ShardId(0));
+        let paths: Vec<String> = (0..=INLINE_CHANGES_MAX).map(|number| format!("small-{number}")).collect();
+        for (number, path) in (0..).zip(&paths) {
+            cluster.seal_bytes(node, shard, path.clone(), &content(number, 3000), false);
+        }
+        let changes = paths.iter().map(Change::register).collect();
+        let _unanswered = handle(&cluster, node).batch(changes, ChangeOptions::default());
+        let is_applied = |cluster: &Cluster| cluster.checks.borrow().log.values().flatten().next().is_some();
+        while !is_applied(&cluster) {
+            cluster.sim.run_for(Nanos(20_000));
+        }
+        cluster.power_cut_with(node, Loss::All, millis(100));
+        let unreadable =
+            |place| Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Read).path(place).times(u64::MAX);
+        let rules = ["small-", "pins/"].map(|place| cluster.sim.fault(node, unreadable(place)));
+        cluster.go_on(secs(10))?;
+        rules.into_iter().for_each(|rule| cluster.sim.host(node).rules[rule].end());
+        let has_all = |cluster: &mut Cluster| {
+            cluster.shard(NodeId(2), shard).is_some_and(|one| one.store().held().count() == paths.len())
+        };
+        assert!(cluster.until(secs(60), has_all)?, "the files stay with their origin");
+        Ok(())
+    });
+}
+
+/// A start took the rotten file for sound, as its size and times were the same. Only the next scrub read it again.
+#[test]
+fn a_repair_that_a_kill_has_ended_goes_on_and_is_reported_only_when_it_is_done() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut cluster, node, shard) = (idle(seed)?, NodeId(2), ShardId(0));
+        cluster.seal_bytes(NodeId(1), shard, "a".to_owned(), &content(seed, 30_000), false);
+        let registered = handle(&cluster, NodeId(1)).register(NewSegment::at("a"), ChangeOptions::default());
+        cluster.answer_of(registered)?.expect("a majority runs");
+        cluster.go_on(secs(3))?;
+        let mut cursor = cluster.answer_of(handle(&cluster, node).events_now())?.expect("it runs");
+        cluster.sim.partition(&[node], &[NodeId(1), NodeId(3)]);
+        assert!(cluster.sim.host(node).disk.rot(&file(shard, "a"), 7, 0x10));
+        cluster.ledger.rotten.insert((node, shard, "a".to_owned()));
+        let _unanswered = handle(&cluster, node).scrub(secs(1));
+        cluster.go_on(secs(1))?;
+        cluster.kill(node, millis(100));
+        let mut heard = |cluster: &mut Cluster| {
+            cluster.go_on(secs(10))?;
+            let mut kinds = Vec::new();
+            loop {
+                let events = handle(cluster, node).events_within(cursor, millis(1));
+                let events = cluster.answer_of(events)?.expect("they are kept");
+                let Some(last) = events.last() else { return Ok::<_, Found>(kinds) };
+                cursor = last.cursor;
+                kinds.extend(
+                    events.into_iter().filter(|event| event.segment.is_some()).map(|event| event.what),
+                );
+            }
+        };
+        assert_eq!(heard(&mut cluster)?, [EventKind::Damaged]);
+        cluster.sim.heal();
+        assert_eq!(heard(&mut cluster)?, [EventKind::Repaired]);
+        assert!(cluster.sim.host(node).disk.file(&file(shard, "a")) == Some(content(seed, 30_000).to_vec()));
         Ok(())
     });
 }
