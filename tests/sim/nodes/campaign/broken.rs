@@ -58,7 +58,7 @@ faults! {
     a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 6, [SmallFiles, Blocked];
     a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 47, [Copies, Outage];
     a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 452, [Copies, ReaderPin, Drain];
-    a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 127, [LostDisk, LostFiles];
+    a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 244, [LostDisk, LostFiles];
     a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
     a_read_without_a_barrier_is_found: "linearizable", BarrierSkipped, 5, [Conditions, Partition];
     a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
@@ -68,12 +68,12 @@ faults! {
     a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
     old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 14172, [Growing, Cut, Race, Partition];
-    a_lost_folder_that_still_promises_is_found: "acknowledged_records", TailFolderTrusted, 133, [Growing, LostFolder];
-    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 206, [Growing, Kill, Race];
+        "acknowledged_records", TailCutUncounted, 12432, [Growing, Cut, Race, Partition];
+    a_lost_folder_that_still_promises_is_found: "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
+    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 599, [Growing, Kill, Race];
     an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 247, [Growing, Partition, Race];
-    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 5413, [Growing, Seal, Race, Partition];
+        "late_acknowledgement", TailAcknowledgedAlone, 473, [Growing, Partition, Race];
+    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 10521, [Growing, Seal, Race, Partition];
     voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     a_learner_that_leaves_with_a_growing_file_is_found:
