@@ -41,7 +41,7 @@ fn is_found_in(first: u64, broken: Broken, recorded: u64, scene: impl Fn(u64) ->
 /// In this product a log takes memberships that mean its predecessor for its own.
 #[test]
 fn that_a_log_takes_itself_for_the_one_before_is_found() {
-    is_found(Broken::PredecessorTaken, 13);
+    is_found(Broken::PredecessorTaken, 45);
 }
 
 #[test]
@@ -63,18 +63,18 @@ fn that_nobody_tells_a_node_that_was_set_back_is_found() {
 /// In this product a node founds a cluster without checking whether one exists.
 #[test]
 fn that_an_emptied_founder_founds_a_second_cluster_is_found() {
-    is_found(Broken::FoundedUnheard, 5);
+    is_found(Broken::FoundedUnheard, 13);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
 #[test]
 fn that_rejoin_takes_all_votes_of_a_node_is_found() {
-    is_found(Broken::RejoinRenews, 11);
+    is_found(Broken::RejoinRenews, 61);
 }
 
 #[test]
 fn that_a_leader_without_a_quorum_keeps_its_followers_is_found() {
-    is_found(Broken::QuorumLossUnprobed, 7);
+    is_found(Broken::QuorumLossUnprobed, 12);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
@@ -93,7 +93,7 @@ fn that_a_follower_waits_for_purged_entries_is_found() {
 /// reached.
 #[test]
 fn that_a_replica_that_begins_anew_refuses_its_leader_is_found() {
-    is_found_from(85, Broken::PlacementEarly, 101);
+    is_found_from(85, Broken::PlacementEarly, 117);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
