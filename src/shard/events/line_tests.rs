@@ -160,7 +160,7 @@ fn m6_after_a_kill_what_stands_here_and_was_not_told_is_told() {
     assert_eq!(told(&mut line), [""; 0], "it was told");
     let mut line = EventLog::new(2, found(5, 3, false));
     [&repaired, &damaged].into_iter().for_each(|event| line.restore(event));
-    assert_eq!(told(&mut line), [""; 0], "its damage was told, and nobody has read it since");
+    assert_eq!(told(&mut line), [""; 0], "a damaged segment has no event before a scrub reads it");
     line.verified(entry.id);
     line.take_held_back().into_iter().for_each(|(_, what)| line.change_here(&entry, what));
     assert_eq!(told(&mut line), ["repaired"]);

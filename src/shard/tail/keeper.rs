@@ -119,7 +119,7 @@ impl Inner {
         let machine = self.group().machine();
         let state = machine.borrow();
         // A writer that has just ended was heard lately. A move does not wait for that time to pass.
-        // One that is no member any more sends nothing to new members.
+        // A writer that is no member any more sends nothing to new members.
         let members = self.members();
         let is_written = |file: &GrowingFile| {
             let stays = file.voters == *state.aim() && members.contains(&file.writer);

@@ -22,7 +22,7 @@ use super::{millis, secs, seeds};
 
 const SHARD: ShardId = ShardId(0);
 
-fn founded(seed: u64) -> Result<Cluster, Found> {
+pub(super) fn founded(seed: u64) -> Result<Cluster, Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;

@@ -22,7 +22,7 @@ use super::{millis, secs};
 
 const SHARD: ShardId = ShardId(0);
 
-fn handle(cluster: &Cluster, node: NodeId) -> Shard {
+pub(super) fn handle(cluster: &Cluster, node: NodeId) -> Shard {
     cluster.host(node).engine().expect("it is up").shard(SHARD).expect("there is one")
 }
 

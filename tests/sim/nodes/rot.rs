@@ -2,7 +2,7 @@
 //! and writes that went to another place. Replicas, origins and chunk lists are damaged alike.
 
 use ringway::broken::Broken;
-use ringway::engine::{Change, ChangeOptions, EventKind, NewSegment, Shard};
+use ringway::engine::{Change, ChangeOptions, EventKind, NewSegment};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::INLINE_CHANGES_MAX;
 use ringway::uring::Errno;
@@ -13,8 +13,10 @@ use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 use super::broken::found_by;
 use super::checks::Found;
 use super::cluster::Cluster;
-use super::host::{Shape, three};
+use super::duties::founded;
+use super::host::three;
 use super::ledger::{Wish, file};
+use super::registrar::handle;
 use super::seeds;
 use super::workload::content;
 use super::{millis, secs};
@@ -239,22 +241,11 @@ fn a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
     assert!(back.is_ok_and(|back| back), "{name}");
 }
 
-fn idle(seed: u64) -> Result<Cluster, Found> {
-    let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { has_duties: true, ..three() });
-    cluster.working = false;
-    cluster.until(secs(20), |cluster| cluster.is_founded())?;
-    cluster.go_on(secs(2)).map(|()| cluster)
-}
-
-fn handle(cluster: &Cluster, node: NodeId) -> Shard {
-    cluster.host(node).engine().expect("it is up").shard(ShardId(0)).expect("there is one")
-}
-
 /// The origin read the file again for ever, although the other nodes had it. No move of its shard ended.
 #[test]
 fn an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let (mut cluster, node, shard) = (idle(seed)?, NodeId(1), ShardId(0));
+        let (mut cluster, node, shard) = (founded(seed)?, NodeId(1), ShardId(0));
         let handle = handle(&cluster, node);
         cluster.seal_bytes(node, shard, "a".to_owned(), &content(seed, 30_000), false);
         let slow =
@@ -276,7 +267,7 @@ fn an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
 #[test]
 fn an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_recovered() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let (mut cluster, node, shard) = (idle(seed)?, NodeId(1), ShardId(0));
+        let (mut cluster, node, shard) = (founded(seed)?, NodeId(1), ShardId(0));
         let paths: Vec<String> = (0..=INLINE_CHANGES_MAX).map(|number| format!("small-{number}")).collect();
         for (number, path) in (0..).zip(&paths) {
             cluster.seal_bytes(node, shard, path.clone(), &content(number, 3000), false);
@@ -305,7 +296,7 @@ fn an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_recover
 #[test]
 fn a_repair_that_a_kill_has_ended_goes_on_and_is_reported_only_when_it_is_done() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
-        let (mut cluster, node, shard) = (idle(seed)?, NodeId(2), ShardId(0));
+        let (mut cluster, node, shard) = (founded(seed)?, NodeId(2), ShardId(0));
         cluster.seal_bytes(NodeId(1), shard, "a".to_owned(), &content(seed, 30_000), false);
         let registered = handle(&cluster, NodeId(1)).register(NewSegment::at("a"), ChangeOptions::default());
         cluster.answer_of(registered)?.expect("a majority runs");
