@@ -62,14 +62,8 @@ impl Run {
         if !is_whole && lost.len() != 2 {
             return Ok(());
         }
-        let (mut taken, mut shards): (Vec<ShardId>, Vec<ShardId>) = self
-            .cluster
-            .shards()
-            .into_iter()
-            .partition(|shard| self.cluster.holders(*shard).contains(&survivor));
-        if !is_whole {
-            (taken, shards) = (vec![aim.shard], vec![aim.shard]);
-        }
+        let mut taken = if is_whole { self.cluster.shards() } else { vec![aim.shard] };
+        taken.retain(|shard| self.cluster.holders(*shard).contains(&survivor));
         let logged = self.bring_level(survivor, &taken)?;
         self.tell(format_args!("{item:?} on node {survivor} without {lost:?}"));
         self.stop(Item::Kill, survivor, FOREVER);
@@ -78,11 +72,14 @@ impl Run {
         self.end_where(|span| span.item != item);
         self.cluster.sim.host(survivor).rules.iter_mut().for_each(Rule::end);
         self.victim = Some(lost[self.choose(lost.len() as u64) as usize]);
-        self.recovery = Some(Recovery { item, lost, shards, theirs });
+        let recovery = Recovery { item, lost, shards: vec![aim.shard], theirs };
+        self.recovery = Some(recovery.clone());
         if is_whole {
             // The locks of a process outlive it for a moment.
             self.cluster.sim.run_for(millis(10));
-            self.cluster.recover(survivor, &[])?;
+            // Only the report has the shards that wait: one may have moved away since the survivor was chosen.
+            let shards = self.cluster.recover(survivor, &[])?.waiting;
+            self.recovery = Some(Recovery { shards, ..recovery });
             self.check_landed(survivor, &logged)?;
         }
         self.until_started()?;
