@@ -1,7 +1,7 @@
 //! Changes of members: the requests that scenes share, and leaders that are removed or lose their votes.
 
 use ringway::broken::Broken;
-use ringway::engine::{MemberError, MemberRole, Reply};
+use ringway::engine::{MemberError, MemberRole, Reply, Seat};
 use ringway::ids::{GroupId, NodeId};
 use support::seeds::{Seeds, search};
 
@@ -118,6 +118,12 @@ impl Cluster {
         Err(Found { checker: "members come back", what })
     }
 
+    /// Returns whether a node knows that its removal has begun. It then takes no changes, although it may still vote.
+    pub fn is_departing(&self, node: NodeId) -> bool {
+        let group = self.host(node).seats.borrow().iter().find_map(Seat::cluster);
+        group.is_some_and(|group| group.machine().borrow().departing().any(|one| one == node))
+    }
+
     pub fn is_assembled(&self) -> bool {
         let all = self.nodes().len();
         let votes = |node: NodeId| {
@@ -129,7 +135,7 @@ impl Cluster {
                     .into_iter()
                     .all(|id| self.shard(node, id).is_some_and(|shard| shard.group().voters().len() == all))
         };
-        self.nodes().into_iter().all(votes)
+        self.nodes().into_iter().all(|node| votes(node) && !self.is_departing(node))
     }
 }
 

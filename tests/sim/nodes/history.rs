@@ -84,13 +84,13 @@ impl History {
         NodeId(1 + self.cluster.sim.draw(self.cluster.shape.nodes))
     }
 
-    /// Returns a voter of a group, as the group's leader knows it.
+    /// Returns a voter of a group that takes changes, as the group's leader knows it.
     fn member(&self, group: GroupId) -> NodeId {
         let leader = self.cluster.leader_of(group);
         let view = leader.and_then(|leader| self.cluster.view(leader, group));
         // A node that votes only in the earlier of two sets is about to be removed.
-        let voters: Vec<NodeId> =
-            view.iter().flat_map(|view| view.sets.last().into_iter().flatten().copied()).collect();
+        let voters = view.iter().flat_map(|view| view.sets.last().into_iter().flatten().copied());
+        let voters: Vec<NodeId> = voters.filter(|node| !self.cluster.is_departing(*node)).collect();
         if voters.is_empty() {
             return self.pick();
         }
@@ -418,10 +418,10 @@ impl History {
         let left = end.since(self.cluster.sim.now());
         let took = self.cluster.until(left, |cluster| {
             set_limit(cluster, serves, &done, &asked);
-            // A node that is removed meanwhile gets no answer.
+            // A node whose removal begins meanwhile takes no change.
             let waits = |task: &super::ledger::Task| {
                 let is_live = task.wishes.iter().any(|wish| wish.path().starts_with("live"));
-                is_live && cluster.is_voter(task.node, task.shard.group())
+                is_live && cluster.is_voter(task.node, task.shard.group()) && !cluster.is_departing(task.node)
             };
             done.get() && !cluster.ledger.tasks.iter().any(waits)
         })?;
