@@ -110,9 +110,10 @@ impl Inner {
         }
     }
 
-    /// Sends announcements until the stream breaks.
+    /// Sends announcements until the stream breaks. The interval counts from the last one, because the peer's own
+    /// announcements wake this task. A node that does not know this member yet drops the first ones.
     async fn send_announcements(&self, node: NodeId, stream: &Stream) {
-        let (mut last, mut compared) = (None::<Announce>, None);
+        let (mut last, mut compared, mut due) = (None::<Announce>, None, Nanos(0));
         while !self.stopped.get() {
             let changed = self.changed.notified();
             let now = self.announcement();
@@ -123,12 +124,14 @@ impl Inner {
                 if stream.send(now.clone()).await.is_err() {
                     return;
                 }
-                last = Some(now);
+                (last, due) = (Some(now), Core::current().now().plus(self.interval()));
             }
             if self.send_health(node, stream, &mut compared).await.is_err() {
                 return;
             }
-            if timeout(self.interval(), changed).await.is_err() {
+            due = due.min(Core::current().now().plus(self.interval()));
+            let _either = timeout(due.since(Core::current().now()), changed).await;
+            if Core::current().now() >= due {
                 last = None;
             }
             sleep(GATHER).await;

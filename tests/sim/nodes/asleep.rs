@@ -148,3 +148,33 @@ fn a_leader_without_a_majority_reports_that_although_an_emptied_voter_runs() {
         Ok(())
     });
 }
+
+/// A new holder drops announcements until it knows the members, and its own ones kept the holder from repeating them.
+/// So it did not learn that it can fetch a file which its engine had replaced, and the move took over a minute.
+#[test]
+fn n2_an_origin_that_returns_to_an_idle_shard_fetches_the_file_that_it_has_replaced() {
+    seeds::campaign(Seeds::one_of(7..=10), |seed| {
+        let mut placed = Placed::found(seed, Shape { nodes: 3, shards: 1, ..three() })?;
+        let (shard, options) =
+            (ShardId(0), ChangeOptions { durability: Durability::Committed, timeout: secs(10) });
+        for node in placed.cluster.nodes() {
+            let path = format!("from-{node}");
+            placed.cluster.seal_bytes(node, shard, path.clone(), &content(node.0, 30_000), false);
+            let engine = placed.cluster.host(node).engine().expect("it runs").clone();
+            let done = engine.shard(shard).expect("it exists").register(NewSegment::at(path), options);
+            placed.cluster.answer_of(done)?.expect("it is committed");
+        }
+        placed.change(|change| change.copies = Some(1))?;
+        let holders = placed.settle(1)?.remove(&0).expect("it is placed");
+        placed.cluster.go_on(secs(10))?;
+        for node in placed.cluster.nodes().into_iter().filter(|node| !holders.contains(&node.0)) {
+            placed.cluster.seal_bytes(node, shard, format!("from-{node}"), &content(9, 30_000), true);
+        }
+        let begun = placed.cluster.sim.now();
+        placed.change(|change| change.copies = Some(2))?;
+        placed.settle(2)?;
+        let took = placed.cluster.sim.now().since(begun);
+        assert!(took < secs(15), "the move took {took:?}");
+        Ok(())
+    });
+}
