@@ -193,6 +193,7 @@ impl ReadableVersions {
         if self.index.is_some_and(|index| retired.was_listed_at(index)) {
             self.skip_to(retired.until);
         }
+        self.add_gap(id.index, retired.until);
     }
 
     /// Ends the views that need the file of a removed segment. Returns whether another view lists it as absent.
@@ -241,7 +242,10 @@ impl ReadableVersions {
 
     /// Notes that the versions between two log indexes are not known, because a snapshot has passed over them.
     pub(super) fn pass_over(&mut self, from: LogIndex, to: LogIndex) {
-        self.index = self.index.filter(|index| *index <= from);
+        // After a start, the readable version can be ahead of the manifest. No gap below it is known then.
+        if self.index.is_some_and(|index| index > from) {
+            return self.skip_to(to);
+        }
         self.add_gap(LogIndex(from.0 + 1), to);
         self.known_to = self.known_to.max(Some(to));
     }

@@ -177,6 +177,31 @@ fn a_segment_that_is_removed_twice_is_kept_once() {
     assert_eq!((replica.versions.release(), replica.versions.count()), (first, 0));
 }
 
+/// A file was lost, and the version before it was offered without the segments that were removed since.
+#[test]
+fn a_snapshot_that_comes_before_the_recorded_version_is_reached_leaves_no_older_one() {
+    let mut versions = ReadableVersions::default();
+    versions.restore((LogIndex(166), LogIndex(166)), Vec::new(), Nanos(0));
+    versions.starts_at(LogIndex(165));
+    versions.pass_over(LogIndex(165), LogIndex(192));
+    versions.advance(LogIndex(148));
+    assert_eq!(versions.index(), None);
+    versions.advance(LogIndex(192));
+    assert_eq!(versions.index(), Some(LogIndex(192)));
+}
+
+#[test]
+fn a_later_version_whose_kept_file_is_lost_is_passed_over() {
+    let mut replica = Replica::new();
+    let slow = replica.apply(vec![register("slow")]);
+    let lost = replica.apply(vec![register("lost")]);
+    replica.land(lost[0]);
+    replica.apply(vec![register("merged"), delete("lost")]);
+    replica.versions.lose(lost[0]);
+    replica.land(slow[0]);
+    assert_eq!(replica.versions.index(), Some(LogIndex(2)));
+}
+
 #[test]
 fn files_in_the_way_of_a_new_path_are_found() {
     let mut replica = Replica::new();
