@@ -233,9 +233,15 @@ impl Run {
     fn recover_shard(&mut self, shard: ShardId) -> Result<(), Found> {
         self.lasts(Item::RecoverShard, NodeId(0), FOREVER);
         self.insist("a shard is recovered", |engine| {
-            let reply = engine.recover_shard(shard, confirmed(), secs(15));
+            let (reply, engine) = (engine.recover_shard(shard, confirmed(), secs(15)), engine.clone());
             async move {
-                let answer = reply.await.map(drop);
+                let mut answer = reply.await.map(drop);
+                // Each writer's node may have last bytes of its own. The loss of an acknowledged one still fails the run.
+                if matches!(answer, Err(ShardRecoveryError::FurtherAppends(_))) {
+                    let mut options = confirmed();
+                    options.accept_loss = true;
+                    answer = engine.recover_shard(shard, options, secs(15)).await.map(drop);
+                }
                 if matches!(answer, Err(ShardRecoveryError::HasMajority(_))) { Ok(()) } else { answer }
             }
         })?;
