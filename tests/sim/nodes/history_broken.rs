@@ -41,7 +41,7 @@ fn is_found_in(first: u64, broken: Broken, recorded: u64, scene: impl Fn(u64) ->
 /// In this product a log takes memberships that mean its predecessor for its own.
 #[test]
 fn that_a_log_takes_itself_for_the_one_before_is_found() {
-    is_found(Broken::PredecessorTaken, 45);
+    is_found(Broken::PredecessorTaken, 3);
 }
 
 #[test]
@@ -93,7 +93,7 @@ fn that_a_follower_waits_for_purged_entries_is_found() {
 /// reached.
 #[test]
 fn that_a_replica_that_begins_anew_refuses_its_leader_is_found() {
-    is_found_from(85, Broken::PlacementEarly, 117);
+    is_found_from(85, Broken::PlacementEarly, 91);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.

@@ -49,14 +49,14 @@ macro_rules! faults {
 
 faults! {
     a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 864, [Leave, LostFiles];
-    a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 1739, [Leave, LostFiles];
+    a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 802, [Leave, LostFiles];
     a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
     a_writer_that_waits_for_other_shards_is_found: "takes_writes", AllFencesAwaited, 1, [Copies, WriterLease, Outage];
     a_leader_that_cannot_be_dialled_is_found: "lands", CallBacksUnasked, 8, [Wall];
     a_shard_that_stops_its_node_is_found: "starts", ShardStopsNode, 19, [Unopened];
     a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 6, [SmallFiles, Blocked];
-    a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 47, [Copies, Outage];
+    a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 845, [Copies, Outage];
     a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 452, [Copies, ReaderPin, Drain];
     a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 244, [LostDisk, LostFiles];
     a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
@@ -65,15 +65,15 @@ faults! {
     a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     a_compactor_that_writes_through_the_queue_is_found:
         "one_writer", QueueUnleased, 121, [WriterLease, CompactorLease, Queue];
-    a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
+    a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 18, [RecoverCluster];
     old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 12432, [Growing, Cut, Race, Partition];
+        "acknowledged_records", TailCutUncounted, 21669, [Growing, Cut, Race, Partition];
     a_lost_folder_that_still_promises_is_found: "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
-    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 599, [Growing, Kill, Race];
+    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 206, [Growing, Kill, Race];
     an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 473, [Growing, Partition, Race];
-    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 10521, [Growing, Seal, Race, Partition];
+        "late_acknowledgement", TailAcknowledgedAlone, 593, [Growing, Partition, Race];
+    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 13190, [Growing, Seal, Race, Partition];
     voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     a_learner_that_leaves_with_a_growing_file_is_found:
