@@ -236,7 +236,7 @@ impl Run {
             let (reply, engine) = (engine.recover_shard(shard, confirmed(), secs(15)), engine.clone());
             async move {
                 let mut answer = reply.await.map(drop);
-                // Each writer's node may have last bytes of its own. The loss of an acknowledged one still fails the run.
+                // Each writer may have left last bytes of its own. The loss of an acknowledged one fails the run.
                 if matches!(answer, Err(ShardRecoveryError::FurtherAppends(_))) {
                     let mut options = confirmed();
                     options.accept_loss = true;
