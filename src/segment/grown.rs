@@ -7,7 +7,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use crate::digest::ChunkList;
-use crate::ids::Digest;
+use crate::ids::{Digest, LogIndex};
 use crate::limits::CHUNK_BYTES;
 use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
 
@@ -16,6 +16,7 @@ use super::file::bytes::{read_all, write_file};
 use super::file::hash::identity_of;
 use super::file::identity::Identity;
 use super::file::stat::{absent, look_at};
+use super::inventory::record::{Ownership, Record};
 use super::landing::error::LandError;
 use super::landing::land::Landed;
 use super::path::RelativePath;
@@ -99,18 +100,18 @@ impl Store {
     }
 
     /// Moves the file of a former writer to quarantine, if it still has its name and is no segment. With a reason, its
-    /// appends are listed by `appends_set_aside`.
+    /// appends are listed by `appends_set_aside`. `opened` is the index at which the log has listed the growing file.
     ///
     /// # Errors
     /// A disk operation fails.
     pub async fn set_growing_aside(
         &self,
         file: &File,
-        path: &RelativePath,
+        (path, opened): (&RelativePath, Option<LogIndex>),
         why: Option<&str>,
     ) -> Result<(), DiskError> {
         let _name = self.0.names.lock(path.clone()).await;
-        let Some((folder, own)) = self.named_growing(file, path).await? else { return Ok(()) };
+        let Some((folder, own)) = self.named_growing(file, path, opened).await? else { return Ok(()) };
         match why {
             Some(why) => self.set_appends_aside(file, (&folder, path.name()), path, why).await,
             None => {
@@ -126,7 +127,7 @@ impl Store {
     /// A disk operation fails.
     pub async fn remove_growing(&self, file: &File, path: &RelativePath) -> Result<(), DiskError> {
         let _name = self.0.names.lock(path.clone()).await;
-        let Some((folder, _)) = self.named_growing(file, path).await? else { return Ok(()) };
+        let Some((folder, _)) = self.named_growing(file, path, None).await? else { return Ok(()) };
         folder.remove(path.name()).await.map_err(failed(Doing::Unlink, path))?;
         folder.sync().await.map_err(failed(Doing::SyncFolder, path))
     }
@@ -136,6 +137,7 @@ impl Store {
         &self,
         file: &File,
         path: &RelativePath,
+        opened: Option<LogIndex>,
     ) -> Result<Option<(Dir, Identity)>, DiskError> {
         let folder = match self.0.folder_of(path).await {
             Ok(folder) => folder,
@@ -144,7 +146,11 @@ impl Store {
         let own = identity_of(file, path.as_str()).await?;
         let found = look_at(&folder, path.name(), path.as_str()).await?;
         // The record of a deleted segment stays for a while, also if its engine has begun another file at the path.
-        let record = self.id_at(path).and_then(|id| self.record(id));
+        // The engine may have emptied the segment's own file for that.
+        let is_given_up = |record: &Record| {
+            record.owner == Ownership::Engine && opened.is_some_and(|at| record.id.index < at)
+        };
+        let record = self.id_at(path).and_then(|id| self.record(id)).filter(|record| !is_given_up(record));
         let is_segment = record.is_some_and(|record| record.identity.inode == own.inode);
         let is_named = found.is_some_and(|found| found.inode == own.inode) && !is_segment;
         Ok(is_named.then_some((folder, own)))

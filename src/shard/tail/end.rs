@@ -174,6 +174,7 @@ impl Inner {
         let (is_writer, file) = (tail.state.borrow().is_writer, tail.state.borrow().file.clone());
         // The file of a former writer would begin the next file of that name. The origin's file is its engine's.
         let is_stale = matches!(end, End::Deleted(_) | End::Removed);
+        let named = (&tail.path, tail.id());
         match (file, why) {
             (Some(file), Some(why)) if !is_writer => {
                 let from = (&tail.folder, tail.data());
@@ -186,7 +187,7 @@ impl Inner {
                 self.store.remove_growing(&file, &tail.path).await.map_err(disk)?;
             }
             (Some(file), _) if is_writer && !is_origin && (is_stale || why.is_some()) => {
-                self.store.set_growing_aside(&file, &tail.path, why).await.map_err(disk)?;
+                self.store.set_growing_aside(&file, named, why).await.map_err(disk)?;
             }
             (Some(_), None) if matches!(end, End::Removed) => self.move_copy_to_trash(tail).await,
             _ => {}
@@ -194,7 +195,7 @@ impl Inner {
         // A writer that has become a replica has left its engine's file at the path.
         if is_stale && !is_writer && !is_origin && tail.id().is_some() {
             match self.store.open_growing(&tail.path, false).await {
-                Ok(file) => self.store.set_growing_aside(&file, &tail.path, None).await.map_err(disk)?,
+                Ok(file) => self.store.set_growing_aside(&file, named, None).await.map_err(disk)?,
                 Err(error)
                     if [Errno::NOT_FOUND, Errno::IS_A_DIRECTORY, Errno::NOT_A_DIRECTORY]
                         .contains(&error.errno) => {}

@@ -1,6 +1,6 @@
 //! Listed files without a writer, while their shard moves and nodes lose their copies.
 
-use ringway::engine::{PlacementChange, PlanChange, TailError, TailOptions};
+use ringway::engine::{ChangeOptions, NewSegment, PlacementChange, PlanChange, TailError, TailOptions};
 use ringway::ids::{NodeId, ShardId};
 use support::seeds::Seeds;
 
@@ -189,6 +189,36 @@ fn w1_a_removed_file_is_no_part_of_the_next_one_while_a_deleted_segment_of_its_p
         assert_eq!(tails.cluster.sim.host(writer).disk.file(&file()), Some(Vec::new()));
         Ok(())
     });
+}
+
+/// The deleted segment and the removed file had the same inode, so the file stayed at the path.
+#[test]
+fn w1_a_removed_file_is_no_part_of_the_next_one_if_its_engine_has_emptied_a_deleted_segment_for_it() {
+    for is_taken_over in [false, true] {
+        seeds::campaign(Seeds::one_of(1..=3), |seed| {
+            let (mut tails, [writer, other, _]) = Tails::written(seed)?;
+            tails.taken_over_by(writer)?;
+            let (tail, options) = (tails.appender.take().expect("it appends").tail, ChangeOptions::default());
+            tails.cluster.answer_of(tail.seal(NewSegment::at(PATH), options))?.expect("it seals");
+            let deleting = tails.shard(writer).delete(PATH, "trimmed", options);
+            tails.cluster.answer_of(deleting)?.expect("a majority runs");
+            let tail = tails.opened_by(writer)?;
+            tails.cluster.sim.host(writer).disk.cut(&file(), 0);
+            tails.cluster.sim.host(writer).disk.append(&file(), b"removed");
+            tail.advance(7);
+            if is_taken_over {
+                let later = tails.opened_by(other)?;
+                tails.cluster.sim.host(other).disk.append(&file(), b"later");
+                later.advance(later.start().offset + 5);
+                tails.cluster.answer_of(later.wait_durable(3, secs(5)))?.expect("all nodes run");
+            }
+            let removing = tails.shard(other).remove_tail(PATH, secs(5));
+            assert_eq!(tails.cluster.answer_of(removing)?, Ok(true));
+            tails.opened_by(writer)?;
+            assert_eq!(tails.cluster.sim.host(writer).disk.file(&file()), Some(Vec::new()));
+            Ok(())
+        });
+    }
 }
 
 /// A copy that had lost its end was still the furthest one. The next writer began with it, inside of a record.
