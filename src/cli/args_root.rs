@@ -25,7 +25,8 @@ pub(crate) struct Recover {
     /// counts, and of each growing file the furthest copy. Can be repeated.
     #[arg(long)]
     pub(crate) root: Vec<PathBuf>,
-    /// Let a shard go on empty if no given root has its log. Otherwise it waits for `ringway cluster recover`.
+    /// Let a shard go on, empty or from an outdated log, if no given root has its log as a holder. Otherwise it waits
+    /// for `ringway cluster recover`.
     #[arg(long)]
     pub(crate) accept_loss: bool,
     /// Change the root. Without it, the command prints what it would do.

@@ -184,7 +184,7 @@ fn write_report(out: &mut dyn Write, report: &Report) -> io::Result<()> {
     for shard in &report.waiting {
         writeln!(
             out,
-            "shard {shard}: no given root has its log. Its holders keep theirs; once the cluster runs, \
+            "shard {shard}: no given root has its log as a holder. Its holders keep theirs; once the cluster runs, \
              `ringway cluster recover --shard {shard}` continues it from one of them, or empty"
         )?;
     }

@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use crate::auth::SecretSet;
-use crate::cluster::{ClusterState, Generation, Level, Lineage, LogEnd, Standing};
+use crate::cluster::{ClusterState, Generation, Level, Lineage, LogEnd, ReplicaState, Standing};
 use crate::config::NodeConfig;
 use crate::ids::{ClusterId, GroupId, Incarnation, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::journal::LogMark;
@@ -49,7 +49,7 @@ pub struct RecoverRequest {
     pub roots: Vec<PathBuf>,
     /// Changes the root. Otherwise the report says what would be done.
     pub confirmed: bool,
-    /// Lets a shard go on empty if no given root has its log.
+    /// Lets a shard go on if no given root has a holder's log of it: from another log, or empty.
     pub accept_loss: bool,
 }
 
@@ -71,7 +71,7 @@ pub struct Recovery {
     pub node: NodeId,
     /// Groups that the generation takes over. Empty if the root joins a generation that began on another node.
     pub groups: Vec<RecoveryGroup>,
-    /// Shards of which no given root has a log. They wait for
+    /// Shards of which no given root has a holder's log. They wait for
     /// [`Engine::recover_shard`](crate::engine::Engine::recover_shard), and their holders keep their logs.
     pub waiting: Vec<ShardId>,
     /// Paths with changes that only this root has, by shard, if it joins such a generation. `None` if the log no longer
@@ -188,7 +188,7 @@ async fn survey(
             let folder = root.join(group.folder());
             (root.clone(), if group == GroupId::CLUSTER { folder } else { folder.join(name) })
         }));
-        let (mut best, mut logs): (Option<Found>, _) = (None, Vec::new());
+        let (mut best, mut logs, mut roots): (Option<Found>, _, _) = (None, Vec::new(), Vec::new());
         for place in places {
             let Some(dir) = open_if_there(&place.1).await? else { continue };
             let read = match group.shard() {
@@ -202,6 +202,7 @@ async fn survey(
                 Err(error) => return Err(group_error(&place.1, &error).into()),
             };
             logs.push(place.1.clone());
+            roots.extend((last > LogPosition::START).then(|| place.0.clone()));
             if last > best.as_ref().map_or(LogPosition::START, |best| best.last) {
                 best = Some(Found { group, last, place, logs: Vec::new(), voter_sets });
             }
@@ -212,6 +213,8 @@ async fn survey(
         let is_empty = decided.map_or(request.accept_loss, |end| end.is_some_and(|end| end.index.0 == 0));
         match (best, groups.first()) {
             _ if decided == Some(None) => {}
+            (Some(_), Some(cluster))
+                if decided.is_none() && !is_empty && is_outdated(group, &roots, cluster).await? => {}
             (Some(best), _) => groups.push(Found { logs, ..best }),
             (None, Some(_)) if is_empty => {
                 let (last, place) = (LogPosition::START, (config.root.clone(), above.join(name)));
@@ -258,6 +261,26 @@ async fn read_again<M: Machine>(found: &Found) -> Result<M, RootError> {
 /// Returns whether the cluster can recover a single shard later.
 async fn can_wait(cluster: &Found) -> Result<bool, RootError> {
     Ok(read_again::<ClusterState>(cluster).await?.level() >= Level::SHARDS)
+}
+
+/// Returns whether a shard has to wait although these roots have logs of it. Such a log was left from an earlier
+/// placement, or its copy has only begun. It may lack any number of the entries that the holders have.
+async fn is_outdated(group: GroupId, roots: &[PathBuf], cluster: &Found) -> Result<bool, RootError> {
+    let (Some(shard), state) = (group.shard(), read_again::<ClusterState>(cluster).await?) else {
+        return Ok(false);
+    };
+    let holds = |node| matches!(state.copy(node, shard), Some(ReplicaState::Present | ReplicaState::Leaving));
+    if state.level() < Level::SHARDS || !state.nodes().any(|node| holds(node.record.id)) {
+        return Ok(false);
+    }
+    for root in roots {
+        // A copy without its identity may be that of a holder.
+        let found = Identity::found(&open(root).await?).await.ok().flatten();
+        if found.is_none_or(|(identity, _)| holds(identity.node)) {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 /// Returns the error for a group that no root has. If other nodes hold its shard, the error names them.

@@ -399,7 +399,11 @@ fn slow_n2_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
         |more: &[&str]| run(&[&["recover", "--config", config.to_str().expect("utf-8")], more].concat());
     let alone = recover(&[]);
     let told = String::from_utf8_lossy(&alone.stdout);
-    assert!(told.contains("no given root has its log. Its holders keep theirs"), "{told}{}", errors(&alone));
+    assert!(
+        told.contains("no given root has its log as a holder. Its holders keep theirs"),
+        "{told}{}",
+        errors(&alone)
+    );
     let other = place.root.join("node-2");
     let done = recover(&["--root", other.to_str().expect("utf-8"), "--yes"]);
     assert!(done.status.success(), "{}", errors(&done));

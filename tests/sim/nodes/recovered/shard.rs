@@ -9,7 +9,7 @@ use ringway::engine::{
     ChangeOptions, Durability, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, PlacementChange,
     ProblemKind, ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, TailOptions,
 };
-use ringway::ids::{NodeId, ShardId};
+use ringway::ids::{GroupId, NodeId, ShardId};
 use support::seeds::Seeds;
 
 use crate::nodes::broken::found_by;
@@ -438,6 +438,52 @@ fn r1_a_survivor_that_has_lost_a_growing_file_is_not_preferred() {
         scene.cluster.go_on(secs(5))?;
         scene.recover_from(holders[0], holders[1])?;
         scene.append(holders[1], &appended, 1).map(drop)
+    });
+}
+
+/// A recovery of the cluster took over the log of a node that had given the shard up, and so dropped all later entries.
+#[test]
+fn r1_a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given_up() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::new(seed, 3, false)?;
+        let before = scene.settle(NodeId(1), 3)?;
+        let (_, written) = scene.write(&before, SHARD, (LARGE, 3))?;
+        // The pins of readers keep the logs on the nodes that give the shard up.
+        let (path, mut pins) = (written.keys().next().expect("a file").as_str(), Vec::new());
+        for node in &before {
+            let pinning = scene.engine(*node)?.shard(SHARD).expect("it exists").pin_file(path);
+            pins.push(scene.cluster.answer_of(pinning)?.expect("the file is here"));
+        }
+        let (engine, mut change) = (scene.engine(NodeId(1))?, PlacementChange::default());
+        change.copies = Some(1);
+        assert_eq!(scene.cluster.answer_of(engine.set_placement(change, secs(10)))?, Ok(()));
+        let closed = |scene: &Scene| {
+            before
+                .iter()
+                .copied()
+                .filter(|node| scene.cluster.shard(*node, SHARD).is_none())
+                .collect::<Vec<_>>()
+        };
+        scene.wait("two nodes have closed the shard", |scene| closed(scene).len() == 2)?;
+        let (former, holders) = (closed(&scene)[0], scene.cluster.holders(SHARD));
+        scene.kept = scene.write(&holders, SHARD, (LARGE, 1))?.1;
+        scene.kept.extend(written);
+        scene.cluster.go_on(secs(1))?;
+
+        let others: Vec<NodeId> = scene.cluster.nodes().into_iter().filter(|node| *node != former).collect();
+        others.iter().for_each(|node| scene.cluster.power_cut(*node, secs(1000)));
+        assert!(scene.cluster.recover(former, &[])?.waiting.contains(&SHARD));
+        for node in others {
+            scene.cluster.kill(node, millis(0));
+            scene.wait("the node has joined", |scene| {
+                scene.cluster.checks.borrow_mut().leaders.emptied(node);
+                scene.cluster.view(node, GroupId::CLUSTER).is_some_and(|view| view.committed.0 >> 32 > 0)
+            })?;
+        }
+        scene.wait("the shard is recovered", |scene| {
+            matches!(scene.recover(former, true, false), Ok(Ok(_)))
+        })?;
+        scene.has_one_history(former, 1)
     });
 }
 
