@@ -135,6 +135,7 @@ impl Store {
         let gone = match record.owner {
             Ownership::Engine if removes && why.is_none() => self.0.take_engine_file(&record).await?,
             Ownership::Engine => Gone::Record,
+            Ownership::Ours if why.is_none() && self.0.is_registered_again(&record) => Gone::Record,
             Ownership::Ours => match self.0.take_file(&record, why.as_ref()).await {
                 Ok(gone) => gone,
                 Err(error) => {

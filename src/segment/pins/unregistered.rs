@@ -14,6 +14,7 @@ use crate::segment::disk_error::{DiskError, Doing};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::{absent, look_at};
+use crate::segment::inventory::record::Record;
 use crate::segment::path::RelativePath;
 use crate::segment::private_names::{SegmentVersion, is_draft, is_draft_of, is_taken};
 use crate::segment::store::{Inner, Store, Want};
@@ -217,6 +218,14 @@ impl Inner {
             }
         }
         Ok(false)
+    }
+
+    /// Returns whether this process is registering the file of a record again, under the same path.
+    pub(in crate::segment) fn is_registered_again(&self, record: &Record) -> bool {
+        let drafts = self.draft_names.borrow();
+        drafts
+            .iter()
+            .any(|(name, path)| path.as_ref() == Some(&record.path) && is_draft_of(name, &record.identity))
     }
 
     /// Returns the pin of a segment that an earlier process has created and not recorded. The pin is the only copy if

@@ -65,6 +65,37 @@ fn what_the_log_has_not_come_back_to_yet_is_not_removed() {
     }
 }
 
+/// A node registered a deleted file again that it had fetched, as a restore does. The grace time of the deleted segment
+/// ended before the commit, and took the name away from the new one.
+#[test]
+fn a_deleted_file_that_is_being_registered_again_keeps_its_name() {
+    for (seed, bytes) in Seeds::one_of(1..=3).into_iter().flat_map(|seed| [(seed, 900), (seed, 90_000)]) {
+        let mut cluster = quiet(seed);
+        let (origin, replica, bytes) = (NodeId(1), NodeId(2), content(seed, bytes).to_vec());
+        let handle = |cluster: &Cluster, node| {
+            cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists")
+        };
+        let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(60) };
+        cluster.seal_bytes(origin, SHARD, "a".to_owned(), &bytes, false);
+        let registering = handle(&cluster, origin).register(NewSegment::at("a"), options);
+        assert!(cluster.answer_of(registering).expect("no checker minds").is_ok_and(|done| done.reached));
+        let deleting = handle(&cluster, replica).delete("a", "a mistake", options);
+        cluster.answer_of(deleting).expect("no checker minds").expect("all nodes run");
+        let shard = cluster.shard(replica, SHARD).expect("it runs");
+        assert!(cluster.until(secs(1), |_| shard.leaving() > 0).expect("no checker minds"));
+
+        let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|node| *node != replica).collect();
+        cluster.sim.partition(&[replica], &others);
+        // The path gets the same content again on purpose.
+        cluster.checks.borrow_mut().once = Default::default();
+        let registering = handle(&cluster, replica).register(NewSegment::at("a"), options);
+        assert!(cluster.until(secs(30), |_| shard.leaving() == 0).expect("no checker minds"));
+        cluster.sim.heal();
+        assert!(cluster.answer_of(registering).expect("no checker minds").is_ok_and(|done| done.reached));
+        assert!(cluster.sim.host(replica).disk.file(&file(SHARD, "a")) == Some(bytes), "seed {seed}");
+    }
+}
+
 /// A disk had refused the record of a pin, and the snapshot already had the pin's entry. The next start released the
 /// pin. It was the only copy, because an engine may delete a file once its registration is acknowledged as committed.
 #[test]
