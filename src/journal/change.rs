@@ -1,8 +1,9 @@
 //! Changes of the manifest as the engine requests them, before any file is read, and their bytes in a queue. The
 //! embedding API has the same types.
 
-use crate::ids::Digest;
+use crate::ids::{Digest, UnixNanos};
 use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX, PATH_BYTES_MAX, QUEUE_CHANGE_BYTES_MAX, REASON_BYTES_MAX};
+use crate::uring::unix_nanos;
 use crate::wire::{CodecError, Reader, Writer};
 
 const REGISTER: u8 = 1;
@@ -101,6 +102,16 @@ pub struct Facts {
     pub inode: u64,
     /// Last change of the content, in nanoseconds since the Unix epoch.
     pub modified: i128,
+}
+
+impl Facts {
+    /// Returns whether the metadata is that of a file as a core sees it. A core has no times before 1970 or after 2554.
+    pub(crate) fn describes(self, bytes: u64, inode: u64, modified: UnixNanos) -> bool {
+        const SECOND: i128 = 1_000_000_000;
+        let seconds = self.modified.div_euclid(SECOND).clamp(0, i64::MAX.into()) as i64;
+        let own = unix_nanos(seconds, self.modified.rem_euclid(SECOND) as u32);
+        (self.bytes, self.inode, own) == (bytes, inode, modified)
+    }
 }
 
 /// Returns the bytes of a change (docs/formats.md, section 13).

@@ -6,7 +6,7 @@ use futures_util::future::join_all;
 
 use crate::cluster::Level;
 use crate::ids::{Digest, UnixNanos};
-use crate::journal::{Change, Facts, NewSegment};
+use crate::journal::{Change, NewSegment};
 use crate::limits::{INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
 use crate::manifest::{InlineFile, Label, Operation, Reason, Refusal, Registration, SafePath, Tier};
 use crate::segment::{Digested, Identity, RelativePath, SmallFile};
@@ -111,8 +111,7 @@ impl Inner {
         // Boxed, to keep the future small for a change without a file.
         let digested = Box::pin(self.digest(path, content, drafts)).await?;
         let Identity { inode, bytes, modified, .. } = digested.identity;
-        let found = Facts { bytes, inode, modified: i128::from(modified.0) };
-        if facts.is_some_and(|facts| facts != found) {
+        if facts.is_some_and(|facts| !facts.describes(bytes, inode, modified)) {
             return Err(ProposalError::Changed { path: path.clone() });
         }
         if let Some(expected) = flat.filter(|expected| *expected != digested.flat) {
