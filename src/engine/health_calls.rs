@@ -3,6 +3,7 @@
 use std::time::{Duration, Instant};
 
 use crate::ids::{Nanos, SegmentId};
+use crate::journal::Facts;
 use crate::shard::MissingFiles;
 
 use super::checked_file::CheckedFile;
@@ -23,6 +24,13 @@ impl Shard {
     /// path whose segment is not here.
     pub fn verified_at(&self, paths: Vec<String>) -> Reply<Vec<Option<u64>>> {
         self.ask(|replier| ShardRequest::Health(HealthRequest::Verified(paths, replier)))
+    }
+
+    /// Returns for each path whether the metadata is that of the file which this node has verified, or `None` for a
+    /// path whose segment is not here. The call reads no file, and begins no repair.
+    #[doc(hidden)]
+    pub fn are_stored_files(&self, files: Vec<(String, Facts)>) -> Reply<Vec<Option<bool>>> {
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Stored(files, replier)))
     }
 
     /// Reads every segment on this node again, from the disk, and repairs those that are damaged. Answers when all of

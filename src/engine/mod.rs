@@ -179,7 +179,7 @@ pub use view::View;
 // Public in the first release without being meant for embedders.
 pub use offline::verify::{Damage, Damaged, Verified, is_root, segment_bytes, shards_of, verify_segments};
 #[doc(hidden)]
-pub use walk::{Facts, Found, SkipReason, Skipped, Walk, walk, walk_readable};
+pub use walk::{Facts, Found, SkipReason, Skipped, Walk, walk, walk_folders, walk_readable};
 
 /// Former names of types. Programs that use them keep compiling.
 mod former_names {

@@ -11,7 +11,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 pub use crate::journal::Facts;
 
 use super::pull::left_out::{LeftOutReason, Omitted};
-use super::pull::survey::{Rules, Seen, Survey, is_swapped, survey};
+use super::pull::survey::{Rules, Seen, Survey, is_swapped, survey, survey_folders};
 
 /// Regular file with a path that a manifest takes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -67,6 +67,15 @@ pub fn walk(root: &Path) -> io::Result<Walk> {
 /// The root cannot be read.
 pub fn walk_readable(root: &Path) -> io::Result<(Walk, Vec<String>)> {
     survey(root, Rules::Manifest).map(readable)
+}
+
+/// Walks like [`walk_readable`], and calls `enter` with the path and the descriptor of each folder before it lists the
+/// folder. The path of the root is empty.
+///
+/// # Errors
+/// The root cannot be read.
+pub fn walk_folders(root: &Path, enter: &mut dyn FnMut(&str, &File)) -> io::Result<(Walk, Vec<String>)> {
+    survey_folders(root, Rules::Manifest, enter).map(readable)
 }
 
 fn readable(survey: Survey) -> (Walk, Vec<String>) {

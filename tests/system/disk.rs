@@ -81,6 +81,15 @@ impl Disk {
         Some(Self { at: at.to_owned(), _image: None })
     }
 
+    /// Mounts the directory `from` at `at` too. Returns `None` as `mount` does.
+    pub fn bind(at: &Path, from: &Path) -> Option<Self> {
+        if !succeeds(Command::new("mount").arg("--bind").args([from, at])) {
+            println!("skipped: mount --bind");
+            return None;
+        }
+        Some(Self { at: at.to_owned(), _image: None })
+    }
+
     /// Uses all space except `mib` MiB.
     pub fn fill_but(&self, mib: u64) {
         let free = self.free_mib();

@@ -1,8 +1,8 @@
 //! Deletions that a watched directory holds back: their record on the disk, and the route that ends the hold.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::{self, File};
-use std::io::{self, Write};
+use std::fs;
+use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
@@ -13,6 +13,8 @@ use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::Refusal;
+
+use super::replace_durably;
 
 /// Number of segments in one page of a manifest, and of paths in an answer.
 const PAGE: usize = 1000;
@@ -119,12 +121,7 @@ impl Hold {
             return fs::remove_file(record)
                 .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) });
         }
-        let new = record.with_extension("new");
-        let mut file = File::create(&new)?;
-        file.write_all(&serde_json::to_vec(self).expect("plain values serialise"))?;
-        file.sync_all()?;
-        fs::rename(&new, record)?;
-        record.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        replace_durably(record, &serde_json::to_vec(self).expect("plain values serialise"))
     }
 }
 

@@ -4,7 +4,10 @@
 //! A file counts as sealed when it has not been written to for a while. The node registers sealed files, registers new
 //! content under the same path, and deletes paths whose files are gone. Paths of other nodes are left alone.
 //!
-//! - `watcher` compares the directory with the manifest every second, and reports what it cannot register.
+//! - `scan` lists the directory when `notifications` says that it may have changed, at most once a second. It leaves
+//!   out the folders that `mounts` finds without their disks.
+//! - `watcher` compares a listing with the manifest, and commits the difference.
+//! - `foreign` finds the changes of files that other nodes have registered.
 //! - `mass_deletion` decides which deletions wait for an operator (decision D33). It is pure.
 //! - `deletions` lists, confirms and discards these deletions for the admin endpoint.
 //!
@@ -13,9 +16,47 @@
 //! own.
 
 mod deletions;
+mod foreign;
 mod mass_deletion;
+mod mounts;
+mod notifications;
+mod problems;
+mod scan;
 mod watcher;
+
+use std::collections::BTreeMap;
+use std::fs::{self, File};
+use std::io::{self, Write};
+use std::path::Path;
+
+use ringway::engine::Facts;
+use ringway::ids::Nanos;
 
 pub(crate) use deletions::discard;
 pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, answer};
 pub(crate) use watcher::{Watched, start};
+
+/// Time for a leader to confirm that this node's manifest is up to date.
+const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);
+
+/// Size, inode and modification time of each file, as of its registration or its arrival.
+type Known = BTreeMap<String, (u64, u64, i128)>;
+
+fn facts(of: Facts) -> (u64, u64, i128) {
+    (of.bytes, of.inode, of.modified)
+}
+
+/// Returns the folders above a path, the outermost first.
+fn folders(path: &str) -> impl Iterator<Item = &str> {
+    path.match_indices('/').map(|(end, _)| &path[..end])
+}
+
+/// Gives a file other content. After a power cut, the file has its former content or this one.
+fn replace_durably(record: &Path, content: &[u8]) -> io::Result<()> {
+    let new = record.with_extension("new");
+    let mut file = File::create(&new)?;
+    file.write_all(content)?;
+    file.sync_all()?;
+    fs::rename(&new, record)?;
+    record.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+}

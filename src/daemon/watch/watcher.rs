@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
@@ -11,12 +10,16 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
     Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, PathFilter, Problem,
-    ProblemKind, ProblemReporter, Shard, ShardError, SkipReason, is_log_file, walk_readable,
+    ProblemKind, ProblemReporter, Shard, ShardError,
 };
 use ringway::ids::{Nanos, ShardId};
 
 use super::deletions::{Directory, Hold, each_segment, is_file};
+use super::foreign::ForeignFiles;
 use super::mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
+use super::problems::{EXCLUDE, not_registered, nothing_registered};
+use super::scan::{Scan, Scanner};
+use super::{BARRIER_TIMEOUT, Known, facts, folders};
 
 /// Interval between two checks of a directory.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -24,8 +27,6 @@ const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 const BATCH_MAX: usize = 256;
 /// Time for a leader to commit a batch.
 const COMMIT_TIMEOUT: Nanos = Nanos::from_secs(30);
-/// Time for a leader to confirm that this node's manifest is up to date.
-const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Pause before a refused file is tried again, and between two look-ups of the held paths.
 const RETRY: Duration = Duration::from_secs(3);
 /// Longest time for which deletions wait while further files vanish.
@@ -34,7 +35,6 @@ const VANISHING_MAX: Duration = Duration::from_secs(60);
 const FUTURE: i128 = 60 * 1_000_000_000;
 /// Extension of the file that has the generation of the shard.
 const GENERATION: &str = "generation";
-const EXCLUDE: &str = "correct that, or add the path to `exclude` in the section `[register.N]`";
 
 /// A directory to watch.
 #[derive(Debug)]
@@ -46,9 +46,6 @@ pub(crate) struct Watched {
     /// Whether a mass deletion waits for an operator.
     pub(crate) holds_deletions: bool,
 }
-
-/// Size, inode and modification time of each file at its last registration.
-type Known = BTreeMap<String, (u64, u64, i128)>;
 
 struct Watcher {
     shard: Shard,
@@ -65,9 +62,14 @@ struct Watcher {
     is_unstored: bool,
     /// File that stores the held deletions, and its content.
     record: (PathBuf, Hold),
-    /// Files that other nodes have registered, as of the last look-up. Without this list, every check would read the
-    /// whole manifest.
-    received: Known,
+    scanner: Scanner,
+    foreign: ForeignFiles,
+    /// Time of the present check. All waits count from such times, so that those of one check end together.
+    now: Instant,
+    /// Files that were written to within the quiet time, whatever their time of modification says, and when.
+    written: BTreeMap<String, Instant>,
+    /// Whether the last check has left nothing to wait for.
+    is_settled: bool,
     /// Registered files that are no longer there and are not held, and when that was first seen.
     missing: BTreeMap<String, Instant>,
     /// Files that could not be registered, with the time of the attempt and the reason.
@@ -76,19 +78,7 @@ struct Watcher {
     earlier: EarlierSizes,
     /// Time at which the manifest was last read.
     looked_up: Option<Instant>,
-    /// File system on which the registered files were seen.
-    device: Option<u64>,
-    /// Inode of the directory at the last check.
-    inode: Option<u64>,
     held_problem: ProblemReporter,
-}
-
-/// Files of the directory at one check.
-struct Scan {
-    /// Files that the filter selects.
-    files: BTreeMap<String, Facts>,
-    /// Entries whose content is unknown: links, growing files, and entries that cannot be read.
-    opaque: BTreeSet<String>,
 }
 
 /// Segment of the manifest, as this node has it.
@@ -98,7 +88,6 @@ struct Registered {
     is_own: bool,
     /// Whether this node has its verified file.
     is_here: bool,
-    bytes: u64,
 }
 
 type Manifest = BTreeMap<String, Registered>;
@@ -115,8 +104,10 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
         let generation = fs::read_to_string(memory.with_extension(GENERATION)).unwrap_or_default();
         let directory = Directory::open(id, filter, &record);
         let stored = directory.hold().clone();
+        let shard = engine.shard(ShardId(id)).map_err(io::Error::other)?;
         let mut watcher = Watcher {
-            shard: engine.shard(ShardId(id)).map_err(io::Error::other)?,
+            scanner: Scanner::new(shard.clone(), Arc::clone(&directory), memory.with_extension("mounts")),
+            shard,
             node: engine.config().node.0,
             quiet,
             holds_deletions,
@@ -126,22 +117,24 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
             generation: generation.parse().unwrap_or_default(),
             is_unstored: false,
             record: (record, stored),
-            received: Known::new(),
+            foreign: ForeignFiles::default(),
+            now: Instant::now(),
+            written: BTreeMap::new(),
+            is_settled: false,
             missing: BTreeMap::new(),
             refused: BTreeMap::new(),
             recent: RecentDeletions::default(),
             earlier: EarlierSizes::default(),
             looked_up: None,
-            device: None,
-            inode: None,
             held_problem: engine.problem_reporter(),
         };
         let (engine, reporter) = (engine.clone(), engine.problem_reporter());
         let run = move || {
             // A shard that is not open may come back, so only the node's answer counts.
             while !matches!(engine.heard().wait(), Err(NoAnswer::Stopped)) {
-                let problems = watcher.look();
-                reporter.set(problems.into_iter().map(|problem| problem.in_shard(ShardId(id))));
+                if let Some(problems) = watcher.look() {
+                    reporter.set(problems.into_iter().map(|problem| problem.in_shard(ShardId(id))));
+                }
                 thread::sleep(LOOK_INTERVAL);
             }
         };
@@ -151,109 +144,71 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
 }
 
 impl Watcher {
-    /// Registers the changes since the last check. Returns what it has left out.
-    fn look(&mut self) -> Vec<Problem> {
-        let mut problems = Vec::new();
-        self.publish_hold();
-        if let Some(scan) = self.scan(&mut problems)
-            && let Err(error) = self.compare(&scan)
-        {
-            problems.push(nothing_registered(&error));
+    /// Registers the changes since the last check. Returns what it has left out, or `None` if nothing has changed.
+    fn look(&mut self) -> Option<Vec<Problem>> {
+        let (is_changed, open) = (self.scanner.is_due(), self.shard.check_open().wait());
+        if self.is_settled && !is_changed && open.is_ok() && self.shard.generation().0 == self.generation {
+            return None;
         }
+        let mut problems = Vec::new();
+        self.is_settled = false;
         self.publish_hold();
-        self.remember();
-        let refused = self.refused.iter().map(|(path, (_, why))| not_registered(why, EXCLUDE).at_path(path));
-        problems.extend(refused);
-        problems
-    }
-
-    /// Lists the directory. Returns `None` if its files say nothing about the shard now.
-    fn scan(&mut self, problems: &mut Vec<Problem>) -> Option<Scan> {
-        if let Err(ShardError::Elsewhere(holders)) = self.shard.check_open().wait() {
+        if let Err(ShardError::Elsewhere(holders)) = open {
             // The node removes the files that it had fetched.
             self.missing.clear();
             problems.push(nothing_registered(&ChangeError::Elsewhere(holders)));
-            return None;
+        } else if let Some(scan) = self.scanner.scan(&self.known, &mut problems) {
+            self.now = Instant::now();
+            self.note_written(&scan);
+            self.foreign.note(&scan, &self.known);
+            problems.extend(self.future_times(&scan));
+            let compared = self.compare(&scan);
+            self.is_settled = compared.is_ok() && !self.is_waiting(&scan);
+            problems.extend(compared.err().map(|error| nothing_registered(&error)));
+            let removals = self.foreign.removals(&self.shard, &self.known);
+            problems.extend(removals.unwrap_or_else(|error| vec![nothing_registered(&error)]));
         }
-        let (found, unreadable) = match walk_readable(self.shard.directory()) {
-            Ok(found) => found,
-            Err(error) => {
-                let remedy = "mount its disk, create it, or let the node's user read it";
-                problems.push(not_registered(&format!("the directory cannot be read: {error}"), remedy));
-                (error.kind() == io::ErrorKind::NotFound).then(Default::default)?
+        self.publish_hold();
+        self.remember();
+        self.is_settled &= !self.is_unstored && !self.foreign.has_removals();
+        for (path, (_, why)) in &self.refused {
+            problems.push(not_registered(why, self.foreign.remedy(path).unwrap_or(EXCLUDE)).at_path(path));
+        }
+        Some(problems)
+    }
+
+    /// Returns whether a later check has work to do even if the directory stays as it is.
+    fn is_waiting(&self, scan: &Scan) -> bool {
+        !self.missing.is_empty()
+            || !self.directory.hold().files.is_empty()
+            || !self.record.1.files.is_empty()
+            || scan.files.iter().any(|(path, found)| self.is_new(path, *found))
+    }
+
+    /// Makes the files count as changed that were written to, also those that have their old size and time again.
+    fn note_written(&mut self, scan: &Scan) {
+        self.written.extend(scan.written.iter().map(|path| (path.clone(), self.now)));
+        self.written.retain(|path, at| scan.files.contains_key(path) && self.now - *at < self.quiet);
+        for path in &scan.written {
+            let found = scan.files.get(path).copied().map(facts);
+            if let Some((_, inode, _)) = self.known.get_mut(path).filter(|known| Some(**known) == found) {
+                (*inode, self.is_unstored) = (0, true);
             }
-        };
-        let filter = &self.directory.filter;
-        let skipped = found.skipped.into_iter().filter(|one| match one.why {
-            SkipReason::Special => filter.selects(&one.path),
-            SkipReason::Symlink | SkipReason::Name => !filter.excludes(&one.path),
-        });
-        let skipped = skipped.map(|one| (one.path, format!("it is {}", one.why)));
-        let unreadable = unreadable.into_iter().filter(|path| !filter.excludes(path));
-        let mut opaque = BTreeSet::new();
-        for (path, why) in skipped.chain(unreadable.map(|path| (path, "it cannot be read".to_owned()))) {
-            problems.push(not_registered(&why, EXCLUDE).at_path(&path));
-            opaque.insert(path);
         }
-        let files =
-            found.files.into_iter().filter(|file| filter.selects(&file.path) && !is_log_file(&file.path));
-        let mut scan = Scan { files: files.map(|file| (file.path, file.facts)).collect(), opaque };
-        self.leave_growing(&mut scan, problems)?;
-        if !self.is_mounted(&scan) {
-            let why = "the directory is on another file system than its registered files were";
-            problems.push(not_registered(why, "mount its disk, or restart the node to use this one"));
-            return None;
-        }
-        let soon = wall_clock() + FUTURE;
+    }
+
+    /// Returns a problem for each new file that would have to wait for its time of modification.
+    fn future_times(&self, scan: &Scan) -> Vec<Problem> {
+        let (why, soon) = ("its time of modification lies in the future", wall_clock() + FUTURE);
         let future =
             scan.files.iter().filter(|(path, found)| found.modified > soon && self.is_new(path, **found));
-        problems.extend(future.map(|(path, _)| {
-            not_registered(
-                "its time of modification lies in the future",
-                "correct the clock, or touch the file",
-            )
-            .at_path(path)
-        }));
-        Some(scan)
-    }
-
-    /// Takes the paths of growing files out of a scan. Only a seal registers such a path. A file under it is a
-    /// writer's, a former writer's, or a stranger, and says nothing about deletions.
-    fn leave_growing(&self, scan: &mut Scan, problems: &mut Vec<Problem>) -> Option<()> {
-        let growing = self.shard.tails().wait();
-        let growing = growing.map_err(|why| problems.push(nothing_registered(&why.into()))).ok()?;
-        for tail in growing.tails {
-            if scan.files.remove(&tail.path).is_none() {
-                continue;
-            }
-            let remedy = format!(
-                "let its engine seal it; if it is abandoned, run `ringway cluster remove-growing --shard {} PATH`",
-                tail.shard
-            );
-            problems.push(not_registered("a growing file has the path", &remedy).at_path(&tail.path));
-            scan.opaque.insert(tail.path);
-        }
-        Some(())
-    }
-
-    /// Returns whether the directory can be the one with the registered files. One on another file system is the mount
-    /// point of a disk that is not mounted. The node opens a directory that was removed and made again.
-    fn is_mounted(&mut self, scan: &Scan) -> bool {
-        let Ok(directory) = fs::metadata(self.shard.directory()) else { return true };
-        let is_registered = |(path, found): (&String, &Facts)| self.known.get(path) == Some(&facts(*found));
-        if self.device.is_none() || self.known.is_empty() || scan.files.iter().any(is_registered) {
-            self.device = Some(directory.dev());
-        }
-        if self.inode != Some(directory.ino())
-            && self.shard.restore_missing_files(Vec::new(), BARRIER_TIMEOUT).wait().is_ok()
-        {
-            self.inode = Some(directory.ino());
-        }
-        self.device == Some(directory.dev())
+        future
+            .map(|(path, _)| not_registered(why, "correct the clock, or touch the file").at_path(path))
+            .collect()
     }
 
     fn is_new(&self, path: &str, found: Facts) -> bool {
-        [&self.known, &self.received].iter().all(|files| files.get(path) != Some(&facts(found)))
+        [&self.known, &self.foreign.received].iter().all(|files| files.get(path) != Some(&facts(found)))
     }
 
     /// Returns the latest time of modification with which a file is sealed now.
@@ -283,19 +238,22 @@ impl Watcher {
 
     fn compare(&mut self, scan: &Scan) -> Result<(), ChangeError> {
         self.follow_recovery()?;
-        self.received.retain(|path, _| scan.files.contains_key(path));
-        self.refused.retain(|path, _| scan.files.contains_key(path));
-        let is_unknown = |path: &String| !self.known.contains_key(path) && !self.received.contains_key(path);
+        let is_refused = |path: &String| scan.files.get(path).is_some_and(|found| self.is_new(path, *found));
+        let ended: Vec<String> = self.refused.keys().filter(|path| !is_refused(path)).cloned().collect();
+        ended.iter().for_each(|path| _ = self.refused.remove(path));
+        let is_unknown =
+            |path: &String| !self.known.contains_key(path) && !self.foreign.received.contains_key(path);
         let unknown = scan.files.iter().filter(|(path, _)| is_unknown(path));
         self.earlier.note(unknown.map(|(path, found)| (path, found.bytes)), wall_clock());
         let quiet_since = self.quiet_since();
         let is_sealed = |(path, found): &(&String, &Facts)| {
             let rests = self.refused.get(*path).is_some_and(|(at, _)| at.elapsed() < RETRY);
-            found.modified <= quiet_since && !rests && self.is_new(path, **found)
+            let is_quiet = found.modified <= quiet_since && !self.written.contains_key(*path);
+            is_quiet && !rests && self.is_new(path, **found)
         };
         let sealed: Vec<(&String, &Facts)> = scan.files.iter().filter(is_sealed).collect();
         self.note_missing(scan);
-        let is_due = self.missing.values().any(|since| since.elapsed() >= self.quiet);
+        let is_due = self.missing.values().any(|since| self.now - *since >= self.quiet);
         let is_hold_due = {
             let hold = self.directory.hold();
             let is_old = self.looked_up.is_none_or(|at| at.elapsed() >= RETRY);
@@ -316,7 +274,7 @@ impl Watcher {
         gone.extend(self.directory.hold().confirmed.iter().cloned());
         // A file may have come since the directory was read.
         gone.retain(|path| manifest.get(path).is_some_and(|one| one.is_own) && !is_file(&self.shard, path));
-        let mut rest = self.plan(&sealed, gone, &manifest);
+        let mut rest = self.plan(&sealed, gone, &manifest)?;
         while !rest.is_empty() {
             let more = rest.split_off(rest.len().min(BATCH_MAX));
             self.batch(rest)?;
@@ -334,14 +292,9 @@ impl Watcher {
             .retain(|path, _| holds && !scan.files.contains_key(path) && self.directory.filter.selects(path));
         confirmed.retain(|path| files.contains_key(path));
         let is_missing = |path: &&String| {
-            let is_hidden = || folders(path).chain([path.as_str()]).any(|part| scan.opaque.contains(part));
-            !scan.files.contains_key(*path)
-                && !files.contains_key(*path)
-                && self.directory.filter.selects(path)
-                && !is_hidden()
+            scan.lacks(path) && !files.contains_key(*path) && self.directory.filter.selects(path)
         };
-        let now = Instant::now();
-        let since = |path: &String| (path.clone(), self.missing.get(path).copied().unwrap_or(now));
+        let since = |path: &String| (path.clone(), self.missing.get(path).copied().unwrap_or(self.now));
         self.missing = self.known.keys().filter(is_missing).map(since).collect();
     }
 
@@ -354,7 +307,7 @@ impl Watcher {
             let Some(&(bytes, _, modified)) = self.known.get(path) else { continue };
             if !manifest.get(path).is_some_and(|one| one.is_own && one.is_here) {
                 // A node that has lost its disk fetches its own files again. Nobody has deleted those on their way.
-                *since = Instant::now();
+                *since = self.now;
             } else if !hold.files.is_empty() && modified <= hold.since {
                 hold.files.insert(path.clone(), bytes);
             } else {
@@ -383,7 +336,7 @@ impl Watcher {
             return Vec::new();
         }
         let gone: Vec<String> = gone.into_keys().cloned().collect();
-        let away = |path: &String| self.missing[path].elapsed();
+        let away = |path: &String| self.now - self.missing[path];
         // A removal that is still going on is judged as a whole.
         let is_vanishing = gone.iter().any(|path| away(path) < self.quiet)
             && gone.iter().all(|path| away(path) < self.quiet + VANISHING_MAX);
@@ -414,40 +367,38 @@ impl Watcher {
         tracing::debug!(shard = self.shard.id().0, "reads the manifest");
         let mut paths = Manifest::new();
         each_segment(&self.shard, &mut |one| {
-            paths.insert(
-                one.path,
-                Registered { is_own: one.origin == self.node, is_here: one.here, bytes: one.bytes },
-            );
+            paths.insert(one.path, Registered { is_own: one.origin == self.node, is_here: one.here });
         })?;
         self.looked_up = Some(Instant::now());
         Ok(paths)
     }
 
     /// Returns the changes in their order. Deletions come last, unless they are in the way of a new path.
-    fn plan(&mut self, sealed: &[(&String, &Facts)], gone: Vec<String>, manifest: &Manifest) -> Vec<Planned> {
-        let mut puts = Vec::new();
+    fn plan(
+        &mut self,
+        sealed: &[(&String, &Facts)],
+        gone: Vec<String>,
+        manifest: &Manifest,
+    ) -> Result<Vec<Planned>, ChangeError> {
+        let (mut puts, mut foreign) = (Vec::new(), Vec::new());
         for (path, found) in sealed.iter().map(|(path, found)| ((*path).clone(), **found)) {
             let file = NewSegment { facts: Some(found), ..NewSegment::at(&path) };
             match manifest.get(&path) {
                 Some(one) if one.is_own => puts.push((path, Some(found), Change::Update(file))),
-                Some(one) if one.is_here && one.bytes != found.bytes => {
-                    let why = "another node has registered other content under the path".to_owned();
-                    self.refused.insert(path, (Instant::now(), why));
-                }
-                Some(_) => {
-                    self.refused.remove(&path);
-                    self.received.insert(path, facts(found));
-                }
+                Some(_) => foreign.push((path, found)),
                 None => puts.push((path, Some(found), Change::Register(file))),
             }
         }
+        let differing = self.foreign.compare(&self.shard, &foreign)?;
+        foreign.iter().for_each(|(path, _)| _ = self.refused.remove(path));
+        self.refused.extend(differing.into_iter().map(|(path, why)| (path, (Instant::now(), why))));
         let files: BTreeSet<&str> = sealed.iter().map(|(path, _)| path.as_str()).collect();
         let parents: BTreeSet<&str> = files.iter().flat_map(|path| folders(path)).collect();
         let is_in_the_way =
             |path: &String| parents.contains(path.as_str()) || folders(path).any(|at| files.contains(at));
         let (first, last): (Vec<String>, Vec<String>) = gone.into_iter().partition(is_in_the_way);
         let delete = |path: String| (path.clone(), None, Change::delete(path, "gone from the directory"));
-        first.into_iter().map(delete).chain(puts).chain(last.into_iter().map(delete)).collect()
+        Ok(first.into_iter().map(delete).chain(puts).chain(last.into_iter().map(delete)).collect())
     }
 
     /// Commits some changes together. A file that cannot be registered now is left for a later check.
@@ -485,6 +436,7 @@ impl Watcher {
         let (mut hold, mut grown) = (self.directory.hold(), 0_u64);
         for (path, found, _) in changes {
             self.refused.remove(&path);
+            self.foreign.forget(&path);
             if let Some(found) = found {
                 let before = self.known.insert(path, facts(found)).map_or(0, |(bytes, ..)| bytes);
                 grown = grown.saturating_add(found.bytes.saturating_sub(before));
@@ -545,37 +497,8 @@ impl Watcher {
     }
 }
 
-fn facts(of: Facts) -> (u64, u64, i128) {
-    (of.bytes, of.inode, of.modified)
-}
-
 /// Returns the nanoseconds since 1970.
 fn wall_clock() -> i128 {
     i128::try_from(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_nanos())
         .unwrap_or_default()
-}
-
-/// Returns the folders above a path, the outermost first.
-fn folders(path: &str) -> impl Iterator<Item = &str> {
-    path.match_indices('/').map(|(end, _)| &path[..end])
-}
-
-fn not_registered(why: &str, remedy: &str) -> Problem {
-    Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), remedy)
-}
-
-/// Returns the problem for an error that keeps all files from being registered.
-fn nothing_registered(error: &ChangeError) -> Problem {
-    let remedy = if matches!(error, ChangeError::Elsewhere(holders) if !holders.is_away()) {
-        "the node registers the changes when the shard is open"
-    } else if matches!(error, ChangeError::Elsewhere(_)) {
-        "run the engine and `[register.N]` on a node that holds the shard, or raise the number of copies"
-    } else if matches!(error, ChangeError::NotHolder { .. }) {
-        "hand the writer lease to this node with `ringway cluster hand-over writer`, with `--shard N` if the shard has \
-         a lease of its own, or stop its engine"
-    } else {
-        "the node tries again every second; `ringway cluster` shows the members that are down"
-    };
-    let message = format!("no change of the watched directory is registered: {error}");
-    Problem::new(ProblemKind::NotRegistered, message, remedy)
 }

@@ -85,6 +85,7 @@ pub(super) fn answer_absent(node: &CoreNode, id: ShardId, request: ShardRequest)
         ShardRequest::Health(HealthRequest::Figures(replier)) => replier.absent(holders),
         ShardRequest::Health(HealthRequest::Scrub(.., replier)) => replier.absent(holders),
         ShardRequest::Health(HealthRequest::Verified(.., replier)) => replier.absent(holders),
+        ShardRequest::Health(HealthRequest::Stored(.., replier)) => replier.absent(holders),
         ShardRequest::Health(HealthRequest::LookAgain(.., replier)) => replier.absent(holders),
         ShardRequest::Health(HealthRequest::Restore(.., replier)) => replier.absent(holders),
         ShardRequest::Health(HealthRequest::RestoreMissing(.., replier)) => replier.absent(holders),

@@ -1,6 +1,8 @@
 //! Answers the requests about a shard's health, and those that bring a segment before it is opened.
 
 use crate::ids::Nanos;
+use crate::journal::Facts;
+use crate::segment::Identity;
 use crate::shard::Shard;
 use crate::uring::{Core, deadline};
 
@@ -17,6 +19,16 @@ pub(in crate::engine) async fn answer_health(shard: &Shard, request: HealthReque
             let state = machine.borrow();
             let verified = |path: &String| shard.verified_at(state.by_path(path)?.id);
             replier.answer(Ok(paths.iter().map(verified).collect()));
+        }
+        HealthRequest::Stored(files, replier) => {
+            let machine = shard.group().machine();
+            let state = machine.borrow();
+            let is_stored = |(path, facts): &(String, Facts)| {
+                let Identity { bytes, inode, modified, .. } =
+                    shard.store().record(state.by_path(path)?.id)?.identity;
+                Some(facts.describes(bytes, inode, modified))
+            };
+            replier.answer(Ok(files.iter().map(is_stored).collect()));
         }
         HealthRequest::Scrub(which, within, replier) => {
             replier.answer(scrub(shard, which.as_deref(), within).await);

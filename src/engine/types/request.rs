@@ -8,6 +8,7 @@ use std::sync::Arc;
 use crate::cluster::{Capability, LogEnd, ReplicaChange};
 use crate::config::Rates;
 use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
+use crate::journal::Facts;
 use crate::segment::Identity;
 use crate::shard::{Captured, CheckpointPlace, CopyQuestion, CopyVerdict, HeldVersion, MissingFiles, Pin};
 use crate::transfer::{ContentLookup, HelpRequest};
@@ -158,6 +159,8 @@ pub(crate) enum HealthRequest {
     Bring(SegmentRef, Nanos, Replier<Result<Located, LocateError>>),
     /// Returns the time of the last verification of each path's segment, if it is here.
     Verified(Vec<String>, Replier<Result<Vec<Option<u64>>, NoAnswer>>),
+    /// Returns whether each file is the one that was verified for its path's segment, if that is here.
+    Stored(Vec<(String, Facts)>, Replier<Result<Vec<Option<bool>>, NoAnswer>>),
     /// Looks at the file of a segment that could not be opened.
     LookAgain(SegmentId, Replier<Result<(), LocateError>>),
     /// Gives an engine's file its registered content again.

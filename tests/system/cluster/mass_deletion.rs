@@ -12,7 +12,7 @@ use support::binary::{Running, content, write};
 use support::wait::until;
 
 /// Creates a cluster whose first node watches the directory of its only shard.
-fn watched(root: &Path, nodes: u64, more: &str) -> Vec<Running> {
+pub(super) fn watched(root: &Path, nodes: u64, more: &str) -> Vec<Running> {
     let source = root.with_extension("import");
     (0..6).for_each(|number| write(&source, &old(number), &content(number, 30_000)));
     let (count, source) = (nodes.to_string(), source.to_str().expect("utf-8"));
@@ -25,32 +25,32 @@ fn watched(root: &Path, nodes: u64, more: &str) -> Vec<Running> {
     running
 }
 
-fn old(number: u64) -> String {
+pub(super) fn old(number: u64) -> String {
     format!("level-{}/old-{number}", number % 2)
 }
 
-fn segments(root: &Path, node: u64) -> PathBuf {
+pub(super) fn segments(root: &Path, node: u64) -> PathBuf {
     root.join(format!("node-{node}/shard-0000/segments"))
 }
 
-fn steer(root: &Path, command: &[&str]) -> Value {
+pub(super) fn steer(root: &Path, command: &[&str]) -> Value {
     let secret = root.join("secret");
     ask(&[command, &["--endpoint", &admin(root, 1), "--secret-file", secret.to_str().expect("utf-8")]]
         .concat())
 }
 
-fn listed(root: &Path) -> Vec<String> {
+pub(super) fn listed(root: &Path) -> Vec<String> {
     let page = steer(root, &["segments"]);
     let paths = page["segments"].as_array().expect("a list").iter().filter_map(|one| one["path"].as_str());
     paths.map(str::to_owned).collect()
 }
 
 /// Returns the first node's problems of one kind.
-fn problems(root: &Path, kind: &str) -> Vec<Value> {
+pub(super) fn problems(root: &Path, kind: &str) -> Vec<Value> {
     problems_of(root, 1, kind)
 }
 
-fn problems_of(root: &Path, node: u64, kind: &str) -> Vec<Value> {
+pub(super) fn problems_of(root: &Path, node: u64, kind: &str) -> Vec<Value> {
     let status = ask(&["status", "--endpoint", &admin(root, node)]);
     status["problems"].as_array().expect("a list").iter().filter(|one| one["kind"] == kind).cloned().collect()
 }

@@ -33,6 +33,7 @@ mod trash;
 mod two_of_five;
 mod unopened;
 mod watched;
+mod watched_changes;
 mod without_io_uring;
 mod writers;
 

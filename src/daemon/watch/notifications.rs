@@ -1,0 +1,235 @@
+//! Tells whether a watched directory may have changed since its last walk (kernel-notes/notifications.md).
+//!
+//! A notification only saves walks. The walk decides what is registered.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs::File;
+use std::io;
+use std::mem::{self, MaybeUninit};
+use std::os::fd::{AsRawFd, OwnedFd};
+
+use ringway::engine::{PathFilter, is_log_file};
+use rustix::event::{PollFd, PollFlags, Timespec, poll};
+use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
+use rustix::io::Errno;
+
+/// Types in statfs(2) of the file systems that only this host changes: ext4, XFS, btrfs, F2FS, bcachefs, ZFS, tmpfs and
+/// overlayfs.
+const LOCAL: [u32; 8] =
+    [0xef53, 0x5846_5342, 0x9123_683e, 0xf2f5_2010, 0xca45_1a4e, 0x2fc1_2fc1, 0x0102_1994, 0x794c_7630];
+/// Events that change what a walk finds. A write through a mapping shows only when the file is closed.
+const EVENTS: WatchFlags = WatchFlags::CREATE
+    .union(WatchFlags::DELETE)
+    .union(WatchFlags::MOVE)
+    .union(WatchFlags::MODIFY)
+    .union(WatchFlags::CLOSE_WRITE)
+    .union(WatchFlags::ATTRIB)
+    .union(WatchFlags::EXCL_UNLINK);
+/// Most events that one call takes. A writer that never pauses would otherwise keep the call from ending.
+const EVENTS_MAX: usize = 100_000;
+
+/// Notifications of one directory tree.
+#[derive(Default)]
+pub(super) struct Notifications {
+    inotify: Option<OwnedFd>,
+    /// Table of mounts. The kernel marks the descriptor when the table changes.
+    mount_table: Option<File>,
+    /// Path of each watched folder, by the number of its watch.
+    folders: BTreeMap<i32, String>,
+    /// Watches of the previous walk that the present one has not come to yet.
+    unvisited: BTreeSet<i32>,
+    /// Reason why some changes send no notification.
+    gap: Option<String>,
+    /// Whether the last walk is known to be outdated.
+    is_changed: bool,
+    /// Files that were written to since the last call of `take_written`.
+    written: BTreeSet<String>,
+}
+
+impl Notifications {
+    /// Prepares a walk, which calls `watch` for each folder.
+    pub(super) fn begin_walk(&mut self) {
+        (self.is_changed, self.gap) = (false, None);
+        self.unvisited = self.folders.keys().copied().collect();
+        if let Err(error) = self.open() {
+            self.gap = Some(format!("notifications cannot be opened: {error}"));
+        }
+    }
+
+    fn open(&mut self) -> io::Result<()> {
+        if self.mount_table.is_none() {
+            self.mount_table = Some(File::open("/proc/self/mountinfo")?);
+        }
+        if self.inotify.is_none() {
+            self.inotify = Some(inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?);
+        }
+        Ok(())
+    }
+
+    /// Watches a folder. The call has to come before the folder is listed, so that no change lies between the two.
+    pub(super) fn watch(&mut self, path: &str, folder: &File) {
+        let Some(inotify) = &self.inotify else { return };
+        if !rustix::fs::fstatfs(folder).is_ok_and(|of| LOCAL.contains(&(of.f_type as u32))) {
+            self.gap.get_or_insert_with(|| "other hosts may change its file system".to_owned());
+        }
+        match inotify::add_watch(inotify, format!("/proc/self/fd/{}", folder.as_raw_fd()), EVENTS) {
+            Ok(number) => {
+                self.unvisited.remove(&number);
+                self.folders.insert(number, path.to_owned());
+            }
+            Err(Errno::NOSPC) => self.gap = Some("fs.inotify.max_user_watches is too low".to_owned()),
+            Err(error) => self.gap = Some(format!("a folder cannot be watched: {error}")),
+        }
+    }
+
+    /// Ends the watches of the folders that have left the tree.
+    pub(super) fn end_walk(&mut self) {
+        let Some(inotify) = &self.inotify else { return };
+        for number in mem::take(&mut self.unvisited) {
+            self.folders.remove(&number);
+            // The kernel has ended the watch of a removed folder already.
+            let _ended = inotify::remove_watch(inotify, number);
+        }
+    }
+
+    /// Returns the reason why some changes send no notification, as of the last walk.
+    pub(super) fn gap(&self) -> Option<&str> {
+        self.gap.as_deref()
+    }
+
+    /// Takes the waiting events. Returns whether a walk may find anything else than the last one.
+    pub(super) fn receive(&mut self, filter: &PathFilter) -> bool {
+        let (Some(inotify), Some(mount_table)) = (&self.inotify, &self.mount_table) else { return true };
+        if self.written.len() > EVENTS_MAX {
+            // No scan has taken these files for a long time.
+            self.written.clear();
+        }
+        let at_once = Timespec::default();
+        self.is_changed |= poll(&mut [PollFd::new(mount_table, PollFlags::PRI)], Some(&at_once)) != Ok(0);
+        let mut buffer = [MaybeUninit::uninit(); 16 << 10];
+        let mut reader = inotify::Reader::new(inotify, &mut buffer);
+        for count in 0.. {
+            if count >= EVENTS_MAX && reader.is_buffer_empty() {
+                self.is_changed = true;
+                break;
+            }
+            let event = match reader.next() {
+                Ok(event) => event,
+                Err(error) => {
+                    self.is_changed |= error != Errno::AGAIN;
+                    break;
+                }
+            };
+            let name = event.file_name().and_then(|name| name.to_str().ok());
+            let Some((folder, name)) = self.folders.get(&event.wd()).zip(name) else {
+                // An overflow of the queue, an event of a folder itself, or a name that is no text.
+                self.is_changed = true;
+                continue;
+            };
+            let path = if folder.is_empty() { name.to_owned() } else { format!("{folder}/{name}") };
+            if !event.events().intersects(ReadFlags::MODIFY | ReadFlags::CLOSE_WRITE) {
+                self.is_changed |= !filter.excludes(&path);
+            } else if filter.selects(&path) && !is_log_file(&path) {
+                self.is_changed = true;
+                if event.events().contains(ReadFlags::MODIFY) {
+                    self.written.insert(path);
+                }
+            }
+        }
+        self.is_changed || self.gap.is_some()
+    }
+
+    /// Returns the files that were written to since the last call. An overflow of the queue leaves some out.
+    pub(super) fn take_written(&mut self) -> BTreeSet<String> {
+        mem::take(&mut self.written)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+    use std::path::Path;
+
+    use ringway::engine::walk_folders;
+
+    use super::*;
+
+    /// Walks until the tree is quiet. Other tests may change the table of mounts meanwhile.
+    fn settle(notifications: &mut Notifications, root: &Path, filter: &PathFilter) {
+        for _ in 0..100 {
+            notifications.begin_walk();
+            walk_folders(root, &mut |path, folder| notifications.watch(path, folder)).expect("readable");
+            notifications.end_walk();
+            if !notifications.receive(filter) {
+                notifications.take_written();
+                return;
+            }
+        }
+        panic!("an idle tree keeps changing: {:?}", notifications.gap());
+    }
+
+    #[test]
+    fn each_kind_of_change_asks_for_a_walk_and_a_write_names_its_file() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (root, outside) = (dir.path().join("root"), dir.path().join("outside"));
+        fs::create_dir(&root).expect("made");
+        let (mut notifications, filter) =
+            (Notifications::default(), PathFilter::new(&[], &[]).expect("no pattern"));
+        let read_only = |path: &Path| {
+            let mut permissions = fs::metadata(path)?.permissions();
+            permissions.set_readonly(true);
+            fs::set_permissions(path, permissions)
+        };
+        let changes: [(&dyn Fn() -> io::Result<()>, &[&str]); 8] = [
+            (&|| fs::create_dir_all(root.join("a/b")), &[]),
+            (&|| fs::write(root.join("a/b/file"), "1"), &["a/b/file"]),
+            (&|| fs::rename(root.join("a"), root.join("c")), &[]),
+            (&|| fs::write(root.join("c/b/file"), "2"), &["c/b/file"]),
+            (&|| read_only(&root.join("c/b/file")), &[]),
+            (&|| fs::hard_link(root.join("c/b/file"), root.join("second")), &[]),
+            (&|| fs::remove_file(root.join("second")), &[]),
+            (&|| fs::rename(root.join("c"), &outside), &[]),
+        ];
+        for (number, (change, written)) in changes.into_iter().enumerate() {
+            settle(&mut notifications, &root, &filter);
+            change().expect("changed");
+            assert!(notifications.receive(&filter), "change {number}");
+            assert!(notifications.receive(&filter), "change {number} counts until a walk");
+            assert_eq!(Vec::from_iter(notifications.take_written()), written, "change {number}");
+        }
+        settle(&mut notifications, &root, &filter);
+        assert_eq!(
+            Vec::from_iter(notifications.folders.values()),
+            [""],
+            "folders that have left are not watched"
+        );
+    }
+
+    #[test]
+    fn an_overflow_of_the_queue_asks_for_a_walk() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let filter = PathFilter::new(&[], &["*.tmp".to_owned()]).expect("a pattern");
+        let mut notifications = Notifications::default();
+        settle(&mut notifications, dir.path(), &filter);
+        let length = fs::read_to_string("/proc/sys/fs/inotify/max_queued_events").expect("readable");
+        let files = ["a.tmp", "b.tmp"].map(|name| File::create(dir.path().join(name)).expect("made"));
+        for _ in 0..length.trim().parse::<u32>().expect("a number").div_ceil(2) {
+            files.iter().for_each(|file| file.set_len(0).expect("cut"));
+        }
+        fs::write(dir.path().join("unnoticed"), "x").expect("written");
+        assert!(notifications.receive(&filter));
+        assert_eq!(notifications.take_written(), BTreeSet::new(), "the event of the write is lost");
+    }
+
+    #[test]
+    fn a_file_system_that_is_not_known_to_be_local_always_asks_for_a_walk() {
+        let mut notifications = Notifications::default();
+        notifications.begin_walk();
+        notifications.watch("", &File::open("/proc/sys/fs/inotify").expect("readable"));
+        notifications.end_walk();
+        assert!(
+            notifications.gap().is_some()
+                && notifications.receive(&PathFilter::new(&[], &[]).expect("no pattern"))
+        );
+    }
+}

@@ -1,0 +1,212 @@
+//! Lists a watched directory, and tells when that is worth doing again. Whatever a listing leaves out is a problem.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io;
+use std::ops::Bound;
+use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use ringway::engine::{Facts, Problem, Shard, SkipReason, Walk, is_log_file, walk_folders};
+
+use super::deletions::Directory;
+use super::mounts::{Found, MountPoints, Mounts};
+use super::notifications::Notifications;
+use super::problems::{EXCLUDE, not_registered, nothing_registered};
+use super::{BARRIER_TIMEOUT, Known, facts, folders};
+
+/// Pause between two walks of an idle directory. These walks find the changes that send no notification.
+const PAUSE_MIN: Duration = Duration::from_secs(10);
+/// Further pause for each file, which is some hundred times the cost of its check.
+const PAUSE_PER_FILE: Duration = Duration::from_millis(2);
+const PAUSE_MAX: Duration = Duration::from_secs(600);
+
+/// Files of the directory at one check.
+pub(super) struct Scan {
+    /// Files that the filter selects.
+    pub(super) files: BTreeMap<String, Facts>,
+    /// Files that were written to since the previous scan, whatever their size and time say.
+    pub(super) written: BTreeSet<String>,
+    /// Entries whose content is unknown: links, growing files, displaced folders, and entries that cannot be read.
+    opaque: BTreeSet<String>,
+}
+
+impl Scan {
+    /// Returns whether the scan shows that no file has the path.
+    pub(super) fn lacks(&self, path: &str) -> bool {
+        !self.files.contains_key(path) && !folders(path).chain([path]).any(|part| self.opaque.contains(part))
+    }
+}
+
+/// Source of the scans of one directory.
+pub(super) struct Scanner {
+    shard: Shard,
+    directory: Arc<Directory>,
+    notifications: Notifications,
+    mounts: Mounts,
+    /// Device and inode of the directory that the node has open.
+    root: Option<(u64, u64)>,
+    /// Time until which the last scan holds, unless a notification comes.
+    valid_until: Option<Instant>,
+}
+
+impl Scanner {
+    /// Creates a scanner that keeps the mount points of the directory in the file `record`.
+    pub(super) fn new(shard: Shard, directory: Arc<Directory>, record: PathBuf) -> Self {
+        let (notifications, mounts) = (Notifications::default(), Mounts::open(record));
+        Self { shard, directory, notifications, mounts, root: None, valid_until: None }
+    }
+
+    /// Returns whether a scan may find anything else than the last one.
+    pub(super) fn is_due(&mut self) -> bool {
+        self.notifications.receive(&self.directory.filter)
+            || self.valid_until.is_none_or(|until| until <= Instant::now())
+            // No watch tells of a rename above the directory.
+            || self.root != self.find_root()
+    }
+
+    fn find_root(&self) -> Option<(u64, u64)> {
+        fs::metadata(self.shard.directory()).ok().map(|found| (found.dev(), found.ino()))
+    }
+
+    /// Lists the directory. Returns `None` if its files say nothing about the shard now.
+    pub(super) fn scan(&mut self, known: &Known, problems: &mut Vec<Problem>) -> Option<Scan> {
+        let root = self.find_root();
+        self.valid_until = None;
+        let (found, unreadable, mounts) = self.walk(problems)?;
+        let pause = (PAUSE_MIN + PAUSE_PER_FILE.mul_f64(found.files.len() as f64)).min(PAUSE_MAX);
+        let filter = &self.directory.filter;
+        let skipped = found.skipped.into_iter().filter(|one| match one.why {
+            SkipReason::Special => filter.selects(&one.path),
+            SkipReason::Symlink | SkipReason::Name => !filter.excludes(&one.path),
+        });
+        let skipped = skipped.map(|one| (one.path, format!("it is {}", one.why)));
+        let unreadable: Vec<String> = unreadable.into_iter().filter(|path| !filter.excludes(path)).collect();
+        // A failing disk or a lack of descriptors ends without a notification.
+        let mut is_lasting = unreadable.is_empty();
+        let mut opaque = BTreeSet::new();
+        for (path, why) in
+            skipped.chain(unreadable.into_iter().map(|path| (path, "it cannot be read".into())))
+        {
+            problems.push(not_registered(&why, EXCLUDE).at_path(&path));
+            opaque.insert(path);
+        }
+        let files =
+            found.files.into_iter().filter(|file| filter.selects(&file.path) && !is_log_file(&file.path));
+        let files = files.map(|file| (file.path, file.facts)).collect();
+        let mut scan = Scan { files, written: BTreeSet::new(), opaque };
+        is_lasting &= self.leave_growing(&mut scan, problems)? == 0;
+        self.leave_displaced(&mut scan, (&mounts, known), problems)?;
+        // The node opens a directory that was removed and made again.
+        if root.is_some()
+            && self.root != root
+            && self.shard.restore_missing_files(Vec::new(), BARRIER_TIMEOUT).wait().is_ok()
+        {
+            self.root = root;
+        }
+        // A write that the walk has seen must not count as one after the walk.
+        self.notifications.receive(&self.directory.filter);
+        scan.written = self.notifications.take_written();
+        self.valid_until = Some(Instant::now() + if is_lasting { pause } else { PAUSE_MIN });
+        Some(scan)
+    }
+
+    /// Walks the directory, and watches its folders. Returns the entries, the unreadable paths, and the mount
+    /// points. A missing directory counts as empty.
+    fn walk(&mut self, problems: &mut Vec<Problem>) -> Option<(Walk, Vec<String>, MountPoints)> {
+        let (mut mounts, had_gap) = (MountPoints::default(), self.notifications.gap().is_some());
+        tracing::debug!(shard = self.shard.id().0, "reads the directory");
+        self.notifications.begin_walk();
+        let walked = walk_folders(self.shard.directory(), &mut |path, folder| {
+            if path.is_empty() || !self.directory.filter.excludes(path) {
+                self.notifications.watch(path, folder);
+                if let Err(error) = mounts.note(path, folder) {
+                    tracing::debug!(%error, path, "the folder counts as one without a disk of its own");
+                }
+            }
+        });
+        self.notifications.end_walk();
+        if let Some(why) = self.notifications.gap().filter(|_| !had_gap) {
+            tracing::warn!(shard = self.shard.id().0, why, "the watched directory is read every second");
+        }
+        let (found, unreadable) = match walked {
+            Ok(found) => found,
+            Err(error) => {
+                let remedy = "mount its disk, create it, or let the node's user read it";
+                problems.push(not_registered(&format!("the directory cannot be read: {error}"), remedy));
+                (error.kind() == io::ErrorKind::NotFound).then(Default::default)?
+            }
+        };
+        Some((found, unreadable, mounts))
+    }
+
+    /// Takes the paths of growing files out of a scan, and returns their number. Only a seal registers such a path. A
+    /// file under it is a writer's, a former writer's, or a stranger, and says nothing about deletions.
+    fn leave_growing(&self, scan: &mut Scan, problems: &mut Vec<Problem>) -> Option<usize> {
+        let growing = self.shard.tails().wait();
+        let growing = growing.map_err(|why| problems.push(nothing_registered(&why.into()))).ok()?;
+        let before = scan.files.len();
+        for tail in growing.tails {
+            if scan.files.remove(&tail.path).is_none() {
+                continue;
+            }
+            let remedy = format!(
+                "let its engine seal it; if it is abandoned, run `ringway cluster remove-growing --shard {} PATH`",
+                tail.shard
+            );
+            problems.push(not_registered("a growing file has the path", &remedy).at_path(&tail.path));
+            scan.opaque.insert(tail.path);
+        }
+        Some(before - scan.files.len())
+    }
+
+    /// Takes the folders out of a scan that show another disk than the one of their registered files. Returns `None` if
+    /// the directory itself does.
+    fn leave_displaced(
+        &mut self,
+        scan: &mut Scan,
+        (points, known): (&MountPoints, &Known),
+        problems: &mut Vec<Problem>,
+    ) -> Option<()> {
+        let found = |path: &str, was: (u64, u64, i128)| match scan.files.get(path).copied().map(facts) {
+            Some(now) if now == was => Found::Same,
+            Some((bytes, _, modified)) if (bytes, modified) == (was.0, was.2) => Found::Copy,
+            Some(_) | None => Found::Other,
+        };
+        let displaced = self.mounts.displaced(points, |folder| {
+            let selected = below(known, folder).filter(|(path, _)| self.directory.filter.selects(path));
+            selected.map(|(path, was)| (path.as_str(), found(path, *was)))
+        });
+        if let Err(error) = self.mounts.store() {
+            tracing::debug!(%error, "the mount points are not kept; a restart may accept other disks");
+        }
+        if displaced.iter().any(String::is_empty) {
+            let why = "the directory is on another file system than its registered files were";
+            problems.push(not_registered(why, "mount its disk, or restart the node to use this one"));
+            return None;
+        }
+        let why = "the folder is not on the disk of its registered files, which stay on the other nodes";
+        let remedy = format!(
+            "mount that disk; to replicate the folder as it is now, stop the node and remove {}",
+            self.mounts.record().display()
+        );
+        for folder in displaced {
+            problems.push(not_registered(why, &remedy).at_path(&folder));
+            scan.files.retain(|path, _| !folders(path).any(|above| above == folder));
+            scan.opaque.insert(folder);
+        }
+        Some(())
+    }
+}
+
+/// Returns the files below a folder. The path of the root is empty.
+fn below<'a>(
+    known: &'a Known,
+    folder: &str,
+) -> impl Iterator<Item = (&'a String, &'a (u64, u64, i128))> + use<'a> {
+    let prefix = if folder.is_empty() { String::new() } else { format!("{folder}/") };
+    let from = known.range::<str, _>((Bound::Included(prefix.as_str()), Bound::Unbounded));
+    from.take_while(move |(path, _)| path.starts_with(&prefix))
+}
