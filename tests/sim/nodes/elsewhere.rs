@@ -28,6 +28,8 @@ pub struct Reading {
     path: String,
     root: Digest,
     inode: u64,
+    /// Whether the file had rotted when it was opened. The reader keeps that file, also after a repair.
+    was_rotten: bool,
     half: Vec<u8>,
     until: Nanos,
 }
@@ -165,7 +167,18 @@ impl Cluster {
         content.clone().read(0, &mut half, false).ok()?;
         drop(host);
         let until = self.sim.now().plus(READING_TIME);
-        self.ledger.readings.push(Reading { node, power_cuts, shard, path, root, inode, half, until });
+        let was_rotten = self.ledger.rotten_files.contains(&(node, inode));
+        self.ledger.readings.push(Reading {
+            node,
+            power_cuts,
+            shard,
+            path,
+            root,
+            inode,
+            was_rotten,
+            half,
+            until,
+        });
         Some(())
     }
 
@@ -176,7 +189,7 @@ impl Cluster {
             std::mem::take(&mut self.ledger.readings).into_iter().partition(|reading| reading.until <= now);
         self.ledger.readings = going;
         for reading in ended {
-            let Reading { node, power_cuts, shard, path, root, inode, half, .. } = reading;
+            let Reading { node, power_cuts, shard, path, root, inode, was_rotten, half, .. } = reading;
             if self.sim.host(node).power_cuts != power_cuts {
                 continue; // the reader ended with the power cut
             }
@@ -193,7 +206,7 @@ impl Cluster {
                 }
             }
             self.ledger.read += 1;
-            if root_of(&bytes) != root && !self.ledger.rotten_files.contains(&(node, inode)) {
+            if root_of(&bytes) != root && !was_rotten && !self.ledger.rotten_files.contains(&(node, inode)) {
                 let what = format!("{node}: a reader of {path} in shard {shard} has not read what it opened");
                 self.checks.borrow_mut().hold("no_unverified_byte", Err(Violation(what)));
             }

@@ -177,8 +177,13 @@ impl Cluster {
         if !self.until(secs(30), |cluster| cluster.is_settled())? {
             return Err(Found { checker: "heals", what: self.unsettled() });
         }
-        self.ledger.rotten.clear();
-        self.ledger.rotten_files.clear();
+        // A node that has left and returned may keep a shard that it does not hold, and that no scrub has read.
+        let is_kept = |(node, id, _): &&(NodeId, ShardId, String)| {
+            self.shard(*node, *id).is_some() && !self.holders(*id).contains(node)
+        };
+        let unread = self.ledger.rotten.iter().filter(is_kept).cloned().collect();
+        self.ledger.rotten = unread;
+        self.ledger.rotten_files.retain(|(node, _)| self.ledger.rotten.iter().any(|(of, ..)| of == node));
         Ok(())
     }
 
