@@ -24,17 +24,6 @@ struct Disk {
     top: Option<(u64, i64)>,
 }
 
-/// Result of a walk for one registered file.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Found {
-    /// The path has the very file.
-    Same,
-    /// The path has another file of the same size and time.
-    Copy,
-    /// The path has any other file, or none.
-    Other,
-}
-
 /// Mount points that one walk has found, the root among them. The path of the root is empty.
 #[derive(Default)]
 pub(super) struct MountPoints {
@@ -85,9 +74,10 @@ impl Mounts {
     }
 
     /// Returns the folders that show another disk than the accepted one. `registered` returns the registered files
-    /// below a folder. The present disk is accepted if it has one of them, or copies of all. Some copies are too few:
-    /// the folder below a disk may still have the files that were copied to the disk.
-    pub(super) fn displaced<'a, Files: Iterator<Item = (&'a str, Found)>>(
+    /// below a folder, each with whether the folder shows it with its size and time. The present disk is accepted if it
+    /// shows all of them. Some do not suffice: the disk from which they were copied has those too, and two new file
+    /// systems may even give them the same inodes.
+    pub(super) fn displaced<'a, Files: Iterator<Item = (&'a str, bool)>>(
         &mut self,
         MountPoints { points, .. }: &MountPoints,
         registered: impl Fn(&str) -> Files,
@@ -106,12 +96,9 @@ impl Mounts {
             // The files of a disk that is mounted further down say nothing about this one.
             let is_own =
                 |path: &str| !folders(path).any(|above| above.len() > folder.len() && all.contains(above));
-            let files = || registered(folder).filter(|(path, _)| is_own(path)).map(|(_, found)| found);
+            let mut files = registered(folder).filter(|(path, _)| is_own(path));
             let has_moved = now.is_none() && points.values().any(|disk| Some(disk) == before);
-            if has_moved
-                || files().any(|found| found == Found::Same)
-                || files().all(|found| found == Found::Copy)
-            {
+            if has_moved || files.all(|(_, is_found)| is_found) {
                 accepted.remove(folder);
                 accepted.extend(now.map(|disk| (folder.clone(), *disk)));
                 self.is_unstored = true;
@@ -148,15 +135,7 @@ mod tests {
         let registered = |folder: &str| {
             let is_below = |path: &&str| folder.is_empty() || folders(path).any(|above| above == folder);
             let files = ["file", "a/file", "a/b/file"].into_iter().filter(is_below);
-            let state = |path: &str| match (
-                found.contains(&path),
-                found.contains(&format!("copy of {path}").as_str()),
-            ) {
-                (true, _) => Found::Same,
-                (_, true) => Found::Copy,
-                _ => Found::Other,
-            };
-            files.map(|path| (path, state(path))).collect::<Vec<_>>().into_iter()
+            files.map(|path| (path, found.contains(&path))).collect::<Vec<_>>().into_iter()
         };
         let displaced = mounts.displaced(&points, registered);
         mounts.store().expect("written");
@@ -200,8 +179,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let mut mounts = Mounts::open(dir.path().join("mounts"));
         assert_eq!(walk(&mut mounts, &[("", 1)], &[]), [""; 0]);
-        assert_eq!(walk(&mut mounts, &[("", 1), ("a", 2)], &["copy of a/file"]), ["a"]);
-        assert_eq!(walk(&mut mounts, &[("", 1), ("a", 2)], &["copy of a/file", "copy of a/b/file"]), [""; 0]);
+        assert_eq!(walk(&mut mounts, &[("", 1), ("a", 2)], &["a/file"]), ["a"]);
+        assert_eq!(walk(&mut mounts, &[("", 1), ("a", 2)], &["a/file", "a/b/file"]), [""; 0]);
     }
 
     #[test]

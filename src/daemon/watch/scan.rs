@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use ringway::engine::{Facts, Problem, Shard, SkipReason, Walk, is_log_file, walk_folders};
 
 use super::deletions::Directory;
-use super::mounts::{Found, MountPoints, Mounts};
+use super::mounts::{MountPoints, Mounts};
 use super::notifications::Notifications;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
-use super::{BARRIER_TIMEOUT, Known, facts, folders};
+use super::{BARRIER_TIMEOUT, Known, folders};
 
 /// Pause between two walks of an idle directory. These walks find the changes that send no notification.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -170,10 +170,8 @@ impl Scanner {
         (points, known): (&MountPoints, &Known),
         problems: &mut Vec<Problem>,
     ) -> Option<()> {
-        let found = |path: &str, was: (u64, u64, i128)| match scan.files.get(path).copied().map(facts) {
-            Some(now) if now == was => Found::Same,
-            Some((bytes, _, modified)) if (bytes, modified) == (was.0, was.2) => Found::Copy,
-            Some(_) | None => Found::Other,
+        let found = |path: &str, (bytes, _, modified): (u64, u64, i128)| {
+            scan.files.get(path).is_some_and(|now| (now.bytes, now.modified) == (bytes, modified))
         };
         let displaced = self.mounts.displaced(points, |folder| {
             let selected = below(known, folder).filter(|(path, _)| self.directory.filter.selects(path));
