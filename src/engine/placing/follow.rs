@@ -215,10 +215,14 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
         leftover.inquiry.take_if(|(begun, _)| *begun != since);
         let (_, inquiry) =
             leftover.inquiry.get_or_insert_with(|| (since, Inquiry::new(shard.problems(), id, own)));
-        match replica {
+        let none = Replica { state: ReplicaState::Deleting, since: LogIndex(0), reason: MoveReason::Rules };
+        let has_files = shard.store().next_held(None).is_some();
+        // The removal of a node ends its replicas. If it is added again, its log shows that it has had the shard.
+        let has_returned = has_files && shard.group().figures().last.index > LogIndex(0);
+        match replica.or(has_returned.then_some(none)) {
             Some(replica) if !may_delete(node, shard, (now, replica), inquiry) => return true,
             // The node has joined with segments of its own, which no other node may have.
-            None if shard.store().next_held(None).is_some() => {
+            None if has_files => {
                 let remedy = "register the files that are still needed on a holder of the shard";
                 inquiry.keeps("other nodes hold the shard, and this node came with files of its own", remedy);
                 return false;
@@ -230,8 +234,6 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
             // Only a member can register them.
             inquiry.keeps(&format!("its engine has queued {left} changes"), "the node registers them first");
             // A node with an empty disk opens every shard, so its engine may have queued without a replica.
-            let none =
-                Replica { state: ReplicaState::Deleting, since: LogIndex(0), reason: MoveReason::Rules };
             report(node, id, replica.or(Some(none)), Some(ReplicaState::Copying));
             return true;
         }

@@ -6,8 +6,8 @@ use std::collections::BTreeSet;
 use ringway::broken::Broken;
 use ringway::config::Rates;
 use ringway::engine::{
-    ChangeError, ChangeOptions, CopyReport, Durability, Engine, MemberError, NewSegment, PlacementChange,
-    PlanChange, ProblemKind, RemovalOptions,
+    ChangeError, ChangeOptions, CopyReport, Durability, Engine, MemberError, MemberRole, NewSegment,
+    PlacementChange, PlanChange, ProblemKind, RemovalOptions,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
@@ -457,6 +457,49 @@ fn a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
         let report =
             scene.answer(scene.engine(asked).remove_member_with(dead, options, secs(30)))?.expect("removed");
         assert_eq!((paths(&report.lost), report.waits.len()), (vec![PATH], 1), "{report:?}");
+        Ok(())
+    });
+}
+
+/// A node that was removed while it was away and then added again kept its old copy open for ever. That copy had no
+/// leader, took changes into a queue that never emptied, and did not serve the only copy of a file.
+#[test]
+fn a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_its_copy_up() {
+    seeds::campaign(Seeds::two_of(1..=4), |seed| {
+        let mut scene = Scene::found(seed, 4, true)?;
+        let holders = scene.targets(3)?;
+        let (asked, away, has_only_copy) = (holders[0], holders[2], seed.is_multiple_of(2));
+        let present = |nodes: Vec<NodeId>| Vec::from_iter(nodes.into_iter().map(|node| (node, "present")));
+        scene.place(asked, rules(3))?;
+        scene.wait_for_replicas(asked, &present(holders))?;
+        match has_only_copy {
+            true => scene.register_only_at(away)?,
+            false => scene.register(away, PATH, Durability::Landed(3))?.expect("committed"),
+        }
+        scene.cluster.kill(away, secs(3600));
+        let (bytes, mut options) =
+            (scene.acknowledged.take().expect("there is a file"), RemovalOptions::default());
+        options.accept_loss = true;
+        scene.answer(scene.engine(asked).remove_member_with(away, options, secs(60)))?.expect("removed");
+        let others: Vec<NodeId> = scene.cluster.nodes().into_iter().filter(|node| *node != away).collect();
+        scene.until(secs(10), |_| false)?;
+
+        scene.cluster.kill(away, millis(0));
+        scene.until(secs(1), |_| false)?;
+        let address = scene.cluster.config(away).listen;
+        scene
+            .answer(scene.engine(asked).add_member(away, address, MemberRole::Voter, secs(20)))?
+            .expect("added");
+        let is_settled = |scene: &mut Scene| {
+            let (holders, nodes) = (scene.cluster.holders(SHARD), scene.cluster.nodes());
+            let is_placed = |node: NodeId| {
+                let holds = holders.contains(&node);
+                scene.cluster.shard(node, SHARD).is_some() == holds
+                    && !(holds && scene.names(node, &bytes).is_empty())
+            };
+            holders.len() == others.len() && nodes.into_iter().all(is_placed)
+        };
+        assert!(scene.until(secs(90), is_settled)?, "{:?}", scene.engine(away).problems());
         Ok(())
     });
 }

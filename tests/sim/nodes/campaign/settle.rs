@@ -102,11 +102,11 @@ impl Run {
         })
     }
 
-    /// Returns whether a node has left, has returned with segments, and has not got the shard again. Such a node keeps
-    /// its files for the operator, and says so.
+    /// Returns whether a node has returned from a recovery with segments, and has not got the shard again. Such a node
+    /// keeps its files for the operator, and says so.
     pub fn keeps_own_files(&self, node: NodeId, shard: ShardId) -> bool {
         let says = |one: &Problem| one.shard == Some(shard.0) && one.message.contains("files of its own");
-        (self.orders.leavers.contains(&node) || self.recoveries > 0)
+        self.recoveries > 0
             && self.cluster.host(node).engine().is_some_and(|engine| engine.problems().iter().any(says))
     }
 
