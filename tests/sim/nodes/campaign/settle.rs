@@ -124,6 +124,7 @@ impl Run {
 
     fn changing_voters(&mut self) -> Result<Option<Found>, Found> {
         let unsettled = |what: String| Ok(Some(found("voters", what)));
+        self.accept_emptied();
         if self.is_placed() {
             let report = self.insist("placement is reported", Engine::placement)?;
             let is_moving = |placed: &&PlacedShard| {

@@ -1,6 +1,6 @@
 //! Checkers of growing files for the time after the last fault.
 
-use ringway::engine::TailStatus;
+use ringway::engine::{Problem, ProblemKind, TailStatus};
 use ringway::ids::NodeId;
 
 use crate::nodes::campaign::plan::Item;
@@ -74,6 +74,30 @@ impl Run {
             }
         }
         Ok(None)
+    }
+
+    /// Accepts the loss of a file that the engine of its only voter has emptied. After a crash before `Tail::cut`, the
+    /// node cannot tell that from a loss, and reports it until an engine opens the file.
+    pub fn accept_emptied(&mut self) {
+        let Some(leader) = self.cluster.leader_of(SHARD.group()) else { return };
+        let Some((shard, (_, handle))) = self.cluster.shard(leader, SHARD).zip(self.handle(leader, SHARD))
+        else {
+            return;
+        };
+        for path in self.paths() {
+            let is_alone =
+                shard.group().machine().borrow().growing(path).is_some_and(|file| file.voters.len() == 1);
+            let is_empty = {
+                let ledger = self.ledger.borrow();
+                ledger.due(ledger.present(path)).is_ok_and(|records| records.is_empty())
+            };
+            let is_lost = |(_, one): &(NodeId, Problem)| {
+                one.kind == ProblemKind::FileLost && one.path.as_deref() == Some(path)
+            };
+            if is_alone && is_empty && self.problems().iter().any(is_lost) {
+                self.keep(None, handle.accept_tail_loss(path));
+            }
+        }
     }
 
     /// Returns whether a growing file has no acknowledged byte. No status tells whether its copies are complete.
