@@ -10,8 +10,15 @@ use super::history::History;
 /// `durable` of them have is found, and so that no two writers get the same epoch.
 #[must_use]
 pub fn quorum(count: usize, durable: usize) -> usize {
-    let meets_all = (count + 1).saturating_sub(durable.max(1));
-    meets_all.max(count / 2 + 1)
+    listed_quorum(count, durable).max(count / 2 + 1)
+}
+
+/// Returns the number of promises that suffice for a listed file, whose epochs come from the log. They meet every set of
+/// `durable` replicas, so they find each acknowledged append and stop each earlier writer. With an even `count`, half of
+/// the replicas may do.
+#[must_use]
+pub fn listed_quorum(count: usize, durable: usize) -> usize {
+    (count + 1).saturating_sub(durable.max(1))
 }
 
 /// Returns the number of `count` voters that have each acknowledged append at least.
@@ -36,6 +43,11 @@ impl Election {
     #[must_use]
     pub fn new(needed: usize) -> Self {
         Self { needed, copies: BTreeMap::new(), witnesses: BTreeSet::new(), partial: BTreeSet::new() }
+    }
+
+    /// Lowers the number of promises that win.
+    pub fn settle_for(&mut self, needed: usize) {
+        self.needed = self.needed.min(needed);
     }
 
     /// Notes the promise of a voter, with its copy.

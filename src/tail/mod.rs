@@ -32,7 +32,7 @@ mod tests;
 mod unflushed;
 
 pub use copy::{Ballot, Copy};
-pub use election::{Election, fewest_copies, quorum};
+pub use election::{Election, fewest_copies, listed_quorum, quorum};
 pub use history::{History, HistoryError, ParsePlaceError, Resumed, TailPlace, Term};
 pub use journal::{JOURNAL_START, Journal, JournalEntry};
 pub use log_format::{

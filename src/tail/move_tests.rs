@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use crate::ids::NodeId;
 
 use super::tests::Chance;
-use super::{Ballot, Copy, Election, History, Progress, Term, VoterSet, quorum};
+use super::{Ballot, Copy, Election, History, Progress, Term, VoterSet, listed_quorum};
 
 const NODES: u64 = 6;
 
@@ -39,7 +39,7 @@ impl World {
     fn open(&mut self) {
         self.epoch += 1;
         let ballot = Ballot { epoch: self.epoch, node: NodeId(self.chance.below(NODES)) };
-        let mut election = Election::new(quorum(self.voters.len(), self.voters.len() / 2 + 1));
+        let mut election = Election::new(listed_quorum(self.voters.len(), self.voters.len() / 2 + 1));
         for node in &self.voters {
             let copy = &mut self.copies[node.0 as usize];
             if self.chance.below(3) > 0 && copy.promise(ballot).is_ok() {
@@ -61,7 +61,7 @@ impl World {
         match (self.chance.below(8), &mut writer.future) {
             (0, _) => writer.history.extend(len + 1),
             (1, None) => {
-                let nodes = (0..3).map(|_| NodeId(self.chance.below(NODES))).collect();
+                let nodes = (0..4).map(|_| NodeId(self.chance.below(NODES))).collect();
                 writer.future = Some((nodes, len, false));
             }
             (1, Some((nodes, _, true))) if self.epoch == writer.ballot.epoch => {

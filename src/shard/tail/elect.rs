@@ -10,7 +10,7 @@ use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::manifest::{GrowingFile, Voters};
 use crate::problems::{Problem, ProblemKind};
 use crate::segment::RelativePath;
-use crate::tail::{Ballot, Election, History, fewest_copies, quorum};
+use crate::tail::{Ballot, Election, History, fewest_copies, listed_quorum, quorum};
 use crate::transport::Stream;
 use crate::uring::{Core, deadline, timeout};
 use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailStep};
@@ -135,6 +135,9 @@ impl Inner {
             }
         }
         drop(asked);
+        if claim.id.is_some() {
+            election.settle_for(listed_quorum(voters.len(), *copies));
+        }
         let (node, history) = election.best(self.node).expect("this node has promised");
         if !election.is_won() {
             self.go_on_without_quorum(tail, candidacy, &election)
@@ -183,7 +186,7 @@ impl Inner {
         }
         // The engine of a sole voter may have cut or deleted its file without a word.
         let is_cut = voters.len() == 1 && tail.state.borrow().is_writer;
-        if is_accepted || is_cut || found + copies > voters.len() {
+        if is_accepted || is_cut {
             return Ok(());
         }
         if best.is_empty() {

@@ -7,7 +7,7 @@ use futures_util::future::join_all;
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::{PATH_BYTES_MAX, TAILS_LISTED_MAX};
 use crate::manifest::GrowingFile;
-use crate::tail::{Reach, Term, fewest_copies, quorum};
+use crate::tail::{Reach, Term, fewest_copies, listed_quorum, quorum};
 use crate::transport::{Peer, Stream};
 use crate::uring::timeout;
 use crate::wire::{Body, Class, Purpose, Reader, Tail as Step, TailAnswer, TailStep, Writer};
@@ -117,11 +117,11 @@ impl Survey {
         let (count, copies) = (file.voters.len(), fewest_copies(file.voters.len(), file.survives_on));
         let (found, needed) = (whole.count(), quorum(count, copies));
         match self.furthest(&file.path) {
-            furthest if found >= needed => Ok(furthest),
+            furthest if found >= listed_quorum(count, copies) => Ok(furthest),
             _ if !file.voters.iter().all(|(node, _)| self.answered.contains_key(node)) => {
                 Err(no_quorum(found, needed))
             }
-            (_, 0) if found + copies <= count => Err(TailError::Lost),
+            (_, 0) => Err(TailError::Lost),
             furthest => Ok(furthest),
         }
     }

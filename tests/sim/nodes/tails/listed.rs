@@ -152,6 +152,28 @@ fn w1_a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_an_
     });
 }
 
+/// Two of four voters had every acknowledged append, and an opening waited for a third one. That was the end of the
+/// file if the voter had lost its disk, because its replacement waits for the file.
+#[test]
+fn w1_half_of_an_even_number_of_voters_suffice_for_an_opening() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let mut tails = Tails::with_nodes(4, seed)?;
+        tails.may_open = false;
+        tails.readers.clear();
+        tails.taken_over_by(NodeId(1))?;
+        let tail = tails.appender.take().expect("it appends").tail;
+        tails.cluster.answer_of(tail.wait_majority(secs(5)))?.expect("all nodes run");
+        let acknowledged = tails.cluster.sim.host(NodeId(1)).disk.file(&file());
+        tails.cluster.kill(NodeId(1), secs(1000));
+        tails.loses_folder(NodeId(2));
+        tails.cluster.go_on(secs(3))?;
+        let tail = tails.opened_by(NodeId(3))?;
+        assert_eq!(tails.cluster.sim.host(NodeId(3)).disk.file(&file()), acknowledged);
+        tails.cluster.answer_of(tail.wait_majority(secs(5)))?.expect("three voters run");
+        Ok(())
+    });
+}
+
 /// A former writer left its engine's file at the path. A start took that for the private copy when this was missing,
 /// and the next file of that name began with it.
 #[test]
