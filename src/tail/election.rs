@@ -13,9 +13,9 @@ pub fn quorum(count: usize, durable: usize) -> usize {
     listed_quorum(count, durable).max(count / 2 + 1)
 }
 
-/// Returns the number of promises that suffice for a listed file, whose epochs come from the log. They meet every set of
-/// `durable` replicas, so they find each acknowledged append and stop each earlier writer. With an even `count`, half of
-/// the replicas may do.
+/// Returns the number of promises that suffice for a listed file, whose epochs come from the log. They meet every set
+/// of `durable` replicas, so they find each acknowledged append and stop each earlier writer. With an even `count`,
+/// half of the replicas may do.
 #[must_use]
 pub fn listed_quorum(count: usize, durable: usize) -> usize {
     (count + 1).saturating_sub(durable.max(1))

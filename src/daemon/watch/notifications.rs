@@ -154,6 +154,8 @@ mod tests {
 
     use super::*;
 
+    type Change<'a> = &'a dyn Fn() -> io::Result<()>;
+
     /// Walks until the tree is quiet. Other tests may change the table of mounts meanwhile.
     fn settle(notifications: &mut Notifications, root: &Path, filter: &PathFilter) {
         for _ in 0..100 {
@@ -180,7 +182,7 @@ mod tests {
             permissions.set_readonly(true);
             fs::set_permissions(path, permissions)
         };
-        let changes: [(&dyn Fn() -> io::Result<()>, &[&str]); 8] = [
+        let changes: [(Change<'_>, &[&str]); 8] = [
             (&|| fs::create_dir_all(root.join("a/b")), &[]),
             (&|| fs::write(root.join("a/b/file"), "1"), &["a/b/file"]),
             (&|| fs::rename(root.join("a"), root.join("c")), &[]),
