@@ -218,7 +218,9 @@ async fn give_up(node: &CoreNode, id: ShardId, now: &Placement, leftover: &mut L
         let none = Replica { state: ReplicaState::Deleting, since: LogIndex(0), reason: MoveReason::Rules };
         let has_files = shard.store().next_held(None).is_some();
         // The removal of a node ends its replicas. If it is added again, its log shows that it has had the shard.
-        let has_returned = has_files && shard.group().figures().last.index > LogIndex(0);
+        // Below the level at which the holders answer file by file, it may have the only copy of a file.
+        let has_log = shard.group().figures().last.index > LogIndex(0);
+        let has_returned = has_files && has_log && now.level >= Level::HOLDINGS;
         match replica.or(has_returned.then_some(none)) {
             Some(replica) if !may_delete(node, shard, (now, replica), inquiry) => return true,
             // The node has joined with segments of its own, which no other node may have.
