@@ -178,6 +178,8 @@ async fn survey(
 ) -> Result<Vec<Found>, RecoverError> {
     let config = &request.config;
     let mut groups = Vec::new();
+    // State of the cluster, if its level lets a shard wait for a recovery of its own.
+    let mut placed: Option<ClusterState> = None;
     for group in all_groups(config) {
         let (above, name) = group_place(config, group);
         if begun.is_some() {
@@ -211,16 +213,23 @@ async fn survey(
         let ends = begun.and_then(|begun| begun.lineage.generations.last()).map(|last| &last.ends);
         let decided = ends.map(|ends| ends.iter().find(|end| end.group == group));
         let is_empty = decided.map_or(request.accept_loss, |end| end.is_some_and(|end| end.index.0 == 0));
+        let waits = match (group.shard(), &placed) {
+            (Some(shard), Some(state)) if decided.is_none() && !is_empty => {
+                best.is_none() || is_outdated(shard, &roots, state).await?
+            }
+            _ => decided == Some(None),
+        };
+        if let Some(cluster) = best.as_ref().filter(|_| group == GroupId::CLUSTER) {
+            let state: ClusterState = read_group(&cluster.place.1, group).await?.into_machine();
+            placed = Some(state).filter(|state| state.level() >= Level::SHARDS);
+        }
         match (best, groups.first()) {
-            _ if decided == Some(None) => {}
-            (Some(_), Some(cluster))
-                if decided.is_none() && !is_empty && is_outdated(group, &roots, cluster).await? => {}
+            _ if waits => {}
             (Some(best), _) => groups.push(Found { logs, ..best }),
             (None, Some(_)) if is_empty => {
                 let (last, place) = (LogPosition::START, (config.root.clone(), above.join(name)));
                 groups.push(Found { group, last, place, logs: Vec::new(), voter_sets: Vec::new() });
             }
-            (None, Some(cluster)) if decided.is_none() && can_wait(cluster).await? => {}
             (None, cluster) => return Err(no_log(group, cluster).await),
         }
     }
@@ -258,19 +267,11 @@ async fn read_again<M: Machine>(found: &Found) -> Result<M, RootError> {
     }
 }
 
-/// Returns whether the cluster can recover a single shard later.
-async fn can_wait(cluster: &Found) -> Result<bool, RootError> {
-    Ok(read_again::<ClusterState>(cluster).await?.level() >= Level::SHARDS)
-}
-
 /// Returns whether a shard has to wait although these roots have logs of it. Such a log was left from an earlier
 /// placement, or its copy has only begun. It may lack any number of the entries that the holders have.
-async fn is_outdated(group: GroupId, roots: &[PathBuf], cluster: &Found) -> Result<bool, RootError> {
-    let (Some(shard), state) = (group.shard(), read_again::<ClusterState>(cluster).await?) else {
-        return Ok(false);
-    };
+async fn is_outdated(shard: ShardId, roots: &[PathBuf], state: &ClusterState) -> Result<bool, RootError> {
     let holds = |node| matches!(state.copy(node, shard), Some(ReplicaState::Present | ReplicaState::Leaving));
-    if state.level() < Level::SHARDS || !state.nodes().any(|node| holds(node.record.id)) {
+    if !state.nodes().any(|node| holds(node.record.id)) {
         return Ok(false);
     }
     for root in roots {
