@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use ringway::broken::Broken;
+use ringway::cluster::Level;
 use ringway::config::Rates;
 use ringway::engine::{
     ChangeError, ChangeOptions, CopyReport, Durability, Engine, MemberError, MemberRole, NewSegment,
@@ -40,9 +41,15 @@ struct Scene {
 impl Scene {
     /// Founds a cluster, at the highest level or at level 1.
     fn found(seed: u64, nodes: u64, is_high: bool) -> Result<Self, Found> {
+        Self::found_up_to(None, seed, nodes, is_high)
+    }
+
+    /// Founds a cluster whose builds have this level, or the newest.
+    fn found_up_to(level: Option<Level>, seed: u64, nodes: u64, is_high: bool) -> Result<Self, Found> {
         let shape = Shape { nodes, has_placement: is_high, cores: 1 + (seed % 2) as u16, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
         cluster.working = false;
+        cluster.hosts.iter_mut().for_each(|host| host.held_at = level);
         assert!(cluster.until(secs(20), |cluster| cluster.is_founded() && cluster.is_assembled())?);
         cluster.go_on(secs(2))?;
         Ok(Self { cluster, acknowledged: None, keepers: BTreeSet::new() })
@@ -461,35 +468,38 @@ fn a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
     });
 }
 
+/// Removes one of three holders while it is down, and adds it again. Returns that node, and the content of its file.
+fn removed_and_added(scene: &mut Scene, has_only_copy: bool) -> Result<(NodeId, Vec<u8>), Found> {
+    let holders = scene.targets(3)?;
+    let (asked, away) = (holders[0], holders[2]);
+    let present = |nodes: Vec<NodeId>| Vec::from_iter(nodes.into_iter().map(|node| (node, "present")));
+    scene.place(asked, rules(3))?;
+    scene.wait_for_replicas(asked, &present(holders))?;
+    match has_only_copy {
+        true => scene.register_only_at(away)?,
+        false => scene.register(away, PATH, Durability::Landed(3))?.expect("committed"),
+    }
+    scene.cluster.kill(away, secs(3600));
+    let (bytes, mut options) =
+        (scene.acknowledged.take().expect("there is a file"), RemovalOptions::default());
+    options.accept_loss = true;
+    scene.answer(scene.engine(asked).remove_member_with(away, options, secs(60)))?.expect("removed");
+    scene.until(secs(10), |_| false)?;
+
+    scene.cluster.kill(away, millis(0));
+    scene.until(secs(1), |_| false)?;
+    let address = scene.cluster.config(away).listen;
+    scene.answer(scene.engine(asked).add_member(away, address, MemberRole::Voter, secs(20)))?.expect("added");
+    Ok((away, bytes))
+}
+
 /// A node that was removed while it was away and then added again kept its old copy open for ever. That copy had no
 /// leader, took changes into a queue that never emptied, and did not serve the only copy of a file.
 #[test]
 fn a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_its_copy_up() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 4, true)?;
-        let holders = scene.targets(3)?;
-        let (asked, away, has_only_copy) = (holders[0], holders[2], seed.is_multiple_of(2));
-        let present = |nodes: Vec<NodeId>| Vec::from_iter(nodes.into_iter().map(|node| (node, "present")));
-        scene.place(asked, rules(3))?;
-        scene.wait_for_replicas(asked, &present(holders))?;
-        match has_only_copy {
-            true => scene.register_only_at(away)?,
-            false => scene.register(away, PATH, Durability::Landed(3))?.expect("committed"),
-        }
-        scene.cluster.kill(away, secs(3600));
-        let (bytes, mut options) =
-            (scene.acknowledged.take().expect("there is a file"), RemovalOptions::default());
-        options.accept_loss = true;
-        scene.answer(scene.engine(asked).remove_member_with(away, options, secs(60)))?.expect("removed");
-        let others: Vec<NodeId> = scene.cluster.nodes().into_iter().filter(|node| *node != away).collect();
-        scene.until(secs(10), |_| false)?;
-
-        scene.cluster.kill(away, millis(0));
-        scene.until(secs(1), |_| false)?;
-        let address = scene.cluster.config(away).listen;
-        scene
-            .answer(scene.engine(asked).add_member(away, address, MemberRole::Voter, secs(20)))?
-            .expect("added");
+        let (away, bytes) = removed_and_added(&mut scene, seed.is_multiple_of(2))?;
         let is_settled = |scene: &mut Scene| {
             let (holders, nodes) = (scene.cluster.holders(SHARD), scene.cluster.nodes());
             let is_placed = |node: NodeId| {
@@ -497,9 +507,20 @@ fn a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_it
                 scene.cluster.shard(node, SHARD).is_some() == holds
                     && !(holds && scene.names(node, &bytes).is_empty())
             };
-            holders.len() == others.len() && nodes.into_iter().all(is_placed)
+            holders.len() == 3 && nodes.into_iter().all(is_placed)
         };
         assert!(scene.until(secs(90), is_settled)?, "{:?}", scene.engine(away).problems());
+        Ok(())
+    });
+}
+
+#[test]
+fn below_level_9_a_removed_holder_that_is_added_again_keeps_its_copy() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut scene = Scene::found_up_to(Some(Level(8)), seed, 4, true)?;
+        let (away, _) = removed_and_added(&mut scene, true)?;
+        assert!(!scene.until(secs(20), |scene| scene.cluster.shard(away, SHARD).is_none())?);
+        assert!(scene.reports_kept(away, None));
         Ok(())
     });
 }
