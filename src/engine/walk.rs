@@ -66,7 +66,7 @@ pub fn walk(root: &Path) -> io::Result<Walk> {
 /// # Errors
 /// The root cannot be read.
 pub fn walk_readable(root: &Path) -> io::Result<(Walk, Vec<String>)> {
-    survey(root, Rules::Manifest).map(readable)
+    walk_folders(root, &mut |_, _| {})
 }
 
 /// Walks like [`walk_readable`], and calls `enter` with the path and the descriptor of each folder before it lists the

@@ -6,10 +6,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, fstatvfs, statx};
+use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, fstatvfs, makedev, statx};
 use serde::{Deserialize, Serialize};
 
 use super::{folders, replace_durably};
@@ -26,29 +25,18 @@ struct Disk {
 
 /// Mount points that one walk has found, the root among them. The path of the root is empty.
 #[derive(Default)]
-pub(super) struct MountPoints {
-    points: BTreeMap<String, Disk>,
-    /// Device of each folder. Before Linux 5.8, only a change of the device shows a mount point.
-    devices: BTreeMap<String, u64>,
-}
+pub(super) struct MountPoints(BTreeMap<String, Disk>);
 
 impl MountPoints {
-    /// Notes a folder. The folder above it has to come first.
+    /// Notes a folder, if it is a mount point or the root.
     pub(super) fn note(&mut self, path: &str, folder: &File) -> io::Result<()> {
-        let (found, told) =
-            (folder.metadata()?, statx(folder, "", AtFlags::EMPTY_PATH, StatxFlags::BTIME).ok());
-        let is_point =
-            match told.filter(|told| told.stx_attributes_mask.contains(StatxAttributes::MOUNT_ROOT)) {
-                Some(told) => told.stx_attributes.contains(StatxAttributes::MOUNT_ROOT),
-                None => {
-                    self.devices.insert(path.to_owned(), found.dev());
-                    self.devices.get(folders(path).last().unwrap_or("")) != Some(&found.dev())
-                }
-            };
+        let found = statx(folder, "", AtFlags::EMPTY_PATH, StatxFlags::INO | StatxFlags::BTIME)?;
+        let is_point = found.stx_attributes.contains(StatxAttributes::MOUNT_ROOT);
         if is_point || path.is_empty() {
-            let file_system = Some(fstatvfs(folder)?.f_fsid).filter(|id| *id != 0).unwrap_or(found.dev());
-            let top = is_point.then(|| (found.ino(), told.map_or(0, |told| told.stx_btime.tv_sec)));
-            self.points.insert(path.to_owned(), Disk { file_system, top });
+            let device = makedev(found.stx_dev_major, found.stx_dev_minor);
+            let file_system = Some(fstatvfs(folder)?.f_fsid).filter(|id| *id != 0).unwrap_or(device);
+            let top = is_point.then_some((found.stx_ino, found.stx_btime.tv_sec));
+            self.0.insert(path.to_owned(), Disk { file_system, top });
         }
         Ok(())
     }
@@ -79,7 +67,7 @@ impl Mounts {
     /// systems may even give them the same inodes.
     pub(super) fn displaced<'a, Files: Iterator<Item = (&'a str, bool)>>(
         &mut self,
-        MountPoints { points, .. }: &MountPoints,
+        MountPoints(points): &MountPoints,
         registered: impl Fn(&str) -> Files,
     ) -> Vec<String> {
         // A directory that is missing says nothing about its disks.
@@ -113,6 +101,11 @@ impl Mounts {
         self.accepted.iter().flat_map(BTreeMap::keys).filter(|path| !path.is_empty()).cloned().collect()
     }
 
+    /// Returns whether the record has the accepted disks.
+    pub(super) fn is_stored(&self) -> bool {
+        !self.is_unstored
+    }
+
     /// Writes the record if it is outdated.
     pub(super) fn store(&mut self) -> io::Result<()> {
         if let Some(mut accepted) = self.accepted.clone().filter(|_| self.is_unstored) {
@@ -131,7 +124,7 @@ mod tests {
     /// Returns the displaced folders after a walk that has found these disks, and these of the registered files.
     fn walk(mounts: &mut Mounts, disks: &[(&str, u64)], found: &[&str]) -> Vec<String> {
         let disk = |(path, id): &(&str, u64)| ((*path).to_owned(), Disk { file_system: *id, top: None });
-        let points = MountPoints { points: disks.iter().map(disk).collect(), ..MountPoints::default() };
+        let points = MountPoints(disks.iter().map(disk).collect());
         let registered = |folder: &str| {
             let is_below = |path: &&str| folder.is_empty() || folders(path).any(|above| above == folder);
             let files = ["file", "a/file", "a/b/file"].into_iter().filter(is_below);

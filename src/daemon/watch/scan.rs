@@ -9,7 +9,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Facts, Problem, Shard, SkipReason, Walk, is_log_file, walk_folders};
+use ringway::engine::{Facts, Problem, ProblemKind, Shard, SkipReason, Walk, is_log_file, walk_folders};
 
 use super::deletions::Directory;
 use super::mounts::{MountPoints, Mounts};
@@ -99,6 +99,7 @@ impl Scanner {
         let mut scan = Scan { files, written: BTreeSet::new(), opaque };
         is_lasting &= self.leave_growing(&mut scan, problems)? == 0;
         self.leave_displaced(&mut scan, (&mounts, known), problems)?;
+        is_lasting &= self.mounts.is_stored();
         // The node opens a directory that was removed and made again.
         if root.is_some()
             && self.root != root
@@ -178,7 +179,15 @@ impl Scanner {
             selected.map(|(path, was)| (path.as_str(), found(path, *was)))
         });
         if let Err(error) = self.mounts.store() {
-            tracing::debug!(%error, "the mount points are not kept; a restart may accept other disks");
+            let message = format!(
+                "cannot write {}, so a restart may take a folder without its disk for an emptied one: {error}",
+                self.mounts.record().display()
+            );
+            problems.push(Problem::new(
+                ProblemKind::RecordUnwritable,
+                message,
+                "repair the disk; the node tries again",
+            ));
         }
         if displaced.iter().any(String::is_empty) {
             let why = "the directory is on another file system than its registered files were";

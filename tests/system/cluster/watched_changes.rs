@@ -118,6 +118,19 @@ fn slow_a_folder_that_loses_its_disk_or_is_covered_by_one_changes_nothing_on_oth
     until("the problem ends", || named(root).is_empty());
 }
 
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_record_of_the_mount_points_that_cannot_be_written_is_a_problem_until_it_is() {
+    let Place { root, .. } = &Place::new();
+    let (mut nodes, record) = (watched(root, 1, ""), root.join("node-1/registered-0000.mounts"));
+    nodes[0].kill();
+    fs::remove_file(&record).and_then(|()| fs::create_dir(&record)).expect("replaced");
+    nodes[0] = start(root, 1);
+    until("the record is named", || is_ready(root, 1) && problems(root, "record_unwritable").len() == 1);
+    fs::remove_dir(&record).expect("removed");
+    until("the record is written", || record.is_file() && problems(root, "record_unwritable").is_empty());
+}
+
 /// An engine that went on at another node replaced and removed the first writer's files in silence.
 #[test]
 #[ignore = "CI tier"]
