@@ -469,7 +469,12 @@ fn a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
 }
 
 /// Removes one of three holders while it is down, and adds it again. Returns that node, and the content of its file.
-fn removed_and_added(scene: &mut Scene, has_only_copy: bool) -> Result<(NodeId, Vec<u8>), Found> {
+/// With `is_held`, the shard does not move back to that node.
+fn removed_and_added(
+    scene: &mut Scene,
+    has_only_copy: bool,
+    is_held: bool,
+) -> Result<(NodeId, Vec<u8>), Found> {
     let holders = scene.targets(3)?;
     let (asked, away) = (holders[0], holders[2]);
     let present = |nodes: Vec<NodeId>| Vec::from_iter(nodes.into_iter().map(|node| (node, "present")));
@@ -485,6 +490,11 @@ fn removed_and_added(scene: &mut Scene, has_only_copy: bool) -> Result<(NodeId, 
     options.accept_loss = true;
     scene.answer(scene.engine(asked).remove_member_with(away, options, secs(60)))?.expect("removed");
     scene.until(secs(10), |_| false)?;
+    if is_held {
+        let mut change = PlacementChange::default();
+        change.held = Some(true);
+        scene.place(asked, change)?;
+    }
 
     scene.cluster.kill(away, millis(0));
     scene.until(secs(1), |_| false)?;
@@ -499,7 +509,7 @@ fn removed_and_added(scene: &mut Scene, has_only_copy: bool) -> Result<(NodeId, 
 fn a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_its_copy_up() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 4, true)?;
-        let (away, bytes) = removed_and_added(&mut scene, seed.is_multiple_of(2))?;
+        let (away, bytes) = removed_and_added(&mut scene, seed.is_multiple_of(2), false)?;
         let is_settled = |scene: &mut Scene| {
             let (holders, nodes) = (scene.cluster.holders(SHARD), scene.cluster.nodes());
             let is_placed = |node: NodeId| {
@@ -518,9 +528,9 @@ fn a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_it
 fn below_level_9_a_removed_holder_that_is_added_again_keeps_its_copy() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut scene = Scene::found_up_to(Some(Level(8)), seed, 4, true)?;
-        let (away, _) = removed_and_added(&mut scene, true)?;
+        let (away, bytes) = removed_and_added(&mut scene, true, true)?;
         assert!(!scene.until(secs(20), |scene| scene.cluster.shard(away, SHARD).is_none())?);
-        assert!(scene.reports_kept(away, None));
+        assert!(scene.reports_kept(away, None) && !scene.names(away, &bytes).is_empty());
         Ok(())
     });
 }
