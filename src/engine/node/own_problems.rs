@@ -90,7 +90,10 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
     let lost: BTreeSet<NodeId> = voters.iter().filter(is_lost).map(|voter| voter.node).collect();
     let voters = list(&voters.iter().map(|voter| voter.node).collect());
     let name = if group.id() == GroupId::CLUSTER { "the cluster's group" } else { "the group" };
-    let (what, remedy) = if lost.is_empty() {
+    let (what, remedy) = if voters.is_empty() {
+        let remedy = "check that the other nodes run and reach this one, and look at their problems";
+        (format!("{name} has no leader here, and this node does not know its voters yet"), remedy)
+    } else if lost.is_empty() {
         let remedy = "check the load of their disks and processors, and the network between them";
         (format!("{name} has no leader, although its voters {voters} answer"), remedy)
     } else if lost.is_subset(unproven) {
