@@ -65,9 +65,10 @@ impl Inner {
                 let epoch = file.map_or(0, |file| file.epoch).max(writing.outbid.get());
                 tail.end(&writing, TailError::Superseded { epoch });
             } else if self.lists_tails() {
-                let is_theirs = file.is_some_and(|file| !is_of_engine(&file, &writing));
+                // A seal waits too: the next epoch would end a later engine that is about to win.
+                let has_later = file.is_some_and(|file| file.engine_epoch > writing.engine_epoch);
                 let is_early = now.since(*rivals.since.get_or_insert(now)) < ELECTED_WITHIN;
-                if is_outbid || !is_theirs || !is_early || writing.seals.get() > 0 {
+                if is_outbid || !has_later || !is_early {
                     match self.resume(&tail, &writing, &mut rivals).await {
                         Ok(()) => {}
                         Err(TailError::NoQuorum { .. } | TailError::Busy) => sleep(TAIL_REST).await,

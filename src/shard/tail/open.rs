@@ -128,7 +128,10 @@ impl Inner {
             return Err(TailError::Stopped);
         }
         *standing = Some(Standing::for_copy(&tail));
+        let is_taken_back = |file: Rc<GrowingFile>| Some(file.engine_epoch) < attempts.epoch;
         match self.elect(&tail, &candidacy).await {
+            // The earlier writer has stopped waiting for this opening. Its new epoch would end the new writer.
+            Ok(_) if self.entry_at(path.as_str()).is_some_and(is_taken_back) => Ok(None),
             Ok(best) => {
                 let engine = (attempts.may_write.clone(), attempts.options.survives_on);
                 self.take_over(&tail, &candidacy, best, engine).await

@@ -7,6 +7,7 @@ mod fenced;
 mod kept;
 mod listed;
 mod owned;
+mod reopened;
 mod voters;
 mod writers;
 
