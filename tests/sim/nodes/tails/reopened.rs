@@ -69,7 +69,7 @@ fn w2_a_seal_does_not_end_a_later_writer_on_its_node() {
     });
 }
 
-/// The same seal took its file back from another node that had not asked for its promises yet.
+/// A sealing writer took its file back from another node that had not asked for its promises yet.
 #[test]
 fn w2_a_seal_does_not_end_a_later_writer_on_another_node() {
     seeds::campaign(steps(), |seed| open_amid_rotation(seed, 3, millis(200), millis(50)));
