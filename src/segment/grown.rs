@@ -132,6 +132,18 @@ impl Store {
         folder.sync().await.map_err(failed(Doing::SyncFolder, path))
     }
 
+    /// Gives up a file that Ringway owns and has named for a seal, unless it is a segment. The trash keeps its bytes.
+    pub(crate) async fn give_up_growing(&self, path: &RelativePath) -> Result<(), DiskError> {
+        let file = match self.open_growing(path, false).await {
+            Ok(file) => file,
+            Err(error) => return absent::<()>(error.errno, Doing::Open, path.as_str()).map(drop),
+        };
+        let Some((folder, found)) = self.named_growing(&file, path, None).await? else { return Ok(()) };
+        self.move_grown_to_trash(path, found.bytes, (&folder, path.name())).await;
+        self.remove_growing(&file, path).await?;
+        folder.sync().await.map_err(failed(Doing::SyncFolder, path))
+    }
+
     /// Returns the folder and the identity of a file that has this path and is no segment.
     async fn named_growing(
         &self,

@@ -72,7 +72,7 @@ impl Shard {
     /// A disk operation fails. A repeated call continues.
     pub async fn delete_segments(&self) -> Result<(), DiskError> {
         let inner = &self.0;
-        inner.move_tails_to_trash().await;
+        inner.move_tails_to_trash().await?;
         inner.note_all_for_trash().await;
         while let Some(id) = inner.store.next_held(None) {
             inner.store.remove(id).await?;

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use crate::config::Work;
 use crate::ids::Nanos;
 use crate::manifest::Entry;
-use crate::segment::{LandError, LandGrownError, Want};
+use crate::segment::{DiskError, LandError, LandGrownError, Want};
 use crate::uring::{Core, Errno, Priority, timeout};
 
 use crate::shard::context::Inner;
@@ -18,10 +18,15 @@ const LAST_BYTES: Nanos = Nanos::from_secs(1);
 
 impl Inner {
     /// Moves the copies of growing files to the trash, because this node gives the shard up.
-    pub(in crate::shard) async fn move_tails_to_trash(&self) {
+    pub(in crate::shard) async fn move_tails_to_trash(&self) -> Result<(), DiskError> {
         for tail in self.tails.all() {
             self.move_copy_to_trash(&tail).await;
+            // No engine removes this file, and its record goes with the shard.
+            if tail.is_owned() && tail.state.borrow().is_writer {
+                self.store.give_up_growing(&tail.path).await?;
+            }
         }
+        Ok(())
     }
 
     /// Moves a private copy to the trash, if the node has one.

@@ -5,7 +5,8 @@ use std::collections::BTreeMap;
 
 use ringway::broken::Broken;
 use ringway::engine::{
-    ChangeOptions, FollowError, LogOptions, NewSegment, Reply, Shard, Tail, TailError, TailOptions,
+    ChangeOptions, FollowError, LogOptions, NewSegment, PlacementChange, Reply, Shard, Tail, TailError,
+    TailOptions,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::uring::Errno;
@@ -18,7 +19,7 @@ use crate::nodes::host::{ROOT, Shape, poll, three};
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
-use super::{Reader, found, record, whole};
+use super::{Reader, Tails, found, record, whole};
 
 /// Path of the file. The name of a log's file would have its bytes verified as records of a log.
 const PATH: &str = "wal/owned";
@@ -435,6 +436,35 @@ fn w1_a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
             |node| cluster.sim.host(NodeId(node)).disk.paths(&format!("{ROOT}/shard-0000/segments/log"));
         let (old, present) = (names(1), names(3));
         assert!(old.iter().all(|name| present.contains(name) || name.ends_with('/')), "{old:?}");
+        Ok(())
+    });
+}
+
+/// A writer had named its file for a seal, and then gave the shard up. The file stayed in its directory for ever.
+#[test]
+fn w1_a_file_that_was_named_for_a_seal_goes_with_its_shard() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, [writer, one, other]) = Tails::placed(seed)?;
+        drop(tails.durable_on_three()?);
+        let opening = tails.shard(writer).open_tail(PATH, TailOptions::default().owned());
+        let cluster = &mut tails.cluster;
+        let tail = cluster.answer_of(opening)?.expect("it opens");
+        cluster.answer_of(tail.append(record(0), secs(5)))?.expect("a majority runs");
+        cluster.go_on(secs(1))?;
+        cluster.sim.partition(&[writer], &[one, other]);
+        let _sealing = tail.seal(NewSegment::at(PATH), ChangeOptions::default());
+        cluster.go_on(millis(500))?;
+        cluster.power_cut(writer, secs(30));
+        cluster.go_on(secs(20))?;
+        cluster.sim.heal();
+        let is_named = |cluster: &Cluster| cluster.sim.host(writer).disk.file(&file()).is_some();
+        assert!(is_named(cluster) && !cluster.holders(ShardId(0)).contains(&writer));
+        // The shard must not move back.
+        let mut change = PlacementChange::default();
+        change.held = Some(true);
+        let holding = cluster.host(one).engine().expect("it runs").set_placement(change, secs(5));
+        cluster.answer_of(holding)?.expect("a majority runs");
+        assert!(cluster.until(secs(40), |cluster| !is_named(cluster))?, "the file stays");
         Ok(())
     });
 }
