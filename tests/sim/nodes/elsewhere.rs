@@ -87,6 +87,7 @@ impl Cluster {
                 machine.by_path(path).expect("it stands there").id
             };
             self.checks.borrow_mut().overlaid.insert((task.node, task.shard.group(), replaced));
+            self.ledger.displaced.push((task.shard, path.clone()));
             self.seal_bytes(task.node, task.shard, path.clone(), &bytes, true);
         }
         true

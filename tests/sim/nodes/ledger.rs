@@ -64,6 +64,8 @@ pub struct Ledger {
     pub rotten_files: BTreeSet<(NodeId, u64)>,
     /// Files that were overwritten with a content that is not registered: node, shard and path.
     pub overwritten: BTreeSet<(NodeId, ShardId, String)>,
+    /// Paths at which an engine has put its own file in the place of a replica, since the campaign's last look.
+    pub displaced: Vec<(ShardId, String)>,
     /// Engines that sealed a content under a path, with the content.
     pub sealed: BTreeMap<(ShardId, String), BTreeSet<(NodeId, Digest)>>,
     /// New versions of paths that another node's engine had sealed. An engine keeps each one until its commit is

@@ -79,6 +79,12 @@ impl Copies {
 impl Run {
     pub fn step_copies(&mut self) -> Result<(), Found> {
         self.read_logs();
+        // After a loss, an engine may itself replace the last copy of a file, and then fail to register its own.
+        for (shard, path) in std::mem::take(&mut self.cluster.ledger.displaced) {
+            let mut due = self.copies.due(shard);
+            due.retain(|(other, _)| *other == path && !self.copies.damaged.is_empty());
+            self.excuse(shard, due);
+        }
         for node in self.cluster.nodes() {
             let deleted = self.cluster.sim.host(node).deleted.replace(Vec::new()).unwrap_or_default();
             let mut lost: BTreeMap<ShardId, BTreeSet<Digest>> = BTreeMap::new();
