@@ -124,7 +124,9 @@ impl Shard {
         };
         let mut verdict = CopyVerdict::default();
         for (count, held) in self.0.store.held_after(None).enumerate() {
+            // A deleted segment may stay for readers. Between two files that a holder lacks, it seems lacked too.
             if let Fate::Short { good } = evidence.fate(held.id)
+                && !self.group().machine().borrow().has_removed(&held.id)
                 && let Some(record) = self.0.store.record(held.id)
             {
                 verdict.short.add(record.path.as_str(), good);
