@@ -7,7 +7,7 @@ use ringway::broken::Broken;
 use ringway::cluster::Level;
 use ringway::config::Rates;
 use ringway::engine::{
-    ChangeError, ChangeOptions, CopyReport, Durability, Engine, MemberError, MemberRole, NewSegment,
+    Change, ChangeError, ChangeOptions, CopyReport, Durability, Engine, MemberError, MemberRole, NewSegment,
     PlacementChange, PlanChange, ProblemKind, RemovalOptions,
 };
 use ringway::ids::{Nanos, NodeId, ShardId};
@@ -441,6 +441,42 @@ fn a_file_that_no_node_has_blocks_no_leave_and_no_move() {
         scene.until(secs(3), |_| false)?;
         let keeper = scene.targets(1)?[0];
         scene.place(keeper, rules(1))?;
+        scene.wait_for_replicas(keeper, &[(keeper, "present")])
+    });
+}
+
+/// A node kept a deleted file for its readers, and took it for one that the holder lacks. It left the shard's group and
+/// came back for ever.
+#[test]
+fn a_deleted_file_between_two_lost_ones_blocks_no_move() {
+    seeds::campaign(Seeds::one_of(1..=2), |seed| {
+        let mut scene = Scene::found(seed, 3, true)?;
+        let keeper = scene.targets(1)?[0];
+        let files = [("a", content(1, 50_000)), ("b", content(2, 50_000)), ("c", content(3, 50_000))];
+        let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
+        let shard = |scene: &Scene| scene.engine(keeper).shard(SHARD).expect("it exists");
+        for (path, bytes) in &files {
+            scene.cluster.seal_bytes(keeper, SHARD, (*path).to_owned(), bytes, false);
+            scene.answer(shard(&scene).register(NewSegment::at(*path), options))?.expect("registered");
+        }
+        scene.cluster.go_on(secs(2))?;
+        for node in scene.cluster.nodes() {
+            scene.cluster.kill(node, millis(100));
+            for name in [scene.names(node, &files[0].1), scene.names(node, &files[2].1)].concat() {
+                scene.cluster.sim.host(node).disk.remove(&name);
+            }
+        }
+        scene.cluster.go_on(secs(5))?;
+        let leaver = NodeId(keeper.0 % 3 + 1);
+        let pin = scene.cluster.shard(leaver, SHARD).map(|shard| {
+            let id = shard.group().machine().borrow().by_path("b").expect("it is registered").id;
+            shard.pin(id)
+        });
+        let deletion = shard(&scene).batch(vec![Change::delete("b", "unused")], ChangeOptions::default());
+        scene.answer(deletion)?.expect("deleted");
+        scene.place(keeper, rules(1))?;
+        assert!(scene.until(secs(30), |scene| scene.cluster.shard(leaver, SHARD).is_none())?);
+        drop(pin);
         scene.wait_for_replicas(keeper, &[(keeper, "present")])
     });
 }
