@@ -34,7 +34,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(11);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(11);
+    pub const READ: Self = Self(12);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
@@ -63,6 +63,8 @@ impl Level {
     pub const GROWING: Self = Self(10);
     /// Level from which on a single shard can have a generation, leases and pins of its own.
     pub const SHARDS: Self = Self(11);
+    /// Level from which on a shard can have cuts of a directory, and a file can have a mode and a time.
+    pub const CUTS: Self = Self(12);
 }
 
 impl Default for Level {
