@@ -12,6 +12,27 @@ use crate::limits::{PATH_BYTES_MAX, PATH_COMPONENT_BYTES_MAX};
 
 /// Name of the private folder. No segment's path has a component of this name.
 pub const PRIVATE_FOLDER: &str = ".ringway";
+/// Folder at the top of a shard's directory for the segments of its cuts (decision D41).
+pub const CUTS_FOLDER: &str = ".ringway-cuts";
+
+/// Returns whether a path is in the folder of the cuts.
+#[must_use]
+pub fn is_cut_file(path: &str) -> bool {
+    path.strip_prefix(CUTS_FOLDER).is_some_and(|rest| rest.starts_with('/'))
+}
+
+/// Returns whether a link at `path` stays inside of its tree, whatever the tree's other such links are. The target may
+/// lead upwards only at its beginning: after a name, which may be a link, `..` can be any folder.
+#[must_use]
+pub fn is_inside_link(path: &str, target: &str) -> bool {
+    let parts = target.split('/').filter(|part| !["", "."].contains(part));
+    let up = parts.clone().take_while(|part| *part == "..").count();
+    (1..PATH_BYTES_MAX).contains(&target.len())
+        && !target.starts_with('/')
+        && !target.contains('\0')
+        && up <= path.matches('/').count()
+        && parts.skip(up).all(|part| !["..", PRIVATE_FOLDER, CUTS_FOLDER].contains(&part))
+}
 
 /// Path of one file below the segments' root. Clones are cheap.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]

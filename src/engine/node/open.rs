@@ -273,7 +273,7 @@ fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<St
         boot: parts.boot,
         gate: parts.gate.clone(),
         removes_engine_files: parts.removes_deleted,
-        is_owned: crate::tail::is_log_file,
+        is_owned: |path| crate::tail::is_log_file(path) || crate::segment::is_cut_file(path),
         looks_first: hooks.looks_first(),
         may_have_engine: parts.may_have_engine,
         keeps_replaced: true,
