@@ -133,6 +133,10 @@ fn run_once(
 /// Returns the description of the node.
 fn builder(loaded: &Loaded, read: &ReadAccess) -> Builder {
     let builder = Engine::builder().config(loaded.node.clone()).secret(&read.secret);
+    let builder = loaded
+        .owners
+        .iter()
+        .fold(builder, |builder, &(shard, user, group)| builder.file_owner(shard, user, group));
     let builder = builder.scrub_period(loaded.scrub_period).health_rules(loaded.health).copies(loaded.copies);
     let builder = builder.trash(loaded.trash.clone());
     let builder = builder.pin_shards(loaded.register.iter().map(|watched| ShardId(watched.shard)));

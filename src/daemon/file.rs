@@ -23,6 +23,7 @@ use super::address::{Address, AddressError};
 use super::file_access::{Changeable, Connections};
 use super::file_health::HealthPart;
 use super::file_members::resolve;
+use super::file_owner::ShardOwner;
 use super::file_trash::TrashPart;
 use super::home;
 use super::host::{Host, NotBuilt};
@@ -82,6 +83,9 @@ pub(crate) struct NodeFile {
     /// Segment directories by shard number, for shards whose segments are not in the root.
     #[serde(default)]
     pub(crate) segments: BTreeMap<String, PathBuf>,
+    /// Owners by shard number of the files that arrive at this node: `USER`, `USER:GROUP` or `:GROUP`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) owner: BTreeMap<String, String>,
     /// Rules by shard number for the files that this node registers automatically.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(crate) register: BTreeMap<String, Registering>,
@@ -200,6 +204,8 @@ pub(crate) struct Loaded {
     pub(crate) health: HealthRules,
     /// Limits of the trash.
     pub(crate) trash: TrashRules,
+    /// Owners of the files that arrive.
+    pub(crate) owners: Vec<ShardOwner>,
     /// Number of nodes that hold each shard of a new cluster. 0 means all of them.
     pub(crate) copies: u32,
     /// Address of the admin endpoint.
@@ -259,7 +265,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     if file.root.as_os_str().is_empty() {
         return Err(wrong("root", String::new(), "a directory"));
     }
-    let copies = file.copies.map_or(0, u32::from);
+    let (copies, owners) = (file.copies.map_or(0, u32::from), file.owners(path)?);
     if file.copies == Some(0) || copies as usize > NODES_MAX {
         return Err(wrong("copies", copies.to_string(), "a number of nodes from 1"));
     }
@@ -286,6 +292,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         scrub_period,
         health,
         trash,
+        owners,
         copies,
         admin,
         admin_names,

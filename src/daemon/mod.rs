@@ -26,6 +26,7 @@ mod file;
 mod file_access;
 mod file_health;
 mod file_members;
+mod file_owner;
 mod file_trash;
 mod health;
 pub(crate) mod home;

@@ -27,6 +27,7 @@ use crate::uring::{
 
 use super::digests::kernel_of;
 use super::duties::DutyBoard;
+use super::file_owners::FileOwners;
 use super::handle::{Engine, Hosts};
 use super::node::core_parts::{CoreParts, HOST_PINNED, shard_times};
 use super::node::open::{self, Opened};
@@ -53,6 +54,7 @@ pub struct Builder {
     own_data: Option<OwnDataHook>,
     removes_deleted: bool,
     may_have_engine: bool,
+    owners: FileOwners,
     trash: Option<TrashRules>,
     tls: Option<Tls>,
 }
@@ -94,6 +96,7 @@ impl Default for Builder {
             own_data: None,
             removes_deleted: false,
             may_have_engine: true,
+            owners: FileOwners::default(),
             trash: None,
             tls: None,
         }
@@ -287,6 +290,15 @@ impl Builder {
         Self { may_have_engine: false, ..self }
     }
 
+    /// Sets the ids of the user and the group that own a shard's directory on this node, and the files that arrive
+    /// [with attributes](super::NewSegment::with_attributes). `None` stands for the id of the process. The node does
+    /// not open if it may not give files to this owner, or if the owner cannot reach the directory.
+    #[must_use]
+    pub fn file_owner(mut self, shard: ShardId, user: Option<u32>, group: Option<u32>) -> Self {
+        self.owners.set(shard, (user, group));
+        self
+    }
+
     /// Opens the node: recovers its files and listens. The call blocks until that is done. The cluster may still have
     /// no leader then.
     ///
@@ -326,7 +338,7 @@ impl Builder {
             return Err(OpenError::Certificate { node: self.config.node, found });
         }
         let kernel = kernel_of(self.config.digest)?;
-        make_directories(&self.config)?;
+        make_directories(&self.config, &self.owners)?;
         let config = Arc::new(self.config);
         let (senders, receivers): (Vec<_>, Vec<_>) =
             (0..config.cores.count).map(|_| mailbox(MAILBOX_MESSAGES_MAX)).unzip();
@@ -349,6 +361,7 @@ impl Builder {
             own_data: self.own_data.clone(),
             removes_deleted: self.removes_deleted,
             may_have_engine: self.may_have_engine,
+            owners: self.owners.clone(),
             duties: Arc::clone(&duties),
             signs: Arc::clone(&signs),
             problems: problems.clone(),
@@ -394,15 +407,18 @@ fn start_core(parts: CoreParts, mail: MailReceiver<Request>) -> Result<(Pinned, 
     Ok((thread, opened))
 }
 
-fn make_directories(config: &NodeConfig) -> Result<(), OpenError> {
-    let make = |path: &Path| {
+fn make_directories(config: &NodeConfig, owners: &FileOwners) -> Result<(), OpenError> {
+    let make = |path: &Path, mode_above| {
         let is_full = |error: &io::Error| {
             matches!(error.kind(), io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded)
         };
-        make_durably(path).map_err(|error| OpenError::root(path, is_full(&error), &error))
+        make_durably(path, 0o700, mode_above).map_err(|error| OpenError::root(path, is_full(&error), &error))
     };
-    make(&config.root)?;
-    let of_shard = |shard| make(&config.shard_dir(shard)).and_then(|()| make(&config.segments_dir(shard)));
+    make(&config.root, 0o700)?;
+    let of_shard = |shard| {
+        make(&config.shard_dir(shard), 0o700)?;
+        make(&config.segments_dir(shard), if owners.of(shard) == (None, None) { 0o700 } else { 0o711 })
+    };
     let mut errors: Vec<OpenError> =
         (0..config.shards).filter_map(|id| of_shard(ShardId(id)).err()).collect();
     if errors.len() == config.shards as usize && !errors.is_empty() {
@@ -410,11 +426,11 @@ fn make_directories(config: &NodeConfig) -> Result<(), OpenError> {
     }
     // The opening of such a shard fails, and reports the problem.
     errors.iter().for_each(|error| tracing::warn!(%error, "the directory of a shard cannot be created"));
-    Ok(())
+    owners.hand_over(config)
 }
 
 /// Creates a directory and its missing parents. Each name is durable in its parent before the next one is created.
-fn make_durably(path: &Path) -> io::Result<()> {
+fn make_durably(path: &Path, mode: u32, mode_above: u32) -> io::Result<()> {
     let above = path.parent().filter(|above| !above.as_os_str().is_empty());
     if path.is_dir() {
         // An earlier start may have created the directory and then been killed, so that its name is in memory only.
@@ -426,9 +442,9 @@ fn make_durably(path: &Path) -> io::Result<()> {
         return synced.or_else(|error| if is_foreign(&error) { Ok(()) } else { Err(error) });
     }
     if let Some(above) = above {
-        make_durably(above)?;
+        make_durably(above, mode_above, mode_above)?;
     }
-    match fs::DirBuilder::new().mode(0o700).create(path) {
+    match fs::DirBuilder::new().mode(mode).create(path) {
         Err(error) if error.kind() == io::ErrorKind::AlreadyExists && path.is_dir() => {}
         done => done?,
     }
@@ -443,6 +459,7 @@ mod tests {
     fn a_root_is_made_with_all_that_is_missing_above_it_and_again_is_no_error() {
         let dir = tempfile::tempdir().expect("a directory");
         let root = dir.path().join("a/b/c");
+        let make_durably = |path: &Path| make_durably(path, 0o700, 0o700);
         make_durably(&root).expect("made");
         make_durably(&root).expect("there");
         assert!(root.is_dir());

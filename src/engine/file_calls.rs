@@ -4,6 +4,7 @@
 use futures_util::stream::{self, Stream, StreamExt};
 
 use crate::ids::SegmentId;
+use crate::segment::{ATTRIBUTES_LABEL, Attributes};
 
 use super::handle::{PinnedSegment, Segment, Shard};
 use super::segment_chunks::SegmentChunks;
@@ -58,6 +59,15 @@ impl NewSegment {
     pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
         self.labels.push((name.into(), value.into()));
         self
+    }
+
+    /// Returns this file with the permissions and the modification time, in nanoseconds since 1970, that its copies
+    /// get. Only the bits 0o777 of the mode count, and the owner can always read a copy. Both values are stored as the
+    /// label `ringway.file`. Without them, a copy has mode 0600 and the time of its arrival.
+    #[must_use]
+    pub fn with_attributes(mut self, mode: u32, modified: i128) -> Self {
+        self.labels.retain(|(name, _)| name != ATTRIBUTES_LABEL);
+        self.label(ATTRIBUTES_LABEL, Attributes { mode: mode & 0o777, modified }.to_string())
     }
 }
 

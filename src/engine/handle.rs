@@ -15,6 +15,7 @@ use crate::shard::Pin;
 use crate::uring::{MailSender, Pinned, SendError, block_on};
 
 use super::duties::DutyBoard;
+use super::file_owners::FileOwners;
 use super::generation::LeftBehind;
 use super::node::open::Opened;
 use super::open_verified::open_verified;
@@ -50,6 +51,7 @@ struct Shared {
     duties: Arc<DutyBoard>,
     problems: Problems,
     presences: Presences,
+    owners: FileOwners,
     hosts: Mutex<Option<(Hosts, Running)>>,
 }
 
@@ -115,7 +117,7 @@ impl PinnedSegment {
 impl Engine {
     pub(crate) fn new(
         config: Arc<NodeConfig>,
-        Opened { identity, address, presences }: Opened,
+        Opened { identity, address, presences, owners }: Opened,
         (cores, duties, problems): (Vec<MailSender<Request>>, Arc<DutyBoard>, Problems),
         hosts: Hosts,
     ) -> Self {
@@ -128,6 +130,7 @@ impl Engine {
             duties,
             problems,
             presences,
+            owners,
             hosts: Mutex::new(Some((hosts, running))),
         }))
     }
@@ -136,6 +139,12 @@ impl Engine {
     #[must_use]
     pub fn config(&self) -> &NodeConfig {
         &self.0.config
+    }
+
+    /// Returns the ids of the user and the group that [`Builder::file_owner`](super::Builder::file_owner) has set.
+    #[must_use]
+    pub fn file_owner(&self, shard: ShardId) -> (Option<u32>, Option<u32>) {
+        self.0.owners.of(shard)
     }
 
     /// Returns the address on which the node listens. If port 0 is configured, this has the port that the system chose.

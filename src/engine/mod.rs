@@ -37,6 +37,7 @@ mod digests;
 mod doctor;
 mod duties;
 mod file_calls;
+mod file_owners;
 mod generation;
 mod guest;
 mod handle;

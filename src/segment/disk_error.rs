@@ -34,6 +34,8 @@ pub enum Doing {
     List,
     /// Reading the metadata of a file.
     Stat,
+    /// Setting owner, mode and time.
+    SetAttributes,
     /// Taking the lock.
     Lock,
 }
@@ -89,6 +91,7 @@ impl fmt::Display for Doing {
             Self::Unlink => "removing",
             Self::List => "listing",
             Self::Stat => "asking for facts about",
+            Self::SetAttributes => "setting owner, mode and time of",
             Self::Lock => "locking",
         })
     }

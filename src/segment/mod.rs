@@ -24,6 +24,7 @@
 //!
 //! The module opens no sockets, does not read the manifest, and accepts no file name that a peer chose.
 
+mod attributes;
 mod disk_error;
 mod file;
 mod grown;
@@ -44,6 +45,7 @@ mod staging;
 mod store;
 mod trash;
 
+pub use attributes::{ATTRIBUTES_LABEL, Attributes};
 pub use disk_error::{DiskError, Doing};
 pub use file::chunked::{ChunkUnread, ChunkedFile, is_resident};
 pub use file::identity::Identity;

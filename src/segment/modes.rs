@@ -1,7 +1,7 @@
 //! Permissions of the files that a store gives a final name.
 //!
-//! Staging files have mode 0600, and so have the segments of a node. The destination of a pull is for other users too.
-//! There a new file follows the umask, and an update keeps mode, owner and group of the file that it replaces.
+//! Staging files have mode 0600, and so have a node's segments without attributes. The destination of a pull is for
+//! other users too. There a new file follows the umask, and an update keeps mode, owner and group of the older file.
 
 use crate::uring::{Dir, Errno, File, FileKind};
 

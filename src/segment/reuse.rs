@@ -55,6 +55,7 @@ pub struct Spare {
     segments_root: String,
     path: String,
     identity: Identity,
+    has_attributes: bool,
 }
 
 /// Open file whose content is shared.
@@ -64,6 +65,7 @@ struct Source {
     identity: Identity,
     file: File,
     direct: bool,
+    has_attributes: bool,
 }
 
 impl Source {
@@ -99,6 +101,7 @@ impl Store {
             segments_root: self.0.options.segments_root.clone(),
             path: record.path.as_str().to_owned(),
             identity: record.identity,
+            has_attributes: self.0.attributes_of(record.id).is_some(),
         })
     }
 
@@ -111,14 +114,16 @@ impl Store {
         let Some(record) = self.source_of(want) else { return Ok(None) };
         let (file, direct) = self.open_checked(&record, false).await?;
         let Record { path, identity, .. } = record.clone();
-        let source = Source { root: self.0.segments(), path, identity, file, direct }.uncached().await?;
+        let has_attributes = self.0.attributes_of(record.id).is_some();
+        let source = Source { root: self.0.segments(), path, identity, file, direct, has_attributes };
+        let source = source.uncached().await?;
         let chunks = self.0.digested(want, &source).await;
         let is_unreadable = matches!(&chunks, Err(ReadError::Disk(error)) if error.errno.is_unreadable());
         if is_unreadable || matches!(chunks, Err(ReadError::Damaged { .. })) {
             self.suspect(&record);
         }
         let chunks = chunks?;
-        if record.path == want.path {
+        if record.path == want.path && self.0.may_be_one_file(want, &source).await {
             return Ok(self.take_over(want, record).await?.map(Sharing::Renamed));
         }
         self.share(want, chunks, source).await.map(Some)
@@ -129,7 +134,7 @@ impl Store {
     /// # Errors
     /// The source is gone, changed or damaged, or the staging fails.
     pub async fn link_spare(&self, want: &Want, spare: &Spare) -> Result<Sharing, LinkError> {
-        let Spare { segments_root, path, identity } = spare.clone();
+        let Spare { segments_root, path, identity, has_attributes } = spare.clone();
         let refused = failed(Doing::Open, segments_root.clone());
         let root = Dir::open_root(&segments_root).await.map_err(refused)?;
         let path = RelativePath::parse(&path).expect("a record's path was parsed before");
@@ -140,7 +145,7 @@ impl Store {
         if found != identity {
             return Err(ReadError::Changed { expected: identity, found: Some(found) }.into());
         }
-        let source = Source { root, path, identity, file, direct }.uncached().await?;
+        let source = Source { root, path, identity, file, direct, has_attributes }.uncached().await?;
         let chunks = self.0.digested(want, &source).await?;
         self.share(want, chunks, source).await
     }
@@ -190,6 +195,14 @@ impl Store {
 }
 
 impl Inner {
+    /// Returns whether a segment may have the inode of the source. All names of an inode have one mode and one time.
+    async fn may_be_one_file(&self, want: &Want, source: &Source) -> bool {
+        match self.attributes_of(want.id) {
+            Some(wanted) => source.file.stat().await.is_ok_and(|stat| self.has_attributes(&stat, wanted)),
+            None => !source.has_attributes,
+        }
+    }
+
     /// Returns the chunk list of a file, if the file has the wanted content.
     async fn digested(&self, want: &Want, source: &Source) -> Result<VerifiedChunks, ReadError> {
         let file = (source.file.clone(), source.direct);
@@ -242,6 +255,9 @@ impl Inner {
         }
         drop(file);
         self.unlink_staged(stem).await?;
+        if !self.may_be_one_file(want, source).await {
+            return Ok(None);
+        }
         let folder = source.folder().await.map_err(failed(Doing::Open, &source.path))?;
         if folder.link(source.path.name(), staging, &name).await.is_err() {
             return Ok(None); // too many links, another file system, links are refused, or the name is gone

@@ -15,6 +15,7 @@ use crate::ids::{Digest, SegmentId, ShardId};
 use crate::limits::{PAGE_ENTRIES_MAX, SEGMENT_BYTES_DIRECT_MIN};
 use crate::uring::{Dir, Errno, File, Notify, OpenOptions, WriteScheduler};
 
+use super::attributes::AttributeSource;
 use super::disk_error::{DiskError, Doing, failed};
 use super::file::identity::Identity;
 use super::file::stat::absent;
@@ -151,6 +152,7 @@ pub(super) struct Inner {
     pub(super) rename_flags_refused: Cell<bool>,
     /// File mode creation mask of the files and folders that get a final name. `None` if only the process may use them.
     pub(super) umask: Cell<Option<u32>>,
+    pub(super) attributes: AttributeSource,
     /// Trash for removed files, and the shard as which the store uses it.
     pub(super) trash: Option<(Trash, ShardId)>,
     pub(super) hooks: Hooks,

@@ -18,7 +18,7 @@ use crate::ids::{NodeId, SegmentId};
 use crate::journal::Queue;
 use crate::manifest::State;
 use crate::raft::{Applied, Group, Hook};
-use crate::segment::Want as SegmentWant;
+use crate::segment::{ATTRIBUTES_LABEL, Attributes, Store, Want as SegmentWant};
 use crate::transfer::{Driver, Failure, Fetcher};
 use crate::transport::Peer;
 use crate::uring::{Core, Notify, Priority};
@@ -143,6 +143,7 @@ impl Shard {
         inner.proposals.kept_session.set(load(&inner.journal, inner.id).await.map_err(StartError::Session)?);
         let queue = Queue::open(inner.journal.clone(), Some(inner.gate.clone())).await;
         inner.take_registrar(queue.map_err(StartError::Queue)?);
+        share_attributes(&group, &inner.store);
         let (wanted, applied) = {
             let (machine, store) = (group.machine(), &inner.store);
             let state = machine.borrow();
@@ -156,8 +157,7 @@ impl Shard {
             };
             (wants.filter(ours).map(|(_, want)| want).collect::<Vec<_>>(), state.applied())
         };
-        let manifest = group.machine();
-        let listed = group.machine();
+        let (manifest, listed) = (group.machine(), group.machine());
         let kept: BTreeSet<SegmentId> = inner.readers.borrow().ids().collect();
         let is_listed = move |id| kept.contains(&id) || listed.borrow().entry(&id).is_some();
         inner.store.settle_to(wanted, applied, is_listed).await.map_err(StartError::Segments)?;
@@ -230,6 +230,14 @@ impl Shard {
         self.0.changed.notify();
         self.0.close_events().await;
     }
+}
+
+/// Lets the store find the attributes of segments in the manifest.
+fn share_attributes(group: &Group<State>, store: &Store) {
+    let manifest = Rc::downgrade(&group.machine());
+    store.find_attributes_by(move |id| {
+        Attributes::parse(manifest.upgrade()?.borrow().entry(&id)?.label(ATTRIBUTES_LABEL)?)
+    });
 }
 
 impl Inner {

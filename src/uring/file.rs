@@ -13,7 +13,7 @@ use super::core::Core;
 use super::errno::Errno;
 use super::handle::Handle;
 use super::map::Mapping;
-use super::op::{FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Space, Stat, Taken};
+use super::op::{FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, Space, Stat, Taken};
 use super::operation::Operation;
 use crate::broken::{self, Broken};
 
@@ -212,10 +212,22 @@ impl File {
     /// # Errors
     /// The errors of `sync_data`.
     pub async fn sync_segment(&self) -> Result<(), Errno> {
+        self.flush_segment(true).await
+    }
+
+    /// Flushes a segment as `sync_segment` does, with its owner, mode and time (fsync).
+    ///
+    /// # Errors
+    /// The errors of `sync_data`.
+    pub async fn sync_with_attributes(&self) -> Result<(), Errno> {
+        self.flush_segment(false).await
+    }
+
+    async fn flush_segment(&self, data_only: bool) -> Result<(), Errno> {
         let core = Core::current();
         let flushes = core.flushes();
         let _place = flushes.until(|| flushes.has_room().then(|| flushes.take())).await;
-        self.sync_data().await
+        flush(&self.0, data_only).await
     }
 
     /// Allocates blocks for the first `bytes` and extends the size to them. On a full disk the file may keep the blocks
@@ -254,6 +266,14 @@ impl File {
     /// The kernel's error.
     pub async fn set_mode(&self, mode: u32, owner: Option<(u32, u32)>) -> Result<(), Errno> {
         done(Op::SetMode { file: Rc::clone(&self.0), mode, owner }).await
+    }
+
+    /// Sets the owner, the permission bits, and the modification time in nanoseconds since 1970.
+    ///
+    /// # Errors
+    /// The kernel's error.
+    pub async fn set_attributes(&self, owner: Owner, mode: u32, modified: i128) -> Result<(), Errno> {
+        done(Op::SetAttributes { file: Rc::clone(&self.0), owner, mode, modified: Some(modified) }).await
     }
 
     /// Returns the metadata of the file.
@@ -366,6 +386,14 @@ impl Dir {
     /// The kernel's error.
     pub async fn set_mode(&self, mode: u32) -> Result<(), Errno> {
         done(Op::SetMode { file: Rc::clone(&self.0), mode, owner: None }).await
+    }
+
+    /// Sets the owner and the permission bits of the directory.
+    ///
+    /// # Errors
+    /// The kernel's error.
+    pub async fn set_attributes(&self, owner: Owner, mode: u32) -> Result<(), Errno> {
+        done(Op::SetAttributes { file: Rc::clone(&self.0), owner, mode, modified: None }).await
     }
 
     /// Makes the names in the directory durable (fsync).

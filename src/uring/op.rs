@@ -31,6 +31,9 @@ pub struct OpenOptions {
     pub directory: bool,
 }
 
+/// Ids of the user and the group that a file gets. `None` leaves that id as it is.
+pub type Owner = (Option<u32>, Option<u32>);
+
 /// One request. A variant that names a file holds the file's handle, so that the file stays open until the completion.
 ///
 /// The arrow in a variant's comment names the `Outcome` of success. "buffer" means that the completion returns the
@@ -61,6 +64,9 @@ pub enum Op {
     /// Sets the permission bits of an open file or directory, after its owner and group if they are given. The old
     /// owner stays if the process may not change it. -> `Done`
     SetMode { file: Rc<Handle>, mode: u32, owner: Option<(u32, u32)> },
+    /// Sets user and group, the permission bits, and the modification time in nanoseconds since 1970. Values that are
+    /// not given stay. The first refusal ends the request. -> `Done`
+    SetAttributes { file: Rc<Handle>, owner: Owner, mode: u32, modified: Option<i128> },
     /// Reads the metadata of an open file. -> `Stat`
     Stat { file: Rc<Handle> },
     /// Reads the metadata of a name in a directory and does not follow links. -> `Stat`
@@ -336,6 +342,7 @@ impl Op {
             | Self::Allocate { .. }
             | Self::Truncate { .. }
             | Self::SetMode { .. }
+            | Self::SetAttributes { .. }
             | Self::Stat { .. }
             | Self::StatName { .. }
             | Self::StatNames { .. }

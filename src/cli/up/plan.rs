@@ -155,6 +155,7 @@ fn make(asked: &Up, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
             copies: asked.copies,
             members: members.clone().collect(),
             segments: BTreeMap::new(),
+            owner: BTreeMap::new(),
             cores: daemon::Cores { slab_buffers: Some(SLAB_BUFFERS), ..daemon::Cores::default() },
             raft: daemon::Raft::default(),
             transfer: daemon::Transfer::default(),

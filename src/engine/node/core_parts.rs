@@ -16,6 +16,7 @@ use crate::transfer::{Limits, Resolver};
 use crate::uring::{Congestion, MailSender, WriteScheduler};
 
 use crate::engine::duties::DutyBoard;
+use crate::engine::file_owners::FileOwners;
 use crate::engine::types::presence::Presences;
 use crate::engine::types::request::Request;
 
@@ -43,6 +44,8 @@ pub(crate) struct CoreParts {
     pub(crate) removes_deleted: bool,
     /// Whether a storage engine may write to the segments' folders.
     pub(crate) may_have_engine: bool,
+    /// Owners of the files that land with attributes.
+    pub(crate) owners: FileOwners,
     /// Leases that the node holds, shared by all cores.
     pub(crate) duties: Arc<DutyBoard>,
     /// Signs of life that stand for the heartbeats of sleeping groups, shared by all cores.

@@ -26,6 +26,7 @@ use crate::transport::Transport;
 use crate::uring::{Core, Dir, File, MailReceiver, Notify, Priority, release_freed_memory};
 
 use crate::engine::capabilities;
+use crate::engine::file_owners::FileOwners;
 use crate::engine::generation::{GenerationSeat, ShardGates, confirm_placement, enter, watch};
 use crate::engine::membership::{
     ClusterSeat, PeerAdmission, SeatParts, cluster_rpc, follow_moves, reconcile_shard,
@@ -60,6 +61,7 @@ pub struct Opened {
     /// Address on which core 0 listens.
     pub(crate) address: Option<SocketAddr>,
     pub(crate) presences: Presences,
+    pub(crate) owners: FileOwners,
 }
 
 /// Opens a core and serves it until it is told to stop.
@@ -85,7 +87,8 @@ pub(in crate::engine) async fn run_watched(
         Ok(open) => open,
         Err(error) => return opened.answer(Err(error)),
     };
-    opened.answer(Ok(Opened { identity: node.identity, address, presences: node.parts.presences.clone() }));
+    let (presences, owners) = (node.parts.presences.clone(), node.parts.owners.clone());
+    opened.answer(Ok(Opened { identity: node.identity, address, presences, owners }));
     let node = Rc::new(node);
     hooks.opened(&node);
     drop(Core::current().spawn(Priority::Urgent, Rc::clone(&node).accept_forever()));
@@ -388,6 +391,7 @@ async fn open_shard(
         tracing::warn!(shard = %id, %cut, "the inventory is damaged; what it lost is hashed again");
     }
     tracing::debug!(shard = %id, ?recovery, "the shard's files are recovered");
+    store.give_files_to(parts.owners.of(id));
     let opened = Shard::open(ShardParts {
         id,
         node: config.node,

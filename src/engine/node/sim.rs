@@ -20,6 +20,7 @@ use crate::uring::{Core, MailReceiver, MailSender, Priority, WriteScheduler, mai
 
 use crate::engine::digests::kernel_of;
 use crate::engine::duties::DutyBoard;
+use crate::engine::file_owners::FileOwners;
 use crate::engine::generation::{RecoverError, RecoverRequest, Recovery, recover_root};
 use crate::engine::handle::{Engine, Hosts};
 use crate::engine::node::core_node::CoreNode;
@@ -112,6 +113,7 @@ impl Opening {
             own_data: None,
             removes_deleted: false,
             may_have_engine: true,
+            owners: FileOwners::default(),
             duties: Arc::clone(&self.duties),
             signs: Arc::clone(&self.signs),
             problems: self.problems.clone(),

@@ -13,6 +13,7 @@ use crate::ids::{Digest, SegmentId};
 use crate::limits::STORE_OPERATIONS_MAX;
 use crate::uring::{Core, Dir, Priority};
 
+use crate::segment::attributes::Attributes;
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::identity::Identity;
@@ -33,7 +34,7 @@ pub enum Step {
     Staged,
     /// Every chunk was verified and written at its offset. The last one is padded to the alignment of direct I/O.
     Written,
-    /// The file has the segment's exact length.
+    /// The file has the segment's exact length, and its attributes.
     Truncated,
     /// The content is durable (fdatasync), and so is the intent in the inventory to hold the segment.
     DataSynced,
@@ -102,6 +103,7 @@ struct Flight {
     staging: Rc<Staging>,
     /// Owner of the name that the file gets.
     owner: Ownership,
+    attributes: Option<Attributes>,
     folder: Option<Dir>,
     /// Identity of the file, which is known from the truncation on.
     identity: Option<Identity>,
@@ -204,7 +206,11 @@ impl Inner {
             return Ok(());
         }
         let path = &flight.staging.want.path;
-        if let Err(errno) = flight.staging.file.sync_segment().await {
+        let synced = match flight.attributes {
+            Some(_) => flight.staging.file.sync_with_attributes().await,
+            None => flight.staging.file.sync_segment().await,
+        };
+        if let Err(errno) = synced {
             flight.staging.throw_away().await;
             return Err(LandError::SyncFailed(failed(Doing::SyncData, path)(errno)));
         }
@@ -224,6 +230,16 @@ impl Inner {
     /// Opens every final folder once, and creates it if it is absent.
     async fn open_folders(&self, flights: &mut [Flight]) {
         let mut open: BTreeMap<String, Result<Dir, DiskError>> = BTreeMap::new();
+        for flight in flights.iter().filter(|flight| flight.failed.is_none() && flight.attributes.is_some()) {
+            let path = &flight.staging.want.path;
+            if !open.contains_key(path.folder()) {
+                let make = async {
+                    self.make_open_folders(path).await?;
+                    self.make_folder(path.folder()).await
+                };
+                open.insert(path.folder().to_owned(), Box::pin(make).await);
+            }
+        }
         for flight in flights.iter_mut().filter(|flight| flight.failed.is_none()) {
             let name = flight.staging.want.path.folder();
             if !open.contains_key(name) {
@@ -258,7 +274,9 @@ impl Inner {
                 {
                     self.pin_replaced(old, folder, &want.path).await;
                 }
-                self.set_mode(&flight.staging.file, folder, want.path.name()).await;
+                if flight.attributes.is_none() {
+                    self.set_mode(&flight.staging.file, folder, want.path.name()).await;
+                }
                 let ours = flight.record().identity;
                 self.give_name((want.stem(), &ours), folder, &want.path).await?;
             }
@@ -352,6 +370,7 @@ fn fail_all<'a>(flights: impl Iterator<Item = &'a mut Flight>, done: Result<(), 
 impl Flight {
     fn new(landing: Landing, owner: Ownership) -> Self {
         Self {
+            attributes: landing.0.store.attributes_of(landing.0.want.id),
             staging: landing.0,
             owner,
             folder: None,
@@ -376,7 +395,7 @@ impl Flight {
         Err(LandError::Incomplete { expected: self.staging.chunks.chunk_count(), found: state.written.len() })
     }
 
-    /// Cuts off the padding, if there is any.
+    /// Cuts off the padding, if there is any, and sets the attributes.
     async fn truncate(&mut self) -> Result<(), LandError> {
         let Staging { want, file, .. } = &*self.staging;
         let mut found = identity_of(file, want.path.as_str()).await?;
@@ -386,6 +405,9 @@ impl Flight {
         }
         if found.bytes != want.len {
             return Err(LandError::Length { expected: want.len, found: found.bytes });
+        }
+        if let Some(attributes) = self.attributes {
+            found = self.staging.store.set_attributes(file, attributes, &want.path).await?;
         }
         self.identity = Some(found);
         Ok(())

@@ -12,6 +12,7 @@ use crate::ids::{Nanos, SegmentId, ShardId};
 use crate::limits::{LOOK_NAMES_MAX, LOOK_PAGES, LOOK_SAMPLE_SHARE, STORE_LOCK_ATTEMPTS};
 use crate::uring::{Dir, Errno, File, Notify, OpenOptions, sleep};
 
+use crate::segment::attributes::AttributeSource;
 use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
 use crate::segment::file::stat::Folders;
 use crate::segment::hooks::{Hooks, Sabotage};
@@ -137,6 +138,7 @@ impl LockedStore {
             pins_full_at: Cell::new(None),
             rename_flags_refused: Cell::new(false),
             umask: Cell::new(None),
+            attributes: AttributeSource::default(),
             trash,
             hooks,
         };

@@ -125,6 +125,8 @@ impl Store {
             (Some(record), Some(found)) if found != record.identity => Final::Changed,
             (Some(record), Some(_)) => match &want {
                 Some(want) if (want.root, want.len) != (record.root, record.len) => Final::Other,
+                // The new version may differ in its attributes alone. Its landing reuses the content.
+                Some(want) if want.id != record.id && self.0.attributes_of(want.id).is_some() => Final::Other,
                 Some(_) | None => Final::This,
             },
         };

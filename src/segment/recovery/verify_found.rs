@@ -74,6 +74,8 @@ impl Inner {
         if is_wanted || is_recorded {
             // The process that has put the file there may not have made it durable.
             file.0.sync_segment().await.map_err(failed(Doing::SyncData, path))?;
+            let id = want.filter(|_| is_wanted).map_or(stem.id, |want| want.id);
+            let after = self.restore_attributes(&file.0, id, path).await?.unwrap_or(after);
             return Ok(if is_wanted { Hashed::Wanted(tree, after) } else { Hashed::Recorded(after) });
         }
         let expected = want.map_or(stem.root, |want| want.root);

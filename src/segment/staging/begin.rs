@@ -172,7 +172,14 @@ impl Inner {
     async fn open_staged(&self, want: &Want) -> Result<(File, bool), DiskError> {
         let name = want.stem().to_string();
         let options = OpenOptions { write: true, ..OpenOptions::default() };
-        let opened = self.open_direct(&self.folders.staging, &name, want.len, options).await;
+        let mut opened = self.open_direct(&self.folders.staging, &name, want.len, options).await;
+        // An earlier attempt may have given the file the mode of a segment that is read-only.
+        if matches!(opened, Err(Errno(libc::EACCES)))
+            && let Ok(file) = self.folders.staging.open(&name, OpenOptions::default()).await
+            && file.set_mode(0o600, None).await.is_ok()
+        {
+            opened = self.open_direct(&self.folders.staging, &name, want.len, options).await;
+        }
         opened.map_err(failed(Doing::Open, &want.path))
     }
 

@@ -8,7 +8,7 @@ use std::thread;
 
 use crate::uring::errno::Errno;
 use crate::uring::map::Mapping;
-use crate::uring::op::{Name, NameFilter, Outcome, Space, Stat};
+use crate::uring::op::{Name, NameFilter, Outcome, Owner, Space, Stat};
 
 use super::finish::stat;
 use super::helper::Work;
@@ -58,6 +58,12 @@ pub(super) enum Job {
         mode: u32,
         owner: Option<(u32, u32)>,
     },
+    SetAttributes {
+        file: i32,
+        owner: Owner,
+        mode: u32,
+        modified: Option<i128>,
+    },
     /// Used only where the kernel has no IORING_OP_FTRUNCATE.
     Truncate {
         file: i32,
@@ -104,6 +110,13 @@ impl Work for Job {
                     let _refused = sys::set_owner(file, user, group);
                 }
                 sys::set_mode(file, mode).map(|()| Reply::Done)
+            }
+            Self::SetAttributes { file, owner: (user, group), mode, modified } => {
+                if user.or(group).is_some() {
+                    sys::set_owner(file, user.unwrap_or(u32::MAX), group.unwrap_or(u32::MAX))?;
+                }
+                sys::set_mode(file, mode)?;
+                modified.map_or(Ok(()), |time| sys::set_modified(file, time)).map(|()| Reply::Done)
             }
             Self::Truncate { file, bytes } => sys::truncate(file, bytes).map(|()| Reply::Done),
         }

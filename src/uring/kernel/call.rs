@@ -104,6 +104,7 @@ impl Call {
             Op::Create { .. }
             | Op::Truncate { .. }
             | Op::SetMode { .. }
+            | Op::SetAttributes { .. }
             | Op::Stat { .. }
             | Op::StatNames { .. }
             | Op::Link { .. }

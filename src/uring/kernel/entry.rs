@@ -62,7 +62,8 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         | Op::Lock { .. }
         | Op::Map { .. }
         | Op::Reflink { .. }
-        | Op::SetMode { .. } => Route::Beside(job(op)),
+        | Op::SetMode { .. }
+        | Op::SetAttributes { .. } => Route::Beside(job(op)),
         Op::Truncate { file, bytes } if !abilities.truncate => {
             Route::Beside(Job::Truncate { file: file.raw(), bytes: *bytes })
         }
@@ -125,6 +126,9 @@ fn job(op: &Op) -> Job {
         Op::Map { file, bytes } => Job::Map { file: file.raw(), bytes: *bytes },
         Op::Reflink { from, to } => Job::Reflink { from: from.raw(), to: to.raw() },
         Op::SetMode { file, mode, owner } => Job::SetMode { file: file.raw(), mode: *mode, owner: *owner },
+        Op::SetAttributes { file, owner, mode, modified } => {
+            Job::SetAttributes { file: file.raw(), owner: *owner, mode: *mode, modified: *modified }
+        }
         other => unreachable!("{other:?} has no job"),
     }
 }
@@ -184,6 +188,7 @@ pub(super) fn entry(flight: &mut Flight, registered: &Registration, abilities: A
         Op::Create { .. }
         | Op::Link { .. }
         | Op::SetMode { .. }
+        | Op::SetAttributes { .. }
         | Op::StatNames { .. }
         | Op::List { .. }
         | Op::Stat { .. }

@@ -52,6 +52,7 @@ pub(super) fn outcome(flight: &Flight, result: i32, is_notification: bool) -> Re
         | Op::Room { .. } => value(result).map(|_| Outcome::Done),
         Op::Create { .. }
         | Op::SetMode { .. }
+        | Op::SetAttributes { .. }
         | Op::StatNames { .. }
         | Op::List { .. }
         | Op::Stat { .. }

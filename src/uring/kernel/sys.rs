@@ -296,6 +296,15 @@ pub(super) fn set_owner(raw: i32, user: u32, group: u32) -> Result<(), Errno> {
     check(unsafe { libc::fchown(raw, user, group) }).map(|_| ())
 }
 
+pub(super) fn set_modified(raw: i32, nanos: i128) -> Result<(), Errno> {
+    let second = i128::from(Nanos::SECOND.0);
+    let tv_sec = nanos.div_euclid(second).try_into().map_err(|_| Errno::INVALID)?;
+    let tv_nsec = nanos.rem_euclid(second).try_into().map_err(|_| Errno::INVALID)?;
+    let times = [libc::timespec { tv_sec: 0, tv_nsec: libc::UTIME_OMIT }, libc::timespec { tv_sec, tv_nsec }];
+    // SAFETY: the call reads two times, and `times` outlives it.
+    check(unsafe { libc::futimens(raw, times.as_ptr()) }).map(|_| ())
+}
+
 pub(super) fn space(raw: i32) -> Result<Space, Errno> {
     // SAFETY: a statvfs consists of integers, for which zeroes are valid.
     let mut facts: libc::statvfs = unsafe { std::mem::zeroed() };

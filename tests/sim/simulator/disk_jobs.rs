@@ -239,6 +239,17 @@ impl Run<'_> {
                 }
                 self.disk().alter(inode, now, |content| content.truncate(*bytes))
             }
+            Ask::SetAttributes { file, mode, modified } => {
+                let inode = self.node.inode(*file)?;
+                let meta = self.disk().meta_mut(inode);
+                meta.mode = *mode;
+                if let Some(time) = *modified {
+                    // The product flushes such a file with fsync, which keeps the time too.
+                    let time = UnixNanos(u64::try_from(time).unwrap_or_default());
+                    meta.modified = (time, time);
+                }
+                Ok(())
+            }
             Ask::Reflink { from, to } => {
                 let (from, to) = (self.node.inode(*from)?, self.node.inode(*to)?);
                 self.reflink(from, to)

@@ -34,6 +34,7 @@ pub enum Ask {
     Sync { file: i32, promise: Option<Promise> },
     Allocate { file: i32, offset: u64, bytes: u64 },
     Truncate { file: i32, bytes: u64 },
+    SetAttributes { file: i32, mode: u32, modified: Option<i128> },
     Stat { file: i32 },
     StatName { dir: i32, name: Path },
     StatNames { dir: i32, names: Vec<Path> },
@@ -217,6 +218,10 @@ fn files(op: Op) -> Parts {
         }
         Op::Truncate { file, bytes } => {
             (OpKind::Truncate, Ask::Truncate { file: file.raw(), bytes }, vec![file], None)
+        }
+        // Fault plans treat every change of an inode's metadata alike.
+        Op::SetAttributes { file, mode, modified, owner: _ } => {
+            (OpKind::Truncate, Ask::SetAttributes { file: file.raw(), mode, modified }, vec![file], None)
         }
         Op::Stat { file } => (OpKind::Stat, Ask::Stat { file: file.raw() }, vec![file], None),
         Op::List { dir, filter } => (OpKind::List, Ask::List { dir: dir.raw(), filter }, vec![dir], None),

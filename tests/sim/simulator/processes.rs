@@ -136,6 +136,7 @@ impl Node {
             | Ask::Sync { file, .. }
             | Ask::Allocate { file, .. }
             | Ask::Truncate { file, .. }
+            | Ask::SetAttributes { file, .. }
             | Ask::Stat { file }
             | Ask::Lock { file }
             | Ask::Resident { file, .. }
