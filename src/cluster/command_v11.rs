@@ -8,10 +8,10 @@ use super::outcome::{Effect, Refusal};
 use super::shard_generation::GenerationCommand;
 use super::shard_pins::PinCommand;
 use super::state::ClusterState;
-use crate::ids::LogIndex;
+use crate::ids::{LogIndex, NodeId, ShardId};
 use crate::wire::{DecodeError, ValueBytes, decode_value, encode_value};
 
-/// Command of the cluster group that exists from level 11 on. Its log record has a kind of its own. The type never
+/// Command of the cluster group that exists from level 11 on. Its log record has a kind of its own. Its size never
 /// changes, because an archived value is found from its end, by the size of its type.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
 pub enum CommandV11 {
@@ -21,6 +21,13 @@ pub enum CommandV11 {
     Generation(GenerationCommand),
     /// Change of the pins that keep shards on nodes.
     Pins(PinCommand),
+    /// Replaces the sections of a node. Exists from level 12 on, and is refused as undecodable before.
+    Sections {
+        /// The node.
+        node: NodeId,
+        /// Shards of which the node can make cuts.
+        shards: Vec<ShardId>,
+    },
 }
 
 impl CommandV11 {
@@ -52,6 +59,7 @@ impl ClusterState {
             Ok(CommandV11::Leases(command)) => self.change_leases(command),
             Ok(CommandV11::Generation(command)) => self.change_generation(index, command),
             Ok(CommandV11::Pins(command)) => self.change_pins(command),
+            Ok(CommandV11::Sections { node, shards }) => self.set_sections(node, &shards),
             Err(_) => Err(Refusal::Undecodable),
         })
     }

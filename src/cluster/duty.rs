@@ -72,6 +72,8 @@ pub enum Unfit {
     NoCopy,
     /// The shard has the holder of the cluster's lease, which is another node.
     NotPrimary,
+    /// Other nodes have a section for the shard, and this one has none. Exists from level 12 on.
+    NoSection,
 }
 
 /// Priority of a node without a plan.
@@ -193,6 +195,7 @@ impl fmt::Display for Unfit {
             Self::Never => "its priority is 0, which means never",
             Self::Drained => "it is drained",
             Self::NoCopy => "it has no complete copy of the shard",
+            Self::NoSection => "it has no section with `engine` or `markers` for the shard",
             Self::NotPrimary => {
                 "without placement, a shard has the cluster's lease; switch the lease on for this shard first"
             }

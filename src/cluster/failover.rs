@@ -5,7 +5,6 @@ use std::cmp::Reverse;
 
 use super::duty::Duty;
 use super::lease::{LeaseId, LeaseKind, LeaseMode};
-use super::replicas::ReplicaState;
 use super::state::ClusterState;
 use crate::ids::{Nanos, NodeId};
 
@@ -62,11 +61,7 @@ pub fn due(state: &ClusterState, id: impl Into<LeaseId>, signs: LeaseSigns) -> O
     }
     // The first holder has no predecessor, and a holder that was removed has lost its rights with its membership. One
     // without a complete copy is not waited for either: the shard may have been recovered from another node.
-    let has_copy = |holder: &NodeId| {
-        let is_whole = |copy| matches!(copy, Some(ReplicaState::Present | ReplicaState::Leaving));
-        id.shard.is_none_or(|shard| is_whole(state.copy(*holder, shard)))
-    };
-    let Some(holder) = state.holder(id).filter(has_copy) else {
+    let Some(holder) = state.holder_with_copy(id) else {
         return Some(Step::Elect { by_silence: false });
     };
     let by_silence = signs.is_silent;

@@ -91,6 +91,17 @@ impl ClusterState {
         (self.node(holder.node)?.record.incarnation == holder.incarnation).then_some(holder.node)
     }
 
+    /// Returns the holder of a lease, unless that is a shard's and the holder has no complete copy.
+    pub(super) fn holder_with_copy(&self, id: LeaseId) -> Option<NodeId> {
+        let is_whole = |copy| matches!(copy, Some(ReplicaState::Present | ReplicaState::Leaving));
+        self.holder(id).filter(|holder| id.shard.is_none_or(|shard| is_whole(self.copy(*holder, shard))))
+    }
+
+    /// Returns whether an operator has chosen the successor of a shard's lease, or else its holder.
+    pub(super) fn is_chosen(&self, id: LeaseId) -> bool {
+        self.duties.shards.get(&id).is_some_and(|own| own.is_chosen)
+    }
+
     /// Returns the node to which a lease is being handed over, as long as that node can hold it.
     #[must_use]
     pub fn successor(&self, id: LeaseId) -> Option<NodeId> {
@@ -102,6 +113,9 @@ impl ClusterState {
     pub fn unfit(&self, node: NodeId, id: LeaseId) -> Option<Unfit> {
         let unfit = self.duties.plan(node).0.unfit(self.node(node), id.kind.work());
         let Some(shard) = id.shard else { return unfit };
+        if self.cut_shard(id).is_some() && !self.sections(shard).contains(&node) {
+            return unfit.or(Some(Unfit::NoSection));
+        }
         if self.copy(node, shard) != Some(ReplicaState::Present) {
             return unfit.or(Some(Unfit::NoCopy));
         }
@@ -125,8 +139,7 @@ impl ClusterState {
     /// cluster's lease or is about to.
     #[must_use]
     pub fn preferred(&self, id: LeaseId) -> Option<NodeId> {
-        let is_chosen =
-            self.duties.shards.get(&id).is_some_and(|own| own.is_chosen) && !self.follows_cluster(id);
+        let is_chosen = self.is_chosen(id) && !self.follows_cluster(id);
         let pins = self.pins_of(id.shard.filter(|_| !is_chosen)?).iter().map(|pin| pin.node);
         let leading = self.leading(id.kind);
         let engines =
@@ -191,6 +204,13 @@ impl ClusterState {
         self.duties.shards.entry(id).or_insert(ShardLease { lease, has_rule: false, is_chosen: false })
     }
 
+    /// Takes a shard's lease from its holder, and gives it to no other node.
+    pub(super) fn vacate_lease(&mut self, id: LeaseId) {
+        let epoch = self.last_epoch(id.kind) + 1;
+        let own = self.own_lease(id);
+        (own.lease, own.is_chosen) = (Lease { rule: own.lease.rule, epoch, ..Lease::default() }, false);
+    }
+
     /// Gives every placed shard a lease of its own, before the cluster's lease changes.
     fn separate_placed(&mut self, kind: LeaseKind) {
         if self.places_leases() {
@@ -245,16 +265,24 @@ impl ClusterState {
         Ok(true)
     }
 
-    fn set_shard_rule(&mut self, id: LeaseId, rule: LeaseRule) -> Result<bool, Refusal> {
+    /// Sets the rule of a shard's lease. Where sections need the lease, the mode `Off` stands for the automatic rule.
+    pub(super) fn set_shard_rule(&mut self, id: LeaseId, mut rule: LeaseRule) -> Result<bool, Refusal> {
         if !self.has_shard(id) {
             return Err(Refusal::Undecodable);
         }
         if !rule.is_valid() {
             return Err(Refusal::LeaseRule);
         }
+        let was_implied = self.has_implied_rule(id);
+        if let Some(cut) = self.cut_shard(id).and_then(|shard| self.cuts.get_mut(&shard)) {
+            cut.has_set_rule = rule.mode != LeaseMode::Off;
+            if !cut.has_set_rule {
+                rule = LeaseRule { mode: LeaseMode::Automatic, ..self.duties.lease(id.kind).rule };
+            }
+        }
         let has_rule = rule.mode != LeaseMode::Off;
         if has_rule == self.has_own_rule(id) && (!has_rule || self.lease(id).rule == rule) {
-            return Ok(false);
+            return Ok(was_implied != self.has_implied_rule(id));
         }
         let rule = if has_rule { rule } else { self.duties.lease(id.kind).rule };
         let epoch = self.last_epoch(id.kind) + 1;
@@ -278,6 +306,11 @@ impl ClusterState {
         let (before, Lease { rule, successor, .. }) = (self.holder(id), *self.lease(id));
         if before == Some(to) {
             return Ok(false);
+        }
+        // The engine may run again after a hand-over was withdrawn.
+        let is_unasked = !by_silence && successor != Some(to) && self.holder_with_copy(id).is_some();
+        if is_unasked && self.cut_shard(id).is_some() {
+            return Err(Refusal::LeaseMoved { epoch: seen });
         }
         let holder = self.node(to).map(|node| Holder { node: to, incarnation: node.record.incarnation });
         let lease = Lease { rule, epoch, holder, successor: None, lost_by: before.filter(|_| by_silence) };
@@ -303,9 +336,12 @@ impl ClusterState {
         seen: u64,
         is_chosen: bool,
     ) -> Result<bool, Refusal> {
-        self.check_lease(id, to, seen)?;
         let successor = to.filter(|to| self.holder(id) != Some(*to));
-        if self.lease(id).successor == successor {
+        // A shard with sections moves to its next writer.
+        let cut = self.cut_shard(id);
+        self.check_lease(id, cut.map_or(to, |shard| successor.filter(|to| !self.may_cut(*to, shard))), seen)?;
+        let is_new_choice = cut.is_some() && is_chosen && !self.is_chosen(id);
+        if self.lease(id).successor == successor && !is_new_choice {
             return Ok(false);
         }
         if id.shard.is_some() {

@@ -111,6 +111,12 @@ impl LeaseId {
     pub fn of_shard(kind: LeaseKind, shard: ShardId) -> Self {
         Self { kind, shard: Some(shard) }
     }
+
+    /// Returns the name of a shard's writer lease.
+    #[must_use]
+    pub fn writer(shard: ShardId) -> Self {
+        Self::of_shard(LeaseKind::Writer, shard)
+    }
 }
 
 impl From<LeaseKind> for LeaseId {

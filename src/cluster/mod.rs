@@ -8,10 +8,13 @@
 //! each storage engine does, `grants` moves the leases, `health` judges the members, and
 //! `failover` chooses the holders of leases. `generation` describes recoveries after the loss of a majority. `level`
 //! says which formats the members may use. `last_copy` says which files need a copy that is to go.
+//! `cut_shards` has the shards that replicate cuts of a directory, and `cut_writer` chooses their writers.
 
 mod command;
 mod command_v11;
 mod conditions;
+mod cut_shards;
+mod cut_writer;
 mod directory;
 mod duties;
 #[cfg(test)]
@@ -51,6 +54,9 @@ mod validate;
 pub use command::{Bootstrap, Command, Limit, NodeRecord, Replicas, Role};
 pub use command_v11::CommandV11;
 pub use conditions::{Conditions, Stall};
+pub use cut_writer::{
+    NoWriter, OfferedDirectory, Offers, WRITER_PATIENCE, WriterChoice, WriterOffer, WriterSigns,
+};
 pub use directory::NodeDirectory;
 pub use duties::{CommandV5, Duties};
 pub use duty::{Capability, Duty, NodePlan, PRIORITY_DEFAULT, Unfit};

@@ -165,7 +165,10 @@ struct Look<'a> {
 impl Look<'_> {
     /// Returns the place of the shard in the order of the moves. The fewest copies come first, and then a pin.
     fn urgency(&self) -> usize {
-        2 * self.live() + usize::from(self.state.pins_of(self.shard).is_empty())
+        2 * self.live()
+            + usize::from(
+                self.state.pins_of(self.shard).is_empty() && self.state.sections(self.shard).is_empty(),
+            )
     }
 
     /// Returns the number of complete copies on nodes that answer.
@@ -223,6 +226,7 @@ impl Look<'_> {
         let stays = |node: NodeId| {
             self.live() < self.target.len()
                 || self.state.pins_of(self.shard).iter().any(|pin| pin.node == node)
+                || self.state.sections(self.shard).contains(&node)
         };
         self.target.iter().filter(|node| self.conditions.takes_copies(**node)).filter_map(move |node| {
             let seen = match self.replicas.get(node) {

@@ -115,7 +115,7 @@ impl ClusterState {
         }
     }
 
-    fn check_shard(&self, shard: ShardId) -> Result<(), Refusal> {
+    pub(super) fn check_shard(&self, shard: ShardId) -> Result<(), Refusal> {
         let is_known = self.founded.is_some_and(|founded| shard.0 < founded.shard_count);
         if is_known { Ok(()) } else { Err(Refusal::ShardCount { shards: shard.0 }) }
     }

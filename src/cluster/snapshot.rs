@@ -10,6 +10,7 @@ use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::command::{Limit, NodeRecord, Replicas, Role};
+use super::cut_shards::CutShard;
 use super::duties::{Duties, DutiesRecord};
 use super::grants::ShardLease;
 use super::lease::LeaseId;
@@ -39,6 +40,8 @@ const SNAPSHOT_VERSION_4: u16 = 4;
 const SNAPSHOT_VERSION_5: u16 = 5;
 /// Format version of a snapshot from level 11 on.
 const SNAPSHOT_VERSION_6: u16 = 6;
+/// Format version of a snapshot with sections, which exist from level 12 on.
+const SNAPSHOT_VERSION_7: u16 = 7;
 
 /// Reason why a snapshot is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -112,6 +115,15 @@ pub(super) struct StateRecordV6 {
     shards: ShardsRecord,
 }
 
+/// State with sections.
+#[derive(Debug, Archive, Serialize, Deserialize)]
+pub(super) struct StateRecordV7 {
+    rest: StateRecordV6,
+    cuts: CutsRecord,
+}
+
+type CutsRecord = Vec<(ShardId, CutShard)>;
+
 /// State of single shards.
 #[derive(Debug, Archive, Serialize, Deserialize)]
 struct ShardsRecord {
@@ -147,7 +159,12 @@ impl ClusterState {
             let (duties, placements) = (self.duties.record(), self.placements.record());
             let rest = StateRecordV4 { state: record, level, duties, placements };
             let record = StateRecordV6 { rest, founding: self.founding, shards: self.shards_record() };
-            (SNAPSHOT_VERSION_6, rkyv::api::high::to_bytes_in::<_, rancor::Error>(&record, buffer))
+            if self.cuts.is_empty() {
+                (SNAPSHOT_VERSION_6, rkyv::api::high::to_bytes_in::<_, rancor::Error>(&record, buffer))
+            } else {
+                let record = StateRecordV7 { rest: record, cuts: self.cuts.clone().into_iter().collect() };
+                (SNAPSHOT_VERSION_7, rkyv::api::high::to_bytes_in::<_, rancor::Error>(&record, buffer))
+            }
         } else if let Some(founding) = self.founding {
             let (duties, placements) = (self.duties.record(), self.placements.record());
             let record =
@@ -180,7 +197,7 @@ impl ClusterState {
     pub fn install(bytes: &[u8]) -> Result<Self, SnapshotError> {
         let open = |version| open_archive(bytes, ArchiveKind::Cluster, version, SNAPSHOT_ARCHIVE_BYTES_MAX);
         let opened = match open(SNAPSHOT_VERSION) {
-            Err(ArchiveError::Version { found: found @ SNAPSHOT_VERSION_3..=SNAPSHOT_VERSION_6, .. }) => {
+            Err(ArchiveError::Version { found: found @ SNAPSHOT_VERSION_3..=SNAPSHOT_VERSION_7, .. }) => {
                 open(found)
             }
             Err(ArchiveError::Version { .. }) => open(SNAPSHOT_VERSION_2),
@@ -202,9 +219,9 @@ impl ClusterState {
         let state = Self { duties: Duties::restore(duties, &state).map_err(broken)?, ..state };
         let Some(placements) = placements else { return Ok(state) };
         let state = Self { placements: Placements::restore(placements, &state).map_err(broken)?, ..state };
-        let Some(shards) = shards else { return Ok(state) };
+        let Some((shards, cuts)) = shards else { return Ok(state) };
         check(state.level >= Level::SHARDS, "the format follows from the level")?;
-        state.with_shards(shards).map_err(broken)
+        state.with_shards(shards, cuts).map_err(broken)
     }
 
     fn shards_record(&self) -> ShardsRecord {
@@ -212,10 +229,11 @@ impl ClusterState {
         ShardsRecord { leases: self.leases_record(), generations, pins: self.pins.clone() }
     }
 
-    fn with_shards(mut self, record: ShardsRecord) -> Result<Self, &'static str> {
+    fn with_shards(mut self, record: ShardsRecord, cuts: CutsRecord) -> Result<Self, &'static str> {
         self.restore_leases(record.leases)?;
         self.generations = self.restore_generations(record.generations)?;
         self.pins = self.restore_pins(record.pins)?;
+        self.restore_cuts(cuts)?;
         Ok(self)
     }
 }
@@ -227,11 +245,15 @@ struct Parts {
     duties: Option<DutiesRecord>,
     placements: Option<PlacementsRecord>,
     founding: Option<ClusterId>,
-    shards: Option<ShardsRecord>,
+    shards: Option<(ShardsRecord, CutsRecord)>,
 }
 
 impl Parts {
-    fn of_v4(record: StateRecordV4, founding: Option<ClusterId>, shards: Option<ShardsRecord>) -> Self {
+    fn of_v4(
+        record: StateRecordV4,
+        founding: Option<ClusterId>,
+        shards: Option<(ShardsRecord, CutsRecord)>,
+    ) -> Self {
         let StateRecordV4 { state, level, duties, placements } = record;
         Self { state, level, duties: Some(duties), placements: Some(placements), founding, shards }
     }
@@ -244,11 +266,16 @@ impl Parts {
                 let state = rkyv::deserialize::<_, rancor::Error>(archived)?;
                 Self { state, level: Level::FIRST.0, duties, placements, founding, shards }
             }
+            SNAPSHOT_VERSION_7 => {
+                let archived = rkyv::access::<ArchivedStateRecordV7, rancor::Error>(payload)?;
+                let StateRecordV7 { rest, cuts } = rkyv::deserialize::<_, rancor::Error>(archived)?;
+                Self::of_v4(rest.rest, rest.founding, Some((rest.shards, cuts)))
+            }
             SNAPSHOT_VERSION_6 => {
                 let archived = rkyv::access::<ArchivedStateRecordV6, rancor::Error>(payload)?;
                 let StateRecordV6 { rest, founding, shards } =
                     rkyv::deserialize::<_, rancor::Error>(archived)?;
-                Self::of_v4(rest, founding, Some(shards))
+                Self::of_v4(rest, founding, Some((shards, Vec::new())))
             }
             SNAPSHOT_VERSION_5 => {
                 let archived = rkyv::access::<ArchivedStateRecordV5, rancor::Error>(payload)?;

@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use super::command::{Bootstrap, Command, Limit, NodeRecord, Replicas, Role};
+use super::cut_shards::CutShard;
 use super::duties::Duties;
 use super::level::{CommandV2, Level};
 use super::outcome::{Change, Effect, NodeReason, Refusal};
@@ -31,6 +32,7 @@ pub struct ClusterState {
     pub(super) founding: Option<ClusterId>,
     pub(super) generations: ShardGenerations,
     pub(super) pins: Vec<ShardPin>,
+    pub(super) cuts: BTreeMap<ShardId, CutShard>,
 }
 
 /// Properties that the bootstrap fixed for good.
@@ -345,6 +347,7 @@ impl ClusterState {
         self.check_copies_without(node)?;
         self.nodes_changed = index;
         self.duties.removed(node);
+        self.remove_sections(node, &[]);
         self.pins.retain(|pin| pin.node != node);
         // The incarnation is not retired, so the same node may join again with its intact data root.
         let removed = self.nodes.remove(&node);

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::conditions::Conditions;
 use super::duty::NodePlan;
+use super::lease::LeaseId;
 use super::level::Level;
 use super::placement::{Place, choose, weight};
 use super::replicas::{MoveReason, Replica, ReplicaState};
@@ -170,7 +171,33 @@ impl ClusterState {
         }
         let crowded = crowded(all, &costs, &fixed, copies);
         obstacles.extend(crowded.map(|at| (shard, all[at].node, PinObstacle::SharesZone)));
-        Item { number, costs, fixed }
+        let mut item = Item { number, costs, fixed };
+        if !self.sections(shard).is_empty() {
+            self.keep_with_sections(shard, all, copies, &mut item);
+        }
+        item
+    }
+
+    /// Gives the copies that pins leave to the next writer, the writer, and the other nodes with a section, in this
+    /// order. Nodes without a section get only the rest.
+    fn keep_with_sections(&self, shard: ShardId, all: &[Candidate], copies: usize, item: &mut Item) {
+        let Item { costs, fixed, .. } = item;
+        let has_section = |at: usize| self.sections(shard).contains(&all[at].node);
+        let mut able: Vec<usize> = (0..all.len())
+            .filter(|at| has_section(*at) && costs[*at] != BARRED && !fixed.contains(at))
+            .collect();
+        for writer in [self.next_writer(shard), self.holder(LeaseId::writer(shard))] {
+            if fixed.len() < copies {
+                fixed.extend(able.extract_if(.., |at| Some(all[*at].node) == writer));
+            }
+        }
+        if fixed.len() + able.len() <= copies {
+            fixed.extend(able);
+        } else {
+            (0..all.len())
+                .filter(|at| !has_section(*at) && !fixed.contains(at))
+                .for_each(|at| costs[at] = BARRED);
+        }
     }
 }
 

@@ -51,6 +51,7 @@ pub struct Builder {
     health: HealthRules,
     first_copies: u32,
     pinned: Vec<ShardId>,
+    sections: Vec<ShardId>,
     own_data: Option<OwnDataHook>,
     removes_deleted: bool,
     may_have_engine: bool,
@@ -93,6 +94,7 @@ impl Default for Builder {
             health: HealthRules::default(),
             first_copies: 0,
             pinned: Vec::new(),
+            sections: Vec::new(),
             own_data: None,
             removes_deleted: false,
             may_have_engine: true,
@@ -261,6 +263,14 @@ impl Builder {
         Self { pinned: shards.into_iter().collect(), ..self }
     }
 
+    /// Tells the cluster that this node can make cuts of these shards' directories. From level 12 on, each of them has
+    /// a writer lease that only such nodes get, and is placed among them. Opening the node without a shard undoes that.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn cut_shards(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
+        Self { sections: shards.into_iter().collect(), ..self }
+    }
+
     /// Lets the engine take part in the comparison of replicas, once a minute for each shard: it tells the others about
     /// its own data, and repairs what differs.
     #[must_use]
@@ -332,6 +342,7 @@ impl Builder {
         duties.set_health_rules(self.health);
         duties.set_first_copies(self.first_copies);
         duties.placing.set_pinned(self.pinned);
+        duties.set_sections(self.sections);
         if let Some(found) = secrets.tls().map(|tls| tls.certificates.own().node)
             && found != Some(self.config.node)
         {

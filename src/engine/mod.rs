@@ -76,6 +76,8 @@ pub use crate::auth::{CertificateFacts, Certificates, CertificatesError};
 pub use crate::cluster::{
     Capability, Duty, HealthRules, LeaseKind, LeaseMode, LeaseRule, MoveReason, ReplicaState,
 };
+#[doc(hidden)]
+pub use crate::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::problems::{Problem, ProblemKind, ProblemReporter};
 pub use crate::raft::GroupRole;
 pub use crate::repair::{ParseVersionError, VersionOrder, VersionVector};
@@ -110,6 +112,8 @@ pub use commands::{
 };
 pub use digests::{flat_digest, tree_digest};
 pub use doctor::{CheckStatus, DoctorError, HostCheck};
+#[doc(hidden)]
+pub use duties::HandOverDelay;
 pub use duties::{Route, RouteError, Router, RouterStats, Strategy};
 pub use generation::{
     FurtherCopy, LeftBehind, RecoverError, RecoverRequest, Recovery, RecoveryFile, RecoveryGroup,

@@ -67,6 +67,8 @@ kinds! {
     ConfigNotInForce = "config_not_in_force" after 0,
     /// A lease is on, and no node can use it, in the cluster or in one shard.
     LeaseVacant = "lease_vacant" after 10,
+    /// The writer of a directory should change, and waits for its last cut or for a successor.
+    HandOverWaits = "hand_over_waits" after 20,
     /// The copies of a shard are not where the rules of placement want them.
     PlacementWaits = "placement_waits" after 60,
     /// A placed shard has no leader, because too few of its nodes take part. The cluster's leader reports it.

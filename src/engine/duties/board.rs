@@ -8,12 +8,14 @@ use zeroize::Zeroizing;
 use crate::auth::{Secret, SecretSet};
 use crate::broken::{self, Broken};
 use crate::cluster::{
-    ClusterState, Duty, HealthRules, LeaseId, LeaseKind, ReplicaChange, ReplicaState, Role, ShardReplicas,
+    ClusterState, Conditions, Duty, HealthRules, LeaseId, LeaseKind, ReplicaChange, ReplicaState, Role,
+    ShardReplicas,
 };
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::manifest::Fence;
 use crate::uring::boot_time;
 
+use super::sections::Section;
 use crate::engine::placing::PlacingBoard;
 use crate::engine::types::duties::EngineStats;
 
@@ -39,6 +41,7 @@ struct State {
     /// that also runs while the system is suspended.
     confirmed: Option<(Nanos, Nanos)>,
     shards: Vec<ShardState>,
+    sections: BTreeMap<ShardId, Section>,
     replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
     /// Nodes that never vote, and so hold every shard.
     non_voters: Vec<NodeId>,
@@ -131,6 +134,27 @@ impl DutyBoard {
     /// Returns the number of copies that a cluster gets if nobody has ever set one. 0 means one on every node.
     pub(in crate::engine) fn first_copies(&self) -> u32 {
         self.lock().first_copies
+    }
+
+    /// Sets the shards for which this node has a section, before the node starts.
+    pub(in crate::engine) fn set_sections(&self, shards: impl IntoIterator<Item = ShardId>) {
+        self.lock().sections = shards.into_iter().map(|shard| (shard, Section::default())).collect();
+    }
+
+    /// Returns the shards for which this node has a section, in ascending order.
+    pub(super) fn sections(&self) -> Vec<ShardId> {
+        self.lock().sections.keys().copied().collect()
+    }
+
+    /// Calls a function with a shard's section, if there is one, and with whether this node holds the writer lease.
+    pub(super) fn with_section<T>(
+        &self,
+        shard: ShardId,
+        call: impl FnOnce(&mut Section, bool) -> T,
+    ) -> Option<T> {
+        let mut state = self.lock();
+        let is_held = state.held(LeaseId::writer(shard), self.age(&state)).is_some();
+        Some(call(state.sections.get_mut(&shard)?, is_held))
     }
 
     /// Returns the texts of the cluster's secrets, the current one first.
@@ -268,7 +292,12 @@ impl DutyBoard {
 
     /// Takes those changes out of a plan that let a replica leave whose node has a lease of the shard. The leader hands
     /// these leases over, so that no call is refused, and a later plan lets the replicas leave.
-    pub(in crate::engine) fn defer_leaving(&self, state: &ClusterState, changes: &mut Vec<ReplicaChange>) {
+    pub(in crate::engine) fn defer_leaving(
+        &self,
+        state: &ClusterState,
+        conditions: &Conditions,
+        changes: &mut Vec<ReplicaChange>,
+    ) {
         let leaves = |change: &ReplicaChange| {
             change.to == Some(ReplicaState::Leaving)
                 && state.copy(change.node, change.shard) == Some(ReplicaState::Present)
@@ -281,9 +310,11 @@ impl DutyBoard {
             let succeeds = |node| {
                 leavers.binary_search(&(change.shard, node)).is_err() && state.unfit(node, id).is_none()
             };
+            // An engine may have commits that no cut has yet.
+            let may_write = state.cut_shard(id).is_some() && !conditions.is_silent(change.node);
             state.is_separate(id)
                 && state.holder(id) == Some(change.node)
-                && state.replicas(change.shard).any(|node| succeeds(node.record.id))
+                && (may_write || state.replicas(change.shard).any(|node| succeeds(node.record.id)))
         };
         changes.retain(|change| {
             !leaves(change) || !LeaseKind::ALL.into_iter().any(|kind| is_awaited(change, kind))
@@ -335,7 +366,10 @@ impl State {
     }
 
     fn tenure(&self, id: LeaseId) -> Tenure {
-        self.tenures.get(slot(id)).copied().unwrap_or_default()
+        let tenure = self.tenures.get(slot(id)).copied().unwrap_or_default();
+        let section =
+            id.shard.filter(|_| id.kind == LeaseKind::Writer).and_then(|shard| self.sections.get(&shard));
+        if section.is_some_and(Section::is_released) { Tenure { lasts: Nanos(0), ..tenure } } else { tenure }
     }
 
     fn is_fenced(&self, id: LeaseId) -> bool {

@@ -1,18 +1,23 @@
 //! Changes of duties and leases by an operator or an engine.
 
 use crate::cluster::{
-    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level, NodePlan, Outcome, Refusal, Unfit, Way,
+    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, Level, NodePlan, Outcome, Refusal,
+    Unfit, Way,
 };
-use crate::ids::{Nanos, NodeId};
+use crate::ids::{Nanos, NodeId, ShardId};
 use crate::raft::CommandFormat;
 use crate::uring::{Core, deadline};
 use crate::wire::ValueBytes;
 
 use super::question::{lease_command, propose_as};
+use super::send::check_member;
 use crate::engine::membership::cluster_rpc::NoOutcome;
 use crate::engine::membership::reach_level;
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::types::duties::{DutyChange, DutyError, PlanChange};
+
+/// Time within which the next writer of a directory has to answer, before the present one stops its engine.
+const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
 
 /// Commits a change. After a switchover the new holder has the lease.
 pub(in crate::engine) async fn change_duties(
@@ -47,6 +52,13 @@ pub(in crate::engine) async fn change_duties(
             };
             commit(node, &planned, until).await
         }
+        DutyChange::Rule(id, rule)
+            if rule.mode == LeaseMode::Off && seat.group().machine().borrow().has_implied_rule(id) =>
+        {
+            let why =
+                "the lease stays on while a node has a section with `engine` or `markers` for the shard";
+            Err(DutyError::Refused { why: why.to_owned() })
+        }
         DutyChange::Rule(LeaseId { kind, shard }, rule) => {
             let ruled = || match shard {
                 None => v5(CommandV5::SetLease { lease: kind, rule }),
@@ -80,6 +92,10 @@ async fn hand_over(
 ) -> Result<(), DutyError> {
     let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
     let (group, machine) = (seat.group(), seat.group().machine());
+    let cut = machine.borrow().cut_shard(lease);
+    if let Some(shard) = cut {
+        return Box::pin(choose_writer(node, shard, to, until)).await;
+    }
     let to = match to {
         Some(to) => to,
         None => match seat.duties().best_successors(&[lease], false).await.pop() {
@@ -109,6 +125,40 @@ async fn hand_over(
         (state.lease(lease).epoch > seen && !state.shard_leases(lease.kind).any(is_coming)).then_some(())
     };
     deadline(until, group.changed().until(is_done)).await.map_err(|_| DutyError::OutcomeUnknown)
+}
+
+/// Names the writer of a shard with sections, and waits until it has the lease. Naming the holder ends a hand-over.
+async fn choose_writer(
+    node: &CoreNode,
+    shard: ShardId,
+    to: Option<NodeId>,
+    until: Nanos,
+) -> Result<(), DutyError> {
+    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
+    let (group, machine, lease) = (seat.group(), seat.group().machine(), LeaseId::writer(shard));
+    let catch_up = || group.read_barrier(until.since(Core::current().now()));
+    let refused = |why: String| DutyError::Refused { why };
+    let to = match to {
+        Some(to) => to,
+        None => {
+            let offers = seat.duties().gather_offers(|_| true).await;
+            let best = seat.duties().choice(&machine.borrow(), shard, &offers).best();
+            best.map_err(|why| refused(format!("{why}; {}", why.remedy(shard))))?
+        }
+    };
+    let is_member = machine.borrow().node(to).is_some();
+    if is_member && !check_member(node, to, ANSWER_TIMEOUT).await {
+        return Err(refused(format!("node {to} does not answer")));
+    }
+    let _else_the_commit_fails = catch_up().await;
+    let seen = machine.borrow().lease(lease).epoch;
+    let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
+    commit(node, &|| lease_command(vec![change]), until).await?;
+    catch_up().await.map_err(|_| DutyError::OutcomeUnknown)?;
+    let has_ended = || (machine.borrow().next_writer(shard) != Some(to)).then_some(());
+    deadline(until, group.changed().until(has_ended)).await.map_err(|_| DutyError::HandOverWaits)?;
+    let has_lease = machine.borrow().holder(lease) == Some(to);
+    has_lease.then_some(()).ok_or_else(|| refused(format!("the hand-over to node {to} was withdrawn")))
 }
 
 async fn commit(

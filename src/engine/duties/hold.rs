@@ -93,6 +93,13 @@ impl DutyKeeper {
         }
         let age = self.holding.confirmed.get().map(|begun| now.since(begun));
         self.board.confirmed(age);
+        for shard in self.board.sections() {
+            let id = LeaseId::writer(shard);
+            let Tenure { epoch, is_ours, lasts, .. } = self.board.tenure(id);
+            let (is_asked, is_confirmed) =
+                (is_ours && state.successor(id).is_some(), age.is_some_and(|age| age < lasts));
+            self.board.with_section(shard, |section, _| section.follow(epoch, is_asked, is_confirmed, now));
+        }
         for kind in LeaseKind::ALL {
             let tenure = self.board.tenure(kind.into());
             if !tenure.is_ours || age.is_none() || self.board.is_fenced(kind.into()) {
@@ -113,7 +120,7 @@ impl DutyKeeper {
         if !known.own.is_empty() && !self.holding.renews.replace(true) {
             drop(core.spawn(Priority::Urgent, Rc::clone(self).renew()));
         }
-        if !known.owed.is_empty() && !self.holding.hands_over.replace(true) {
+        if self.owes(&known) && !self.holding.hands_over.replace(true) {
             drop(core.spawn(Priority::Urgent, Rc::clone(self).hand_over()));
         }
         let closed = known.movable.iter().filter(|(_, shard)| !self.board.is_open(*shard));
@@ -134,6 +141,7 @@ impl DutyKeeper {
         let count = if state.duties().has_leases() { 2 + 2 * state.shards().count() } else { 0 };
         known.read = (state.applied(), now);
         (known.own, known.awaited, known.owed, known.movable) = Default::default();
+        let sections = self.board.sections();
         let mut tenures = Vec::with_capacity(count);
         for id in (0..count).map(lease_at) {
             let (lease, holder, successor) = (state.lease(id), state.holder(id), state.successor(id));
@@ -142,7 +150,12 @@ impl DutyKeeper {
                 holder == Some(own) && lease.holder.is_some_and(|one| one.incarnation == self.incarnation);
             let is_handed =
                 if state.is_separate(id) { successor } else { state.successor(id.kind.into()) }.is_some();
-            let stays = !is_handed && matches!(copy, Some(ReplicaState::Copying | ReplicaState::Present));
+            // A section ends the tenure by itself. It has none under a lease that was granted without its offer.
+            let is_cut = state.cut_shard(id).is_some();
+            let has_section = id.kind == LeaseKind::Writer
+                && id.shard.is_some_and(|shard| sections.binary_search(&shard).is_ok());
+            let goes_on = is_cut == has_section && (is_cut || !is_handed);
+            let stays = goes_on && matches!(copy, Some(ReplicaState::Copying | ReplicaState::Present));
             // A leader grants the lease to another node only after the whole silence. The holder stops earlier.
             let lasts = Nanos(if is_ours && stays { lease.rule.silence().0 / 5 * 4 } else { 0 });
             tenures.push(Tenure { is_on: lease.is_on(), epoch: lease.epoch, holder, is_ours, lasts });
@@ -159,7 +172,7 @@ impl DutyKeeper {
                 let shards =
                     id.shard.map_or_else(|| following().filter_map(|id| id.shard).collect(), |one| vec![one]);
                 known.owed.push((grant, shards));
-            } else if let Some(shard) = id.shard.filter(|_| is_ours && !is_handed) {
+            } else if let Some(shard) = id.shard.filter(|_| is_ours && !is_handed && !is_cut) {
                 // Under a manual rule, a lease that an operator has set up for itself stays.
                 let moves = if state.follows_cluster(id) { id.kind.into() } else { id };
                 let is_fixed =
@@ -210,6 +223,16 @@ impl DutyKeeper {
         known.own.iter().copied().filter(|id| id.shard.is_some() && !self.board.is_fenced(*id)).collect()
     }
 
+    /// Returns whether this node owes a grant that nothing delays.
+    fn owes(&self, known: &Known) -> bool {
+        known.owed.iter().any(|(grant, _)| !self.is_delayed(grant))
+    }
+
+    /// Returns whether this node goes on writing although it owes this grant. Only a section has that effect.
+    fn is_delayed(&self, grant: &LeaseChange) -> bool {
+        self.board.tenure(grant.lease).lasts > Nanos(0)
+    }
+
     fn is_running(&self) -> bool {
         self.group.watermarks().role != GroupRole::Stopped
     }
@@ -231,8 +254,9 @@ impl DutyKeeper {
     /// Grants each lease to its successor once the changes of its shards are complete, also the queued ones. The leader
     /// does so in any case if that takes too long.
     async fn hand_over(self: Rc<Self>) {
-        while self.is_running() && !self.holding.known.borrow().owed.is_empty() {
+        while self.is_running() && self.owes(&self.holding.known.borrow()) {
             let mut owed = self.holding.known.borrow().owed.clone();
+            owed.retain(|(grant, _)| !self.is_delayed(grant));
             let begun: Vec<LeaseChange> = owed.iter().map(|(grant, _)| *grant).collect();
             let until = Core::current().now().plus(QUIET);
             while Core::current().now() < until {
@@ -252,6 +276,7 @@ impl DutyKeeper {
                 }
             }
             quiet.retain(|grant| self.group.machine().borrow().successor(grant.lease) == Some(grant.to));
+            quiet.retain(|grant| !self.is_delayed(grant));
             self.propose_changes(quiet, "this node hands leases over").await;
         }
         self.holding.hands_over.set(false);

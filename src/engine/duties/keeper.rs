@@ -12,7 +12,7 @@ use std::collections::{BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::cluster::{ClusterState, Level};
+use crate::cluster::{ClusterState, Level, Offers};
 use crate::config::NodeConfig;
 use crate::ids::{Incarnation, Nanos, NodeId, UnixNanos};
 use crate::problems::Problems;
@@ -48,6 +48,10 @@ pub(in crate::engine) struct DutyKeeper {
     pub(super) started: UnixNanos,
     /// Judgement of the members, if this node leads.
     pub(super) verdicts: RefCell<Vec<Verdict>>,
+    /// Latest offers of the members, if this node leads.
+    pub(super) offers: RefCell<Offers>,
+    /// Whether this node is telling the cluster its sections.
+    pub(super) tells_sections: Cell<bool>,
     pub(super) requests: RequestQueue,
     /// Requests to read, for the program that runs this node.
     pub(super) reads: RequestQueue,
@@ -85,6 +89,8 @@ impl DutyKeeper {
             problems,
             started: Core::current().wall(),
             verdicts: RefCell::default(),
+            offers: RefCell::default(),
+            tells_sections: Cell::default(),
             requests: RequestQueue::default(),
             reads: RequestQueue::default(),
             config,
@@ -124,6 +130,7 @@ impl DutyKeeper {
             }
             self.note_members();
             self.note_placement();
+            self.tell_sections();
             if role == GroupRole::Leader {
                 let (now, rules) = (Core::current().now(), self.board.health_rules());
                 Box::pin(self.lead(leading.get_or_insert_with(|| Leading::new(rules, now)))).await;

@@ -12,13 +12,14 @@ use crate::shard::Attempt;
 use crate::uring::{Core, Priority};
 
 use super::keeper::DutyKeeper;
+use super::offers::Writers;
 use super::question::{MemberReport, Verdict, commit_as, lease_command, report_of};
 use crate::engine::types::duties::ClusterEvent;
 
 /// Time-out of a candidate's answer.
-const ANSWER_TIMEOUT: Nanos = Nanos::from_millis(300);
+pub(super) const ANSWER_TIMEOUT: Nanos = Nanos::from_millis(300);
 /// Silence after which a member is not asked whether it takes a lease.
-const ANSWERS_WITHIN: Nanos = Nanos::from_secs(1);
+pub(super) const ANSWERS_WITHIN: Nanos = Nanos::from_secs(1);
 /// Time after its election for which a new leader waits for all members before it grants a lease for the first time.
 const GATHERS_FOR: Nanos = Nanos::from_millis(1500);
 /// Pause before the leases are looked at again, while a step is under way or has no candidate.
@@ -37,6 +38,7 @@ pub(super) struct Leading {
     /// Facts on which the last look at the leases rested. There may be thousands of leases, so the next look waits for
     /// a change of these.
     basis: Basis,
+    writers: Writers,
 }
 
 #[derive(Clone, Copy)]
@@ -67,8 +69,8 @@ struct Answers {
 impl Leading {
     pub(super) fn new(rules: HealthRules, now: Nanos) -> Self {
         let monitor = HealthMonitor::new(rules, now);
-        let (seen, silent_since, basis) = Default::default();
-        Self { monitor, begun: now, seen, silent_since, basis }
+        let (seen, silent_since, basis, writers) = Default::default();
+        Self { monitor, begun: now, seen, silent_since, basis, writers }
     }
 
     /// Returns whether the leases need a look, and begins one then.
@@ -99,7 +101,8 @@ impl Leading {
 
     /// Returns the step that is due for a lease. `own` is this node.
     fn due(&mut self, state: &ClusterState, id: LeaseId, own: NodeId, now: Nanos) -> Option<Step> {
-        let lease = Some(state.lease(id)).filter(|lease| lease.is_on() && state.is_separate(id))?;
+        let lease = Some(state.lease(id))
+            .filter(|lease| lease.is_on() && state.is_separate(id) && state.cut_shard(id).is_none())?;
         let (holder, successor) = (state.holder(id), state.successor(id));
         let new = Seen { epoch: (lease.epoch, now), successor: (successor, now) };
         let seen = self.seen.entry(id).or_insert(new);
@@ -209,6 +212,7 @@ impl DutyKeeper {
         if leading.begins_look(applied, self.board.leavers(), now) {
             self.grant_leases(leading, now).await;
         }
+        self.lead_writers(&mut leading.writers, &leading.monitor, now).await;
     }
 
     /// Takes the steps that are due, with one entry for all shards of a kind. The cluster's leases come first and the
@@ -243,7 +247,7 @@ impl DutyKeeper {
     }
 
     /// Commits changes of one lease of the cluster, or of the leases of shards.
-    async fn take(&self, changes: Vec<LeaseChange>) {
+    pub(super) async fn take(&self, changes: Vec<LeaseChange>) {
         let (LeaseChange { lease, to, way, .. }, count) = (changes[0], changes.len());
         let (kind, from) = (lease.kind, self.group.machine().borrow().holder(lease));
         if lease.shard.is_none() {
@@ -287,19 +291,21 @@ impl DutyKeeper {
         leases.iter().filter_map(change).collect()
     }
 
+    /// Returns the nodes of the cluster.
+    pub(super) fn members(&self) -> BTreeMap<NodeId, Member> {
+        let machine = self.group.machine();
+        let state = machine.borrow();
+        let member = |record: &crate::cluster::NodeRecord| Member {
+            address: record.address.clone(),
+            incarnation: record.incarnation,
+        };
+        state.nodes().map(|node| (node.record.id, member(&node.record))).collect()
+    }
+
     /// Asks this node and those of the other members that `is_asked` about themselves. Returns the answers.
     pub(super) async fn reports(&self, is_asked: impl Fn(NodeId) -> bool) -> BTreeMap<NodeId, MemberReport> {
-        let members: BTreeMap<NodeId, Member> = {
-            let machine = self.group.machine();
-            let state = machine.borrow();
-            let member = |record: &crate::cluster::NodeRecord| Member {
-                address: record.address.clone(),
-                incarnation: record.incarnation,
-            };
-            state.nodes().map(|node| (node.record.id, member(&node.record))).collect()
-        };
         let own = self.group.node();
-        let asked = members.into_iter().filter(|(node, _)| *node != own && is_asked(*node));
+        let asked = self.members().into_iter().filter(|(node, _)| *node != own && is_asked(*node));
         let asked: Vec<_> = asked
             .map(|(node, member)| {
                 let group = self.group.clone();

@@ -10,6 +10,8 @@
 //! 6. [`placed`] reports changes of the shards' placement.
 //! 7. [`calls`] is the engine's side. [`router`] sends the engine's requests to the right node, by
 //!    [`send`](self::send()).
+//! 8. Shards that replicate cuts choose their writers differently. [`sections`] is each node's side, and [`offers`] is
+//!    the leader's.
 
 mod admit;
 mod board;
@@ -18,11 +20,13 @@ mod change;
 mod hold;
 mod keeper;
 mod lead;
+mod offers;
 mod placed;
 mod problems;
 mod question;
 mod report;
 mod router;
+mod sections;
 mod send;
 mod serve;
 mod vacancy;
@@ -34,4 +38,5 @@ pub(super) use keeper::{DutyKeeper, KeeperParts};
 pub(super) use question::{Question, ask_about_copy, ask_about_log, commit_as, propose_v6, propose_v11};
 pub(super) use report::report_cluster;
 pub use router::{Route, RouteError, Router, RouterStats, Strategy};
+pub use sections::HandOverDelay;
 pub(super) use send::{ask_about_trash, check_member, read_at, send};

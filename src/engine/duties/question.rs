@@ -53,6 +53,8 @@ pub(crate) enum Question {
     ShardLog(ShardId),
     /// Question about the moves and the leaders of the shards. Exists from level 11 on.
     Placing(Vec<u8>),
+    /// Asks the member for its offers to write shards. Exists from level 12 on.
+    Offers,
 }
 
 /// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.

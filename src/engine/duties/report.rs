@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::cluster::{Capability, ClusterState, Lease, LeaseId, LeaseKind, Node, Role};
+use crate::cluster::{Capability, ClusterState, Lease, LeaseId, LeaseKind, Node, Offers, Role};
 use crate::ids::{GroupId, Nanos, NodeId, ShardId};
 use crate::uring::Core;
 
@@ -17,6 +17,7 @@ pub(in crate::engine) async fn report_cluster(node: &CoreNode) -> ClusterReport 
     let Some(seat) = &node.cluster else { return ClusterReport::default() };
     let reports = seat.duties().reports(|_| true).await;
     let mut problems = seat.duties().problems_of(reports.keys().copied()).await;
+    let offers = seat.duties().gather_offers(|node| reports.contains_key(&node)).await;
     let leader = seat.group().live_leader();
     let heard = node.heard.borrow().clone();
     let machine = seat.group().machine();
@@ -46,7 +47,7 @@ pub(in crate::engine) async fn report_cluster(node: &CoreNode) -> ClusterReport 
         level: state.level().0,
         members,
         leases: LeaseKind::ALL.map(|kind| lease_of(&state, kind.into())).to_vec(),
-        shard_leases: shard_leases(&state, &reports),
+        shard_leases: shard_leases(&state, &reports, &offers),
         warnings,
     }
 }
@@ -148,7 +149,11 @@ fn health(known: &Known<'_>) -> (&'static str, u64) {
     }
 }
 
-fn shard_leases(state: &ClusterState, reports: &BTreeMap<NodeId, MemberReport>) -> Vec<LeaseStatus> {
+fn shard_leases(
+    state: &ClusterState,
+    reports: &BTreeMap<NodeId, MemberReport>,
+    offers: &Offers,
+) -> Vec<LeaseStatus> {
     let mut is_led = vec![false; state.shards().count()];
     for group in reports.values().flat_map(|report| &report.groups).filter(|group| group.leads) {
         let shard = GroupId(group.group).shard();
@@ -158,7 +163,8 @@ fn shard_leases(state: &ClusterState, reports: &BTreeMap<NodeId, MemberReport>) 
             .for_each(|is_led| *is_led = true);
     }
     let status = |(id, shard): (LeaseId, ShardId)| {
-        let vacancy = vacancy(state, (id, shard), &|node| reports.contains_key(&node)).map(|(why, _)| why);
+        let vacancy =
+            vacancy(state, (id, shard), offers, &|node| reports.contains_key(&node)).map(|(why, _)| why);
         let leaderless = (!is_led[shard.0 as usize]).then(|| "the shard has no leader".to_owned());
         LeaseStatus { vacancy: vacancy.or(leaderless), ..lease_of(state, id) }
     };

@@ -7,6 +7,7 @@ use crate::cluster::{Capability, Level};
 use crate::ids::{GroupId, Nanos, NodeId};
 use crate::raft::CommandFormat;
 use crate::uring::timeout;
+use crate::wire::encode_value;
 
 use super::keeper::DutyKeeper;
 use super::problems;
@@ -106,6 +107,7 @@ impl DutyKeeper {
             Question::Copies(bytes) => answer_about_copy(&self.cores, &self.config, &bytes).await,
             Question::ShardLog(shard) => answer_survey(&self.cores, &self.config, shard).await,
             Question::Placing(bytes) => answer_placing(&self.cores[0], &bytes).await,
+            Question::Offers => Ok(encode_value(&self.own_offers()).to_vec()),
             Question::Report => Ok(self.report().await.encode()),
             Question::Problems => Ok(problems::encode(self.problems.list())),
             Question::Request { work, bytes } => {

@@ -1,6 +1,9 @@
 //! Reasons why no node can use a lease, for the report on the cluster and for the problems.
 
-use crate::cluster::{ClusterState, Health, LeaseId, LeaseKind, LeaseMode, Level, ReplicaState};
+use crate::cluster::{
+    ClusterState, Health, LeaseId, LeaseKind, LeaseMode, Level, NoWriter, Offers, ReplicaState, WriterChoice,
+    WriterSigns,
+};
 use crate::ids::{NodeId, ShardId};
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
@@ -21,8 +24,9 @@ pub(super) fn shown_leases(state: &ClusterState) -> Vec<(LeaseId, ShardId)> {
 pub(super) fn vacancy(
     state: &ClusterState,
     (id, shard): (LeaseId, ShardId),
+    offers: &Offers,
     answers: &dyn Fn(NodeId) -> bool,
-) -> Option<(String, &'static str)> {
+) -> Option<(String, String)> {
     let has_copy =
         |node| matches!(state.copy(node, shard), Some(ReplicaState::Copying | ReplicaState::Present));
     let state_of_holder = match state.holder(id) {
@@ -35,12 +39,17 @@ pub(super) fn vacancy(
             );
             return Some((
                 why,
-                "upgrade all members and raise the level, or run `ringway cluster replicas all`",
+                "upgrade all members and raise the level, or run `ringway cluster replicas all`".to_owned(),
             ));
         }
         Some(holder) => format!("node {holder} holds the lease and has no copy of the shard"),
         None => "no node holds the lease".to_owned(),
     };
+    if state.cut_shard(id).is_some()
+        && let Err(why) = (WriterChoice { state, shard, offers, signs: WriterSigns::default() }).best()
+    {
+        return Some((format!("{state_of_holder}; {why}"), why.remedy(shard)));
+    }
     let fit: Vec<NodeId> = state
         .replicas(shard)
         .map(|node| node.record.id)
@@ -58,7 +67,31 @@ pub(super) fn vacancy(
             "the leader grants the lease to a node that has opened the shard; see the problems of its holders",
         )
     };
-    Some((state_of_holder + more, remedy))
+    Some((state_of_holder + more, remedy.to_owned()))
+}
+
+/// Returns the problem of a shard with sections whose writer should change, and does not.
+fn waiting_hand_over(choice: &WriterChoice<'_>) -> Option<Problem> {
+    let WriterChoice { state, shard, .. } = *choice;
+    let id = LeaseId::writer(shard);
+    let (why, remedy) = match (state.holder(id), state.next_writer(shard)) {
+        (_, Some(to)) if state.successor(id).is_none() => {
+            (format!("node {to} has no complete copy yet"), "see `ringway cluster shards`".to_owned())
+        }
+        (Some(holder), Some(to)) => (
+            format!("node {holder} has to stop its engine and commit a last cut, before node {to} follows"),
+            format!(
+                "see the engine and the problems of node {holder}; a hand-over to that node ends the wait"
+            ),
+        ),
+        (Some(holder), None) if choice.has_to_go(holder) => {
+            let why = choice.best().err()?;
+            (format!("node {holder} has to give the lease up; {why}"), why.remedy(shard))
+        }
+        (None, _) | (_, None) => return None,
+    };
+    let what = format!("the hand-over of the writer lease waits: {why}");
+    Some(Problem::new(ProblemKind::HandOverWaits, what, remedy).in_shard(shard))
 }
 
 impl DutyKeeper {
@@ -67,7 +100,7 @@ impl DutyKeeper {
     pub(in crate::engine) fn vacancies(&self) -> Vec<Problem> {
         let machine = self.group.machine();
         let state = machine.borrow();
-        let mut problems = Vec::new();
+        let mut problems = self.untold_sections();
         let is_vacant =
             |kind: &&LeaseKind| state.duties().lease(**kind).is_on() && state.holder(**kind).is_none();
         let vacant: Vec<_> = LeaseKind::ALL.iter().filter(is_vacant).map(ToString::to_string).collect();
@@ -75,7 +108,7 @@ impl DutyKeeper {
             let what = format!("no node holds the {} lease", vacant.join(" and the "));
             problems.push(Problem::new(ProblemKind::LeaseVacant, what, PLAN));
         }
-        let mut add = |kind: LeaseKind, shard, why: &str, remedy| {
+        let mut add = |kind: LeaseKind, shard, why: &str, remedy: &str| {
             let what = format!("the shard has no {kind}: {why}");
             problems.push(Problem::new(ProblemKind::LeaseVacant, what, remedy).in_shard(shard));
         };
@@ -93,15 +126,27 @@ impl DutyKeeper {
             }
         }
         if self.group.watermarks().role == GroupRole::Leader {
-            let verdicts = self.verdicts.borrow();
+            let (verdicts, offers) = (self.verdicts.borrow(), self.offers.borrow());
             let answers = |node: NodeId| {
                 !verdicts.iter().any(|one| one.node == node.0 && one.health > Health::Healthy as u8)
             };
             for (id, shard) in shown_leases(&state).into_iter().rev() {
-                if let Some((why, remedy)) = vacancy(&state, (id, shard), &answers) {
-                    add(id.kind, shard, &why, remedy);
+                // Nothing waits for the lease of a directory that no engine has used yet.
+                let is_unused = || {
+                    state.cut_shard(id).is_some()
+                        && self.choice(&state, shard, &offers).best() == Err(NoWriter::Unused)
+                };
+                if let Some((why, remedy)) = vacancy(&state, (id, shard), &offers, &answers)
+                    && !is_unused()
+                {
+                    add(id.kind, shard, &why, &remedy);
                 }
             }
+            problems.extend(
+                state
+                    .cut_shards()
+                    .filter_map(|shard| waiting_hand_over(&self.choice(&state, shard, &offers))),
+            );
         }
         problems
     }

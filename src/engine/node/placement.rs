@@ -57,7 +57,7 @@ pub(crate) struct Placement {
     pub(crate) fences: Arc<[Fence]>,
     /// Replicas of each shard. Empty while every node holds every shard.
     pub(crate) replicas: Arc<BTreeMap<ShardId, ShardReplicas>>,
-    /// Nodes that are about to be removed, each with whether shards still have to move away from it.
+    /// Nodes that are about to be removed, each with whether shards or their engines still have to move away from it.
     pub(crate) departing: BTreeMap<NodeId, bool>,
     /// Generations of the shards that were ever recovered.
     pub(crate) generations: ShardGenerations,
@@ -88,7 +88,8 @@ impl Placement {
         };
         let fences = state.shards().map(fence).collect();
         let replicas = Arc::clone(state.placements().shards());
-        let departing = state.departing().map(|node| (node, state.copies_to_move(node) > 0)).collect();
+        let has_work = |node| state.copies_to_move(node) > 0 || state.cut_by(node).next().is_some();
+        let departing = state.departing().map(|node| (node, has_work(node))).collect();
         let generations = Arc::clone(state.generations());
         Some(Self {
             nodes,

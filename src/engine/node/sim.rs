@@ -8,7 +8,7 @@ use crate::auth::{Secret, SecretSet};
 use crate::cluster::ClusterState;
 use crate::config::NodeConfig;
 use crate::digest::Kernel;
-use crate::ids::{GroupId, Incarnation, Nanos};
+use crate::ids::{GroupId, Incarnation, Nanos, ShardId};
 use crate::limits::{MAILBOX_MESSAGES_MAX, SCRUB_PERIOD};
 use crate::problems::Problems;
 use crate::raft::{Group, NodeSigns};
@@ -95,6 +95,11 @@ impl Opening {
     /// Gives the node a trash. Call this before the first core starts.
     pub fn use_trash(&mut self, rules: TrashRules) {
         self.trash = Some(TrashIndex::new(rules));
+    }
+
+    /// Gives the node sections, as `Builder::cut_shards` does. Call this before the first core starts.
+    pub fn cut_shards(&mut self, shards: impl IntoIterator<Item = ShardId>) {
+        self.duties.set_sections(shards);
     }
 
     /// Starts the next core, after the core before it has answered. Returns `None` when all cores are started.

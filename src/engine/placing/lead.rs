@@ -57,7 +57,7 @@ pub(in crate::engine) async fn lead_placement(group: Group<ClusterState>, board:
             continue;
         }
         let mut due = board.placing.plan(&group.machine().borrow(), &conditions).changes.clone();
-        board.defer_leaving(&group.machine().borrow(), &mut due);
+        board.defer_leaving(&group.machine().borrow(), &conditions, &mut due);
         for changes in due.chunks(CHANGES_MAX) {
             for change in changes {
                 let (shard, node, reason) = (change.shard, change.node, change.reason);

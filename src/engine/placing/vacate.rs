@@ -75,6 +75,10 @@ async fn ask_shards(
     let is_alive = options.expect_answer || answers(node, group, leaving).await;
     let moving = || if is_alive { group.machine().borrow().copies_to_move(leaving) } else { 0 };
     check(&group.machine().borrow(), leaving, moving() > 0 && !options.accept_loss)?;
+    if is_alive && !options.accept_loss {
+        check_sections(&group.machine().borrow(), leaving)?;
+    }
+    let writing = || if is_alive { group.machine().borrow().cut_by(leaving).count() } else { 0 };
     let mut question = CopyQuestion::new(leaving, if is_alive { Departure::Leave } else { Departure::Dead });
     question.accepts_loss = options.accept_loss;
     if is_alive {
@@ -90,7 +94,7 @@ async fn ask_shards(
     let begun = Core::current().now();
     let wait = if options.accept_loss { Some(Nanos(0)) } else { options.wait };
     let end = wait.map_or(until, |wait| until.min(begun.plus(wait)));
-    let _either = deadline(end, group.changed().until(|| (moving() == 0).then_some(()))).await;
+    let _either = deadline(end, group.changed().until(|| (moving() + writing() == 0).then_some(()))).await;
     let is_hopeless = |findings: &Findings| !is_alive && findings.values().any(|one| one.lacks_majority());
     let gives_up = |findings: &Findings| match is_hopeless(findings) && !options.accept_loss {
         true => Core::current().now() >= until.min(begun.plus(MAJORITY_PATIENCE)),
@@ -99,7 +103,10 @@ async fn ask_shards(
     let survey = Survey { node, group, question };
     let findings = survey.run(gives_up).await?;
     let is_hopeless = is_hopeless(&findings);
-    let report = CopyReport { moving: moving() as u64, ..survey.report(findings) };
+    let mut report = CopyReport { moving: moving() as u64, ..survey.report(findings) };
+    if writing() > 0 {
+        report.waits.push(format!("node {leaving} has to commit a last cut, and hand its writer lease over"));
+    }
     match report.is_safe() || options.accept_loss {
         true => Ok((report, !is_alive)),
         false if is_hopeless => Err(MemberError::MajorityNeeded(Box::new(report))),
@@ -204,6 +211,18 @@ fn check(state: &ClusterState, leaving: NodeId, moves: bool) -> Result<(), Membe
     if (is_last && !moves) || !state.nodes().any(stays) { Err(MemberError::LastVoter) } else { Ok(()) }
 }
 
+/// Checks that each directory that the node writes has another node with a section.
+fn check_sections(state: &ClusterState, leaving: NodeId) -> Result<(), MemberError> {
+    let Some(shard) = state.cut_by(leaving).find(|shard| state.sections(*shard) == [leaving]) else {
+        return Ok(());
+    };
+    let why = format!(
+        "the node writes shard {shard}, and no other node has a section for it; give another node the section, or \
+         start this one without it"
+    );
+    Err(MemberError::Refused { why })
+}
+
 /// Notes in the cluster that the node is about to be removed. It hands its leases and shards over, and then takes no
 /// more changes.
 async fn depart(
@@ -241,7 +260,7 @@ pub(in crate::engine) fn member_error(error: DutyError) -> MemberError {
     match error {
         DutyError::NotFounded => MemberError::NotFounded,
         DutyError::NoLeader { last } => MemberError::NoLeader { last },
-        DutyError::OutcomeUnknown => MemberError::OutcomeUnknown,
+        DutyError::OutcomeUnknown | DutyError::HandOverWaits => MemberError::OutcomeUnknown,
         DutyError::Stopped => MemberError::Stopped,
         DutyError::Busy => MemberError::Busy,
         DutyError::Unknown { node } => MemberError::Unknown { node },

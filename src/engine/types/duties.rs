@@ -315,7 +315,7 @@ impl From<NoAnswer> for SendError {
     }
 }
 
-/// Error of a request about duties and leases. Nothing has changed, except perhaps after `OutcomeUnknown`.
+/// Error of a request about duties and leases. Nothing has changed, except after `OutcomeUnknown` or `HandOverWaits`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
 pub enum DutyError {
@@ -346,6 +346,8 @@ pub enum DutyError {
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
     Busy,
+    /// The hand-over of a directory has begun, and goes on after the time-out.
+    HandOverWaits,
 }
 
 /// Error: the duty of this node's engine does not include the work.
@@ -487,6 +489,10 @@ impl fmt::Display for DutyError {
             ),
             Self::Refused { why } => write!(f, "the cluster refuses: {why}"),
             Self::Unknown { node } => write!(f, "node {node} is not a member"),
+            Self::HandOverWaits => f.write_str(
+                "the hand-over has begun, and still waits for the holder's last cut or the successor's copy; \
+                 `ringway cluster` shows its progress",
+            ),
             Self::NoSuccessor => f.write_str("no other node that answers can hold the lease"),
             Self::NoLeader { last } => no_leader(f, *last),
             Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
