@@ -19,6 +19,7 @@ mod change;
 mod connection_table;
 mod content;
 mod copies;
+pub(crate) mod cuts;
 mod duties;
 pub(crate) mod elsewhere;
 mod families;

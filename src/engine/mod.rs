@@ -32,6 +32,8 @@ mod capabilities;
 mod checked_file;
 mod checkpoint;
 mod commands;
+#[doc(hidden)]
+pub mod cuts;
 mod digesting;
 mod digests;
 mod doctor;

@@ -125,6 +125,10 @@ kinds! {
     DeletionsHeld = "deletions_held" after 0,
     /// Files of a watched directory are not registered.
     NotRegistered = "not_registered" after 5,
+    /// The directory of a shard does not get the files of the last cut.
+    CutNotLanded = "cut_not_landed" after 10,
+    /// The quarantine has files of an engine's directory that no cut has.
+    FilesSetAside = "files_set_aside" after 0,
     /// The trash cannot keep what the node deletes.
     TrashFailing = "trash_failing" after 0,
     /// Traffic is plain although certificates are configured.

@@ -34,6 +34,7 @@ use ringway::ids::Nanos;
 
 pub(crate) use deletions::discard;
 pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, answer};
+pub(crate) use notifications::Notifications;
 pub(crate) use watcher::{Watched, start};
 
 /// Time for a leader to confirm that this node's manifest is up to date.

@@ -1,6 +1,6 @@
 //! Tells whether a watched directory may have changed since its last walk (kernel-notes/notifications.md).
 //!
-//! A notification only saves walks. The walk decides what is registered.
+//! A notification only says where to look. The file system decides what is replicated.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
@@ -8,6 +8,7 @@ use std::io;
 use std::mem::{self, MaybeUninit};
 use std::os::fd::{AsRawFd, OwnedFd};
 
+use ringway::engine::cuts::Changes;
 use ringway::engine::{PathFilter, is_log_file};
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
@@ -25,12 +26,14 @@ const EVENTS: WatchFlags = WatchFlags::CREATE
     .union(WatchFlags::CLOSE_WRITE)
     .union(WatchFlags::ATTRIB)
     .union(WatchFlags::EXCL_UNLINK);
+/// Events by which a name comes into a folder.
+const ARRIVAL: ReadFlags = ReadFlags::CREATE.union(ReadFlags::MOVED_TO);
 /// Most events that one call takes. A writer that never pauses would otherwise keep the call from ending.
 const EVENTS_MAX: usize = 100_000;
 
 /// Notifications of one directory tree.
 #[derive(Default)]
-pub(super) struct Notifications {
+pub(crate) struct Notifications {
     inotify: Option<OwnedFd>,
     /// Table of mounts. The kernel marks the descriptor when the table changes.
     mount_table: Option<File>,
@@ -40,16 +43,14 @@ pub(super) struct Notifications {
     unvisited: BTreeSet<i32>,
     /// Reason why some changes send no notification.
     gap: Option<String>,
-    /// Whether the last walk is known to be outdated.
-    is_changed: bool,
-    /// Files that were written to since the last call of `take_written`.
-    written: BTreeSet<String>,
+    /// Changes since the last walk.
+    changes: Changes,
 }
 
 impl Notifications {
     /// Prepares a walk, which calls `watch` for each folder.
-    pub(super) fn begin_walk(&mut self) {
-        (self.is_changed, self.gap) = (false, None);
+    pub(crate) fn begin_walk(&mut self) {
+        (self.changes.is_unknown, self.changes.paths, self.gap) = (false, BTreeSet::new(), None);
         self.unvisited = self.folders.keys().copied().collect();
         if let Err(error) = self.open() {
             self.gap = Some(format!("notifications cannot be opened: {error}"));
@@ -67,7 +68,7 @@ impl Notifications {
     }
 
     /// Watches a folder. The call has to come before the folder is listed, so that no change lies between the two.
-    pub(super) fn watch(&mut self, path: &str, folder: &File) {
+    pub(crate) fn watch(&mut self, path: &str, folder: &File) {
         let Some(inotify) = &self.inotify else { return };
         if !rustix::fs::fstatfs(folder).is_ok_and(|of| LOCAL.contains(&(of.f_type as u32))) {
             self.gap.get_or_insert_with(|| "other hosts may change its file system".to_owned());
@@ -83,7 +84,7 @@ impl Notifications {
     }
 
     /// Ends the watches of the folders that have left the tree.
-    pub(super) fn end_walk(&mut self) {
+    pub(crate) fn end_walk(&mut self) {
         let Some(inotify) = &self.inotify else { return };
         for number in mem::take(&mut self.unvisited) {
             self.folders.remove(&number);
@@ -93,55 +94,79 @@ impl Notifications {
     }
 
     /// Returns the reason why some changes send no notification, as of the last walk.
-    pub(super) fn gap(&self) -> Option<&str> {
+    pub(crate) fn gap(&self) -> Option<&str> {
         self.gap.as_deref()
     }
 
     /// Takes the waiting events. Returns whether a walk may find anything else than the last one.
-    pub(super) fn receive(&mut self, filter: &PathFilter) -> bool {
+    pub(crate) fn receive(&mut self, filter: &PathFilter) -> bool {
         let (Some(inotify), Some(mount_table)) = (&self.inotify, &self.mount_table) else { return true };
-        if self.written.len() > EVENTS_MAX {
-            // No scan has taken these files for a long time.
-            self.written.clear();
+        let changes = &mut self.changes;
+        if changes.paths.len().max(changes.written.len()) > EVENTS_MAX {
+            // Nobody has taken these paths for a long time.
+            *changes = Changes { is_unknown: true, ..Changes::default() };
         }
         let at_once = Timespec::default();
-        self.is_changed |= poll(&mut [PollFd::new(mount_table, PollFlags::PRI)], Some(&at_once)) != Ok(0);
+        changes.is_unknown |= poll(&mut [PollFd::new(mount_table, PollFlags::PRI)], Some(&at_once)) != Ok(0);
         let mut buffer = [MaybeUninit::uninit(); 16 << 10];
         let mut reader = inotify::Reader::new(inotify, &mut buffer);
         for count in 0.. {
             if count >= EVENTS_MAX && reader.is_buffer_empty() {
-                self.is_changed = true;
+                changes.is_unknown = true;
                 break;
             }
             let event = match reader.next() {
                 Ok(event) => event,
                 Err(error) => {
-                    self.is_changed |= error != Errno::AGAIN;
+                    changes.is_unknown |= error != Errno::AGAIN;
                     break;
                 }
             };
-            let name = event.file_name().and_then(|name| name.to_str().ok());
-            let Some((folder, name)) = self.folders.get(&event.wd()).zip(name) else {
-                // An overflow of the queue, an event of a folder itself, or a name that is no text.
-                self.is_changed = true;
+            let (folder, flags) = (self.folders.get(&event.wd()), event.events());
+            let Some((folder, Ok(name))) = folder.zip(event.file_name().map(|name| name.to_str())) else {
+                // The folder above reports the events of a folder itself. Others are an overflow of the queue, events
+                // of the root, and names that are no text.
+                changes.is_unknown |= event.file_name().is_some() || folder.is_none_or(String::is_empty);
+                if flags.contains(ReadFlags::IGNORED) {
+                    self.folders.remove(&event.wd());
+                }
                 continue;
             };
             let path = if folder.is_empty() { name.to_owned() } else { format!("{folder}/{name}") };
-            if !event.events().intersects(ReadFlags::MODIFY | ReadFlags::CLOSE_WRITE) {
-                self.is_changed |= !filter.excludes(&path);
-            } else if filter.selects(&path) && !is_log_file(&path) {
-                self.is_changed = true;
-                if event.events().contains(ReadFlags::MODIFY) {
-                    self.written.insert(path);
+            let (is_wanted, is_written) = match flags.intersects(ReadFlags::MODIFY | ReadFlags::CLOSE_WRITE) {
+                true => (filter.selects(&path) && !is_log_file(&path), flags.contains(ReadFlags::MODIFY)),
+                false => {
+                    (!filter.excludes(&path), flags.contains(ReadFlags::ISDIR) && flags.intersects(ARRIVAL))
                 }
+            };
+            if is_wanted {
+                changes.written.extend(is_written.then(|| path.clone()));
+                changes.paths.insert(path);
             }
         }
-        self.is_changed || self.gap.is_some()
+        self.is_changed() || self.gap.is_some()
     }
 
-    /// Returns the files that were written to since the last call. An overflow of the queue leaves some out.
-    pub(super) fn take_written(&mut self) -> BTreeSet<String> {
-        mem::take(&mut self.written)
+    /// Returns whether the received events have outdated the last walk.
+    pub(crate) fn is_changed(&self) -> bool {
+        self.changes.is_unknown || !self.changes.paths.is_empty()
+    }
+
+    /// Returns the descriptor that is readable while events wait.
+    pub(crate) fn queue(&self) -> Option<&OwnedFd> {
+        self.inotify.as_ref()
+    }
+
+    /// Takes the received changes, for a caller that reads only these paths again.
+    pub(crate) fn take_changes(&mut self) -> Changes {
+        self.changes.is_unknown |= self.gap.is_some();
+        mem::take(&mut self.changes)
+    }
+
+    /// Returns the files that were written to since the last call, and the folders that have come. An overflow of the
+    /// queue leaves some out.
+    pub(crate) fn take_written(&mut self) -> BTreeSet<String> {
+        mem::take(&mut self.changes.written)
     }
 }
 
@@ -183,9 +208,9 @@ mod tests {
             fs::set_permissions(path, permissions)
         };
         let changes: [(Change<'_>, &[&str]); 8] = [
-            (&|| fs::create_dir_all(root.join("a/b")), &[]),
+            (&|| fs::create_dir_all(root.join("a/b")), &["a"]),
             (&|| fs::write(root.join("a/b/file"), "1"), &["a/b/file"]),
-            (&|| fs::rename(root.join("a"), root.join("c")), &[]),
+            (&|| fs::rename(root.join("a"), root.join("c")), &["c"]),
             (&|| fs::write(root.join("c/b/file"), "2"), &["c/b/file"]),
             (&|| read_only(&root.join("c/b/file")), &[]),
             (&|| fs::hard_link(root.join("c/b/file"), root.join("second")), &[]),

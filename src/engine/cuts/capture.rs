@@ -1,0 +1,216 @@
+//! Takes a cut of a directory in which an engine goes on writing.
+//!
+//! A look is no snapshot. So the markers come from one look, the data from the next one, and a third one proves that no
+//! marker has changed and no name has gone. Otherwise the looks go on, and only the difference is captured again.
+
+use std::collections::BTreeMap;
+use std::io::{self, ErrorKind};
+
+use super::files::{copy, is_absent, present};
+use super::format::{Content, Entry, Piece};
+use super::host::{At, Disk, Host, Kind, Stat};
+use super::keeper::Keeper;
+use super::land::COPIED_BYTES_MAX;
+use super::listing::{Seen, UNREADABLE};
+use super::rules::Class;
+use super::tenure::Tenure;
+use super::trouble::{EXCLUDE, Trouble, on};
+
+/// Private folder of the pieces that are not registered yet.
+pub(super) const CAPTURED: &str = "cuts/captured";
+/// Looks of one attempt.
+const LOOKS_MAX: usize = 32;
+/// Number of ranges of an appended file that become one, so that a file has few pieces.
+const MERGED_PIECES: usize = 16;
+/// Size above which ranges are not merged, because that sends their bytes again.
+const MERGED_BYTES_MAX: u64 = 16 << 20;
+/// Pieces of one file. The next cut sends it whole.
+const PIECES_MAX: usize = 16_384;
+/// Bytes at each end of an appended file that show whether it is still the same.
+const ENDS_BYTES: u64 = 4096;
+
+/// Entry of the next cut.
+pub(super) struct Captured {
+    pub(super) stat: Stat,
+    pub(super) entry: Entry,
+    /// Piece that no earlier cut has.
+    pub(super) new: Option<Piece>,
+    /// Whether the piece is the engine's own inode, which the engine may still write to.
+    pub(super) is_linked: bool,
+    /// Checksum of the ends of an appended file.
+    pub(super) ends: Option<u32>,
+}
+
+impl Piece {
+    pub(super) fn captured_path(&self) -> String {
+        format!("{CAPTURED}/{}", self.id)
+    }
+}
+
+impl<H: Host> Keeper<H> {
+    /// Captures the differences between the directory and the tree. Without `takes_data`, these are only the ends of
+    /// logs, unless a marker changes. Returns whether it has taken the data.
+    pub(super) fn capture(&mut self, tenure: &mut Tenure, mut takes_data: bool) -> Result<bool, Trouble> {
+        let (mut quiet_looks, mut cause) = (0, String::new());
+        for _ in 0..LOOKS_MAX {
+            let is_wanted = |path: &&String| {
+                self.listing.entries.contains_key(*path) && !tenure.captured.contains_key(*path)
+            };
+            let wanted = self.differing.iter().chain(self.tree.held.keys()).filter(is_wanted);
+            let mut wanted: Vec<_> = wanted.map(|path| self.rules.order(path)).collect();
+            wanted.sort_unstable();
+            wanted.dedup();
+            let mut missed = Vec::new();
+            for (class, _, path) in
+                wanted.into_iter().rev().filter(|(class, ..)| takes_data || *class != Class::Data)
+            {
+                match self.capture_one(tenure, &path) {
+                    Ok(Some(captured)) => _ = tenure.captured.insert(path, captured),
+                    Err(error)
+                        if error.kind() == ErrorKind::PermissionDenied && self.is_unreadable(&path) =>
+                    {
+                        if class != Class::Data {
+                            return Err(Trouble::at(&path, UNREADABLE, EXCLUDE));
+                        }
+                        tenure.unreadable.insert(path);
+                    }
+                    Err(error) if !is_absent(&error) && error.kind() != ErrorKind::UnexpectedEof => {
+                        return Err(on(&path)(error));
+                    }
+                    Ok(None) | Err(_) => missed.push(path),
+                }
+            }
+            self.listing.doubted.extend(missed.iter().cloned());
+            let changes = self.look()?;
+            let breaks = |path: &&String| match (self.rules.class(path), changes.get(*path)) {
+                (Class::Data, Some(Seen::Changed | Seen::Written)) => false,
+                (Class::Log, Some(Seen::Grown)) => {
+                    !tenure.captured.contains_key(*path) && missed.contains(path)
+                }
+                (Class::Data | Class::Marker(_) | Class::Log, _) => true,
+            };
+            match changes.keys().chain(&missed).find(breaks) {
+                Some(path) => (quiet_looks, takes_data, cause) = (0, true, path.clone()),
+                None => quiet_looks += 1,
+            }
+            // A log that has grown is good with any length since the markers were seen.
+            self.forget_captured(tenure, changes, quiet_looks == 2)?;
+            if quiet_looks == 2 {
+                return Ok(takes_data);
+            }
+        }
+        let remedy = "let the engine commit less often, or add its temporary files to `exclude`";
+        Err(Trouble::at(&cause, "the directory changes faster than the node reads it", remedy))
+    }
+
+    /// Drops the captures of paths that have changed.
+    pub(super) fn forget_captured(
+        &mut self,
+        tenure: &mut Tenure,
+        changes: BTreeMap<String, Seen>,
+        keeps_grown: bool,
+    ) -> Result<(), Trouble> {
+        let mut pieces = Vec::new();
+        for (path, seen) in changes {
+            if seen != Seen::Grown {
+                tenure.changed_at = self.host.now();
+            }
+            if !keeps_grown || seen != Seen::Grown {
+                pieces.extend(tenure.captured.remove(&path).and_then(|captured| captured.new));
+            }
+        }
+        let mut remove =
+            |piece: &Piece| present(self.host.disk().remove(At::Private(&piece.captured_path())));
+        pieces.iter().try_for_each(|piece| remove(piece).map(drop)).map_err(on(CAPTURED))
+    }
+
+    fn is_unreadable(&mut self, path: &str) -> bool {
+        self.host
+            .disk()
+            .open(At::Directory(path))
+            .is_err_and(|error| error.kind() == ErrorKind::PermissionDenied)
+    }
+
+    /// Captures a path as the listing has it. Returns `None` if it has changed since.
+    fn capture_one(&mut self, tenure: &mut Tenure, path: &str) -> io::Result<Option<Captured>> {
+        let stat = self.listing.entries[path].clone();
+        let entry =
+            Entry { content: Content::Folder, mode: stat.mode, modified: stat.modified, is_held: false };
+        let mut captured = Captured { stat: stat.clone(), entry, new: None, is_linked: false, ends: None };
+        let (known, before) = (self.memory.known(path, &stat), self.tree.entries.get(path));
+        match (&stat.kind, known.zip(before)) {
+            (Kind::Folder { .. } | Kind::Special, _) => {}
+            (Kind::Link(target), _) => {
+                captured.entry.content = Content::Link(String::from_utf8_lossy(target).into())
+            }
+            (Kind::File, Some((known, before)))
+                if (before.lineage(), before.bytes()) == (Some(known.lineage), stat.bytes) =>
+            {
+                (captured.entry.content, captured.is_linked) = (before.content.clone(), known.is_linked);
+            }
+            (Kind::File, _) => return self.capture_file(tenure, path, captured),
+        }
+        Ok(Some(captured))
+    }
+
+    fn capture_file(
+        &mut self,
+        tenure: &mut Tenure,
+        path: &str,
+        mut captured: Captured,
+    ) -> io::Result<Option<Captured>> {
+        let (disk, stat, is_appended) = (self.host.disk(), &captured.stat, self.rules.is_appended(path));
+        let (file, now) = disk.open(At::Directory(path))?;
+        if !(now.is_same_file(stat) || (is_appended && now.inode == stat.inode && now.bytes >= stat.bytes)) {
+            return Ok(None);
+        }
+        let id = tenure.next_id();
+        let (mut lineage, mut pieces) = (id, Vec::new());
+        let mut piece = Piece { id, bytes: stat.bytes, merges: is_appended.then_some(0) };
+        if is_appended {
+            captured.ends = Some(ends(disk, &file, stat.bytes)?);
+            if let Some(before) = self.tree.entries.get(path).filter(|before| before.bytes() < stat.bytes)
+                && before.pieces().len() < PIECES_MAX
+                && tenure.appended.get(path) == Some(&(stat.inode, ends(disk, &file, before.bytes())?))
+            {
+                (lineage, pieces) = (before.lineage().unwrap_or(id), before.pieces().to_vec());
+                piece.bytes -= before.bytes();
+                merge(&mut pieces, &mut piece);
+            }
+        }
+        if piece.bytes > 0 {
+            let name = piece.captured_path();
+            let may_link =
+                !is_appended && (self.rules.class(path) == Class::Data || stat.bytes > COPIED_BYTES_MAX);
+            captured.is_linked = may_link && disk.link(&file, At::Private(&name)).is_ok();
+            if !captured.is_linked
+                && let Err(error) =
+                    copy(disk, &file, stat.bytes - piece.bytes..stat.bytes, At::Private(&name))
+            {
+                return present(disk.remove(At::Private(&name))).and(Err(error));
+            }
+            pieces.push(piece);
+            captured.new = Some(piece);
+        }
+        captured.entry.content = Content::File { lineage, pieces };
+        Ok(Some(captured))
+    }
+}
+
+/// Lets a new range take the place of the last ones, if enough of these have been merged equally often.
+pub(super) fn merge(pieces: &mut Vec<Piece>, new: &mut Piece) {
+    while let Some(first) = pieces.len().checked_sub(MERGED_PIECES - 1) {
+        let bytes = new.bytes + pieces[first..].iter().map(|piece| piece.bytes).sum::<u64>();
+        if bytes > MERGED_BYTES_MAX || pieces[first..].iter().any(|piece| piece.merges != new.merges) {
+            return;
+        }
+        pieces.truncate(first);
+        (new.bytes, new.merges) = (bytes, new.merges.map(|merges| merges + 1));
+    }
+}
+
+/// Returns a checksum of the first and the last bytes that a file had at some size.
+fn ends<D: Disk>(disk: &mut D, file: &D::File, bytes: u64) -> io::Result<u32> {
+    let first = disk.read(file, 0..bytes.min(ENDS_BYTES))?;
+    Ok(crc32fast::hash(&[first, disk.read(file, bytes.saturating_sub(ENDS_BYTES)..bytes)?].concat()))
+}

@@ -1,0 +1,178 @@
+//! Hidden segments of a cut: their names, and the content of a record (docs/formats.md). Pure.
+
+use std::fmt;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::control::CutSummary;
+use super::rules::Patterns;
+use crate::ids::NodeId;
+use crate::manifest::SafePath;
+use crate::segment::{CUTS_FOLDER, is_inside_link};
+use crate::wire::decode_value;
+
+/// Most bytes of a path in the name of a piece, which leaves room for the id.
+const NAMED_BYTES_MAX: usize = 220;
+/// Size after which a record ends. With its last entry it stays below the limit of an archive.
+const RECORD_BYTES: usize = 1 << 20;
+
+/// Id of a piece or a record.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Default, Archive, Serialize, Deserialize)]
+pub(super) struct Id {
+    /// Random number of a directory, for as long as no cut of another one lands in it.
+    pub(super) writer: u64,
+    pub(super) serial: u64,
+}
+
+/// Hidden segment with content of a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(super) struct Piece {
+    pub(super) id: Id,
+    pub(super) bytes: u64,
+    /// Number of merges that have led to this range of an appended file. `None` for a whole file.
+    pub(super) merges: Option<u8>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(super) enum Content {
+    /// Of two files with the same lineage, one is the beginning of the other. An empty file has no piece.
+    File {
+        lineage: Id,
+        pieces: Vec<Piece>,
+    },
+    Folder,
+    Link(String),
+}
+
+/// File, folder or link of a cut.
+#[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(super) struct Entry {
+    pub(super) content: Content,
+    pub(super) mode: u32,
+    /// Nanoseconds since 1970.
+    pub(super) modified: i128,
+    /// Whether the writer has lost the entry in a mass deletion.
+    pub(super) is_held: bool,
+}
+
+/// Path with its new entry, or with `None` if it is gone.
+pub(super) type Step = (String, Option<Entry>);
+
+#[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(super) enum Basis {
+    /// The record begins with an empty directory.
+    Empty(Patterns),
+    /// The record goes on from another one.
+    After(Id),
+}
+
+#[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(super) struct Record {
+    pub(super) basis: Basis,
+    pub(super) steps: Vec<Step>,
+}
+
+/// Segment whose registration commits a cut. Its name says everything, so nobody waits for its file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct Head {
+    pub(super) summary: CutSummary,
+    /// Last record of the cut.
+    pub(super) record: Id,
+}
+
+impl Id {
+    pub(super) fn record_path(self) -> String {
+        format!("{CUTS_FOLDER}/record-{self}")
+    }
+}
+
+impl fmt::Display for Id {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{:016x}-{:016x}", self.writer, self.serial)
+    }
+}
+
+impl Piece {
+    /// Returns the path of the segment. It shows the file's path to an operator, and has none of its extensions. It
+    /// ends with `~` if it has the whole file and the whole path.
+    pub(super) fn path(&self, of: &str) -> String {
+        let name = of.replace('%', "%25").replace('/', "%2F");
+        let end = if self.merges.is_none() && name.len() <= NAMED_BYTES_MAX { '~' } else { '+' };
+        format!("{CUTS_FOLDER}/{}.{}{end}", self.id, &name[..name.floor_char_boundary(NAMED_BYTES_MAX)])
+    }
+}
+
+impl Entry {
+    pub(super) fn pieces(&self) -> &[Piece] {
+        match &self.content {
+            Content::File { pieces, .. } => pieces,
+            Content::Folder | Content::Link(_) => &[],
+        }
+    }
+
+    pub(super) fn lineage(&self) -> Option<Id> {
+        match &self.content {
+            Content::File { lineage, .. } => Some(*lineage),
+            Content::Folder | Content::Link(_) => None,
+        }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.pieces().iter().fold(0, |sum, piece| sum.saturating_add(piece.bytes))
+    }
+}
+
+impl Record {
+    /// Returns a chain of at least one record with these steps.
+    pub(super) fn chain(mut basis: Basis, steps: Vec<Step>, next: &mut dyn FnMut() -> Id) -> Vec<(Id, Self)> {
+        let (mut records, mut rest) = (Vec::new(), steps.into_iter().peekable());
+        while records.is_empty() || rest.peek().is_some() {
+            let (id, mut steps, mut bytes) = (next(), Vec::new(), 0);
+            while let Some((path, entry)) = rest.next_if(|_| bytes < RECORD_BYTES) {
+                bytes += size_of::<Step>() + path.len();
+                bytes += match entry.as_ref().map(|entry| &entry.content) {
+                    Some(Content::File { pieces, .. }) => size_of_val(&pieces[..]),
+                    Some(Content::Link(target)) => target.len(),
+                    Some(Content::Folder) | None => 0,
+                };
+                steps.push((path, entry));
+            }
+            records.push((id, Self { basis: std::mem::replace(&mut basis, Basis::After(id)), steps }));
+        }
+        records
+    }
+
+    /// Decodes a record. Refuses one with a path or a link that leads out of the directory.
+    pub(super) fn decode(bytes: &[u8]) -> Result<Self, String> {
+        let record: Self = decode_value(bytes).map_err(|error| error.to_string())?;
+        for (path, entry) in &record.steps {
+            let parsed = SafePath::parse(path).map_err(|error| format!("{path:?}: {error}"))?;
+            let leaves =
+                matches!(entry, Some(Entry { content: Content::Link(to), .. }) if !is_inside_link(path, to));
+            if leaves || parsed.components().next() == Some(CUTS_FOLDER) {
+                return Err(format!("{path:?} leads out of the engine's files"));
+            }
+        }
+        Ok(record)
+    }
+}
+
+impl Head {
+    pub(super) fn prefix() -> String {
+        format!("{CUTS_FOLDER}/head-")
+    }
+
+    pub(super) fn parse(path: &str) -> Option<Self> {
+        let mut parts = path.strip_prefix(&Self::prefix())?.splitn(5, '-');
+        let mut next = |radix| u64::from_str_radix(parts.next()?, radix).ok();
+        let (number, node) = (next(10)?, NodeId(next(10)?));
+        let record = Id { writer: next(16)?, serial: next(16)? };
+        let head = Self { summary: CutSummary { number, node, time: parts.next()?.parse().ok()? }, record };
+        (head.path() == path).then_some(head)
+    }
+
+    pub(super) fn path(&self) -> String {
+        let CutSummary { number, node, time } = self.summary;
+        format!("{}{number:020}-{}-{}-{time}", Self::prefix(), node.0, self.record)
+    }
+}

@@ -1,0 +1,114 @@
+//! Keeps the deletions out of a cut that do not look like an engine's work (decisions D33 and D41).
+
+use std::collections::BTreeMap;
+
+use super::format::Entry;
+use super::host::{Host, Kind, Stat};
+use super::keeper::Keeper;
+use super::listing::UNREADABLE;
+use super::paths::{below, folders};
+use super::rules::Class;
+use super::tenure::Tenure;
+use super::trouble::{EXCLUDE, RESTORE, Trouble};
+
+/// Nanoseconds for which a file can be the result of a compaction.
+const WINDOW: i128 = 15 * 60 * 1_000_000_000;
+/// Size below which a single file is no mass deletion.
+const SINGLE_BYTES_MIN: u128 = 1 << 20;
+
+impl<H: Host> Keeper<H> {
+    /// Returns the steps for the entries that the directory has lost, and the bytes that these steps delete.
+    pub(super) fn deletions(
+        &self,
+        tenure: &Tenure,
+    ) -> Result<(BTreeMap<String, Option<Entry>>, u128), Trouble> {
+        let mut gone = BTreeMap::new();
+        for path in self.differing.iter().filter(|path| !self.listing.entries.contains_key(*path)) {
+            let Some(entry) = self.tree.entries.get(path) else { continue };
+            // Later markers would name files that no cut can get.
+            match self
+                .listing
+                .hides(path)
+                .filter(|_| !tenure.is_confirmed)
+                .map(|at| (at, self.listing.skipped[at]))
+            {
+                Some((at, why)) if at != path || why == UNREADABLE => {
+                    return Err(Trouble::at(at, why, EXCLUDE));
+                }
+                Some(_) => continue,
+                None => gone.insert(path, entry),
+            };
+            if let Some(folder) =
+                folders(path).find(|folder| !tenure.is_confirmed && self.has_other_disk(folder))
+            {
+                return Err(Trouble::at(folder, "the folder is not on the disk of its files", RESTORE));
+            }
+        }
+        let holds = !tenure.is_confirmed && self.section.as_ref().is_some_and(|(_, holds)| *holds);
+        let may_stay = |path: &str| {
+            let is_free = |above| !self.listing.entries.contains_key(above) || self.listing.is_folder(above);
+            holds
+                && !self.rules.is_appended(path)
+                && !self.rules.filter().excludes(path)
+                && folders(path).all(is_free)
+        };
+        let files =
+            gone.iter().filter(|(path, entry)| !entry.is_held && entry.lineage().is_some() && may_stay(path));
+        let files: Vec<_> =
+            files.map(|(path, entry)| (entry.modified, u128::from(entry.bytes()), path.as_str())).collect();
+        let bytes = files.iter().map(|(_, bytes, _)| bytes).sum();
+        let is_mass = !files.is_empty() && self.is_mass_deletion(tenure, files, bytes);
+        let step = |(path, entry): (&String, &Entry)| {
+            let is_held =
+                may_stay(path) && (is_mass || entry.is_held || below(&self.tree.held, path).next().is_some());
+            (!is_held || !entry.is_held)
+                .then(|| (path.clone(), is_held.then(|| Entry { is_held, ..entry.clone() })))
+        };
+        Ok((gone.into_iter().filter_map(step).collect(), if is_mass { 0 } else { bytes }))
+    }
+
+    /// Returns whether a disk was mounted on a folder since the last cut, or has left it.
+    fn has_other_disk(&self, folder: &str) -> bool {
+        let before = self.listing.entries.get(folder).and_then(Stat::remounted);
+        before.is_some_and(|before| self.memory.known(folder, &before).is_some())
+    }
+
+    /// Returns whether more than half of the bytes have vanished since the last commit, without a compaction. Its
+    /// result may have any size: it is newer than most of the vanished bytes, and a recent marker names it.
+    fn is_mass_deletion(&self, tenure: &Tenure, mut gone: Vec<(i128, u128, &str)>, bytes: u128) -> bool {
+        let remaining =
+            self.tree.bytes - bytes - self.tree.held.values().map(|bytes| u128::from(*bytes)).sum::<u128>();
+        if bytes + tenure.vanished <= remaining
+            || (gone.len() == 1 && bytes + tenure.vanished < SINGLE_BYTES_MIN)
+        {
+            return tenure.was_bare;
+        }
+        gone.sort_unstable();
+        let mut older = 0;
+        let middle = gone.iter().find(|(_, own, _)| {
+            older += own;
+            older * 2 >= bytes
+        });
+        let Some((middle, _, of)) = middle else { return false };
+        let (since, class) = ((*middle).max(self.host.wall() - WINDOW), self.rules.class(of));
+        let newer = |since: i128, is_wanted: &dyn Fn(Class) -> bool| {
+            let files = self
+                .listing
+                .entries
+                .iter()
+                .filter(|(_, stat)| stat.kind == Kind::File && stat.modified >= since);
+            files.filter(|(path, _)| is_wanted(self.rules.class(path))).map(|(_, stat)| stat.modified).min()
+        };
+        let result = newer(since + 1, &|other| class != Class::Data || other == Class::Data);
+        tenure.was_bare
+            || result.and_then(|at| newer(at, &|other| matches!(other, Class::Marker(_)))).is_none()
+    }
+}
+
+impl Stat {
+    /// Returns the metadata of a folder after a mount, or after its end.
+    pub(super) fn remounted(&self) -> Option<Self> {
+        let Kind::Folder { is_mount } = self.kind else { return None };
+        Some(Self { kind: Kind::Folder { is_mount: !is_mount }, ..*self })
+    }
+}

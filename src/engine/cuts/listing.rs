@@ -1,0 +1,185 @@
+//! Follows the entries of a directory. A look reads only the paths that the host has reported.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::ErrorKind;
+use std::mem;
+
+use super::files::{is_absent, present};
+use super::host::{At, Disk, Host, Kind, Stat};
+use super::paths::{below, folders, join, parent};
+use super::rules::{Class, Rules};
+use super::trouble::{Trouble, on};
+use crate::manifest::SafePath;
+use crate::segment::is_inside_link;
+
+/// Reason for an entry whose content is unknown.
+pub(super) const UNREADABLE: &str = "the node's user cannot read it";
+
+/// Change of a path between two looks.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum Seen {
+    /// An appended file has grown.
+    Grown,
+    /// The path is new, or has other metadata.
+    Changed,
+    /// A file was written to, whatever its metadata says.
+    Written,
+    Gone,
+}
+
+#[derive(Default)]
+pub(super) struct Listing {
+    pub(super) entries: BTreeMap<String, Stat>,
+    /// Entries that no cut can have, with the reason.
+    pub(super) skipped: BTreeMap<String, &'static str>,
+    /// Number of files that are markers.
+    pub(super) markers: usize,
+    /// Whether the last look has come to its end.
+    pub(super) is_whole: bool,
+    /// Paths that the next look visits in any case.
+    pub(super) doubted: BTreeSet<String>,
+    seen: BTreeMap<String, Seen>,
+}
+
+impl Listing {
+    /// Returns the changes since the last look. It finds each change that was complete before the call.
+    pub(super) fn look(
+        &mut self,
+        host: &mut impl Host,
+        rules: &Rules,
+    ) -> Result<BTreeMap<String, Seen>, Trouble> {
+        let mut changes = host.take_changes(rules.filter());
+        changes.paths.append(&mut self.doubted);
+        for path in &changes.written {
+            if self.entries.get(path).is_some_and(|stat| stat.kind == Kind::File) && !rules.is_appended(path)
+            {
+                self.see(path, Seen::Written);
+            }
+        }
+        let mut unread = Vec::new();
+        if !mem::take(&mut self.is_whole) || changes.is_unknown {
+            unread.push(String::new());
+        } else {
+            for path in &changes.paths {
+                let above = parent(path);
+                let was_read = self.is_folder(path) && !self.skipped.contains_key(path);
+                if above.is_empty() || self.is_folder(above) {
+                    self.visit(host, rules, path)?;
+                    if self.is_folder(path) && (!was_read || changes.written.contains(path)) {
+                        unread.push(path.clone());
+                    }
+                }
+            }
+        }
+        while let Some(folder) = unread.pop() {
+            let paths = self.read(host, rules, &folder)?;
+            unread.extend(paths.into_iter().filter(|path| self.is_folder(path)));
+        }
+        self.is_whole = true;
+        Ok(mem::take(&mut self.seen))
+    }
+
+    pub(super) fn is_folder(&self, path: &str) -> bool {
+        self.entries.get(path).is_some_and(Stat::is_folder)
+    }
+
+    /// Returns the skipped entry that a path is, or is below.
+    pub(super) fn hides<'a>(&self, path: &'a str) -> Option<&'a str> {
+        folders(path).chain([path]).find(|part| self.skipped.contains_key(*part))
+    }
+
+    /// Visits the entries of a folder, and returns their paths.
+    fn read(
+        &mut self,
+        host: &mut impl Host,
+        rules: &Rules,
+        folder: &str,
+    ) -> Result<BTreeSet<String>, Trouble> {
+        host.watch(folder);
+        let names = match present(host.disk().list(At::Directory(folder))) {
+            Err(error) if error.kind() == ErrorKind::PermissionDenied && !folder.is_empty() => {
+                self.skipped.insert(folder.to_owned(), UNREADABLE);
+                Vec::new()
+            }
+            names => names.map_err(on(folder))?.unwrap_or_default(),
+        };
+        let mut paths = BTreeSet::new();
+        for name in names {
+            let path = join(folder, &String::from_utf8_lossy(&name));
+            if str::from_utf8(&name).is_ok() {
+                self.visit(host, rules, &path)?;
+            } else if !rules.filter().excludes(&path) {
+                self.skipped.insert(path.clone(), "its name is not UTF-8");
+            }
+            paths.insert(path);
+        }
+        let before = below(&self.entries, folder).chain(below(&self.skipped, folder));
+        for path in
+            Vec::from_iter(before.filter(|path| parent(path) == folder && !paths.contains(*path)).cloned())
+        {
+            self.set(rules, &path, None);
+        }
+        Ok(paths)
+    }
+
+    fn visit(&mut self, host: &mut impl Host, rules: &Rules, path: &str) -> Result<(), Trouble> {
+        if rules.filter().excludes(path) {
+            return Ok(());
+        }
+        let is_inside = |target| str::from_utf8(target).is_ok_and(|target| is_inside_link(path, target));
+        let found = host.disk().stat(At::Directory(path));
+        let judged = match &found {
+            Err(error) if is_absent(error) => Ok(None),
+            Err(error) if error.kind() == ErrorKind::PermissionDenied => Err(UNREADABLE),
+            Err(error) if error.kind() == ErrorKind::InvalidFilename => Err("its path is too long"),
+            Err(_) => return found.map(drop).map_err(on(path)),
+            Ok(stat) if !stat.is_folder() && !rules.selects(path) => Ok(None),
+            Ok(_) if SafePath::parse(path).is_err() => Err("a manifest does not take its name"),
+            Ok(Stat { kind: Kind::Special, .. }) => Err("it is neither a file, a folder nor a link"),
+            Ok(Stat { kind: Kind::Link(to), .. }) if !is_inside(to) => {
+                Err("the link may lead out of the directory")
+            }
+            Ok(stat) => Ok(Some(stat.clone())),
+        };
+        self.set(rules, path, judged.clone().unwrap_or_default());
+        self.skipped.extend(judged.err().map(|why| (path.to_owned(), why)));
+        Ok(())
+    }
+
+    fn set(&mut self, rules: &Rules, path: &str, now: Option<Stat>) {
+        if self.is_folder(path) && !now.as_ref().is_some_and(Stat::is_folder) {
+            let inside =
+                Vec::from_iter(below(&self.entries, path).chain(below(&self.skipped, path)).cloned());
+            inside.iter().rev().for_each(|path| self.set(rules, path, None));
+        }
+        self.skipped.remove(path);
+        let before = self.entries.get(path);
+        let seen = match (before, &now) {
+            (before, now) if before == now.as_ref() => return,
+            // The time of a folder also changes with its excluded files.
+            (Some(was), Some(is)) if is.is_folder() && (&was.kind, was.mode) == (&is.kind, is.mode) => return,
+            (Some(was), Some(is))
+                if was.inode == is.inode && was.bytes <= is.bytes && rules.is_appended(path) =>
+            {
+                Seen::Grown
+            }
+            (Some(was), Some(is)) if was.is_folder() != is.is_folder() => Seen::Gone,
+            (_, Some(_)) => Seen::Changed,
+            (_, None) => Seen::Gone,
+        };
+        if matches!(rules.class(path), Class::Marker(_)) {
+            let count = |stat: Option<&Stat>| usize::from(stat.is_some_and(|stat| !stat.is_folder()));
+            self.markers = self.markers + count(now.as_ref()) - count(before);
+        }
+        self.see(path, seen);
+        match now {
+            Some(now) => self.entries.insert(path.to_owned(), now),
+            None => self.entries.remove(path),
+        };
+    }
+
+    fn see(&mut self, path: &str, seen: Seen) {
+        let noted = self.seen.entry(path.to_owned()).or_insert(seen);
+        *noted = seen.max(*noted);
+    }
+}

@@ -1,0 +1,91 @@
+//! Entries of one cut, as its chain of records gives them. Pure.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem;
+use std::sync::Arc;
+
+use super::format::{Basis, Entry, Head, Id, Record, Step};
+use super::rules::Patterns;
+
+/// Cost of one record in a chain, in steps. A record is a segment, and a start reads it by itself.
+const RECORD_STEPS: usize = 16;
+/// Steps that a chain may have in any case.
+const STEPS_FREE: usize = 1024;
+
+#[derive(Default, Debug)]
+pub(super) struct Tree {
+    pub(super) head: Option<Head>,
+    pub(super) patterns: Patterns,
+    pub(super) entries: BTreeMap<String, Entry>,
+    /// Entries whose deletion is held, with their sizes.
+    pub(super) held: Arc<BTreeMap<String, u64>>,
+    pub(super) bytes: u128,
+    /// Records of the cut, the first one first.
+    pub(super) chain: Vec<Id>,
+    steps: usize,
+}
+
+impl Tree {
+    /// Applies the records that lead to a head. Returns the paths whose entries have changed.
+    pub(super) fn advance(&mut self, head: Head, records: Vec<(Id, Record)>) -> Vec<String> {
+        let (mut changed, mut before) = (Vec::new(), BTreeMap::new());
+        for (id, Record { basis, steps }) in records {
+            if let Basis::Empty(patterns) = basis {
+                before = mem::replace(self, Self { patterns, ..Self::default() }).entries;
+            }
+            self.chain.push(id);
+            self.steps += RECORD_STEPS + steps.len();
+            for (path, entry) in steps {
+                if before.remove(&path) != entry || entry.is_none() {
+                    changed.push(path.clone());
+                }
+                self.set(path, entry);
+            }
+        }
+        self.head = Some(head);
+        changed.extend(before.into_keys());
+        changed
+    }
+
+    fn set(&mut self, path: String, entry: Option<Entry>) {
+        if let Some(before) = self.entries.remove(&path) {
+            self.bytes -= u128::from(before.bytes());
+            if before.is_held {
+                Arc::make_mut(&mut self.held).remove(&path);
+            }
+        }
+        if let Some(entry) = entry {
+            self.bytes += u128::from(entry.bytes());
+            if entry.is_held {
+                Arc::make_mut(&mut self.held).insert(path.clone(), entry.bytes());
+            }
+            self.entries.insert(path, entry);
+        }
+    }
+
+    /// Returns the records of the next cut. They begin a new chain if the present one has twice the needed length.
+    pub(super) fn next(
+        &self,
+        patterns: &Patterns,
+        mut steps: BTreeMap<String, Option<Entry>>,
+        next: &mut dyn FnMut() -> Id,
+    ) -> Vec<(Id, Record)> {
+        let goes_on = self.patterns == *patterns && self.steps < 2 * self.entries.len() + STEPS_FREE;
+        if let Some(last) = self.chain.last().filter(|_| goes_on) {
+            return Record::chain(Basis::After(*last), steps.into_iter().collect(), next);
+        }
+        for (path, entry) in &self.entries {
+            steps.entry(path.clone()).or_insert_with(|| Some(entry.clone()));
+        }
+        let all: Vec<Step> = steps.into_iter().filter(|(_, entry)| entry.is_some()).collect();
+        Record::chain(Basis::Empty(patterns.clone()), all, next)
+    }
+
+    /// Returns the paths of all segments of the cut.
+    pub(super) fn segments(&self) -> BTreeSet<String> {
+        let pieces =
+            self.entries.iter().flat_map(|(of, entry)| entry.pieces().iter().map(|one| one.path(of)));
+        let records = self.chain.iter().map(|id| id.record_path());
+        pieces.chain(records).chain(self.head.map(|head| head.path())).collect()
+    }
+}

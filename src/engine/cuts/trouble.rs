@@ -1,0 +1,54 @@
+//! Reasons why a keeper cannot go on, with the problems that tell an operator.
+
+use std::fmt::Display;
+
+use crate::problems::{Problem, ProblemKind};
+
+/// Remedy for a path that no cut can have.
+pub(super) const EXCLUDE: &str = "correct that, or add the path to `exclude` in the section `[register.N]`";
+/// Remedy for a directory that has lost files.
+pub(super) const RESTORE: &str = "mount the disk if it is missing; on this node, `ringway deletions discard --shard N` \
+    brings the files back, and `ringway deletions confirm --shard N` deletes them on every node";
+/// Remedy for a call that the shard does not answer.
+pub(super) const CLUSTER: &str = "the node tries again; `ringway cluster` shows the members that are down";
+
+#[derive(Debug)]
+pub(super) enum Trouble {
+    /// The lease or the last cut is another one now.
+    Outdated,
+    /// An attempt has failed.
+    Failed { path: Option<String>, why: String, remedy: &'static str },
+}
+
+impl Trouble {
+    pub(super) fn new(why: impl Display, remedy: &'static str) -> Self {
+        Self::Failed { path: None, why: why.to_string(), remedy }
+    }
+
+    pub(super) fn at(path: &str, why: impl Display, remedy: &'static str) -> Self {
+        Self::Failed { path: (!path.is_empty()).then(|| path.to_owned()), why: why.to_string(), remedy }
+    }
+
+    pub(super) fn of_shard(why: impl Display) -> Self {
+        Self::new(why, CLUSTER)
+    }
+
+    /// Returns the problem for a node that makes cuts, or for one that lands them.
+    pub(super) fn problem(&self, is_writer: bool) -> Option<Problem> {
+        let Self::Failed { path, why, remedy } = self else { return None };
+        let (kind, what) = match is_writer {
+            true => (ProblemKind::NotRegistered, "the directory gives no cut"),
+            false => (ProblemKind::CutNotLanded, "the directory does not follow the cuts"),
+        };
+        // The path is no key of the problem: attempts that fail at ever new files are one problem, which lasts.
+        let at = path.as_ref().map(|path| format!("{path:?}: ")).unwrap_or_default();
+        Some(Problem::new(kind, format!("{what}: {at}{why}"), *remedy))
+    }
+}
+
+/// Returns a function that blames a failed call of the file system on a path.
+pub(super) fn on(path: &str) -> impl Fn(std::io::Error) -> Trouble {
+    move |error| {
+        Trouble::at(path, error, "check the disk, and the rights of the node's user; the node tries again")
+    }
+}
