@@ -74,9 +74,17 @@ impl Store {
     /// A disk operation fails. If the file itself could not be removed, the segment is held as before. A later call
     /// continues the removal.
     pub async fn remove(&self, id: SegmentId) -> Result<Gone, DiskError> {
+        self.remove_or_release(id, false).await
+    }
+
+    /// Removes a segment like [`remove`](Self::remove). With `keeps_name`, whatever has the segment's path stays.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn remove_or_release(&self, id: SegmentId, keeps_name: bool) -> Result<Gone, DiskError> {
         let _claim = self.give_up(id).await?;
         let was_open = self.0.held_open.borrow().contains_key(&id);
-        let gone = self.take_out(id, None).await?;
+        let gone = self.take_out(id, None, keeps_name).await?;
         self.0.end_expecting(id, was_open);
         Ok(gone)
     }
@@ -87,7 +95,7 @@ impl Store {
     /// # Errors
     /// A disk operation fails. The segment is then no longer held.
     pub async fn quarantine(&self, id: SegmentId, why: Why) -> Result<Gone, DiskError> {
-        self.take_out(id, Some(why)).await
+        self.take_out(id, Some(why), false).await
     }
 
     /// Reads a whole segment that is held, and compares it with its root. The caller has to quarantine a damaged one.
@@ -113,7 +121,7 @@ impl Store {
         Ok(Health::Damaged { expected, found, chunks })
     }
 
-    async fn take_out(&self, id: SegmentId, why: Option<Why>) -> Result<Gone, DiskError> {
+    async fn take_out(&self, id: SegmentId, why: Option<Why>, keeps_name: bool) -> Result<Gone, DiskError> {
         self.0.unrecorded.borrow_mut().remove(&id);
         self.0.engine_files.borrow_mut().remove(&id);
         let Some((record, was)) =
@@ -133,6 +141,7 @@ impl Store {
         self.0.inventory.set_standing(id, RecordState::Suspect);
         let removes = self.0.options.removes_engine_files || (self.0.options.is_owned)(record.path.as_str());
         let gone = match record.owner {
+            _ if keeps_name && !(self.0.options.is_owned)(record.path.as_str()) => Gone::Record,
             Ownership::Engine if removes && why.is_none() => self.0.take_engine_file(&record).await?,
             Ownership::Engine => Gone::Record,
             Ownership::Ours if why.is_none() && self.0.is_registered_again(&record) => Gone::Record,

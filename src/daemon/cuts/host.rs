@@ -137,6 +137,10 @@ impl Host for LocalHost {
         changes
     }
 
+    fn is_open(&self, path: &str) -> bool {
+        self.waits.borrow().notifications.is_open(path)
+    }
+
     fn has_engine(&mut self) -> bool {
         match File::open(&self.engine_lock) {
             Ok(lock) => matches!(lock.try_lock(), Err(TryLockError::WouldBlock)),

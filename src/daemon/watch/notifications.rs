@@ -7,6 +7,7 @@ use std::fs::File;
 use std::io;
 use std::mem::{self, MaybeUninit};
 use std::os::fd::{AsRawFd, OwnedFd};
+use std::time::{Duration, Instant};
 
 use ringway::engine::cuts::Changes;
 use ringway::engine::{PathFilter, is_log_file};
@@ -28,6 +29,8 @@ const EVENTS: WatchFlags = WatchFlags::CREATE
     .union(WatchFlags::EXCL_UNLINK);
 /// Events by which a name comes into a folder.
 const ARRIVAL: ReadFlags = ReadFlags::CREATE.union(ReadFlags::MOVED_TO);
+/// Time after a write for which a file counts as open. No close follows a call that takes a path, such as truncate(2).
+const OPEN_TIME: Duration = Duration::from_secs(3);
 /// Most events that one call takes. A writer that never pauses would otherwise keep the call from ending.
 const EVENTS_MAX: usize = 100_000;
 
@@ -45,6 +48,8 @@ pub(crate) struct Notifications {
     gap: Option<String>,
     /// Changes since the last walk.
     changes: Changes,
+    /// Files that were not closed since their last write, with the time of that write.
+    open: BTreeMap<String, Instant>,
 }
 
 impl Notifications {
@@ -106,6 +111,7 @@ impl Notifications {
             // Nobody has taken these paths for a long time.
             *changes = Changes { is_unknown: true, ..Changes::default() };
         }
+        self.open.retain(|_, written| written.elapsed() < OPEN_TIME);
         let at_once = Timespec::default();
         changes.is_unknown |= poll(&mut [PollFd::new(mount_table, PollFlags::PRI)], Some(&at_once)) != Ok(0);
         let mut buffer = [MaybeUninit::uninit(); 16 << 10];
@@ -140,6 +146,11 @@ impl Notifications {
                 }
             };
             if is_wanted {
+                if flags.contains(ReadFlags::MODIFY) {
+                    self.open.insert(path.clone(), Instant::now());
+                } else if !flags.contains(ReadFlags::ATTRIB) {
+                    self.open.remove(&path);
+                }
                 changes.written.extend(is_written.then(|| path.clone()));
                 changes.paths.insert(path);
             }
@@ -150,6 +161,11 @@ impl Notifications {
     /// Returns whether the received events have outdated the last walk.
     pub(crate) fn is_changed(&self) -> bool {
         self.changes.is_unknown || !self.changes.paths.is_empty()
+    }
+
+    /// Returns whether a process has just written to a file, and has not closed it.
+    pub(crate) fn is_open(&self, path: &str) -> bool {
+        self.open.contains_key(path)
     }
 
     /// Returns the descriptor that is readable while events wait.

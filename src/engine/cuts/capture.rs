@@ -14,7 +14,7 @@ use super::land::COPIED_BYTES_MAX;
 use super::listing::{Seen, UNREADABLE};
 use super::rules::Class;
 use super::tenure::Tenure;
-use super::trouble::{EXCLUDE, Trouble, on};
+use super::trouble::{EXCLUDE, IN_PLACE, Trouble, on};
 
 /// Private folder of the pieces that are not registered yet.
 pub(super) const CAPTURED: &str = "cuts/captured";
@@ -83,7 +83,13 @@ impl<H: Host> Keeper<H> {
             self.listing.doubted.extend(missed.iter().cloned());
             let changes = self.look()?;
             let breaks = |path: &&String| match (self.rules.class(path), changes.get(*path)) {
-                (Class::Data, Some(Seen::Changed | Seen::Written)) => false,
+                // A marker may name a file that has only got another mode or time.
+                (Class::Data, Some(Seen::Changed)) => tenure
+                    .captured
+                    .get(*path)
+                    .zip(self.listing.entries.get(*path))
+                    .is_some_and(|(was, is)| was.stat.bytes == is.bytes),
+                (Class::Data, Some(Seen::Written)) => false,
                 (Class::Log, Some(Seen::Grown)) => {
                     !tenure.captured.contains_key(*path) && missed.contains(path)
                 }
@@ -101,6 +107,39 @@ impl<H: Host> Keeper<H> {
         }
         let remedy = "let the engine commit less often, or add its temporary files to `exclude`";
         Err(Trouble::at(&cause, "the directory changes faster than the node reads it", remedy))
+    }
+
+    /// Refuses a marker that is not complete, and leaves out the open data that is newer than all markers.
+    pub(super) fn leave_unfinished(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
+        let (mut newest, mut open) = (None, Vec::new());
+        for (path, Captured { stat, .. }) in
+            tenure.captured.iter().filter(|(_, one)| one.stat.kind == Kind::File)
+        {
+            let class = self.rules.class(path);
+            if class == Class::Data {
+                open.extend(self.host.is_open(path).then_some((path, stat.modified)));
+                continue;
+            }
+            newest = newest.max(Some(stat.modified));
+            // Some engines have empty markers. Those of the others are empty before a write, and after a power cut.
+            let is_torn = || {
+                let mut alike = self
+                    .tree
+                    .entries
+                    .iter()
+                    .filter(|(of, entry)| entry.lineage().is_some() && self.rules.class(of) == class);
+                self.rules.unit(path).is_none()
+                    && alike.clone().next().is_some()
+                    && alike.all(|(_, entry)| entry.bytes() > 0)
+            };
+            let is_whole = tenure.is_confirmed || self.rules.is_appended(path);
+            if !is_whole && (self.host.is_open(path) || (stat.bytes == 0 && is_torn())) {
+                return Err(Trouble::at(path, "the marker is empty, or is being written", IN_PLACE));
+            }
+        }
+        let later = open.into_iter().filter(|(_, modified)| Some(*modified) > newest);
+        let later = later.map(|(path, _)| (path.clone(), Seen::Written)).collect();
+        self.forget_captured(tenure, later, false)
     }
 
     /// Drops the captures of paths that have changed.

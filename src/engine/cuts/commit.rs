@@ -7,14 +7,15 @@ use super::capture::Captured;
 use super::control::CutSummary;
 use super::files::{have_folder, present};
 use super::format::{Basis, Content, Entry, Head, Id, Record};
+use super::garbage::{Cause, Garbage, REPLACED};
 use super::host::{At, Disk, Host, Kind};
 use super::keeper::{Keeper, RETRY, TICK};
 use super::land::COPIED_BYTES_MAX;
 use super::memory::Known;
 use super::paths::parent;
 use super::rules::Class;
-use super::tenure::{Garbage, Tenure};
-use super::trouble::{Trouble, on};
+use super::tenure::Tenure;
+use super::trouble::{IN_PLACE, Trouble, on};
 use crate::engine::types::change::{Change, ChangeError, ChangeOptions, Condition, Durability, NewSegment};
 use crate::engine::types::error::LocateError;
 use crate::engine::types::request::ShardRequest;
@@ -29,9 +30,6 @@ pub(super) const BATCH_MAX: usize = 1000;
 const LANDING_TIME: Nanos = Nanos::from_secs(600);
 /// Time for which a large file has to rest before it is sent. The engine may only have paused in writing it.
 const REST: Nanos = Nanos::from_millis(25);
-/// Reasons of deletions. The trash keeps a deleted file longer than a replaced one.
-pub(super) const REPLACED: &str = "compaction:cut";
-pub(super) const DELETED: &str = "gone from the directory";
 
 /// Cut on its way.
 struct Draft {
@@ -155,8 +153,7 @@ impl<H: Host> Keeper<H> {
                 .is_same_file(&draft.captured[&path].stat)
             {
                 if self.rules.class(&path) != Class::Data {
-                    let remedy = "let the engine write it under an excluded name, and rename it";
-                    return Err(Trouble::at(&path, "the marker is written in place", remedy));
+                    return Err(Trouble::at(&path, "the marker is written in place", IN_PLACE));
                 }
                 draft.captured.remove(&path);
                 draft.unsent.remove(piece);
@@ -167,7 +164,7 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Registers some of the content, and waits until a majority has it.
-    async fn send(&mut self, tenure: &Tenure, draft: &mut Draft) -> Result<(), Trouble> {
+    async fn send(&mut self, tenure: &mut Tenure, draft: &mut Draft) -> Result<(), Trouble> {
         let paths = Vec::from_iter(draft.unsent.keys().take(BATCH_MAX).cloned());
         let changes = paths.iter().map(|path| Change::Register(draft.unsent[path].0.clone()));
         let mut reply =
@@ -179,6 +176,8 @@ impl<H: Host> Keeper<H> {
             }
             self.check_lease(tenure)?;
             self.report(Some(&Trouble::of_shard("no majority has the files of the next cut yet")));
+            // The replicas may wait for this space.
+            let _repeated_later = self.collect_garbage(tenure).await;
             // No node can fetch such a piece any more, so only its deletion ends the wait.
             spoilt.extend(self.drop_written(draft, &paths)?);
             if let Some(first) = spoilt.first()
@@ -260,21 +259,19 @@ impl<H: Host> Keeper<H> {
                 before.pieces().iter().enumerate().filter(|(at, piece)| kept.get(*at) != Some(piece))
             {
                 let hidden = piece.path(path);
-                // The engine has written to the inode of this piece, so that nobody can fetch it from here.
+
                 let is_spoilt = self.host.disk().stat(At::Directory(&hidden)).is_ok_and(|stat| {
                     stat.bytes != piece.bytes || now.is_some_and(|one| one.stat.inode == stat.inode)
                 });
-                match is_spoilt {
-                    true => _ = tenure.useless.insert(hidden),
-                    false => unneeded.push((hidden, if now.is_some() { REPLACED } else { DELETED })),
-                }
+                let cause = if now.is_some() { Cause::Replaced } else { Cause::Deleted };
+                unneeded.push((hidden, if is_spoilt { Cause::Spoilt } else { cause }));
             }
         }
         if matches!(records[0].1.basis, Basis::Empty(_)) {
-            unneeded.extend(self.tree.chain.iter().map(|id| (id.record_path(), REPLACED)));
+            unneeded.extend(self.tree.chain.iter().map(|id| (id.record_path(), Cause::Replaced)));
         }
         let since = self.host.now();
-        tenure.garbage.extend(unneeded.into_iter().map(|(path, reason)| Garbage { since, path, reason }));
+        tenure.garbage.extend(unneeded.into_iter().map(|(path, cause)| Garbage::new(path, cause, since)));
         for path in records.iter().map(|(id, _)| id.record_path()).chain([head.path()]) {
             tenure.useless.remove(&path);
         }

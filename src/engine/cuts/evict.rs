@@ -9,6 +9,7 @@ use std::rc::Rc;
 use super::files::{STAGING, make_private, present, remove_private};
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
+use super::land::Staged;
 use super::paths::{folders, join, parent};
 use super::rules::Class;
 use super::trouble::{Trouble, on};
@@ -44,8 +45,25 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Sets aside what no cut has had, the last marker first.
-    pub(super) fn evict_strangers(&mut self, is_due: impl Fn(Class) -> bool) -> Result<(), Trouble> {
-        self.evict_all(self.surplus(false).into_iter().rev().filter(|(class, ..)| is_due(*class)).collect())
+    pub(super) fn evict_strangers(&mut self, are_markers: bool) -> Result<(), Trouble> {
+        // Another marker may name an appended one until the cut has landed.
+        let is_marker = |(class, _, path): &(Class, usize, String)| {
+            *class == Class::Log || (*class != Class::Data && !self.rules.is_appended(path))
+        };
+        let mut paths = self.surplus(false);
+        if are_markers {
+            let is_rival = |path: &&String| {
+                self.staged.get(*path).is_some_and(Staged::has_rival) && self.rules.unit(path).is_none()
+            };
+            let mut rivals =
+                Vec::from_iter(self.differing.iter().filter(is_rival).map(|path| self.rules.order(path)));
+            rivals.sort_unstable();
+            // The first marker of each pattern is replaced in its place. Later ones would be a second history then.
+            paths.extend(rivals.windows(2).filter(|two| two[0].0 == two[1].0).map(|two| two[1].clone()));
+            paths.retain(is_marker);
+            paths.sort_unstable();
+        }
+        self.evict_all(paths.into_iter().rev().collect())
     }
 
     /// Gives each path of an earlier cut a time for its removal.

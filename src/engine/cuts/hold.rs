@@ -52,6 +52,10 @@ impl<H: Host> Keeper<H> {
                 && !self.rules.filter().excludes(path)
                 && folders(path).all(is_free)
         };
+        // An engine has begun anew. Its markers beside the held ones would be two histories in one directory.
+        if holds && tenure.was_bare && gone.values().any(|entry| entry.lineage().is_some()) {
+            return Err(Trouble::new("it has lost its markers, and lacks files of the last cut", RESTORE));
+        }
         let files =
             gone.iter().filter(|(path, entry)| !entry.is_held && entry.lineage().is_some() && may_stay(path));
         let files: Vec<_> =
@@ -65,6 +69,20 @@ impl<H: Host> Keeper<H> {
                 .then(|| (path.clone(), is_held.then(|| Entry { is_held, ..entry.clone() })))
         };
         Ok((gone.into_iter().filter_map(step).collect(), if is_mass { 0 } else { bytes }))
+    }
+
+    /// Returns whether the directory has lost all of its markers, or one that a pattern names exactly.
+    pub(super) fn is_bare(&self) -> bool {
+        let is_lost = |path: &str| {
+            self.tree.entries.get(path).is_some_and(|entry| entry.lineage().is_some())
+                && !self.listing.entries.contains_key(path)
+                && self.listing.hides(path).is_none()
+        };
+        let is_marker = |path: &&String| matches!(self.rules.class(path), Class::Marker(_));
+        self.listing.is_whole
+            && (self.rules.patterns().markers.iter().any(|pattern| is_lost(pattern.trim_start_matches('/')))
+                || (self.listing.markers == 0
+                    && self.differing.iter().filter(is_marker).any(|path| is_lost(path))))
     }
 
     /// Returns whether a disk was mounted on a folder since the last cut, or has left it.
@@ -81,7 +99,7 @@ impl<H: Host> Keeper<H> {
         if bytes + tenure.vanished <= remaining
             || (gone.len() == 1 && bytes + tenure.vanished < SINGLE_BYTES_MIN)
         {
-            return tenure.was_bare;
+            return false;
         }
         gone.sort_unstable();
         let mut older = 0;
@@ -100,8 +118,7 @@ impl<H: Host> Keeper<H> {
             files.filter(|(path, _)| is_wanted(self.rules.class(path))).map(|(_, stat)| stat.modified).min()
         };
         let result = newer(since + 1, &|other| class != Class::Data || other == Class::Data);
-        tenure.was_bare
-            || result.and_then(|at| newer(at, &|other| matches!(other, Class::Marker(_)))).is_none()
+        result.and_then(|at| newer(at, &|other| matches!(other, Class::Marker(_)))).is_none()
     }
 }
 

@@ -105,6 +105,10 @@ pub trait Host {
     fn has_changes(&mut self, filter: &PathFilter) -> bool;
     /// Takes the changes, with every one whose system call has returned.
     fn take_changes(&mut self, filter: &PathFilter) -> Changes;
+    /// Returns whether a process has just written to a file and has not closed it, if the host can tell.
+    fn is_open(&self, _path: &str) -> bool {
+        false
+    }
     /// Returns whether a process of an engine that `ringway run` has started still exists.
     fn has_engine(&mut self) -> bool;
     /// Returns the time of a clock that never goes back.

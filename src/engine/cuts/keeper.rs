@@ -11,9 +11,11 @@ use std::task::{Context, Poll};
 use super::control::{CutAnswer, CutControl, CutRequest, CutStatus, Waiting};
 use super::files::present;
 use super::format::{Basis, Content, Head, Record};
+use super::garbage::{DELETED, REPLACED};
 use super::host::{At, Disk, Host, Kind};
+use super::land::Staged;
 use super::listing::{Listing, Seen};
-use super::memory::Memory;
+use super::memory::{Memory, Position};
 use super::rules::{Patterns, Rules};
 use super::tree::Tree;
 use super::trouble::{Trouble, on};
@@ -23,7 +25,7 @@ use crate::engine::types::error::EventsError;
 use crate::engine::types::lookup::SegmentFilter;
 use crate::engine::types::presence::ShardError;
 use crate::engine::types::reply::Reply;
-use crate::engine::{OfferedDirectory, WriterOffer};
+use crate::engine::{HandOverDelay, OfferedDirectory, WriterOffer};
 use crate::ids::Nanos;
 use crate::limits::{ENTRY_BYTES_MAX, PROPOSE_TIMEOUT};
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
@@ -38,6 +40,9 @@ pub(super) const RETRY: Nanos = Nanos::from_millis(250);
 pub(super) const BREATH: Nanos = Nanos::from_millis(5);
 /// Interval of the checks for which no notification comes.
 const CHECK: Nanos = Nanos::from_secs(2);
+
+/// Failed rounds after which a node that cannot begin a tenure lets the lease go. Its directory stays as it is.
+const FAILED_ROUNDS_MAX: u64 = 40;
 
 /// Configuration of a node whose engine may write the directory.
 #[derive(Debug)]
@@ -71,6 +76,12 @@ pub(super) struct Keeper<H> {
     /// Whether the manifest may have another head, and whether it may have files under their own names.
     pub(super) has_news: bool,
     pub(super) has_plain: bool,
+    /// Whether somebody else has deleted a hidden segment.
+    pub(super) has_losses: bool,
+    /// Entries that an attempt has staged before its cut was outdated.
+    pub(super) staged: BTreeMap<String, Staged>,
+    /// Delay of a hand-over until the first tenure. The directory may have commits from before the start.
+    pub(super) starting: Option<HandOverDelay>,
     pub(super) status: CutStatus,
     pub(super) requests: Vec<Waiting>,
     /// Reporters for the present attempt, for what a cut leaves out, and for the quarantine.
@@ -85,6 +96,7 @@ pub(super) struct Keeper<H> {
     /// Inode of the directory, and the time of the next check.
     root: Option<u64>,
     check_at: Nanos,
+    failed_rounds: u64,
     /// Epoch in which this node has made its last cut for a hand-over.
     pub(super) released: Option<u64>,
 }
@@ -94,6 +106,7 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
     let mut keeper = Box::new(Keeper {
         host,
         shard: control.shard.clone(),
+        starting: section.as_ref().map(|_| control.shard.delay_hand_over()),
         control,
         section: section.as_ref().map(|one| (one.rules.patterns().clone(), one.holds_deletions)),
         rules: Rc::new(
@@ -108,6 +121,8 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
         verify_at: Nanos::default(),
         has_news: true,
         has_plain: true,
+        has_losses: false,
+        staged: BTreeMap::new(),
         status: CutStatus::default(),
         requests: Vec::new(),
         failure: engine.problem_reporter(),
@@ -118,12 +133,14 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
         offered: OfferedDirectory::Unknown,
         given_up: BTreeSet::new(),
         root: None,
+        failed_rounds: 0,
         check_at: Nanos::default(),
         released: None,
     });
     loop {
         match Box::pin(keeper.round()).await {
             Ok(()) => {
+                keeper.failed_rounds = 0;
                 keeper.report(None);
                 keeper.rest(if keeper.section.is_some() { TICK } else { RETRY }).await;
             }
@@ -133,6 +150,8 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
             }
             Err(trouble) => {
                 (keeper.has_news, keeper.offered) = (true, OfferedDirectory::Unknown);
+                keeper.starting.take_if(|delay| delay.is_asked() && keeper.failed_rounds > FAILED_ROUNDS_MAX);
+                keeper.failed_rounds += 1;
                 keeper.report(Some(&trouble));
                 keeper.sleep(RETRY).await;
             }
@@ -146,6 +165,9 @@ impl<H: Host> Keeper<H> {
         if self.events.is_none() && !self.open().await? {
             self.answer(|_| true, &Err("this node does not hold the shard".to_owned()));
             return Ok(());
+        }
+        if self.memory.position.writer.is_none() {
+            self.starting = None;
         }
         self.check().await?;
         let epoch = self.shard.writer().filter(|_| self.section.is_some());
@@ -222,7 +244,10 @@ impl<H: Host> Keeper<H> {
             return Err(Trouble::new("another file system covers the directory", remedy));
         }
         let root = root.map(|stat| stat.inode);
-        if root != self.root {
+        if root.is_none() {
+            self.host.disk().make_folder(At::Directory("")).map_err(on(""))?;
+            (self.root, self.listing.is_whole) = (None, false);
+        } else if root != self.root {
             // The store opens a directory that was removed and made again.
             self.shard.restore_missing_files(Vec::new(), PROPOSE_TIMEOUT).await.map_err(Trouble::of_shard)?;
             (self.root, self.listing.is_whole) = (root, false);
@@ -282,6 +307,14 @@ impl<H: Host> Keeper<H> {
         records.reverse();
         self.tree.advance(head, records).into_iter().for_each(|path| self.compare(path));
         Ok(())
+    }
+
+    /// Records that the directory has the cut of the tree.
+    pub(super) fn store_position(&mut self, writer: Option<u64>) -> Result<(), Trouble> {
+        let (landed, number) = self.tree.head.map(|head| (head.record, head.summary.number)).unzip();
+        let position =
+            Position { landed, number: number.unwrap_or(0), generation: self.shard.generation().0, writer };
+        self.memory.move_to(self.host.disk(), position).map_err(on(".ringway/cuts"))
     }
 
     /// Makes the listing obey other patterns.
@@ -453,6 +486,9 @@ impl<H: Host> Keeper<H> {
                 let Some(path) = segment.map(|segment| segment.path) else { continue };
                 self.has_news |= what == EventKind::Registered && path.starts_with(&Head::prefix());
                 self.has_plain |= what == EventKind::Registered && !is_cut_file(&path);
+                if let EventKind::Deleted { reason } = &what {
+                    self.has_losses |= is_cut_file(&path) && ![DELETED, REPLACED].contains(&reason.as_str());
+                }
                 if what == EventKind::Repaired {
                     self.verify_at = Nanos::default();
                 }

@@ -7,7 +7,7 @@ use std::mem;
 use std::rc::Rc;
 
 use super::control::CutRequest;
-use super::files::{STAGING, copy, empty_private, have_folder, make_private, present};
+use super::files::{STAGING, copy, empty_private, have_folder, make_private, present, remove_private};
 use super::format::{Content, Entry, Head};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
@@ -23,13 +23,21 @@ pub(super) const COPIED_BYTES_MAX: u64 = 1 << 20;
 const VERIFY_INTERVAL: Nanos = Nanos::from_secs(24 * 3600);
 
 /// Entry that waits in the staging folder, under its own path.
-struct Staged {
+pub(super) struct Staged {
     entry: Entry,
     is_linked: bool,
-    /// File at the path. Nothing is lost if it is replaced.
-    replaces: Option<Stat>,
+    /// Entry that the directory has at the path, and whether nothing is lost if that is replaced.
+    old: Option<Stat>,
+    is_expendable: bool,
     /// Whether the staged bytes go to the end of that file.
     appends: bool,
+}
+
+impl Staged {
+    /// Returns whether the path has a file that no cut has had.
+    pub(super) fn has_rival(&self) -> bool {
+        !self.is_expendable && self.old.as_ref().is_some_and(|old| !old.is_folder())
+    }
 }
 
 fn staged_path(path: &str) -> String {
@@ -44,27 +52,31 @@ impl<H: Host> Keeper<H> {
             return Err(Trouble::new("the engine still runs on this node", "end its processes"));
         }
         let position = self.memory.position;
-        if head.summary.number <= position.number {
+        let has_lost_cuts =
+            head.summary.number <= position.number || self.shard.generation().0 != position.generation;
+        if has_lost_cuts && position.landed.is_some() {
             // A recovery has lost cuts, so the directory may have the only copies of their files.
             self.memory.forget_files();
+            self.memory.store(self.host.disk()).map_err(on(".ringway/cuts"))?;
             self.begin_anew();
-        }
-        if position.writer.is_some() {
+        } else {
             self.sweep().await?;
+        }
+        if has_lost_cuts || position.writer.is_some() {
             self.memory.move_to(self.host.disk(), Position::default()).map_err(on(".ringway/cuts"))?;
         }
         self.follow(&self.tree.patterns.clone())?;
         self.look()?;
+        self.remove_due(false)?;
         let wanted =
             self.differing.iter().filter(|path| self.tree.entries.contains_key(*path)).cloned().collect();
-        let staged = self.stage_all(head, wanted).await?;
+        self.stage_all(head, wanted).await?;
         self.look()?;
-        self.evict_strangers(|class| class != Class::Data)?;
-        self.place_all(staged).await?;
-        self.evict_strangers(|class| class == Class::Data)?;
+        self.evict_strangers(true)?;
+        self.place_all().await?;
+        self.evict_strangers(false)?;
         self.schedule_removals();
-        let position = Position { landed: Some(head.record), number: head.summary.number, writer: None };
-        self.memory.move_to(self.host.disk(), position).map_err(on(".ringway/cuts"))?;
+        self.store_position(None)?;
         self.answer(|request| request != CutRequest::Wait, &Ok(Some(head.summary)));
         self.remove_due(false)?;
         self.memory.shrink(&self.listing.entries);
@@ -83,15 +95,24 @@ impl<H: Host> Keeper<H> {
         let is_replica = self.memory.position.writer.is_none();
         let has_gone_on = !is_replica || (self.section.is_some() && self.differing.iter().any(is_commit));
         // No engine starts in a directory that has lost its markers.
-        let is_emptied = has_lease && self.listing.markers == 0 && !self.host.has_engine();
-        if !has_gone_on || is_emptied || (!has_lease && self.is_asked(CutRequest::Discard)) {
+        if !is_replica && has_lease && self.is_bare() && !self.host.has_engine() {
+            return self.land_anew();
+        }
+        if !has_gone_on || (!has_lease && self.is_asked(CutRequest::Discard)) {
             self.bring_back(head, !has_gone_on).await?;
         }
         if is_replica {
+            self.store_position(None)?;
             self.schedule_removals();
             self.remove_due(false)?;
         }
         self.verify(!has_gone_on).await
+    }
+
+    /// Lets the last cut land like that of another node, also if the node is killed meanwhile.
+    pub(super) fn land_anew(&mut self) -> Result<(), Trouble> {
+        self.memory.move_to(self.host.disk(), Position::default()).map_err(on(".ringway/cuts"))?;
+        Err(Trouble::Outdated)
     }
 
     /// Lands the entries of the tree that the directory lacks, and with `replaces` also those that differ.
@@ -105,8 +126,8 @@ impl<H: Host> Keeper<H> {
         let wanted: Vec<String> = self.differing.iter().filter(is_wanted).cloned().collect();
         if !wanted.is_empty() {
             tracing::info!(shard = %self.shard.id(), paths = wanted.len(), "files of the last cut land again");
-            let staged = self.stage_all(head, wanted).await?;
-            self.place_all(staged).await?;
+            self.stage_all(head, wanted).await?;
+            self.place_all().await?;
         }
         self.answer(|request| request == CutRequest::Discard, &Ok(Some(head.summary)));
         Ok(())
@@ -135,12 +156,12 @@ impl<H: Host> Keeper<H> {
             // A piece that cannot be read is repaired, and that begins the next search.
             if matches!(self.is_part_of(&path, &entry).await, Ok(false)) {
                 let next = mem::take(&mut self.verify_at);
-                let mut staged = self.stage_all(head, vec![path.clone()]).await?;
+                self.stage_all(head, vec![path.clone()]).await?;
                 self.look()?;
                 if !self.differing.contains(&path) && self.listing.entries.get(&path) == Some(&stat) {
                     tracing::warn!(shard = %self.shard.id(), path, "a damaged file gets the content of the last cut");
-                    staged.values_mut().for_each(|one| one.replaces = None);
-                    self.place_all(staged).await?;
+                    self.staged.values_mut().for_each(|one| one.is_expendable = false);
+                    self.place_all().await?;
                 }
                 self.verify_at = next;
             }
@@ -149,30 +170,52 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Prepares entries beside the directory. Markers come first, because the writer gives their pieces up first.
-    async fn stage_all(
-        &mut self,
-        head: Head,
-        mut paths: Vec<String>,
-    ) -> Result<BTreeMap<String, Staged>, Trouble> {
-        empty_private(self.host.disk(), STAGING).map_err(on(STAGING))?;
+    async fn stage_all(&mut self, head: Head, mut paths: Vec<String>) -> Result<(), Trouble> {
+        let mut all = mem::take(&mut self.staged);
+        if all.is_empty() {
+            empty_private(self.host.disk(), STAGING).map_err(on(STAGING))?;
+        }
+        let wanted = |path: &String| paths.binary_search(path).ok().map(|_| &self.tree.entries[path]);
+        let is_stale = |path: &String, one: &mut Staged| {
+            wanted(path) != Some(&one.entry) || self.listing.entries.get(path) != one.old.as_ref()
+        };
+        for (path, one) in all.extract_if(.., is_stale) {
+            let is_folder = |entry: &Entry| entry.content == Content::Folder;
+            if !is_folder(&one.entry) || !self.tree.entries.get(&path).is_some_and(is_folder) {
+                remove_private(self.host.disk(), &staged_path(&path)).map_err(on(&path))?;
+            }
+        }
+        paths.retain(|path| !all.contains_key(path));
         paths.sort_by_cached_key(|path| self.rules.class(path) == Class::Data);
-        let (mut all, mut folder) = (BTreeMap::new(), String::new());
+        let mut folder = String::new();
         for path in paths {
             let to = staged_path(&path);
             if parent(&to) != folder {
                 parent(&to).clone_into(&mut folder);
                 make_private(self.host.disk(), &folder).map_err(on(&path))?;
             }
-            if let Some(staged) = self.stage(head, &path, At::Private(&to)).await? {
-                all.insert(path, staged);
+            match self.stage(head, &path, At::Private(&to)).await {
+                Err(Trouble::Outdated) => {
+                    // A first copy takes longer than the writer keeps a cut, so the next attempt goes on from here.
+                    remove_private(self.host.disk(), &to).map_err(on(&path))?;
+                    self.staged = all;
+                    self.report(Some(&Trouble::new(
+                        "it is too far behind",
+                        "give this node a faster disk or network",
+                    )));
+                    return Err(Trouble::Outdated);
+                }
+                staged => all.extend(staged?.map(|staged| (path, staged))),
             }
         }
-        Ok(all)
+        self.staged = all;
+        Ok(())
     }
 
     async fn stage(&mut self, head: Head, path: &str, to: At<'_>) -> Result<Option<Staged>, Trouble> {
         let (entry, class) = (self.tree.entries[path].clone(), self.rules.class(path));
-        let old = self.listing.entries.get(path).filter(|stat| !stat.is_folder()).cloned();
+        let listed = self.listing.entries.get(path).cloned();
+        let old = listed.clone().filter(|stat| !stat.is_folder());
         let known = old.as_ref().and_then(|stat| self.memory.known(path, stat));
         // A marker is never extended in place: its states between two cuts name files that no cut has.
         let appends = class == Class::Log
@@ -209,10 +252,11 @@ impl<H: Host> Keeper<H> {
         };
         finished.map_err(on(path))?;
         let is_expendable = known.is_some() || (old.is_some() && self.is_part_of(path, &entry).await?);
-        Ok(Some(Staged { entry, is_linked, replaces: old.filter(|_| is_expendable), appends }))
+        Ok(Some(Staged { entry, is_linked, old: listed, is_expendable, appends }))
     }
 
-    async fn place_all(&mut self, staged: BTreeMap<String, Staged>) -> Result<(), Trouble> {
+    async fn place_all(&mut self) -> Result<(), Trouble> {
+        let staged = mem::take(&mut self.staged);
         let rules = Rc::clone(&self.rules);
         let mut order: Vec<_> = staged.keys().map(|path| rules.order(path)).collect();
         for (class, bytes, path) in &mut order {
@@ -256,8 +300,8 @@ impl<H: Host> Keeper<H> {
     fn place(&mut self, path: &str, staged: &Staged) -> io::Result<()> {
         let (from, to) = (staged_path(path), At::Directory(path));
         let found = present(self.host.disk().stat(to))?;
-        let is_expected =
-            found.as_ref().zip(staged.replaces.as_ref()).is_some_and(|(is, was)| is.is_same_file(was));
+        let is_expected = staged.is_expendable
+            && found.as_ref().zip(staged.old.as_ref()).is_some_and(|(is, was)| is.is_same_file(was));
         let is_folder = staged.entry.content == Content::Folder;
         match found {
             _ if staged.appends && !is_expected => {

@@ -23,9 +23,11 @@ const NOTES_FREE: usize = 4096;
 /// Place of a directory in the series of cuts. If it is lost, the last cut lands again.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
 pub(super) struct Position {
-    /// Record and number of the last cut that has landed whole.
+    /// Record and number of the last cut that the directory has had whole.
     pub(super) landed: Option<Id>,
     pub(super) number: u64,
+    /// Generation of the shard at that time.
+    pub(super) generation: u64,
     /// Number in the ids of this directory's own cuts, if an engine may have written to it since.
     pub(super) writer: Option<u64>,
 }
@@ -38,7 +40,7 @@ pub(super) struct Known {
     pub(super) is_linked: bool,
 }
 
-/// The notes on files are never flushed. A file without one is sent again, or is set aside and not removed.
+/// New notes on files are not flushed. A file without one is sent again, or is set aside and not removed.
 #[derive(Default)]
 pub(super) struct Memory {
     pub(super) position: Position,
@@ -51,7 +53,9 @@ pub(super) struct Memory {
 impl Position {
     /// Returns whether the directory has a cut, or has gone on from it.
     pub(super) fn has(&self, head: &Head) -> bool {
-        self.landed == Some(head.record) || self.writer == Some(head.record.writer)
+        // A disk that was set back lacks its own later cuts.
+        let is_own = self.writer == Some(head.record.writer) && head.summary.number <= self.number + 1;
+        self.landed == Some(head.record) || is_own
     }
 }
 
@@ -78,6 +82,9 @@ impl Memory {
 
     /// Stores the position. It is durable if the directory has or had a writer.
     pub(super) fn move_to(&mut self, disk: &mut impl Disk, position: Position) -> io::Result<()> {
+        if position == self.position {
+            return Ok(());
+        }
         let is_durable = position.writer.or(self.position.writer).is_some();
         replace(disk, POSITION, &encode_value(&position), is_durable)?;
         self.position = position;
@@ -120,7 +127,7 @@ impl Memory {
             None => {
                 let all: Vec<u8> =
                     self.known.iter().flat_map(|(stamp, known)| note(*stamp, Some(*known))).collect();
-                replace(disk, KNOWN, &all, false).map(|()| self.known.len())?
+                replace(disk, KNOWN, &all, true).map(|()| self.known.len())?
             }
         });
         Ok(())

@@ -5,7 +5,7 @@
 //!
 //! - `listing` follows the directory, `tree` follows the cuts, and `memory` knows which file has which content.
 //! - With the writer lease, `tenure` lets `capture` take a cut, and `commit` replicate it. `hold` keeps a mass deletion
-//!   out of the cut.
+//!   out of the cut, and `garbage` deletes the segments of former cuts.
 //! - Without the lease, `land` gives the files of the last cut their names in order, and `evict` removes the others.
 //!
 //! The keeper is one future with blocking calls of the file system (`host`), so the daemon gives it a thread.
@@ -16,6 +16,7 @@ mod control;
 mod evict;
 mod files;
 mod format;
+mod garbage;
 mod hold;
 mod host;
 mod keeper;

@@ -87,6 +87,8 @@ impl<H: Host> Keeper<H> {
             let waited = self.host.now().since(since);
             if waited > Nanos::SECOND {
                 self.offered = OfferedDirectory::Unknown;
+                // The segment may wait for this space.
+                self.remove_due(false)?;
             }
             self.report(Some(&Trouble::at(path, error, remedy)));
             self.sleep(Nanos(waited.0 / 4).clamp(BREATH, TICK)).await;

@@ -1,41 +1,26 @@
-//! Work of the node with the writer lease: decides when to make a cut, and deletes the segments that no cut needs.
+//! Work of the node with the writer lease: lets the engine run, and decides when to make a cut.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::capture::{CAPTURED, Captured};
-use super::commit::{BATCH_MAX, DELETED, REPLACED};
 use super::control::CutRequest;
-use super::files::{empty_private, present};
+use super::files::empty_private;
 use super::format::Id;
-use super::host::{At, Disk, Host};
+use super::garbage::Garbage;
+use super::host::Host;
 use super::keeper::{Keeper, RETRY, TICK};
 use super::listing::UNREADABLE;
-use super::memory::Position;
-use super::paths::join;
 use super::rules::Class;
-use super::trouble::{EXCLUDE, RESTORE, Trouble, on};
+use super::trouble::{EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
 use crate::engine::HandOverDelay;
-use crate::engine::types::change::Change;
-use crate::engine::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::ids::Nanos;
-use crate::limits::PROPOSE_TIMEOUT;
 use crate::problems::{Problem, ProblemKind};
-use crate::segment::{CUTS_FOLDER, is_cut_file};
 
-/// Time for which the manifest keeps the segments of a former cut. A slow replica still works towards it.
-const RETENTION: Nanos = Nanos::from_secs(60);
 /// Data and deletions without a new marker wait until the directory has been quiet for so long, but not for ever.
 const DATA_QUIET: Nanos = Nanos::from_secs(1);
 const DATA_WAIT_MAX: Nanos = Nanos::from_secs(30);
 /// Pause after a cut, which limits their rate.
 const PAUSE: Nanos = Nanos::from_millis(20);
-
-/// Segment of a former cut.
-pub(super) struct Garbage {
-    pub(super) since: Nanos,
-    pub(super) path: String,
-    pub(super) reason: &'static str,
-}
 
 pub(super) struct Tenure {
     epoch: u64,
@@ -47,7 +32,7 @@ pub(super) struct Tenure {
     /// Inode of each appended file, and the checksum of its ends, as of the last cut.
     pub(super) appended: BTreeMap<String, (u64, u32)>,
     pub(super) unreadable: BTreeSet<String>,
-    pub(super) garbage: VecDeque<Garbage>,
+    pub(super) garbage: BTreeSet<Garbage>,
     /// Hidden files that no replica can use. They may be registered.
     pub(super) useless: BTreeSet<String>,
     /// Times of the last change in the directory, and of the last cut that has left no data out.
@@ -83,7 +68,11 @@ impl<H: Host> Keeper<H> {
                 Err(Trouble::Outdated) => break,
                 Err(trouble) => {
                     self.report(Some(&trouble));
-                    self.sleep(RETRY).await;
+                    if matches!(trouble, Trouble::Failed { remedy: IN_PLACE, .. }) {
+                        self.rest(TICK).await;
+                    } else {
+                        self.sleep(RETRY).await;
+                    }
                 }
             }
         }
@@ -95,6 +84,7 @@ impl<H: Host> Keeper<H> {
 
     async fn take_over(&mut self, epoch: u64) -> Result<Option<Tenure>, Trouble> {
         let hand_over = self.shard.delay_hand_over();
+        self.starting = None;
         let Some((patterns, _)) = self.section.clone() else { return Ok(None) };
         if hand_over.is_asked() && self.released == Some(epoch) {
             return Ok(None);
@@ -105,7 +95,7 @@ impl<H: Host> Keeper<H> {
             self.remove_due(true)?;
         }
         self.follow(&patterns)?;
-        self.plain_segments().await?;
+
         self.sweep().await?;
         let (now, writer) =
             (self.host.now(), self.memory.position.writer.unwrap_or_else(|| self.host.random()));
@@ -117,7 +107,7 @@ impl<H: Host> Keeper<H> {
             captured: BTreeMap::new(),
             appended: BTreeMap::new(),
             unreadable: BTreeSet::new(),
-            garbage: VecDeque::new(),
+            garbage: BTreeSet::new(),
             useless: BTreeSet::new(),
             changed_at: now,
             whole_at: now,
@@ -125,21 +115,11 @@ impl<H: Host> Keeper<H> {
             was_bare: false,
             is_confirmed: false,
         };
-        let needed = self.tree.segments();
-        let is_unneeded = |one: &SegmentInfo| is_cut_file(&one.path) && !needed.contains(&one.path);
-        for SegmentInfo { path, here, .. } in self.segments(&is_unneeded).await?.into_iter().rev() {
-            // Without a head, a restore may still bring one for these segments.
-            match here || self.tree.head.is_none() {
-                true => tenure.garbage.push_back(Garbage { since: now, path, reason: DELETED }),
-                false => _ = tenure.useless.insert(path),
-            }
-        }
+        self.take_stock(&mut tenure).await?;
         if self.shard.writer() != Some(epoch) || self.last_head().await? != self.tree.head {
             return Err(Trouble::Outdated);
         }
-        let (landed, number) = self.tree.head.map(|head| (head.record, head.summary.number)).unzip();
-        let position = Position { landed, number: number.unwrap_or(0), writer: Some(writer) };
-        self.memory.move_to(self.host.disk(), position).map_err(on(".ringway/cuts"))?;
+        self.store_position(Some(writer))?;
         Ok(Some(tenure))
     }
 
@@ -157,11 +137,15 @@ impl<H: Host> Keeper<H> {
         if std::mem::take(&mut self.has_news) && self.last_head().await? != self.tree.head {
             return Err(Trouble::Outdated);
         }
+        if self.has_losses {
+            self.take_stock(tenure).await?;
+        }
         self.take_requests();
         if self.is_asked(CutRequest::Discard) || self.host.now() >= self.verify_at {
             tenure.captured.clear();
             self.look()?;
             match self.tree.head.filter(|_| self.is_asked(CutRequest::Discard)) {
+                Some(_) if tenure.was_bare || self.is_bare() => return self.land_anew(),
                 Some(head) => self.bring_back(head, false).await?,
                 None => self.verify(false).await?,
             }
@@ -169,9 +153,10 @@ impl<H: Host> Keeper<H> {
         tenure.is_confirmed = self.is_asked(CutRequest::Confirm);
         let cut = self.cut(tenure, is_last || !self.requests.is_empty()).await;
         self.report_left_out(tenure);
+        let is_whole = cut.is_ok() && tenure.unreadable.is_empty();
         if is_last
             && self.control.permit().is_none()
-            && (cut.is_ok() || (self.listing.is_whole && self.listing.markers == 0))
+            && (is_whole || self.is_bare() || (self.listing.is_whole && self.listing.markers == 0))
         {
             self.released = Some(tenure.epoch);
             return Err(Trouble::Outdated);
@@ -186,7 +171,8 @@ impl<H: Host> Keeper<H> {
     async fn cut(&mut self, tenure: &mut Tenure, is_asked: bool) -> Result<(), Trouble> {
         let changes = self.look()?;
         self.forget_captured(tenure, changes, false)?;
-        let (mut has_any, mut has_commit, mut has_log, now) = (false, false, false, self.host.now());
+        let (mut has_any, mut has_commit, mut has_log, now) =
+            (self.tree.is_broken, false, false, self.host.now());
         for path in self.differing.iter().chain(self.tree.held.keys()) {
             let (stat, class) = (self.listing.entries.get(path), self.rules.class(path));
             has_any |= stat.is_some() || !self.tree.held.contains_key(path) || tenure.is_confirmed;
@@ -239,9 +225,12 @@ impl<H: Host> Keeper<H> {
             return Ok(());
         }
         let (deletions, bytes) = if has_data { self.deletions(tenure)? } else { Default::default() };
-        let has_steps = !deletions.is_empty() || !tenure.captured.is_empty();
+        self.leave_unfinished(tenure)?;
+        let has_steps = !deletions.is_empty() || !tenure.captured.is_empty() || self.tree.is_broken;
         if has_steps {
+            self.store_position(Some(tenure.last_id.writer))?;
             Box::pin(self.commit(tenure, deletions)).await?;
+            self.store_position(Some(tenure.last_id.writer))?;
         }
         if has_data {
             let vanished = if has_commit || tenure.is_confirmed { 0 } else { tenure.vanished + bytes };
@@ -256,12 +245,12 @@ impl<H: Host> Keeper<H> {
 
     /// Returns whether the directory can give a cut. One that has never had a file needs none.
     fn has_markers(&self, tenure: &mut Tenure) -> Result<bool, Trouble> {
+        if self.is_bare() && !tenure.is_confirmed {
+            tenure.was_bare = true;
+            return Err(Trouble::new("it has lost its markers", RESTORE));
+        }
         if self.listing.markers > 0 || tenure.is_confirmed {
             return Ok(true);
-        }
-        if self.tree.entries.values().any(|entry| entry.lineage().is_some()) {
-            tenure.was_bare = true;
-            return Err(Trouble::new("it has none of its markers", RESTORE));
         }
         match self.listing.entries.iter().find(|(_, stat)| !stat.is_folder()) {
             Some(_) => Err(Trouble::new(
@@ -287,91 +276,5 @@ impl<H: Host> Keeper<H> {
             Problem::new(ProblemKind::DeletionsHeld, message, RESTORE)
         });
         self.left_out.set(skipped.chain(held).map(|problem| problem.in_shard(self.shard.id())));
-    }
-
-    /// Deletes the segments whose time has come. A head and a record go before their pieces.
-    async fn collect(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
-        while !tenure.useless.is_empty() {
-            let paths = Vec::from_iter(tenure.useless.iter().rev().take(BATCH_MAX).cloned());
-            self.delete(paths.iter().map(|path| Change::delete(path, REPLACED)).collect()).await?;
-            for path in paths {
-                present(self.host.disk().remove(At::Directory(&path))).map_err(on(&path))?;
-                tenure.useless.remove(&path);
-            }
-        }
-        if self.tree.head.is_none() {
-            return Ok(());
-        }
-        let now = self.host.now();
-        // The garbage of one second shares an entry.
-        if tenure.garbage.front().is_some_and(|first| now.since(first.since) > RETENTION.plus(Nanos::SECOND))
-        {
-            let due =
-                tenure.garbage.iter().take(BATCH_MAX).take_while(|one| now.since(one.since) > RETENTION);
-            let changes = Vec::from_iter(due.map(|one| Change::delete(&one.path, one.reason)));
-            let count = changes.len();
-            self.delete(changes).await?;
-            tenure.garbage.drain(..count);
-        }
-        if self.has_plain {
-            let (waiting, covered): (Vec<_>, Vec<_>) =
-                self.plain_segments().await?.into_iter().partition(|path| self.differing.contains(path));
-            for paths in covered.chunks(BATCH_MAX / 2) {
-                self.delete(paths.iter().map(|path| Change::delete(path, "cuts have the file")).collect())
-                    .await?;
-            }
-            self.has_plain = !waiting.is_empty();
-        }
-        Ok(())
-    }
-
-    /// Returns the files that were registered under the engine's own names. The store would go on writing these names.
-    async fn plain_segments(&self) -> Result<Vec<String>, Trouble> {
-        let plain = self.segments(&|one| !is_cut_file(&one.path) && self.rules.selects(&one.path)).await?;
-        // A node removes its copy of another node's file together with the segment.
-        if let Some(SegmentInfo { path, origin, .. }) =
-            plain.iter().find(|one| one.origin != self.engine.config().node)
-        {
-            let remedy =
-                "hand the writer lease to that node, or restore a backup into an empty shard on this one";
-            return Err(Trouble::at(path, format!("node {origin} has registered it without a cut"), remedy));
-        }
-        Ok(plain.into_iter().map(|one| one.path).collect())
-    }
-
-    async fn segments(&self, is_wanted: &dyn Fn(&SegmentInfo) -> bool) -> Result<Vec<SegmentInfo>, Trouble> {
-        let (mut found, mut after) = (Vec::new(), None);
-        loop {
-            let page = self.shard.find(SegmentFilter::All, after).await.map_err(Trouble::of_shard)?;
-            found.extend(page.segments.into_iter().filter(is_wanted));
-            after = page.next;
-            if after.is_none() {
-                return Ok(found);
-            }
-        }
-    }
-
-    /// Removes the hidden files that this node has made and that the manifest does not have.
-    pub(super) async fn sweep(&mut self) -> Result<(), Trouble> {
-        let Some(own) = self.memory.position.writer.map(|writer| format!("{writer:016x}-")) else {
-            return Ok(());
-        };
-        empty_private(self.host.disk(), CAPTURED).map_err(on(CAPTURED))?;
-        let names = present(self.host.disk().list(At::Directory(CUTS_FOLDER))).map_err(on(CUTS_FOLDER))?;
-        let names = names.into_iter().flatten().filter_map(|name| String::from_utf8(name).ok());
-        let (paths, needed) = (names.map(|name| join(CUTS_FOLDER, &name)), self.tree.segments());
-        for paths in Vec::from_iter(paths.filter(|path| path.contains(&own) && !needed.contains(path)))
-            .chunks(BATCH_MAX)
-        {
-            let listed = self
-                .shard
-                .are_registered(paths.to_vec(), PROPOSE_TIMEOUT)
-                .await
-                .map_err(Trouble::of_shard)?;
-            for (path, _) in paths.iter().zip(listed).filter(|(_, is_listed)| !is_listed) {
-                present(self.host.disk().remove(At::Directory(path))).map_err(on(path))?;
-            }
-        }
-        Ok(())
     }
 }

@@ -23,6 +23,8 @@ pub(super) struct Tree {
     /// Records of the cut, the first one first.
     pub(super) chain: Vec<Id>,
     steps: usize,
+    /// Whether the manifest has lost segments of the cut, so that the next one has to begin a new chain.
+    pub(super) is_broken: bool,
 }
 
 impl Tree {
@@ -70,7 +72,8 @@ impl Tree {
         mut steps: BTreeMap<String, Option<Entry>>,
         next: &mut dyn FnMut() -> Id,
     ) -> Vec<(Id, Record)> {
-        let goes_on = self.patterns == *patterns && self.steps < 2 * self.entries.len() + STEPS_FREE;
+        let goes_on =
+            !self.is_broken && self.patterns == *patterns && self.steps < 2 * self.entries.len() + STEPS_FREE;
         if let Some(last) = self.chain.last().filter(|_| goes_on) {
             return Record::chain(Basis::After(*last), steps.into_iter().collect(), next);
         }

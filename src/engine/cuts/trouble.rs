@@ -9,6 +9,9 @@ pub(super) const EXCLUDE: &str = "correct that, or add the path to `exclude` in 
 /// Remedy for a directory that has lost files.
 pub(super) const RESTORE: &str = "mount the disk if it is missing; on this node, `ringway deletions discard --shard N` \
     brings the files back, and `ringway deletions confirm --shard N` deletes them on every node";
+/// Remedy for a marker that is not complete.
+pub(super) const IN_PLACE: &str = "let the engine write it under an excluded name, and rename it; remove a marker that \
+    a power cut has emptied; `ringway deletions confirm --shard N` accepts it";
 /// Remedy for a call that the shard does not answer.
 pub(super) const CLUSTER: &str = "the node tries again; `ringway cluster` shows the members that are down";
 

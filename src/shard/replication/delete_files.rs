@@ -6,7 +6,7 @@ use std::sync::{Arc, Weak};
 
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
-use crate::segment::DiskError;
+use crate::segment::{CUTS_FOLDER, DiskError};
 use crate::uring::{Core, Priority, release_freed_memory, timeout};
 
 use crate::shard::context::{Inner, Shard};
@@ -130,7 +130,7 @@ impl Inner {
     async fn remove_one(&self, id: SegmentId) {
         if self.wait_until_free(id).await {
             let mut rest = BACKOFF_FIRST;
-            while let Err(error) = self.store.remove(id).await {
+            while let Err(error) = self.store.remove_or_release(id, self.has_cuts()).await {
                 tracing::warn!(%error, shard = %self.id, segment = %id, "a deleted segment could not be removed yet");
                 if self.stops_within(rest).await {
                     break;
@@ -139,6 +139,14 @@ impl Inner {
             }
         }
         self.replication.removing.borrow_mut().remove(&id);
+    }
+
+    /// Returns whether the manifest has a cut. The names outside of its folder are no longer the store's then.
+    fn has_cuts(&self) -> bool {
+        let (Some(group), head) = (self.group.get(), format!("{CUTS_FOLDER}/head-")) else { return false };
+        let machine = group.machine();
+        let state = machine.borrow();
+        state.after_path(Some(&head)).next().is_some_and(|entry| entry.path().as_str().starts_with(&head))
     }
 
     /// Waits for the grace time and for the release of all pins. Returns false if the shard stops first.
