@@ -27,7 +27,7 @@ use crate::engine::types::presence::ShardError;
 use crate::engine::types::reply::Reply;
 use crate::engine::{HandOverDelay, OfferedDirectory, WriterOffer};
 use crate::ids::Nanos;
-use crate::limits::{ENTRY_BYTES_MAX, PROPOSE_TIMEOUT};
+use crate::limits::{ENTRY_BYTES_MAX, GENERATION_INDEX_LEAP, PROPOSE_TIMEOUT};
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::segment::is_cut_file;
 use crate::shard::{Event, EventKind};
@@ -97,6 +97,8 @@ pub(super) struct Keeper<H> {
     root: Option<u64>,
     check_at: Nanos,
     failed_rounds: u64,
+    /// Number that rises with each recovery of the shard or the cluster, because the log indexes leap.
+    pub(super) generation: u64,
     /// Epoch in which this node has made its last cut for a hand-over.
     pub(super) released: Option<u64>,
 }
@@ -134,6 +136,7 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
         given_up: BTreeSet::new(),
         root: None,
         failed_rounds: 0,
+        generation: 0,
         check_at: Nanos::default(),
         released: None,
     });
@@ -268,6 +271,7 @@ impl<H: Host> Keeper<H> {
         let found =
             self.shard.find(SegmentFilter::prefix(Head::prefix()), None).await.map_err(Trouble::of_shard)?;
         let head = found.segments.iter().rev().find_map(|segment| Head::parse(&segment.path));
+        self.generation = found.index.0 / GENERATION_INDEX_LEAP;
         self.status.last = head.map(|head| head.summary);
         Ok(head)
     }
@@ -312,8 +316,7 @@ impl<H: Host> Keeper<H> {
     /// Records that the directory has the cut of the tree.
     pub(super) fn store_position(&mut self, writer: Option<u64>) -> Result<(), Trouble> {
         let (landed, number) = self.tree.head.map(|head| (head.record, head.summary.number)).unzip();
-        let position =
-            Position { landed, number: number.unwrap_or(0), generation: self.shard.generation().0, writer };
+        let position = Position { landed, number: number.unwrap_or(0), generation: self.generation, writer };
         self.memory.move_to(self.host.disk(), position).map_err(on(".ringway/cuts"))
     }
 

@@ -52,8 +52,7 @@ impl<H: Host> Keeper<H> {
             return Err(Trouble::new("the engine still runs on this node", "end its processes"));
         }
         let position = self.memory.position;
-        let has_lost_cuts =
-            head.summary.number <= position.number || self.shard.generation().0 != position.generation;
+        let has_lost_cuts = head.summary.number <= position.number || self.generation != position.generation;
         if has_lost_cuts && position.landed.is_some() {
             // A recovery has lost cuts, so the directory may have the only copies of their files.
             self.memory.forget_files();
