@@ -144,7 +144,8 @@ impl WriterChoice<'_> {
     #[must_use]
     pub fn has_to_go(&self, holder: NodeId) -> bool {
         self.signs.leaving.contains(&holder)
-            || self.state.unfit(holder, LeaseId::writer(self.shard)).is_some()
+            || self.state.copy(holder, self.shard) == Some(ReplicaState::Leaving)
+            || !self.state.may_cut(holder, self.shard)
     }
 
     /// Returns the node to which a holder that answers should hand over.

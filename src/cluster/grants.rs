@@ -93,7 +93,11 @@ impl ClusterState {
 
     /// Returns the holder of a lease, unless that is a shard's and the holder has no complete copy.
     pub(super) fn holder_with_copy(&self, id: LeaseId) -> Option<NodeId> {
-        let is_whole = |copy| matches!(copy, Some(ReplicaState::Present | ReplicaState::Leaving));
+        // All replicas are `Copying` for a moment when placement begins, which must not end an engine's tenure.
+        let is_whole = |copy: Option<ReplicaState>| match self.cut_shard(id) {
+            Some(_) => copy.is_some_and(ReplicaState::is_open),
+            None => matches!(copy, Some(ReplicaState::Present | ReplicaState::Leaving)),
+        };
         self.holder(id).filter(|holder| id.shard.is_none_or(|shard| is_whole(self.copy(*holder, shard))))
     }
 

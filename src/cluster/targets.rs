@@ -149,6 +149,10 @@ impl ClusterState {
         // A node that never votes is no candidate, and holds every shard.
         for of_node in self.pins_of(shard).chunk_by(|one, next| one.node == next.node) {
             let pin = of_node[0];
+            // The request of a standby must not displace the writer.
+            if pin.is_requested && self.sections(shard).contains(&pin.node) {
+                continue;
+            }
             let Ok(at) = all.binary_search_by_key(&pin.node, |one| one.node) else { continue };
             match cost(&all[at]) {
                 Ok(cost) => pins.push((pin.is_requested, cost, weight(number, pin.node), at)),

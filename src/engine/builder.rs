@@ -342,7 +342,7 @@ impl Builder {
         duties.set_health_rules(self.health);
         duties.set_first_copies(self.first_copies);
         duties.placing.set_pinned(self.pinned);
-        duties.set_sections(self.sections);
+        duties.add_sections(self.sections);
         if let Some(found) = secrets.tls().map(|tls| tls.certificates.own().node)
             && found != Some(self.config.node)
         {

@@ -136,9 +136,9 @@ impl DutyBoard {
         self.lock().first_copies
     }
 
-    /// Sets the shards for which this node has a section, before the node starts.
-    pub(in crate::engine) fn set_sections(&self, shards: impl IntoIterator<Item = ShardId>) {
-        self.lock().sections = shards.into_iter().map(|shard| (shard, Section::default())).collect();
+    /// Adds shards for which this node has a section, before the node starts.
+    pub(in crate::engine) fn add_sections(&self, shards: impl IntoIterator<Item = ShardId>) {
+        self.lock().sections.extend(shards.into_iter().map(|shard| (shard, Section::default())));
     }
 
     /// Returns the shards for which this node has a section, in ascending order.

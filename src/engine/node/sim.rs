@@ -99,7 +99,7 @@ impl Opening {
 
     /// Gives the node sections, as `Builder::cut_shards` does. Call this before the first core starts.
     pub fn cut_shards(&mut self, shards: impl IntoIterator<Item = ShardId>) {
-        self.duties.set_sections(shards);
+        self.duties.add_sections(shards);
     }
 
     /// Starts the next core, after the core before it has answered. Returns `None` when all cores are started.

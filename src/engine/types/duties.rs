@@ -467,7 +467,7 @@ impl DutyError {
     /// Returns whether a retry may succeed without any action by a person.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::Busy)
+        matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::Busy | Self::HandOverWaits)
     }
 }
 
