@@ -1,5 +1,5 @@
-//! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, and 10
-//! is 06f6ee4. Every root opens with all of its content, and its nodes continue from their last state.
+//! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, 10 is
+//! 06f6ee4, and 11 is 5608c47. Every root opens with all of its content, and its nodes continue from their last state.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -21,34 +21,38 @@ use crate::nodes::patient;
 use support::ports;
 use support::wait::{NEVER, PATIENCE, until};
 
-const ONE: [&[u8]; 6] = [
+const ONE: [&[u8]; 7] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
     include_bytes!("roots/8/one.roots"),
     include_bytes!("roots/9/one.roots"),
     include_bytes!("roots/10/one.roots"),
+    include_bytes!("roots/11/one.roots"),
 ];
-const THREE: [&[u8]; 6] = [
+const THREE: [&[u8]; 7] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
     include_bytes!("roots/8/three.roots"),
     include_bytes!("roots/9/three.roots"),
     include_bytes!("roots/10/three.roots"),
+    include_bytes!("roots/11/three.roots"),
 ];
-const PULL: [&[u8]; 6] = [
+const PULL: [&[u8]; 7] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
     include_bytes!("roots/8/pull.roots"),
     include_bytes!("roots/9/pull.roots"),
     include_bytes!("roots/10/pull.roots"),
+    include_bytes!("roots/11/pull.roots"),
 ];
-const UNFLUSHED: [&[u8]; 3] = [
+const UNFLUSHED: [&[u8]; 4] = [
     include_bytes!("roots/8/unflushed.roots"),
     include_bytes!("roots/9/unflushed.roots"),
     include_bytes!("roots/10/unflushed.roots"),
+    include_bytes!("roots/11/unflushed.roots"),
 ];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.
