@@ -106,6 +106,8 @@ pub struct Host {
     pub is_old: bool,
     /// Level of the next process's build, if it is between the first and the newest.
     pub held_at: Option<Level>,
+    /// Shards for which the next process has a section.
+    pub sections: Vec<ShardId>,
     /// Ports in the node's configuration that differ from `PORT`.
     pub ports: BTreeMap<NodeId, u16>,
 }
@@ -155,6 +157,7 @@ impl Host {
             life: 0,
             is_old: false,
             held_at: None,
+            sections: Vec::new(),
             ports: BTreeMap::new(),
         }
     }
@@ -241,6 +244,7 @@ impl Host {
         if shape.has_trash {
             opening.use_trash(TrashRules::default());
         }
+        opening.cut_shards(self.sections.clone());
         let waiting = opening.start(&sim.core(self.node, 0)).expect("a node has a core");
         self.stage = Stage::Opening { opening, waiting, first: None };
     }

@@ -16,6 +16,7 @@ mod checks;
 mod churn;
 mod cluster;
 mod compacted;
+mod cut_leases;
 mod duties;
 mod elsewhere;
 mod fetched;
