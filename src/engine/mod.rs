@@ -94,6 +94,8 @@ pub use crate::stats::Sent;
 #[doc(hidden)]
 pub use crate::tail::is_log_file;
 pub use crate::tail::{ParsePlaceError, TailPlace};
+#[doc(hidden)]
+pub use crate::uring::ProcessGroup;
 pub use crate::uring::block_on;
 pub use access::{Access, AccessStatus, PlainConnection};
 pub use adapter::{CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule};

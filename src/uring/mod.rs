@@ -59,7 +59,7 @@ pub use guest::Tokio;
 pub use guest::{Guest, Hosting};
 pub use handle::Handle;
 pub use host::{HostError, Pinned, block_on, pinned, run};
-pub use kernel::{KernelOptions, KernelRing, RingError, ThreadRing, boot_time, open_ring};
+pub use kernel::{KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time, open_ring};
 pub(crate) use kernel::{flush_mappings, is_on_plain_disk};
 pub use mailbox::{MailReceiver, MailSender, SendError, mailbox};
 pub use map::Mapping;

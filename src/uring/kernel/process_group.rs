@@ -1,0 +1,74 @@
+//! Group of processes that cannot outlive this process (kernel-notes/pipe-kills-group.md).
+
+use std::io::{self, PipeReader, PipeWriter};
+use std::os::fd::{AsRawFd, BorrowedFd, RawFd};
+use std::os::unix::process::{CommandExt, ExitStatusExt};
+use std::process::{Command, ExitStatus};
+
+/// Command of fcntl(2) that chooses the signal of `O_ASYNC`. libc does not declare it for every target.
+const F_SETSIG: libc::c_int = 10;
+
+/// Process with its descendants. The kernel kills them when this value is dropped, or this process ends in any way.
+///
+/// The value collects every child of this process, so the process must not wait for others.
+#[derive(Debug)]
+pub struct ProcessGroup {
+    leader: libc::pid_t,
+    status: Option<ExitStatus>,
+    _pipe: (PipeReader, PipeWriter),
+}
+
+impl ProcessGroup {
+    /// Starts a command as the leader of a new group, with one more open descriptor.
+    ///
+    /// # Errors
+    /// The command cannot be started.
+    pub fn start(mut command: Command, inherited: BorrowedFd<'_>) -> io::Result<Self> {
+        // An orphan counts for its group until it is collected, which the first process of a container may never do.
+        // SAFETY: the call takes no pointers.
+        checked(unsafe { libc::prctl(libc::PR_SET_CHILD_SUBREAPER, libc::c_ulong::from(true)) })?;
+        let pipe = io::pipe()?;
+        let (ends, inherited) = ([pipe.0.as_raw_fd(), pipe.1.as_raw_fd()], inherited.as_raw_fd());
+        let prepare = move || {
+            for end in ends {
+                control(end, libc::F_SETOWN, -std::process::id().cast_signed())?;
+                control(end, F_SETSIG, libc::SIGKILL)?;
+                control(end, libc::F_SETFL, libc::O_ASYNC)?;
+            }
+            control(inherited, libc::F_SETFD, 0)
+        };
+        // SAFETY: `prepare` calls only getpid and fcntl, which are safe after a fork, and allocates nothing.
+        unsafe { command.pre_exec(prepare) };
+        let leader = command.process_group(0).spawn()?.id().cast_signed();
+        Ok(Self { leader, status: None, _pipe: pipe })
+    }
+
+    /// Collects the processes that have ended. Returns the status of the leader if it has.
+    pub fn collect(&mut self) -> Option<ExitStatus> {
+        loop {
+            let mut status = 0;
+            // SAFETY: `status` is a live integer.
+            match unsafe { libc::waitpid(-1, &raw mut status, libc::WNOHANG) } {
+                ..=0 => return self.status,
+                ended if ended == self.leader => self.status = Some(ExitStatus::from_raw(status)),
+                _ => {}
+            }
+        }
+    }
+
+    /// Sends a signal to the group, or none for 0. Returns whether the group has a process.
+    pub fn signal(&self, signal: i32) -> bool {
+        // SAFETY: the call takes no pointers.
+        let sent = checked(unsafe { libc::kill(-self.leader, signal) });
+        !sent.is_err_and(|error| error.raw_os_error() == Some(libc::ESRCH))
+    }
+}
+
+fn control(file: RawFd, command: libc::c_int, value: libc::c_int) -> io::Result<()> {
+    // SAFETY: the commands of this module take an integer, and no pointer.
+    checked(unsafe { libc::fcntl(file, command, value) })
+}
+
+fn checked(result: libc::c_int) -> io::Result<()> {
+    if result < 0 { Err(io::Error::last_os_error()) } else { Ok(()) }
+}
