@@ -2,9 +2,10 @@
 
 use std::path::PathBuf;
 
-use clap::builder::RangedU64ValueParser;
+use clap::builder::{PossibleValuesParser, RangedU64ValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
+use crate::daemon::cuts::presets;
 use crate::daemon::{Address, Host};
 
 pub(crate) use super::args_access::{Certs, Endpoint, Reading, Reload, Steered, TlsOfPeer, Token};
@@ -12,6 +13,7 @@ pub(crate) use super::args_backup::{Backup, BackupCommand, CreateBackup, Restore
 pub(crate) use super::args_care::{Drain, Init, Support};
 pub(crate) use super::args_change::{Delete, Level, Register};
 pub(crate) use super::args_cluster::{Cluster, Compact, Join};
+pub(crate) use super::args_cuts::{CutsCommand, Run};
 pub(crate) use super::args_follow::Follow;
 pub(crate) use super::args_health::{Deletions, Repair, Scrub, Sync};
 pub(crate) use super::args_pull::Pull;
@@ -59,6 +61,17 @@ pub(crate) enum Command {
     Node(Node),
     /// Make a new node from a join token, run it, and add it to the cluster.
     Join(Join),
+    /// Run a storage engine while the node on this host has the writer lease of its directory.
+    ///
+    /// Start the command on every node whose `[register.N]` has `engine` or `markers`. The engine finds the directory
+    /// in RINGWAY_DIRECTORY. When it ends, the command waits for a last cut and exits with the engine's code.
+    Run(Run),
+    /// Wait for the cuts of an engine's directory.
+    Cuts {
+        /// Command to run.
+        #[command(subcommand)]
+        command: CutsCommand,
+    },
     /// Check a configuration file.
     Config {
         /// Command to run.
@@ -197,7 +210,7 @@ pub(crate) struct Up {
     /// Number of nodes. A new root gets 3; an existing one keeps its number.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(crate) nodes: Option<u16>,
-    /// Number of shards. A new root gets 2; an existing one keeps its number.
+    /// Number of shards. A new root gets 2, or 1 with `--watch`; an existing one keeps its number.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(crate) shards: Option<u32>,
     /// Number of nodes that hold each shard of a new root. Without it, every node holds every shard.
@@ -210,6 +223,12 @@ pub(crate) struct Up {
     /// ones; it deletes none. Without this option, a new root gets sample files.
     #[arg(long)]
     pub(crate) import: Option<PathBuf>,
+    /// Directory of a running engine, which node 1 replicates from its place to the other nodes.
+    #[arg(long, value_name = "DIR", requires = "engine", conflicts_with_all = ["import", "copies"])]
+    pub(crate) watch: Option<PathBuf>,
+    /// Engine that writes the watched directory.
+    #[arg(long, requires = "watch", value_parser = PossibleValuesParser::new(presets::names()))]
+    pub(crate) engine: Option<String>,
     /// Stop when every node has every segment.
     #[arg(long)]
     pub(crate) exit_when_synced: bool,

@@ -18,6 +18,7 @@ use ureq::http::Response;
 use super::args::{self, Output, Segments, Steered, TransferLeader};
 use super::args_access::Reading;
 use super::client::agent;
+use super::cuts::write_cuts;
 use super::exit::{Exit, Failure};
 use super::follow::{write_growing, write_tail};
 use super::members::write_level;
@@ -350,6 +351,7 @@ fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Re
         if let Some(health) = health.iter().find(|health| health.shard == shard.shard) {
             write_health(out, health, all)?;
         }
+        write_cuts(out, &report.cuts, shard.shard)?;
         write_growing(out, &report.growing, shard.shard)?;
     }
     let connections = status.connections.iter().filter(|_| all);

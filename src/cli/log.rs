@@ -45,11 +45,14 @@ pub(super) fn detach() -> io::Result<()> {
     Ok(())
 }
 
+/// Writes a line for people, whatever the level of the log is.
+pub(super) fn say(line: &str) {
+    let _nobody_to_tell = writer().write_all(format!("{line}\n").as_bytes());
+}
+
 /// Writes a last line, and waits until the reader has the whole log or has stalled.
 pub(super) fn finish(last: Option<&str>) {
-    if let Some(last) = last {
-        let _nobody_to_tell = writer().write_all(format!("{last}\n").as_bytes());
-    }
+    last.into_iter().for_each(say);
     QUEUE.get().iter().for_each(|queue| queue.flush());
 }
 

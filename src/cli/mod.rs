@@ -6,6 +6,7 @@
 //! - `change`: `register` and `delete`.
 //! - `cluster`: `cluster` and `compact`. `placement` has `cluster replicas` and `cluster shards`.
 //! - `copy`: `serve` and `pull`.
+//! - `runner`: `run`.
 //! - `seal`: `seal` and `take`.
 //! - `access`: `token`, and the files with secrets and certificates.
 //! - `init`: `config init`.
@@ -19,6 +20,7 @@ mod args_backup;
 mod args_care;
 mod args_change;
 mod args_cluster;
+mod args_cuts;
 mod args_follow;
 mod args_health;
 mod args_placement;
@@ -35,6 +37,7 @@ mod cluster;
 mod confirm;
 mod copies;
 mod copy;
+mod cuts;
 mod deletions;
 mod digest;
 mod doctor;
@@ -62,6 +65,7 @@ mod reference_tests;
 mod rejoin;
 mod reload;
 mod run;
+mod runner;
 mod seal;
 mod secret;
 mod stop;

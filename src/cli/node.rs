@@ -19,6 +19,7 @@ use super::output::announce;
 use super::reload::Running;
 use super::stop::{reload_signal, stop_signal};
 use super::systemd;
+use crate::daemon::cuts::{self, presets, runners};
 use crate::daemon::{self, Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, watch};
 
 /// Interval between two checks of the stop signal.
@@ -99,7 +100,11 @@ fn run_once(
         Box::new(move || running.upgrade().ok_or("the node is stopping")?.reload())
     });
     names::follow(engine.clone(), loaded.names)?;
+    let plain = loaded.register.iter().filter_map(|watched| engine.shard(ShardId(watched.shard)).ok());
+    plain.for_each(|shard| presets::suggest(&shard));
     watch::start(&engine, loaded.register)?;
+    let keepers = cuts::start(&engine, loaded.cuts)?;
+    runners::admit();
     elsewhere::serve(engine.clone())?;
     let names = loaded.admin_names;
     let admin = loaded.admin.map(|address| serve_admin(address, names, &engine, &rules)).transpose()?;
@@ -121,6 +126,8 @@ fn run_once(
     if !matches!(ended, Ok(End::Replaced)) {
         systemd::stopping();
     }
+    runners::finish();
+    drop(keepers);
     drop(running);
     // The engine stops first, so that the admin endpoint can answer the requests that still wait for it.
     engine.shut_down();
@@ -140,7 +147,9 @@ fn builder(loaded: &Loaded, read: &ReadAccess) -> Builder {
     let builder = builder.scrub_period(loaded.scrub_period).health_rules(loaded.health).copies(loaded.copies);
     let builder = builder.trash(loaded.trash.clone());
     let builder = builder.pin_shards(loaded.register.iter().map(|watched| ShardId(watched.shard)));
-    let builder = if loaded.register.is_empty() { builder.without_engine() } else { builder };
+    let builder = builder.cut_shards(loaded.cuts.iter().map(|(shard, _)| ShardId(*shard)));
+    let builder =
+        if loaded.register.is_empty() && loaded.cuts.is_empty() { builder.without_engine() } else { builder };
     let builder = match &read.previous {
         Some(previous) => builder.previous_secret(previous),
         None => builder,

@@ -8,14 +8,14 @@ use clap::{CommandFactory, Parser};
 use ringway::engine::Problem;
 use serde::Serialize;
 
-use super::args::{Cli, Command, ConfigCommand, Output, SecretCommand};
+use super::args::{Cli, Command, ConfigCommand, CutsCommand, Output, SecretCommand};
 use super::exit::{Exit, Failure};
 use super::output::{count, print, write};
 use super::stop::end_on_signal;
 use super::{
-    access, adopt, ask, backup, certs, change, cluster, copy, deletions, digest, doctor, drain, fetch,
-    follow, health, init, join, log, members, node, recover, rejoin, reload, seal, secret, support, sync,
-    trash, up, verify,
+    access, adopt, ask, backup, certs, change, cluster, copy, cuts, deletions, digest, doctor, drain, fetch,
+    follow, health, init, join, log, members, node, recover, rejoin, reload, runner, seal, secret, support,
+    sync, trash, up, verify,
 };
 use crate::daemon;
 
@@ -35,8 +35,10 @@ struct Checked {
 
 pub(crate) fn main() -> ExitCode {
     let cli = Cli::parse();
-    let serves =
-        matches!(cli.command, Command::Up(_) | Command::Node(_) | Command::Join(_) | Command::Serve(_));
+    let serves = matches!(
+        cli.command,
+        Command::Up(_) | Command::Node(_) | Command::Join(_) | Command::Serve(_) | Command::Run(_)
+    );
     let detached = if serves { log::detach() } else { Ok(()) };
     log::start(cli.verbose, cli.quiet);
     match detached.map_err(Failure::from).and_then(|()| run(cli)) {
@@ -56,7 +58,12 @@ fn run(cli: Cli) -> Result<(), Failure> {
     // These commands handle signals themselves, so that they can stop cleanly.
     let stops = matches!(
         command,
-        Command::Up(_) | Command::Node(_) | Command::Join(_) | Command::Serve(_) | Command::Pull(_)
+        Command::Up(_)
+            | Command::Node(_)
+            | Command::Join(_)
+            | Command::Serve(_)
+            | Command::Pull(_)
+            | Command::Run(_)
     );
     if !stops {
         end_on_signal()?;
@@ -67,6 +74,8 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Join(asked) => join::run(&asked, output),
         Command::Config { command: ConfigCommand::Check { config } } => check(&config, output),
         Command::Config { command: ConfigCommand::Init(asked) } => init::run(&asked, output),
+        Command::Run(asked) => runner::run(&asked, quiet),
+        Command::Cuts { command: CutsCommand::Wait(of) } => cuts::run(&of, output),
         Command::Serve(asked) => copy::serve(asked, output, quiet),
         Command::Pull(asked) => copy::pull(asked, output, quiet),
         Command::Digest(asked) => digest::run(&asked, output),
@@ -108,13 +117,15 @@ fn run(cli: Cli) -> Result<(), Failure> {
             clap_complete::generate(shell, &mut Cli::command(), "ringway", &mut script);
             write(|out| out.write_all(&script))
         }
-        Command::Man { dir } => {
-            fs::create_dir_all(&dir)
-                .and_then(|()| clap_mangen::generate_to(Cli::command(), &dir))
-                .map_err(|error| Failure::from(error).at(dir.display()))?;
-            print(output, &ask::Done {}, |out| writeln!(out, "created manual pages: {}", dir.display()))
-        }
+        Command::Man { dir } => write_manual(&dir, output),
     }
+}
+
+fn write_manual(dir: &Path, output: Output) -> Result<(), Failure> {
+    fs::create_dir_all(dir)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
+        .map_err(|error| Failure::from(error).at(dir.display()))?;
+    print(output, &ask::Done {}, |out| writeln!(out, "created manual pages: {}", dir.display()))
 }
 
 /// Checks that a node could start with the configuration.

@@ -19,6 +19,8 @@ use serde::{Deserialize, Serialize};
 use super::admin_access::AdminAccess;
 use super::change;
 use super::copies;
+use super::cuts::requests::{self as cuts, ShardCuts};
+use super::cuts::runners;
 use super::duties;
 use super::elsewhere;
 use super::health;
@@ -67,6 +69,9 @@ pub(crate) struct StatusReport {
     /// Growing files on the node, and their readers. Empty if an older node answers.
     #[serde(default)]
     pub(crate) growing: ShardTails,
+    /// Shards that are replicated as cuts. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) cuts: Vec<ShardCuts>,
     /// Size of the trash. Empty if an older node answers.
     #[serde(default)]
     pub(crate) trash: TrashStatus,
@@ -246,6 +251,8 @@ fn methods(path: &str) -> Option<&'static str> {
         "/v1/change"
         | "/v1/chunks"
         | "/v1/compact"
+        | "/v1/cuts/wait"
+        | "/v1/run"
         | "/v1/deletions"
         | "/v1/copies"
         | "/v1/pin"
@@ -306,7 +313,9 @@ fn route(
             return elsewhere::restore_tail(engine, views, access.permitted(request)?);
         }
         ("POST", "/v1/compact") => duties::compact(engine, parse(&access.permitted(request)?)?).map(json),
-        ("POST", "/v1/deletions") => watch::answer(engine, &parse(&access.permitted(request)?)?).map(json),
+        ("POST", "/v1/deletions") => deletions(engine, &parse(&access.permitted(request)?)?),
+        ("POST", "/v1/cuts/wait") => cuts::wait(&parse(&access.permitted(request)?)?).map(json),
+        ("POST", "/v1/run") => runners::connect(engine, &parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/duties") => {
             duties::change(engine, parse(&access.permitted(request)?)?).map(|()| json(Empty {}))
         }
@@ -340,10 +349,18 @@ fn route(
     text.map(|text| Answer::json(200, text))
 }
 
+fn deletions(engine: &Engine, asked: &watch::DeletionsBody) -> Result<String, Refusal> {
+    cuts::deletions(asked).unwrap_or_else(|| watch::answer(engine, asked)).map(json)
+}
+
+fn node_status(engine: &Engine) -> Result<NodeStatus, Refusal> {
+    engine.status().wait().map(cuts::with_readiness).map_err(stopped)
+}
+
 fn status(engine: &Engine) -> Result<String, Refusal> {
     let (level, heard) = peers(engine)?;
     let warnings = block_on(engine.warnings()).map_err(stopped)?;
-    let status = engine.status().wait().map_err(stopped)?;
+    let status = node_status(engine)?;
     let (build, disk) = (env!("CARGO_PKG_VERSION").to_owned(), Disk::of(&engine.config().root));
     let (health, level) = (health::all(engine)?, Some(level));
     let access = block_on(engine.access_status()).map_err(stopped)?;
@@ -360,6 +377,7 @@ fn status(engine: &Engine) -> Result<String, Refusal> {
         problems,
         access,
         growing,
+        cuts: cuts::status(),
         trash: engine.trash_status().wait().map_err(stopped)?,
         build,
         disk,
@@ -376,7 +394,7 @@ fn give_tail_up(engine: &Engine, route: &str, body: &str) -> Result<String, Refu
 fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
     let level = engine.level().wait().map_err(stopped)?;
     let told = block_on(engine.access_status()).map_err(stopped)?;
-    let (status, health) = (engine.status().wait().map_err(stopped)?, health::all(engine)?);
+    let (status, health) = (node_status(engine)?, health::all(engine)?);
     let clock = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
     let heard = engine.heard().wait().map_err(stopped)?;
     let trash = engine.trash_status().wait().map_err(stopped)?;
@@ -389,6 +407,7 @@ fn metrics_of(engine: &Engine) -> Result<String, Refusal> {
         host: &host,
         problems: &engine.problems(),
         tails: &tails::all(engine)?,
+        cuts: &cuts::status(),
     }))
 }
 
@@ -415,7 +434,7 @@ pub(super) fn json<T: Serialize>(body: T) -> String {
 }
 
 fn ready(engine: &Engine) -> Result<String, Refusal> {
-    let status = engine.status().wait().map_err(stopped)?;
+    let status = node_status(engine)?;
     if status.ready { Ok(json(Empty {})) } else { Err((503, status.not_ready.join("; "))) }
 }
 

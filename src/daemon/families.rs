@@ -2,6 +2,7 @@
 //! name.
 
 mod access;
+mod cuts;
 mod host;
 mod node;
 mod problems;
@@ -13,5 +14,5 @@ use super::metrics::Family;
 /// Returns all metrics, in the order of the output.
 pub(super) fn all() -> impl Iterator<Item = &'static Family> {
     let first = node::FAMILIES.iter().chain(problems::FAMILIES).chain(access::FAMILIES).chain(host::FAMILIES);
-    first.chain(shards::FAMILIES).chain(tails::FAMILIES)
+    first.chain(shards::FAMILIES).chain(tails::FAMILIES).chain(cuts::FAMILIES)
 }

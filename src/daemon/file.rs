@@ -14,6 +14,7 @@ use ringway::config::{
     CONGESTION_AUTO, ConfigError, CoreConfig, DIGEST_KERNELS, DigestConfig, NodeConfig, RaftConfig, Rates,
     Spread, TransferConfig, WorkShares,
 };
+use ringway::engine::cuts::Section;
 use ringway::engine::{self, HealthRules, PathFilter, TrashRules};
 use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
 use ringway::limits::NODES_MAX;
@@ -115,6 +116,11 @@ pub(crate) struct NodeFile {
 #[derive(Deserialize, Serialize, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Registering {
+    pub(crate) engine: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) markers: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) appended: Vec<String>,
     pub(crate) quiet_seconds: Option<u64>,
     pub(crate) hold_deletions: Option<bool>,
     #[serde(default)]
@@ -129,7 +135,7 @@ const SCRUB_DAYS: u16 = 14;
 const QUIET_SECONDS: u64 = 10;
 
 impl Registering {
-    fn watched(&self, shard: &str, path: &Path) -> Result<Watched, FileError> {
+    fn watched(&self, shard: u32, path: &Path) -> Result<Watched, FileError> {
         let wrong = |given: &str, wanted| FileError::Value {
             path: path.to_owned(),
             key: "register",
@@ -138,7 +144,7 @@ impl Registering {
         };
         let filter = PathFilter::new(&self.include, &self.exclude);
         Ok(Watched {
-            shard: shard.parse().map_err(|_| wrong(shard, "a shard number from 0"))?,
+            shard,
             quiet: Duration::from_secs(self.quiet_seconds.unwrap_or(QUIET_SECONDS)),
             filter: filter.map_err(|error| wrong(&error.pattern, "a pattern such as *.sst"))?,
             holds_deletions: self.hold_deletions.unwrap_or(true),
@@ -196,6 +202,8 @@ pub(crate) struct Loaded {
     pub(crate) names: BTreeMap<NodeId, Address>,
     /// Directories whose files the node registers automatically.
     pub(crate) register: Vec<Watched>,
+    /// Directories that are replicated as cuts, by shard.
+    pub(crate) cuts: CutSections,
     /// Executor of the node's cores. The binary supports it.
     pub(crate) host: Host,
     /// Period in which every segment is read again. `None` if only requested scrubs run.
@@ -220,6 +228,8 @@ pub(crate) struct Loaded {
     pub(crate) changeable: Changeable,
 }
 
+type CutSections = Vec<(u32, Section)>;
+
 /// Reason why a configuration file cannot be used.
 #[derive(Debug)]
 pub(crate) enum FileError {
@@ -229,6 +239,8 @@ pub(crate) enum FileError {
     Parse { path: PathBuf, error: Box<toml::de::Error> },
     /// The value of a key is invalid.
     Value { path: PathBuf, key: &'static str, given: String, wanted: &'static str },
+    /// A section `register` cannot be used.
+    Section { path: PathBuf, shard: u32, why: String },
     /// An address cannot be used.
     Address { path: PathBuf, key: &'static str, error: AddressError },
     /// The binary was built without this host.
@@ -253,12 +265,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         Some((NodeId(node.parse().ok()?), address))
     };
     let names = file.members.iter().filter_map(named).collect();
-    let register = file.register.iter().map(|(shard, rule)| rule.watched(shard, path));
-    let register = register.collect::<Result<Vec<_>, _>>()?;
-    if let Some(one) = register.iter().find(|one| one.shard >= file.shards) {
-        let given = one.shard.to_string();
-        return Err(FileError::Value { path: path.to_owned(), key: "register", given, wanted: "a shard" });
-    }
+    let (register, cuts) = file.sections(path)?;
     let (admin, changeable) = (file.admin, Changeable::read(&file, &text, path, &base)?);
     file.check_admin(path)?;
     let wrong = |key, given, wanted| FileError::Value { path: path.to_owned(), key, given, wanted };
@@ -288,6 +295,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         node,
         names,
         register,
+        cuts,
         host,
         scrub_period,
         health,
@@ -369,6 +377,30 @@ impl Transfer {
 }
 
 impl NodeFile {
+    /// Returns the sections `register` without markers, and those with markers.
+    fn sections(&self, path: &Path) -> Result<(Vec<Watched>, CutSections), FileError> {
+        let (mut plain, mut cuts) = (Vec::new(), Vec::new());
+        for (given, section) in &self.register {
+            let wrong = |wanted| FileError::Value {
+                path: path.to_owned(),
+                key: "register",
+                given: given.clone(),
+                wanted,
+            };
+            let shard: u32 = given.parse().map_err(|_| wrong("a shard number from 0"))?;
+            if shard >= self.shards {
+                return Err(wrong("a shard"));
+            }
+            let is_repeated = self.register.keys().any(|other| other != given && other.parse() == Ok(shard));
+            match section.cuts(shard, path)? {
+                Some(_) if is_repeated => return Err(wrong("a shard that is given once")),
+                Some(section) => cuts.push((shard, section)),
+                None => plain.push(section.watched(shard, path)?),
+            }
+        }
+        Ok((plain, cuts))
+    }
+
     /// Refuses an admin address that others can reach, unless TLS encrypts its tokens or the operator allows it.
     fn check_admin(&self, path: &Path) -> Result<(), FileError> {
         let is_open = |address: &SocketAddr| !address.ip().to_canonical().is_loopback();
@@ -460,6 +492,7 @@ impl fmt::Display for FileError {
             Self::Value { path, key, given, wanted } => {
                 write!(f, "{}: {key}: {given:?} is not {wanted}", path.display())
             }
+            Self::Section { path, shard, why } => write!(f, "{}: register.{shard}: {why}", path.display()),
             Self::Address { path, key, error } => write!(f, "{}: {key}: {error}", path.display()),
             Self::Host { path, error } => write!(f, "{}: cores.host: {error}", path.display()),
             Self::Config { path, error } => write!(f, "{}: {error}", path.display()),

@@ -11,6 +11,7 @@ use ringway::engine::{
 };
 
 use super::admin::Disk;
+use super::cuts::requests::ShardCuts;
 use super::families;
 
 /// Content type of the HTTP answer.
@@ -26,6 +27,7 @@ pub(super) struct Sources<'a> {
     pub(super) host: &'a HostFacts,
     pub(super) tails: &'a ShardTails,
     pub(super) problems: &'a [Problem],
+    pub(super) cuts: &'a [ShardCuts],
 }
 
 /// Facts about the node's host, and about the members that it hears.
@@ -74,6 +76,8 @@ pub(super) enum Read {
     Each(fn(&NodeStatus, &mut Samples<'_>)),
     /// One sample per shard about its files on this node, with the label `shard`. `None` gives no sample.
     Health(fn(&ShardHealth) -> Option<u64>),
+    /// One sample per shard that has cuts, with the label `shard`. `None` gives no sample.
+    Cuts(fn(&ShardCuts) -> Option<u64>),
     /// Samples about the level of the cluster.
     Level(fn(&ClusterLevel, &mut Samples<'_>)),
     /// Samples about the node's problems.
@@ -118,7 +122,7 @@ impl Family {
     }
 
     fn write(&self, sources: &Sources<'_>, text: &mut String) {
-        let Sources { status, level, health, access, host, tails, problems } = *sources;
+        let Sources { status, level, health, access, host, tails, problems, cuts } = *sources;
         let kind = match self.kind {
             Kind::Counter => "counter",
             Kind::Gauge => "gauge",
@@ -164,6 +168,10 @@ impl Family {
                         out.put(&[("shard", &shard.shard)], value);
                     }
                 }
+            }
+            Read::Cuts(read) => {
+                let values = cuts.iter().filter_map(|cuts| Some((cuts.shard, read(cuts)?)));
+                values.for_each(|(shard, value)| out.put(&[("shard", &shard)], value));
             }
             Read::Level(write) => write(level, &mut out),
             Read::Access(write) => write(access, &mut out),

@@ -18,6 +18,8 @@ use super::admin_access::ReloadReport;
 use super::change::{ChangeBody, ChangeReport};
 use super::content::{ChunksBody, ChunksReport, ContentBody};
 use super::copies::{CopiesBody, RemovalReport};
+use super::cuts::requests::{ShardCuts, WaitBody, WaitReport};
+use super::cuts::runners::{RunBody, RunReport};
 use super::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 use super::file::{NodeFile, load};
 use super::health::{RestoreBody, RestoreReport, ScrubBody};
@@ -180,6 +182,8 @@ fn the_page_has_every_parameter_and_field_of_requests() {
         .chain(under("POST /v1/compact", fields_of::<CompactBody>()))
         .chain(under("POST /v1/copies", fields_of::<CopiesBody>()))
         .chain(under("POST /v1/deletions", fields_of::<DeletionsBody>()))
+        .chain(under("POST /v1/cuts/wait", fields_of::<WaitBody>()))
+        .chain(under("POST /v1/run", fields_of::<RunBody>()))
         .chain(under("POST /v1/duties", duty_fields()))
         .chain(under("POST /v1/invite", fields_of::<InviteBody>()))
         .chain(under("POST /v1/level", fields_of::<LevelBody>()))
@@ -212,6 +216,8 @@ fn the_page_has_every_field_of_answers() {
         .chain(under("POST /v1/copies", fields_of::<RemovalReport>()))
         .chain(under("POST /v1/members", fields_of::<RemovalReport>()))
         .chain(under("POST /v1/deletions", fields_of::<DeletionsReport>()))
+        .chain(under("POST /v1/cuts/wait", fields_of::<WaitReport>()))
+        .chain(under("POST /v1/run", fields_of::<RunReport>()))
         .chain(under("POST /v1/invite", fields_of::<InviteReport>()))
         .chain(under("POST /v1/level", fields_of::<LevelReport>()))
         .chain(under("POST /v1/recover", fields_of::<ringway::engine::ShardRecovery>()))
@@ -263,6 +269,7 @@ fn the_page_has_every_field_of_a_status() {
             .chain(health)
             .chain(access)
             .chain(growing)
+            .chain(fields_of::<ShardCuts>().into_iter().map(|line| format!("cuts[].{line}")))
             .chain(fields_of::<TrashStatus>().into_iter().map(|line| format!("trash.{line}")))
             .chain(problems)
             .chain(warnings.map(str::to_owned))
@@ -298,6 +305,7 @@ fn the_page_has_every_metric_with_its_labels() {
         access: &access,
         host: &host,
         problems: &[],
+        cuts: &[sample(true)],
         tails: &sample::<ShardTails>(true),
     });
     let mut found = BTreeSet::new();

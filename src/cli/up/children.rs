@@ -60,12 +60,13 @@ impl Children {
             .collect()
     }
 
-    /// Tells all nodes to stop, and waits until they have.
-    pub(super) fn stop(mut self) -> Result<(), Failure> {
-        self.0.iter_mut().for_each(|running| drop(running.child.stdin.take()));
+    /// Tells all nodes to stop, and waits until they have. Node 1 needs the others for a last cut.
+    pub(super) fn stop(mut self, plan: &Plan) -> Result<(), Failure> {
         let until = Instant::now() + STOP_TIME;
         let mut failed = Ok(());
         while self.0.iter().any(|running| running.ended.is_none()) {
+            let count = if plan.is_live && self.0[0].ended.is_none() { 1 } else { self.0.len() };
+            self.0[..count].iter_mut().for_each(|running| drop(running.child.stdin.take()));
             for ended in self.ended() {
                 if !ended.status.success() {
                     failed = Err(ended.failure());

@@ -11,6 +11,7 @@ use std::sync::atomic::AtomicBool;
 use ringway::ids::ClusterId;
 
 use super::children::wait_for_ports;
+use super::live::Live;
 use super::root::write_durably;
 use crate::cli::args::Up;
 use crate::cli::exit::{Exit, Failure};
@@ -39,6 +40,8 @@ pub(super) struct Plan {
     pub(super) shards: u32,
     /// Whether this start created the cluster.
     pub(super) is_new: bool,
+    /// Whether node 1 replicates shard 0 as cuts.
+    pub(super) is_live: bool,
 }
 
 /// Files and addresses of one node.
@@ -57,7 +60,12 @@ pub(super) struct Seat {
 
 impl Plan {
     /// Reads the cluster of a root, or creates one if there is none.
-    pub(super) fn prepare(asked: &Up, root: &Path, stop: &AtomicBool) -> Result<Self, Failure> {
+    pub(super) fn prepare(
+        asked: &Up,
+        live: Option<&Live>,
+        root: &Path,
+        stop: &AtomicBool,
+    ) -> Result<Self, Failure> {
         let secret_file = root.join("secret");
         if !secret_file.exists() {
             secret::new(&secret_file)?;
@@ -65,9 +73,14 @@ impl Plan {
         secret::read(&secret_file)?;
         let is_new = !root.join("node-1").join(CONFIG).exists();
         if is_new {
-            make(asked, root, stop)?;
+            live.map_or(Ok(()), Live::check_unused)?;
+            make(asked, live, root, stop)?;
         }
-        let plan = Self { is_new, ..read(root, secret_file)? };
+        let plan = Self { is_new, ..read(root, secret_file, live)? };
+        if plan.is_live && asked.import.is_some() {
+            let why = "the cluster there watches a directory, and takes no import; choose another --root";
+            return Err(Failure::new(Exit::Config, why).at(root.display()));
+        }
         let wanted = |name: &str, asked: Option<u64>, found: u64| match asked {
             Some(asked) if asked != found => {
                 let why = format!("{}: the cluster there has {found} {name}, not {asked}", root.display());
@@ -90,7 +103,14 @@ impl Plan {
 
     /// Directory of a shard's segments on node 1.
     pub(super) fn segments(&self, shard: u32) -> PathBuf {
-        self.seats[0].dir.join(ringway::ids::ShardId(shard).group().folder()).join("segments")
+        self.seats[0].segments(shard)
+    }
+}
+
+impl Seat {
+    /// Directory of a shard's segments in the node's root.
+    pub(super) fn segments(&self, shard: u32) -> PathBuf {
+        self.dir.join(ringway::ids::ShardId(shard).group().folder()).join("segments")
     }
 }
 
@@ -98,7 +118,7 @@ fn seat_dir(root: &Path, node: u64) -> PathBuf {
     root.join(format!("node-{node}"))
 }
 
-fn read(root: &Path, secret_file: PathBuf) -> Result<Plan, Failure> {
+fn read(root: &Path, secret_file: PathBuf, live: Option<&Live>) -> Result<Plan, Failure> {
     let load = |node: u64| -> Result<_, Failure> {
         let dir = seat_dir(root, node);
         let config = dir.join(CONFIG);
@@ -106,20 +126,23 @@ fn read(root: &Path, secret_file: PathBuf) -> Result<Plan, Failure> {
         let none = || Failure::new(Exit::Config, format!("{}: there is no admin address", config.display()));
         let admin = loaded.admin.ok_or_else(none)?;
         let seat = Seat { node, dir, config, listen: loaded.node.listen, admin };
-        Ok((seat, loaded.node.members.len(), loaded.node.shards))
+        Ok((seat, loaded))
     };
-    let (first, count, shards) = load(1)?;
+    let (first, loaded) = load(1)?;
+    live.map_or(Ok(()), |live| live.check_same(&loaded, root))?;
+    let (count, shards) = (loaded.node.members.len(), loaded.node.shards);
+    let is_live = loaded.cuts.iter().any(|(shard, _)| *shard == 0);
     let mut seats = vec![first];
     for node in 2..=count as u64 {
         seats.push(load(node)?.0);
     }
-    Ok(Plan { root: root.to_owned(), secret_file, seats, shards, is_new: false })
+    Ok(Plan { root: root.to_owned(), secret_file, seats, shards, is_new: false, is_live })
 }
 
 /// Writes the files of the nodes. The file of node 1 is written last and marks the cluster as complete. Without it, the
 /// next start writes all files again.
-fn make(asked: &Up, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
-    let (nodes, shards) = (asked.nodes.unwrap_or(NODES), asked.shards.unwrap_or(SHARDS));
+fn make(asked: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
+    let (nodes, shards) = (asked.nodes.unwrap_or(NODES), asked.shards.unwrap_or(live.map_or(SHARDS, |_| 1)));
     let mut id = [0; ClusterId::BYTES];
     read_random(&mut id)?;
     let ports = ports(asked.port, usize::from(nodes) * 2, stop)?;
@@ -129,7 +152,7 @@ fn make(asked: &Up, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
         let dir = seat_dir(root, u64::from(node));
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
         made.map_err(|error| Failure::from(error).at(dir.display()))?;
-        let file = NodeFile {
+        let mut file = NodeFile {
             cluster: ClusterId(id).to_string(),
             node: u64::from(node),
             root_must_exist: false,
@@ -161,6 +184,9 @@ fn make(asked: &Up, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
             transfer: daemon::Transfer::default(),
             digest: daemon::DigestPart::default(),
         };
+        if let Some(live) = live.filter(|_| node == 1) {
+            live.configure(&mut file);
+        }
         let text = toml::to_string(&file).map_err(Failure::failed)?;
         write_durably(&dir.join(CONFIG), text.as_bytes())?;
     }

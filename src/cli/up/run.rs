@@ -10,6 +10,7 @@ use serde::Serialize;
 use super::children::{Children, Ended};
 use super::copy::{Pending, Placed, place};
 use super::import::{self, Item};
+use super::live::{Live, first_cut};
 use super::plan::Plan;
 use super::register::register;
 use super::root::Root;
@@ -53,8 +54,9 @@ pub(crate) fn run(asked: &Up, output: Output, voice: Verbosity) -> Result<(), Fa
     if let Some(dir) = &asked.import {
         import::check(dir, &asked.root)?;
     }
+    let live = Live::of(asked)?;
     let root = Root::take(&asked.root)?;
-    let plan = Plan::prepare(asked, &root.path, &stop)?;
+    let plan = Plan::prepare(asked, live.as_ref(), &root.path, &stop)?;
     let pending = Pending::load(&plan)?;
     let (items, skipped) = items(asked, &plan, &pending)?;
     let mut up =
@@ -62,7 +64,7 @@ pub(crate) fn run(asked: &Up, output: Output, voice: Verbosity) -> Result<(), Fa
     let (view, ended) = match up.sync(&items, pending, voice) {
         Ok(view) => (Some(view), Ok(())),
         Err(failure) if failure.exit == Exit::Interrupted => (None, Err(failure)),
-        Err(failure) => return up.children.stop().and(Err(failure)),
+        Err(failure) => return up.children.stop(&plan).and(Err(failure)),
     };
     // The report is printed when all nodes are synced. After Ctrl-C, it shows the state reached so far.
     let synced = view.is_some();
@@ -80,14 +82,14 @@ pub(crate) fn run(asked: &Up, output: Output, voice: Verbosity) -> Result<(), Fa
         seconds: started.elapsed().as_secs_f64(),
         admin: plan.seats.iter().map(|seat| seat.admin.to_string()).collect(),
     };
-    let ended = ended.and(tell(&report, output, asked.exit_when_synced));
+    let ended = ended.and(tell(&report, &plan, output, asked.exit_when_synced));
     if ended.is_ok() && !asked.exit_when_synced {
         up.stay();
     }
-    up.children.stop().and(ended)
+    up.children.stop(&plan).and(ended)
 }
 
-fn tell(report: &Report, output: Output, ends: bool) -> Result<(), Failure> {
+fn tell(report: &Report, plan: &Plan, output: Output, ends: bool) -> Result<(), Failure> {
     print(output, report, |out| {
         let Report { bytes_fetched, skipped, seconds, .. } = report;
         let (nodes, shards) = (count(report.nodes as u64, "node"), count(report.shards, "shard"));
@@ -100,6 +102,9 @@ fn tell(report: &Report, output: Output, ends: bool) -> Result<(), Failure> {
             bytes(report.bytes),
             bytes(*bytes_fetched)
         )?;
+        for seat in plan.seats.iter().skip(1).filter(|_| plan.is_live) {
+            writeln!(out, "replica of node {}: {}", seat.node, seat.segments(0).display())?;
+        }
         if ends {
             return Ok(());
         }
@@ -118,7 +123,7 @@ fn items(asked: &Up, plan: &Plan, pending: &Pending) -> Result<(Vec<Item>, usize
     let sample = import::sample(plan.shards);
     // An interrupted start may have copied a part of the sample.
     let is_begun = || sample.iter().any(|item| pending.all.contains(&Placed::of(item)));
-    let items = if plan.is_new || is_begun() { sample } else { Vec::new() };
+    let items = if (plan.is_new && !plan.is_live) || is_begun() { sample } else { Vec::new() };
     Ok((items, 0))
 }
 
@@ -148,11 +153,13 @@ impl RunningCluster<'_> {
         register(self.plan, items, &pending.all, self.stop)?;
         pending.clear()?;
         bar.set_message("replicating");
+        let cut = if self.plan.is_live { self.first_cut(&watch)? } else { None };
         let whole = self.plan.seats.len() as u64 - 1;
         let view = self.wait(&watch, |view| {
             bar.set_length(view.manifest().1 * whole);
             bar.set_position(view.bytes_fetched());
-            Ok(view.is_synced())
+            // A running engine may always be ahead of the replicas.
+            Ok(cut.map_or_else(|| view.is_synced(), |cut| watch.has_landed(cut)))
         })?;
         if self.plan.is_new {
             // A new cluster that stops before its level has risen keeps the first level for a day.
@@ -161,6 +168,12 @@ impl RunningCluster<'_> {
         }
         bar.finish_and_clear();
         Ok(view)
+    }
+
+    fn first_cut(&mut self, watch: &Watch) -> Result<Option<u64>, Failure> {
+        let cut = first_cut(self.plan)?;
+        self.wait(watch, |_| Ok(cut.is_finished()))?;
+        Ok(cut.join().expect("it does not panic"))
     }
 
     fn wait(

@@ -29,6 +29,13 @@ impl Watch {
         View { nodes: self.0.len(), answers: answers.collect() }
     }
 
+    /// Whether the directory of shard 0 has this cut, or a later one, on every node.
+    pub(super) fn has_landed(&self, cut: u64) -> bool {
+        let has =
+            |report: StatusReport| report.cuts.iter().any(|cuts| cuts.shard == 0 && cuts.landed >= Some(cut));
+        self.0.iter().all(|endpoint| endpoint.get("/v1/status").is_ok_and(has))
+    }
+
     /// Whether a node knows the id of the founding. The cluster has then reached its level.
     pub(super) fn has_founding(&self) -> bool {
         let mut reports =

@@ -2,8 +2,13 @@
 //!
 //! - `threads` gives a keeper to each shard that has a section with markers, or that gets cuts from another node.
 //! - `host` is the disk, the clock and the notifications of one keeper.
+//! - `presets` has the patterns of the known engines.
+//! - `requests` serves the admin endpoint, and `runners` the processes of `ringway run`.
 
 mod host;
+pub(crate) mod presets;
+pub(crate) mod requests;
+pub(crate) mod runners;
 mod threads;
 
-pub(crate) use threads::{Directory, Keepers, all, start};
+pub(crate) use threads::{Directory, all, start};

@@ -72,6 +72,15 @@ pub(crate) struct DeletionsReport {
     pub(crate) paths: Vec<String>,
 }
 
+impl DeletionsReport {
+    /// Returns the report about these paths.
+    pub(crate) fn of(mut paths: Vec<String>) -> Self {
+        let files = paths.len() as u64;
+        paths.truncate(PAGE);
+        Self { files, paths }
+    }
+}
+
 impl Directory {
     /// Makes a directory known to requests, with the hold that an earlier start has recorded.
     pub(super) fn open(shard: u32, filter: PathFilter, record: &Path) -> Arc<Self> {
@@ -131,7 +140,7 @@ pub(crate) fn answer(engine: &Engine, asked: &DeletionsBody) -> Result<Deletions
     let directory = Directory::of(shard).ok_or_else(|| {
         (404, format!("this node has no section [register.{shard}]; ask the node that watches the directory"))
     })?;
-    let mut paths = match asked.action {
+    let paths = match asked.action {
         DeletionsAction::List => directory.hold().files.keys().cloned().collect(),
         DeletionsAction::Confirm => directory.confirm(within)?,
         DeletionsAction::Discard => {
@@ -146,9 +155,7 @@ pub(crate) fn answer(engine: &Engine, asked: &DeletionsBody) -> Result<Deletions
             done.restored
         }
     };
-    let files = paths.len() as u64;
-    paths.truncate(PAGE);
-    Ok(DeletionsReport { files, paths })
+    Ok(DeletionsReport::of(paths))
 }
 
 /// Brings back the files that have vanished from a watched directory and that the manifest still has, whether their

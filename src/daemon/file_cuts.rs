@@ -1,0 +1,35 @@
+//! Sections `register.N` of the configuration that have `engine` or `markers`.
+
+use std::path::Path;
+
+use ringway::engine::cuts::{Rules, Section};
+
+use super::cuts::presets;
+use super::file::{FileError, Registering};
+
+impl Registering {
+    /// Returns the rules for the cuts of a shard, or `None` if the section registers single files.
+    pub(super) fn cuts(&self, shard: u32, path: &Path) -> Result<Option<Section>, FileError> {
+        let wrong = |why: String| FileError::Section { path: path.to_owned(), shard, why };
+        let preset = self.engine.as_deref().map(|engine| {
+            presets::patterns(engine).ok_or_else(|| {
+                let known = presets::names().join(", ");
+                wrong(format!("the engine {engine:?} is unknown; choose one of {known}, or set `markers`"))
+            })
+        });
+        let mut patterns = preset.transpose()?.unwrap_or_default();
+        patterns.markers.extend_from_slice(&self.markers);
+        patterns.appended.extend_from_slice(&self.appended);
+        patterns.include.extend_from_slice(&self.include);
+        patterns.exclude.extend_from_slice(&self.exclude);
+        if patterns.markers.is_empty() {
+            let alone = || wrong("`appended` needs `engine` or `markers`".to_owned());
+            return if self.appended.is_empty() { Ok(None) } else { Err(alone()) };
+        }
+        if self.quiet_seconds.is_some() {
+            tracing::warn!("register.{shard}: `quiet_seconds` has no effect beside `engine` or `markers`");
+        }
+        let rules = Rules::new(patterns).map_err(|error| wrong(error.to_string()))?;
+        Ok(Some(Section { rules, holds_deletions: self.hold_deletions.unwrap_or(true) }))
+    }
+}
