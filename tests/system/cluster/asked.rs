@@ -82,7 +82,7 @@ impl Asked {
     }
 
     /// Sends one request. Returns the status and the document of the answer.
-    fn ask(&self, number: u64, request: &str, body: &str, within: Duration) -> io::Result<(u16, Value)> {
+    pub fn ask(&self, number: u64, request: &str, body: &str, within: Duration) -> io::Result<(u16, Value)> {
         let at = self.admin[index(number)];
         let whole = format!(
             "{request} HTTP/1.1\r\nHost: {at}\r\nAuthorization: Bearer {}\r\nContent-Length: {}\r\n\r\n{body}",
