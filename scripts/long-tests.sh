@@ -5,7 +5,7 @@
 #   scripts/long-tests.sh --list
 #
 # A part that fails does not stop the others. FIRST_SEED and SEEDS choose fresh seeds. As root on Debian, the script
-# installs valgrind, RocksDB and DuckDB for the parts that need them.
+# installs valgrind and the engines for the parts that need them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/steps.sh
@@ -20,7 +20,8 @@ real              unit tests, the kernel, executors, the public API, and the qui
 large             large clusters of real processes
 proof             the history of clients on real processes, under kills, pauses, partitions and power cuts; needs root
 without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
-engines           fjall, RocksDB, and Parquet with DuckDB'
+engines           fjall, RocksDB, and Parquet with DuckDB
+cuts              six unchanged engines: readers on replicas, a kill and a hand-over; the lag; a control without cuts'
 
 campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
 
@@ -70,6 +71,11 @@ run_part() {
                 echo "skipped: the example with RocksDB, as librocksdb-dev is missing"
                 each cargo test --profile dev --package ringway-fjall-example
             fi
+            ;;
+        cuts)
+            each scripts/engines.sh
+            each scripts/engines.sh --lag --seconds 10
+            each scripts/engines.sh --plain --seconds 10 tantivy rocksdb
             ;;
     esac
 }
