@@ -3,7 +3,7 @@
 //! The time is a part of a file's identity. So a staged file gets its attributes before its intent is written, and is
 //! flushed with them. A segment without the label causes no operation here.
 
-use std::cell::{Cell, OnceCell};
+use std::cell::{Cell, RefCell};
 use std::fmt;
 
 use crate::ids::{Nanos, SegmentId};
@@ -32,7 +32,7 @@ type Lookup = Box<dyn Fn(SegmentId) -> Option<Attributes>>;
 /// Source of a store's attributes.
 #[derive(Default)]
 pub(super) struct AttributeSource {
-    lookup: OnceCell<Lookup>,
+    lookup: RefCell<Option<Lookup>>,
     owner: Cell<Owner>,
     is_refused: Cell<bool>,
 }
@@ -70,7 +70,7 @@ impl fmt::Display for Attributes {
 impl Store {
     /// Sets the function that returns the attributes of a segment.
     pub fn find_attributes_by(&self, lookup: impl Fn(SegmentId) -> Option<Attributes> + 'static) {
-        self.0.attributes.lookup.get_or_init(|| Box::new(lookup));
+        self.0.attributes.lookup.replace(Some(Box::new(lookup)));
     }
 
     /// Sets the owner of the files with attributes, and of their folders.
@@ -81,7 +81,7 @@ impl Store {
 
 impl Inner {
     pub(super) fn attributes_of(&self, id: SegmentId) -> Option<Attributes> {
-        self.attributes.lookup.get()?(id)
+        self.attributes.lookup.borrow().as_ref()?(id)
     }
 
     /// Returns whether a file has these attributes and the configured owner.
@@ -127,7 +127,7 @@ impl Inner {
     /// reads it. On a node without an engine, the folders of earlier files are opened too. The name is locked.
     pub(super) async fn make_open_folders(&self, path: &RelativePath) -> Result<(), DiskError> {
         let folder = path.folder();
-        if folder.is_empty() || is_cut_file(path.as_str()) {
+        if folder.is_empty() || is_cut_file(path.as_str()) || self.leaves_folders.get() {
             return Ok(());
         }
         drop(self.folder_removal.lock(()).await);

@@ -24,6 +24,7 @@
 //!
 //! The module opens no sockets, does not read the manifest, and accepts no file name that a peer chose.
 
+mod archive;
 mod attributes;
 mod disk_error;
 mod file;

@@ -141,6 +141,8 @@ pub(super) struct Inner {
     pub(super) repairs_ended: Cell<bool>,
     /// Whether an engine writes to the folders here. It may be about to use an empty one.
     pub(super) has_engine: Cell<bool>,
+    /// Whether the caller removes folders and sets their modes.
+    pub(super) leaves_folders: Cell<bool>,
     /// Lock that is held while empty folders are removed.
     pub(super) folder_removal: Locks<()>,
     /// Folders below the segments' root whose own names are durable.

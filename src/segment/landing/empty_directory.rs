@@ -37,7 +37,7 @@ impl Inner {
     /// Removes the folders above a removed file in which nothing is left, unless an engine writes here. A folder that
     /// cannot be removed stays.
     pub(in crate::segment) async fn remove_empty_folders(&self, path: &RelativePath) {
-        if self.has_engine.get() {
+        if self.has_engine.get() || self.leaves_folders.get() {
             return;
         }
         let _alone = self.folder_removal.lock(()).await;

@@ -17,7 +17,7 @@ use crate::segment::file::stat::absent;
 use crate::segment::path::RelativePath;
 use crate::segment::private_names::{SegmentVersion, SwapName};
 use crate::segment::quarantine::Why;
-use crate::segment::store::Inner;
+use crate::segment::store::{Inner, Store};
 
 /// Result of one attempt.
 pub(in crate::segment) enum Tried {
@@ -35,6 +35,23 @@ enum There {
     Ours(Identity),
     /// A file that no record and no intent describes has the name.
     Stranger(Identity),
+}
+
+impl Store {
+    /// Frees a name as a landing does: an unknown file goes to quarantine, and a folder without files is removed. The
+    /// caller syncs the name's folder.
+    ///
+    /// # Errors
+    /// A segment or a folder with files has the name, or a disk operation fails.
+    pub async fn free_name(&self, path: &RelativePath) -> Result<(), DiskError> {
+        let _name = self.0.names.lock(path.clone()).await;
+        let folder = self.0.folder_of(path).await.map_err(failed(Doing::Open, path))?;
+        match self.0.there(&folder, path).await? {
+            There::Nothing => Ok(()),
+            There::Ours(_) => Err(failed(Doing::Create, path)(Errno::EXISTS)),
+            There::Stranger(found) => self.0.set_aside(&folder, path, &found, &Why::Unknown(found)).await,
+        }
+    }
 }
 
 impl Inner {

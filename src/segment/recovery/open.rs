@@ -131,6 +131,7 @@ impl LockedStore {
             damage_found: Notify::default(),
             repairs_ended: Cell::new(false),
             has_engine: Cell::new(has_many_pins),
+            leaves_folders: Cell::new(false),
             folder_removal: Locks::default(),
             durable_folders: RefCell::new(BTreeSet::new()),
             direct_refused: Cell::new(false),
