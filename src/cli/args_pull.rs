@@ -19,6 +19,9 @@ pub(crate) struct Pull {
     pub(crate) secret: SecretFile,
     #[command(flatten)]
     pub(crate) tls: TlsOfPeer,
+    /// Also copy empty folders, modes, modification times, and symbolic links that stay inside the tree.
+    #[arg(long)]
+    pub(crate) archive: bool,
     /// Delete files that an earlier pull created and the source no longer has. Nothing is deleted if the source lists
     /// no file at all.
     #[arg(long)]

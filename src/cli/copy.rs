@@ -105,7 +105,7 @@ pub(crate) fn pull(asked: Pull, output: Output, quiet: bool) -> Result<(), Failu
         cores: asked.cores,
     };
     let mut request = PullRequest::new(options);
-    request.delete_all = asked.delete_all;
+    (request.delete_all, request.archive) = (asked.delete_all, asked.archive);
     (request.include, request.exclude) = (asked.include, asked.exclude);
     (request.dry_run, request.bytes_per_second) = (asked.dry_run, asked.limit);
     let (bar, waits, busy) = (bar(quiet), AtomicBool::new(false), AtomicBool::new(false));
@@ -145,7 +145,9 @@ fn tell_people(outcome: &PullOutcome, out: &mut dyn Write) -> io::Result<()> {
         plan.fetch
             .iter()
             .try_for_each(|file| writeln!(out, "fetch {} ({})", file.path, bytes(file.bytes)))?;
-        plan.delete.iter().try_for_each(|path| writeln!(out, "delete {path}"))?;
+        for (verb, paths) in [("create", &plan.create), ("update", &plan.update), ("delete", &plan.delete)] {
+            paths.iter().try_for_each(|path| writeln!(out, "{verb} {path}"))?;
+        }
         let (fetched, deleted) = (plan.fetch.len() as u64, plan.delete.len() as u64);
         let missing = report.bytes - report.bytes_reused;
         return writeln!(

@@ -88,7 +88,7 @@ fn readable(survey: Survey) -> (Walk, Vec<String>) {
 impl From<&Omitted> for Skipped {
     fn from(omitted: &Omitted) -> Self {
         let why = match omitted.reason {
-            LeftOutReason::Symlink => SkipReason::Symlink,
+            LeftOutReason::Symlink | LeftOutReason::OutsideLink => SkipReason::Symlink,
             LeftOutReason::Special => SkipReason::Special,
             LeftOutReason::Name
             | LeftOutReason::Unreadable

@@ -61,8 +61,9 @@ fn commands_without_a_node_print_what_the_page_says() {
     as_told("Command output", "certs", told(&["certs", text(&dir.path().join("certs")), "--node", "1"]));
     let (server, address) = serve(&source, &secret, &dir.path().join("cache"));
     let pulled = |more: &[&str]| json(&pull(address, &dest, &secret, more).output().expect("it runs"));
-    let plan = pulled(&["-q", "--dry-run", "--delete"])["plan"].take();
+    let mut plan = pulled(&["-q", "--dry-run", "--delete", "--archive"])["plan"].take();
     let mut done = pulled(&["-q"]);
+    plan["update"] = pulled(&["-q", "--dry-run", "--archive"])["plan"]["update"].take();
     done["plan"] = plan;
     as_told("Command output", "pull", done);
     drop(server);

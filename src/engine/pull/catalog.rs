@@ -1,14 +1,19 @@
-//! Catalog of a served directory. It returns the list of entries page by page, in both formats (docs/formats.md,
+//! Catalog of a served directory. It returns the list of entries page by page, in all formats (docs/formats.md,
 //! section 16).
 
-use crate::limits::PAGE_ENTRIES_MAX;
+use crate::limits::{FRAME_BODY_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::manifest::SafePath;
+use crate::segment::Attributes;
 use crate::transfer::{Page, Served};
 
-use crate::engine::pull::left_out::Omitted;
+use crate::engine::pull::archive::entry::Entries;
+use crate::engine::pull::left_out::{LeftOutReason, Omitted};
 use crate::engine::pull::listing::{self, Ask, Listed, Row};
 
-/// Files of a served directory and entries that are left out, in the order of their paths.
+/// Size after which a page takes no further row, so that it fits a frame.
+const PAGE_BYTES: usize = FRAME_BODY_BYTES_MAX / 2;
+
+/// Rows of a served directory in format 3, in the order of their paths.
 #[derive(Debug, Default)]
 pub(in crate::engine) struct Catalog {
     rows: Vec<Row>,
@@ -17,16 +22,22 @@ pub(in crate::engine) struct Catalog {
 }
 
 impl Catalog {
-    pub(in crate::engine) fn new(files: &[Served], left_out: Vec<Omitted>) -> Self {
-        let listed = |served: &Served| {
+    pub(in crate::engine) fn new(
+        files: &[(Served, Attributes)],
+        entries: Entries,
+        left_out: Vec<Omitted>,
+    ) -> Self {
+        let listed = |(served, attributes): &(Served, Attributes)| {
             let (bytes, root) = (served.chunks.len(), served.chunks.root());
-            Row::File(Listed { path: served.path.clone(), bytes, root })
+            Row::File(Listed { path: served.path.clone(), bytes, root, attributes: Some(*attributes) })
         };
         let mut rows: Vec<Row> = files.iter().map(listed).collect();
+        // A link is also among those left out. The first row of a path stays.
+        rows.extend(entries.into_iter().map(|(path, entry)| Row::Entry(path, entry)));
         rows.extend(left_out.into_iter().map(Row::LeftOut));
         rows.sort_by(|one, other| one.path().cmp(other.path()));
         rows.dedup_by(|later, kept| later.path() == kept.path());
-        let skipped = rows.iter().filter(|row| !is_in_format_1(row)).count();
+        let skipped = rows.iter().filter(|row| !is_in_format_1(row) && in_format_2(row).is_some()).count();
         Self { rows, skipped: u32::try_from(skipped).unwrap_or(u32::MAX) }
     }
 
@@ -35,23 +46,17 @@ impl Catalog {
         let limit = limit.clamp(1, PAGE_ENTRIES_MAX);
         match ask {
             Ask::Files(after) => self.files(after, limit),
-            Ask::Rows(after) | Ask::Name(after) => self.rows(after, limit),
+            Ask::Rows(after) | Ask::Name(after) => {
+                page_of(self.after(after).iter().filter_map(in_format_2), limit, |last| Ask::Rows(last))
+            }
+            Ask::Archive(after) => {
+                page_of(self.after(after).iter().cloned(), limit, |last| Ask::Archive(last))
+            }
         }
     }
 
     fn after(&self, path: &[u8]) -> &[Row] {
         &self.rows[self.rows.partition_point(|row| row.path() <= path)..]
-    }
-
-    fn rows(&self, after: &[u8], limit: usize) -> Page {
-        let (page, rest) = {
-            let rows = self.after(after);
-            rows.split_at(rows.len().min(limit))
-        };
-        let mut entries = listing::begin_rows();
-        page.iter().for_each(|row| listing::put_row(row, &mut entries).expect("a surveyed path fits"));
-        let next = page.last().filter(|_| !rest.is_empty()).map(|row| Ask::Rows(row.path()).encode());
-        Page { entries, next: next.unwrap_or_default() }
     }
 
     /// Returns a page of format 1. A file that is changing now is listed by its last digest. So a pull of release 0.1.0
@@ -63,6 +68,7 @@ impl Catalog {
             let (bytes, root) = match row {
                 Row::File(file) => (file.bytes, file.root),
                 Row::LeftOut(omitted) => omitted.last.expect("else it is not in format 1"),
+                Row::Entry(..) => unreachable!("format 1 has no folders and links"),
             };
             listing::put_file(row.path(), bytes, root, &mut entries).expect("a surveyed path fits");
             next = row.path().to_vec();
@@ -74,10 +80,35 @@ impl Catalog {
     }
 }
 
+/// Returns a page of the first rows. `after` makes the request for the next page.
+fn page_of(rows: impl Iterator<Item = Row>, limit: usize, after: fn(&[u8]) -> Ask<'_>) -> Page {
+    let (mut rows, mut entries) = (rows.zip(1..), listing::begin_rows());
+    let last = rows.find(|(row, count)| {
+        listing::put_row(row, &mut entries).expect("a surveyed path fits");
+        *count == limit || entries.len() >= PAGE_BYTES
+    });
+    let next = last.filter(|_| rows.next().is_some()).map(|(row, _)| after(row.path()).encode());
+    Page { entries, next: next.unwrap_or_default() }
+}
+
+fn in_format_2(row: &Row) -> Option<Row> {
+    match row {
+        Row::File(file) => Some(Row::File(Listed { attributes: None, ..file.clone() })),
+        Row::LeftOut(_) => Some(row.clone()),
+        Row::Entry(_, entry) if entry.is_folder() => None,
+        Row::Entry(..) => Some(Row::LeftOut(Omitted {
+            path: row.path().to_vec(),
+            reason: LeftOutReason::Symlink,
+            last: None,
+        })),
+    }
+}
+
 fn is_in_format_1(row: &Row) -> bool {
     let is_listed = match row {
         Row::File(_) => true,
         Row::LeftOut(omitted) => omitted.last.is_some(),
+        Row::Entry(..) => false,
     };
     is_listed && SafePath::parse_bytes(row.path()).is_ok()
 }
@@ -86,7 +117,7 @@ fn is_in_format_1(row: &Row) -> bool {
 mod tests {
     use super::*;
     use crate::digest::{Kernel, VerifiedChunks, chunk_digest, root_digest};
-    use crate::engine::pull::left_out::LeftOutReason;
+    use crate::engine::pull::archive::entry::Entry;
     use crate::engine::pull::listing::{Answer, decode};
     use crate::ids::{Digest, UnixNanos};
     use crate::transfer::Stamp;
@@ -124,14 +155,18 @@ mod tests {
     fn format_1_lists_what_the_released_pull_takes_and_format_2_everything() {
         let omitted =
             |path: &[u8], last| Omitted { path: path.to_vec(), reason: LeftOutReason::Changing, last };
-        let files = ["a", "b/c", "x:1", "z"].map(served);
+        let attributes = Attributes { mode: 0, modified: 0 };
+        let files = ["a", "b/c", "x:1", "z"].map(|path| (served(path), attributes));
+        let folders = ["b", "zz"].map(|path| (path.to_owned(), Entry { target: None, attributes }));
         let left_out = vec![omitted(b"busy", Some((1, Digest([1; 32])))), omitted(b"link\xff", None)];
-        let catalog = Catalog::new(&files, left_out);
+        let catalog = Catalog::new(&files, folders.into(), left_out);
         for limit in [1, 2, 3, 100] {
             let (paths, skipped) = all(&catalog, Ask::Files(b""), limit);
             assert_eq!((paths, skipped), (["a", "b/c", "busy", "z"].map(str::to_owned).to_vec(), Some(2)));
             let (paths, _) = all(&catalog, Ask::Rows(b""), limit);
             assert_eq!(paths, ["a", "b/c", "busy", "link\\xff", "x:1", "z"]);
+            let (paths, _) = all(&catalog, Ask::Archive(b""), limit);
+            assert_eq!(paths, ["a", "b", "b/c", "busy", "link\\xff", "x:1", "z", "zz"]);
         }
         assert_eq!(all(&Catalog::default(), Ask::Files(b""), 9), (vec![], Some(0)));
     }

@@ -11,12 +11,15 @@ use crate::ids::SegmentId;
 use crate::segment::Store;
 use crate::transport::{Peer, Transport};
 
+use crate::engine::pull::archive::entry::folders_above;
+use crate::engine::pull::archive::tree::Tree;
 use crate::engine::pull::left_out::Omitted;
 use crate::engine::pull::remote_listing::{Listing, names_exist};
 use crate::engine::pull::report::PullError;
 
-/// Files that an earlier pull created and the source no longer lists, by path.
-pub(in crate::engine) type Gone = BTreeMap<String, SegmentId>;
+/// Files that an earlier pull created and the source no longer lists, by path. Links and folders have no id,
+/// and the path of a folder ends with a `/`.
+pub(in crate::engine) type Gone = BTreeMap<String, Option<SegmentId>>;
 
 /// Paths of a source's list that are left out. A path also covers every path below it.
 struct Covered<'a>(BTreeSet<&'a [u8]>);
@@ -38,18 +41,22 @@ pub(in crate::engine) struct Deletion {
     peer: Peer,
     /// Whether the source answers if a name exists. Release 0.1.0 does not.
     answers: bool,
+    /// Paths of the listed links. The source has nothing below them, although it cannot tell so when it is asked.
+    links: BTreeSet<String>,
 }
 
 impl Deletion {
     pub(in crate::engine) fn new(transport: &Transport, peer: Peer, listing: &Listing) -> Self {
-        Self { transport: transport.clone(), peer, answers: listing.names_left_out }
+        let links = listing.entries.iter().filter(|(_, entry)| !entry.is_folder());
+        let links = links.map(|(path, _)| path.clone()).collect();
+        Self { transport: transport.clone(), peer, answers: listing.names_left_out, links }
     }
 
     /// Deletes these files, except those that the source has after all. `prefix` is the path of the store's folder at
     /// the source. Returns the number of deleted files.
     pub(in crate::engine) async fn delete(
         &self,
-        store: &Store,
+        (store, mut tree): (&Store, Option<&mut Tree>),
         prefix: &str,
         gone: &Gone,
     ) -> Result<u64, PullError> {
@@ -67,11 +74,19 @@ impl Deletion {
             vec![false; gone.len()]
         };
         let mut count = 0;
-        for ((path, id), exists) in gone.iter().zip(exists) {
-            if exists {
+        // In this order a folder follows its content.
+        for ((path, id), exists) in gone.iter().zip(exists).rev() {
+            let is_below_link =
+                folders_above(&format!("{prefix}{path}")).any(|above| self.links.contains(above));
+            if exists && !is_below_link && !path.ends_with('/') {
                 tracing::info!(path, "not deleted, since the source has the file again");
                 continue;
             }
+            let Some(id) = id else {
+                count +=
+                    u64::from(tree.as_mut().expect("only a tree has links and folders").remove(path).await);
+                continue;
+            };
             let gone = store.remove(*id).await.map_err(|error| PullError::Dest { why: error.to_string() })?;
             // The file of another program stays, and only its record goes.
             count += u64::from(gone == crate::segment::Gone::File);
@@ -104,8 +119,9 @@ pub(in crate::engine) fn take_in_the_way<'a>(
     (in_the_way, blocked)
 }
 
-/// Returns the files of `gone` whose path is a parent of `path`, or lies below it.
-fn in_way_of(path: &str, gone: &Gone) -> Vec<(String, SegmentId)> {
+/// Returns the files of `gone` whose path is a parent of `path`, or lies below it. Nothing lies below the path
+/// of a folder with its `/`.
+fn in_way_of(path: &str, gone: &Gone) -> Vec<(String, Option<SegmentId>)> {
     let above = path.match_indices('/').filter_map(|(end, _)| gone.get_key_value(&path[..end]));
     let folder = format!("{path}/");
     let below = gone.range(folder.clone()..).take_while(|(path, _)| path.starts_with(&folder));
@@ -120,7 +136,7 @@ mod tests {
 
     fn gone(paths: &[&str]) -> Gone {
         let id = |index| SegmentId { index: LogIndex(index), ordinal: 0 };
-        paths.iter().zip(1..).map(|(path, index)| ((*path).to_owned(), id(index))).collect()
+        paths.iter().zip(1..).map(|(path, index)| ((*path).to_owned(), Some(id(index)))).collect()
     }
 
     #[test]

@@ -1,8 +1,9 @@
 //! The destination of a pull: its store, and how the files in it compare with the source's list.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::fs;
+use std::path::PathBuf;
 use std::rc::Rc;
 
 use crate::ids::{Digest, LogIndex, SegmentId};
@@ -10,11 +11,15 @@ use crate::segment::{DiskError, Ownership, PRIVATE_FOLDER, RelativePath, Store, 
 use crate::uring::WriteScheduler;
 
 use crate::engine::digests::kernel;
+use crate::engine::pull::archive::entry::{Entries, Entry, ROOT, folders_above};
+use crate::engine::pull::archive::record::Record;
+use crate::engine::pull::archive::tree::Tree;
 use crate::engine::pull::delete::{Deletion, Gone, keep_left_out, take_in_the_way};
 use crate::engine::pull::fetch::Files;
-use crate::engine::pull::left_out::Omitted;
 use crate::engine::pull::listing::Listed;
 use crate::engine::pull::other_file_systems::{PART, Place};
+use crate::engine::pull::path_filter::PathFilter;
+use crate::engine::pull::remote_listing::Listing;
 use crate::engine::pull::report::PullError;
 
 /// A place of the destination, compared with the list.
@@ -30,20 +35,66 @@ pub(in crate::engine) struct Destination {
     pub(in crate::engine) gone: Gone,
     /// Paths of the source that cannot be created, because files of `gone` are in the way and must not be deleted.
     pub(in crate::engine) blocked: Vec<String>,
+    /// Folders and links, if this pull or an earlier one has `archive`.
+    pub(in crate::engine) tree: Option<Tree>,
 }
 
 impl Destination {
-    /// Compares a place with the files that the source lists there.
+    /// Compares a place with the selected files, folders and links that the source lists there.
     pub(in crate::engine) async fn compare(
         store: &Rc<Store>,
-        prefix: String,
-        listed: Vec<Listed>,
-        left_out: &[Omitted],
+        Place { root, prefix }: Place,
+        (listed, entries): (Vec<Listed>, Entries),
+        (listing, filter): (&Listing, &PathFilter),
     ) -> Result<Self, PullError> {
-        let (mut have, mut want, mut gone) = sort_out(store, listed);
+        let archive = !listing.entries.is_empty();
+        if archive {
+            store.leave_folders_alone();
+            store.forget_unnamed().await.map_err(|error| refused(&error))?;
+        }
+        let (mut have, mut want, gone) = sort_out(store, listed);
         recognise(store, &mut have, &mut want).await?;
-        keep_left_out(&mut gone, &prefix, left_out);
-        Ok(Self { prefix, store: Rc::clone(store), have, want, gone, blocked: Vec::new() })
+        let mut dest =
+            Self { prefix, store: Rc::clone(store), have, want, gone, blocked: Vec::new(), tree: None };
+        dest.compare_tree(root, entries, archive).await?;
+        let Self { prefix, gone, .. } = &mut dest;
+        keep_left_out(gone, prefix, &listing.left_out);
+        let whole = |path: &str| format!("{prefix}{}", path.trim_end_matches('/'));
+        gone.retain(|path, _| filter.selects(&whole(path)));
+        if archive {
+            // A folder goes with its last entry, unless the source has the folder.
+            let mut folders = BTreeSet::new();
+            folders.extend(
+                gone.keys().flat_map(|path| folders_above(path).skip(1)).map(|path| format!("{path}/")),
+            );
+            gone.extend(folders.into_iter().map(|path| (path, None)));
+            // A listed link replaces a file or another link without a deletion.
+            gone.retain(|path, _| {
+                listing.entries.get(&whole(path)).map(Entry::is_folder) != Some(path.ends_with('/'))
+            });
+        }
+        Ok(dest)
+    }
+
+    /// Compares folders and links, and adds those of earlier pulls to `gone` unless a file replaces them.
+    async fn compare_tree(
+        &mut self,
+        root: PathBuf,
+        entries: Entries,
+        archive: bool,
+    ) -> Result<(), PullError> {
+        let Some(record) = Record::load(&root).or_else(|| archive.then(Record::default)) else {
+            return Ok(());
+        };
+        let tree = Tree::compare((root, &self.store), record, entries, &self.have).await?;
+        // Without `archive`, the list does not tell which folders the source has.
+        let ours = tree.ours.iter().filter(|(path, entry)| *path != ROOT && (archive || !entry.is_folder()));
+        self.gone.extend(ours.map(|(path, entry)| (entry.marked(path), None)));
+        for file in self.want.values() {
+            self.gone.remove(&file.path);
+        }
+        self.tree = Some(tree);
+        Ok(())
     }
 
     /// Removes what was fetched of files that are not wanted any more.
@@ -52,19 +103,38 @@ impl Destination {
     }
 
     /// Deletes the files of `gone` that are in the way of the source's files. Without a deletion the blocked files are
-    /// not fetched. Returns the number of deleted files.
+    /// not fetched. Then creates the folders. Returns the number of deleted files.
     pub(in crate::engine) async fn make_way(
         &mut self,
         deletion: Option<&Deletion>,
     ) -> Result<u64, PullError> {
-        let paths = self.want.values().map(|file| file.path.as_str());
-        let (in_the_way, blocked) = take_in_the_way(paths, &mut self.gone);
+        let files = || self.want.values().map(|file| file.path.as_str());
+        if let Some(tree) = &mut self.tree {
+            let deleted = self.gone.keys().filter(|_| deletion.is_some()).map(String::as_str);
+            let mut changed: Vec<&str> = deleted.collect();
+            changed.extend(self.want.values().map(|file| file.path.as_str()));
+            tree.begin(changed).await?;
+            for path in files() {
+                if tree.ours.get(path).is_some_and(|ours| !ours.is_folder()) {
+                    tree.remove(path).await;
+                }
+            }
+        }
+        let entries: Vec<String> = self.tree.iter().flat_map(Tree::to_create).collect();
+        let (in_the_way, mut blocked) =
+            take_in_the_way(files().chain(entries.iter().map(String::as_str)), &mut self.gone);
+        let mut removed = 0;
         if let Some(deletion) = deletion {
-            return deletion.delete(&self.store, &self.prefix, &in_the_way).await;
+            removed = deletion.delete((&self.store, self.tree.as_mut()), &self.prefix, &in_the_way).await?;
+            blocked.clear();
         }
         self.want.retain(|_, file| !blocked.contains(&file.path));
+        if let Some(tree) = &mut self.tree {
+            tree.wanted.retain(|path, entry| !blocked.contains(&entry.marked(path)));
+            tree.make_folders().await;
+        }
         self.blocked = blocked.into_iter().map(|path| format!("{}{path}", self.prefix)).collect();
-        Ok(0)
+        Ok(removed)
     }
 }
 
@@ -168,7 +238,7 @@ fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
             }
         }
     }
-    (have, want, held.into_iter().map(|(path, (id, _))| (path, id)).collect())
+    (have, want, held.into_iter().map(|(path, (id, _))| (path, Some(id))).collect())
 }
 
 /// Removes staged files that an interrupted pull left and this one does not need.

@@ -8,9 +8,11 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 
+use crate::segment::{Attributes, is_inside_link};
 use crate::transfer::{Served, ServedFiles};
 
 use crate::engine::digesting::{FileDigest, digest_file};
+use crate::engine::pull::archive::entry::{Entries, attributes_of};
 use crate::engine::pull::catalog::Catalog;
 use crate::engine::pull::digest_cache::{Cache, Magic};
 use crate::engine::pull::left_out::{LeftOutReason, Omitted};
@@ -40,6 +42,7 @@ pub(in crate::engine) struct Scanner {
     cache_path: Option<PathBuf>,
     magic: Magic,
     known: Cache,
+    entries: Entries,
     left_out: Vec<Omitted>,
 }
 
@@ -54,7 +57,7 @@ pub(in crate::engine) struct Scan {
 #[derive(Default)]
 struct Done {
     known: Cache,
-    files: Vec<Served>,
+    files: Vec<(Served, Attributes)>,
     left_out: Vec<Omitted>,
     progress: DigestProgress,
     /// Whether a file is new, or has another content or other metadata than at the scan before.
@@ -67,7 +70,8 @@ impl Scanner {
         let root = fs::canonicalize(root).map_err(|why| unreadable(root, &why))?;
         let magic = Magic::of(&root);
         let known = cache_path.map(|path| Cache::load(path, magic)).unwrap_or_default();
-        Ok(Self { root, cache_path: cache_path.map(Path::to_owned), magic, known, left_out: Vec::new() })
+        let cache_path = cache_path.map(Path::to_owned);
+        Ok(Self { root, cache_path, magic, known, entries: Entries::new(), left_out: Vec::new() })
     }
 
     /// Returns the absolute path of the directory.
@@ -112,7 +116,7 @@ impl Scanner {
                     Some(known) if known.lasts && known.stamp == seen.stamp => Ok(Some(known.clone())),
                     _ => digest_file(&self.root, &seen.path, is_over),
                 };
-                lock(&done).note(seen, digested, known, tell);
+                lock(&done).note((&self.root, seen), digested, known, tell);
             }
         };
         thread::scope(|scope| {
@@ -131,7 +135,8 @@ impl Scanner {
         }
         done.left_out.extend(survey.left_out);
         done.left_out.sort_by(|one, other| one.path.cmp(&other.path));
-        done.is_new |= !gone.is_empty() || done.left_out != self.left_out;
+        done.is_new |= !gone.is_empty() || done.left_out != self.left_out || survey.entries != self.entries;
+        self.entries = survey.entries;
         self.known = std::mem::take(&mut done.known);
         Ok(Some(done))
     }
@@ -143,12 +148,18 @@ impl Scanner {
             Some(self.left_out[at].reason)
         };
         for omitted in done.left_out.iter().filter(|omitted| before(omitted) != Some(omitted.reason)) {
-            tracing::warn!(path = %omitted.shown(), why = %omitted.reason, "it is not served");
+            let path = omitted.shown();
+            match self.entries.get(&path).and_then(|link| link.target.as_ref()) {
+                Some(target) if is_inside_link(&path, target) => {
+                    tracing::warn!(%path, why = %omitted.reason, "it is not served, except to `pull --archive`");
+                }
+                Some(_) | None => tracing::warn!(%path, why = %omitted.reason, "it is not served"),
+            }
         }
         self.left_out = done.left_out;
         self.save();
-        let catalog = Catalog::new(&done.files, self.left_out.clone());
-        Scan { catalog, files: done.files.into_iter().collect() }
+        let catalog = Catalog::new(&done.files, self.entries.clone(), self.left_out.clone());
+        Scan { catalog, files: done.files.into_iter().map(|(served, _)| served).collect() }
     }
 
     fn save(&self) {
@@ -164,7 +175,7 @@ impl Done {
     /// Records the result of one file. `known` is the file's digest from the previous scan.
     fn note(
         &mut self,
-        seen: &Seen,
+        (root, seen): (&Path, &Seen),
         digested: Result<Option<FileDigest>, LeftOutReason>,
         known: Option<FileDigest>,
         tell: Tell<'_>,
@@ -178,7 +189,10 @@ impl Done {
                 };
                 self.is_new |= !known.as_ref().is_some_and(is_same);
                 let (path, chunks, stamp) = (seen.path.clone(), digest.chunks.clone(), digest.stamp);
-                self.files.push(Served { path, chunks, stamp });
+                // The file may have changed between the survey and its digest.
+                let newer = (stamp != seen.stamp).then(|| fs::symlink_metadata(root.join(&path)).ok());
+                let attributes = newer.flatten().map_or(seen.attributes, |facts| attributes_of(&facts));
+                self.files.push((Served { path, chunks, stamp }, attributes));
                 self.known.put(&seen.path, digest);
             }
             Ok(None) => self.is_new = true,

@@ -80,6 +80,8 @@ impl Fetching {
         tell: Rc<dyn Fn(PullProgress)>,
     ) -> Result<Losses, PullError> {
         tell(self.progress.get());
+        let me = Rc::downgrade(&self);
+        self.store.find_attributes_by(move |id| me.upgrade()?.listed.get(&id)?.attributes);
         let (store, stats) = (Rc::clone(&self.store), Rc::clone(&self.stats));
         let fetcher = Fetcher::new(transport, store, GroupId::CLUSTER, stats);
         let fetcher = fetcher.with_helpers(helpers).with_pacer(self.pacer.clone());

@@ -35,6 +35,8 @@ pub enum LeftOutReason {
     Replica,
     /// A reason that only a newer release knows.
     Other,
+    /// A symbolic link whose target may be outside of the tree. Only a pull with `archive` gives this reason.
+    OutsideLink,
 }
 
 impl LeftOutReason {
@@ -61,6 +63,7 @@ impl fmt::Display for LeftOutReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Symlink => "a symbolic link",
+            Self::OutsideLink => "a symbolic link that may lead out of the tree",
             Self::Special => "neither a regular file nor a directory",
             Self::Name => "the name is not UTF-8 or has control characters",
             Self::Unreadable => "the source cannot read it",

@@ -3,16 +3,17 @@
 //!
 //! Format 1 has only files. Format 2 also names every entry that the source leaves out, and answers whether a name
 //! exists. A pull asks for format 2 by a cursor that is not UTF-8. A source that knows only format 1 takes this cursor
-//! for the beginning of the list, and answers in format 1.
+//! for the beginning of the list, and answers in format 1. Format 3 adds folders, links, modes and times.
 
 use std::fmt;
 
 use crate::ids::Digest;
 use crate::limits::{PATH_BYTES_MAX, SEGMENT_BYTES_MAX};
 use crate::manifest::{PathError, SafePath};
-use crate::segment::RelativePath;
+use crate::segment::{Attributes, RelativePath};
 use crate::wire::{CodecError, Reader, Writer};
 
+use crate::engine::pull::archive::entry::{Entry, MODE_BITS, ROOT, SECOND};
 use crate::engine::pull::left_out::{LeftOutReason, Omitted};
 
 /// First byte of every cursor of format 2. It occurs in no UTF-8 text.
@@ -21,6 +22,8 @@ const CURSOR_MARK: u8 = 0xff;
 const ASK_LIST: u8 = 1;
 /// Second byte of a cursor that asks whether a name exists.
 const ASK_NAME: u8 = 2;
+/// Second byte of a cursor that asks for the rows after a path, in format 3.
+const ASK_ARCHIVE: u8 = 3;
 /// First field of every page of format 2. In format 1 it is the number of skipped entries, which is never that large.
 const PAGE_MARK: u32 = u32::MAX;
 
@@ -42,6 +45,8 @@ pub(crate) struct Listed {
     pub(crate) path: String,
     pub(crate) bytes: u64,
     pub(crate) root: Digest,
+    /// Mode and time, in format 3.
+    pub(crate) attributes: Option<Attributes>,
 }
 
 /// Row of the list.
@@ -50,6 +55,8 @@ pub(in crate::engine) enum Row {
     File(Listed),
     /// Entry that exists at the source and is not replicated.
     LeftOut(Omitted),
+    /// Folder or link with its path, in format 3.
+    Entry(String, Entry),
 }
 
 impl Row {
@@ -57,6 +64,7 @@ impl Row {
         match self {
             Self::File(file) => file.path.as_bytes(),
             Self::LeftOut(omitted) => &omitted.path,
+            Self::Entry(path, _) => path.as_bytes(),
         }
     }
 }
@@ -70,6 +78,8 @@ pub(in crate::engine) enum Ask<'a> {
     Rows(&'a [u8]),
     /// Asks whether a name exists at the source now.
     Name(&'a [u8]),
+    /// Asks for the rows after a path, in format 3.
+    Archive(&'a [u8]),
 }
 
 impl<'a> Ask<'a> {
@@ -77,6 +87,7 @@ impl<'a> Ask<'a> {
         match cursor {
             [CURSOR_MARK, ASK_LIST, path @ ..] => Self::Rows(path),
             [CURSOR_MARK, ASK_NAME, path @ ..] => Self::Name(path),
+            [CURSOR_MARK, ASK_ARCHIVE, path @ ..] => Self::Archive(path),
             path => Self::Files(path),
         }
     }
@@ -86,6 +97,7 @@ impl<'a> Ask<'a> {
             Self::Files(path) => path.to_vec(),
             Self::Rows(path) => [&[CURSOR_MARK, ASK_LIST], path].concat(),
             Self::Name(path) => [&[CURSOR_MARK, ASK_NAME], path].concat(),
+            Self::Archive(path) => [&[CURSOR_MARK, ASK_ARCHIVE], path].concat(),
         }
     }
 }
@@ -95,7 +107,7 @@ impl<'a> Ask<'a> {
 pub(in crate::engine) enum Answer {
     /// Format 1: the number of entries that are not replicated, and files.
     Files(u32, Vec<Row>),
-    /// Format 2: rows.
+    /// Formats 2 and 3: rows.
     Rows(Vec<Row>),
     /// Format 2: the list is not ready, because the source digests files. The number of bytes digested so far.
     Wait(u64),
@@ -111,6 +123,9 @@ const NAME: u32 = 3;
 /// Codes of the rows of format 2.
 const FILE: u8 = 1;
 const LEFT_OUT: u8 = 2;
+/// Codes of the rows that format 3 adds.
+const FILE_WITH_ATTRIBUTES: u8 = 3;
+const ENTRY: u8 = 4;
 
 /// Reason why a page of the list is refused.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -178,12 +193,24 @@ pub(in crate::engine) fn name(is_there: bool) -> Vec<u8> {
     begin(NAME, is_there.into())
 }
 
-/// Appends a row to a page of format 2.
+/// Appends a row to a page of format 2 or 3.
 pub(in crate::engine) fn put_row(row: &Row, page: &mut Vec<u8>) -> Result<(), CodecError> {
     match row {
         Row::File(file) => {
-            page.push(FILE);
-            put_file(file.path.as_bytes(), file.bytes, file.root, page)
+            page.push(if file.attributes.is_some() { FILE_WITH_ATTRIBUTES } else { FILE });
+            put_file(file.path.as_bytes(), file.bytes, file.root, page)?;
+            if let Some(attributes) = file.attributes {
+                put_attributes(attributes, page);
+            }
+            Ok(())
+        }
+        Row::Entry(path, entry) => {
+            page.push(ENTRY);
+            let mut writer = Writer::new(page);
+            writer.bytes(path.as_bytes(), PATH_BYTES_MAX)?;
+            writer.bytes(entry.target.as_deref().unwrap_or_default().as_bytes(), PATH_BYTES_MAX)?;
+            put_attributes(entry.attributes, page);
+            Ok(())
         }
         Row::LeftOut(omitted) => {
             page.push(LEFT_OUT);
@@ -193,6 +220,12 @@ pub(in crate::engine) fn put_row(row: &Row, page: &mut Vec<u8>) -> Result<(), Co
             Ok(())
         }
     }
+}
+
+fn put_attributes(attributes: Attributes, page: &mut Vec<u8>) {
+    let mut writer = Writer::new(page);
+    writer.u32(attributes.mode);
+    writer.put(&attributes.modified.to_le_bytes());
 }
 
 /// Decodes a page. Every path of a file has been checked by [`is_carried`], or in format 1 by `SafePath`.
@@ -226,6 +259,11 @@ pub(in crate::engine) fn decode(page: &[u8]) -> Result<Answer, ListingError> {
 fn row(reader: &mut Reader<'_>) -> Result<Row, ListingError> {
     match reader.u8()? {
         FILE => file(reader, is_carried).map(Row::File),
+        FILE_WITH_ATTRIBUTES => {
+            let file = file(reader, is_carried)?;
+            Ok(Row::File(Listed { attributes: Some(attributes(reader)?), ..file }))
+        }
+        ENTRY => entry(reader),
         LEFT_OUT => {
             let path = reader.bytes(PATH_BYTES_MAX)?.to_vec();
             let reason = LeftOutReason::of_code(reader.u8()?);
@@ -235,7 +273,23 @@ fn row(reader: &mut Reader<'_>) -> Result<Row, ListingError> {
     }
 }
 
-fn file(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<Listed, ListingError> {
+fn entry(reader: &mut Reader<'_>) -> Result<Row, ListingError> {
+    let path = path(reader, |path| path == ROOT || is_carried(path))?;
+    let target = match std::str::from_utf8(reader.bytes(PATH_BYTES_MAX)?) {
+        Ok("") => None,
+        Ok(target) if path != ROOT => Some(target.to_owned()),
+        Ok(_) | Err(_) => return Err(ListingError::Path { path, why: "the link is invalid".to_owned() }),
+    };
+    Ok(Row::Entry(path, Entry { target, attributes: attributes(reader)? }))
+}
+
+/// Reads a mode without its special bits, and a time within the range of the kernel.
+fn attributes(reader: &mut Reader<'_>) -> Result<Attributes, CodecError> {
+    let (mode, limit) = (reader.u32()? & MODE_BITS, i128::from(i64::MAX) * SECOND);
+    Ok(Attributes { mode, modified: i128::from_le_bytes(reader.array()?).clamp(-limit, limit) })
+}
+
+fn path(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<String, ListingError> {
     let raw = reader.bytes(PATH_BYTES_MAX)?;
     let refuse = |why: &dyn fmt::Display| ListingError::Path {
         path: raw.escape_ascii().to_string(),
@@ -248,11 +302,16 @@ fn file(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<Listed,
             Ok(_) | Err(_) => return Err(refuse(&error)),
         },
     };
+    Ok(path.to_owned())
+}
+
+fn file(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<Listed, ListingError> {
+    let path = path(reader, takes)?;
     let bytes = reader.u64()?;
     if bytes > SEGMENT_BYTES_MAX {
         return Err(ListingError::Bytes { bytes });
     }
-    Ok(Listed { path: path.to_owned(), bytes, root: Digest(reader.array()?) })
+    Ok(Listed { path, bytes, root: Digest(reader.array()?), attributes: None })
 }
 
 impl fmt::Display for ListingError {
@@ -276,7 +335,7 @@ mod tests {
     use crate::wire::page::{hex, vector};
 
     fn listed(path: &str) -> Listed {
-        Listed { path: path.to_owned(), bytes: 7, root: Digest([3; 32]) }
+        Listed { path: path.to_owned(), bytes: 7, root: Digest([3; 32]), attributes: None }
     }
 
     fn omitted(path: &[u8]) -> Omitted {
@@ -327,6 +386,33 @@ mod tests {
             }
         }
         assert!(matches!(decode(&files("x:1.sst", 7)), Err(ListingError::Path { .. })), "not in format 1");
+    }
+
+    fn archived(path: &str, attributes: Attributes) -> Vec<Row> {
+        vec![
+            Row::File(Listed { attributes: Some(attributes), ..listed("a/b") }),
+            Row::Entry(path.to_owned(), Entry { target: Some("b".to_owned()), attributes }),
+        ]
+    }
+
+    #[test]
+    fn rows_of_format_3_read_back_without_special_bits_and_hostile_paths() {
+        let attributes = Attributes { mode: 0o777, modified: -2 };
+        assert_eq!(hex(&rows(&archived("a/c", attributes))), vector("list 3"));
+        for path in [".", "..", "../x", "/x", "a/", ".ringway", ""] {
+            assert!(
+                matches!(decode(&rows(&archived(path, attributes))), Err(ListingError::Path { .. })),
+                "{path}"
+            );
+        }
+        for seed in 0..500_u32 {
+            let mode = crc32fast::hash(&seed.to_le_bytes());
+            let modified = i128::from(mode.cast_signed()) << (seed % 60);
+            let page = rows(&archived("a/c", Attributes { mode, modified }));
+            let expected = archived("a/c", Attributes { mode: mode & 0o777, modified });
+            assert_eq!(decode(&page), Ok(Answer::Rows(expected)), "seed {seed}");
+            assert!(decode(&page[..page.len() - 1 - seed as usize % 32]).is_err(), "seed {seed}");
+        }
     }
 
     /// The released source answers a cursor that is not UTF-8 with its first page.

@@ -133,16 +133,16 @@ impl Lister {
                 let exists = exists(&self.live.directory.root(), path).await;
                 return Page { entries: listing::name(exists), next: Vec::new() };
             }
-            Ask::Rows(b"") => Some(ROWS_WAIT),
+            Ask::Rows(b"") | Ask::Archive(b"") => Some(ROWS_WAIT),
             Ask::Files(b"") => Some(FILES_WAIT),
-            Ask::Rows(_) | Ask::Files(_) => None,
+            Ask::Rows(_) | Ask::Archive(_) | Ask::Files(_) => None,
         };
         if let Some(wait) = wait {
             let live = &self.live;
             let ticket = self.awaited.get().unwrap_or_else(|| live.ask());
             self.awaited.set(Some(ticket));
             let done = live.news.until(|| (live.done.get() >= ticket).then_some(()));
-            if timeout(wait, done).await.is_err() && matches!(ask, Ask::Rows(_)) {
+            if timeout(wait, done).await.is_err() && !matches!(ask, Ask::Files(_)) {
                 let entries = listing::wait(live.bytes_done.load(Ordering::Relaxed));
                 return Page { entries, next: Vec::new() };
             }

@@ -4,10 +4,11 @@
 //!   digests between starts, and `catalog` and `live_listing` give the list in pages.
 //! - The target: `run` is one pull. It reads the list through `remote_listing`, selects files by `path_filter`, fetches
 //!   them (`fetch`, with `helper_cores` for large copies), and removes surplus ones (`delete`). `destination` and
-//!   `other_file_systems` open the target directory.
+//!   `other_file_systems` open the target directory. `archive` adds folders, links, modes and times.
 //! - Both: `endpoint` configures the connection, `listing` encodes the list, `left_out` has the entries that are not
 //!   copied, and `report` has the results.
 
+pub(super) mod archive;
 pub(super) mod catalog;
 pub(super) mod delete;
 pub(super) mod destination;

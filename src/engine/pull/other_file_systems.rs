@@ -8,8 +8,10 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use crate::segment::PRIVATE_FOLDER;
+use crate::segment::{PRIVATE_FOLDER, is_inside_link};
 
+use crate::engine::pull::archive::entry::{Entries, Entry, ROOT};
+use crate::engine::pull::archive::record::Record;
 use crate::engine::pull::listing::Listed;
 
 /// File in the `.ringway` of a place that belongs to a larger destination (docs/formats.md, section 18).
@@ -32,15 +34,17 @@ pub(in crate::engine) struct Places {
     pub(in crate::engine) refused: Vec<(String, String)>,
 }
 
-/// Finds all places of a destination. `listed` are the source's files, sorted by path.
-pub(in crate::engine) fn places(dest: &Path, listed: &[Listed]) -> Places {
+/// Finds all places of a destination. `listed` are the source's files, sorted by path, and `entries` its folders.
+pub(in crate::engine) fn places(dest: &Path, listed: &[Listed], entries: &Entries) -> Places {
     let root = Place { root: dest.to_owned(), prefix: String::new() };
     let places = Places { found: vec![root], refused: Vec::new() };
     let user = fs::metadata("/proc/self").map(|facts| facts.uid()).ok();
-    let mut finder = Finder { listed, mounts: mounts_below(dest), user, places };
+    let mut finder = Finder { listed, entries, record: None, mounts: mounts_below(dest), user, places };
     let mut next = 0;
     while let Some(place) = finder.places.found.get(next).cloned() {
         let device = fs::metadata(&place.root).map(|facts| facts.dev()).unwrap_or_default();
+        let record = Record::load(&place.root).or_else(|| (!entries.is_empty()).then(Record::default));
+        finder.record = record.map(|record| (record, place.prefix.len()));
         finder.search(&place.root, &place.prefix, device);
         next += 1;
     }
@@ -62,6 +66,9 @@ fn unescaped(text: &str) -> String {
 
 struct Finder<'a> {
     listed: &'a [Listed],
+    entries: &'a Entries,
+    /// Record of the searched place and the length of its prefix, if the place may have links of a source.
+    record: Option<(Record, usize)>,
     mounts: Vec<PathBuf>,
     /// User of this process.
     user: Option<u32>,
@@ -79,9 +86,7 @@ impl Finder<'_> {
                 continue;
             }
             if kind.is_symlink() {
-                if self.is_needed(&at, &inner)
-                    && let Err(why) = self.add_link(&at, &inner)
-                {
+                if let Err(why) = self.visit_link(&at, &inner) {
                     self.places.refused.push((inner, format!("{}: {why}", at.display())));
                 }
                 continue;
@@ -97,9 +102,28 @@ impl Finder<'_> {
 
     /// Returns whether the source has files there, or an earlier pull created some.
     fn is_needed(&self, at: &Path, prefix: &str) -> bool {
+        self.is_listed(prefix) || at.join(PRIVATE_FOLDER).join(PART).exists()
+    }
+
+    fn is_listed(&self, prefix: &str) -> bool {
         let from = self.listed.partition_point(|file| file.path.as_str() < prefix);
-        let is_listed = self.listed.get(from).is_some_and(|file| file.path.starts_with(prefix));
-        is_listed || at.join(PRIVATE_FOLDER).join(PART).exists()
+        self.listed.get(from).is_some_and(|file| file.path.starts_with(prefix))
+            || self.entries.get(prefix.trim_end_matches('/')).is_some_and(Entry::is_folder)
+    }
+
+    /// Follows a link of the user if it is needed. A link that a source could have sent is not followed even if the
+    /// record lacks it: the link may have been renamed, or the record lost.
+    fn visit_link(&mut self, at: &Path, prefix: &str) -> Result<(), String> {
+        let path = prefix.trim_end_matches('/');
+        if let Some((record, start)) = &self.record {
+            let target = fs::read_link(at).map_err(|error| error.to_string())?.to_string_lossy().into_owned();
+            if is_inside_link(path, &target) {
+                let is_ours = record.entries.contains(&(path[*start..].to_owned(), Some(target)));
+                let why = "the link may be from a source and is not followed; remove it, or make it absolute";
+                return if is_ours || !self.is_listed(prefix) { Ok(()) } else { Err(why.to_owned()) };
+            }
+        }
+        if self.is_needed(at, prefix) { self.add_link(at, prefix) } else { Ok(()) }
     }
 
     /// Adds the folder that a link leads to. A link of another user is not followed: it could lead anywhere that this
@@ -145,6 +169,19 @@ pub(in crate::engine) fn split(places: Vec<Place>, listed: Vec<Listed>) -> Vec<(
     parts
 }
 
+/// Returns the innermost place that contains a path.
+pub(in crate::engine) fn place_of<'p>(places: &'p [Place], path: &str) -> &'p Place {
+    let holding = places.iter().filter(|place| path.starts_with(&place.prefix));
+    holding.max_by_key(|place| place.prefix.len()).expect("the destination's own prefix is empty")
+}
+
+/// Returns the folders and links of one place, with paths relative to it.
+pub(in crate::engine) fn entries_of(place: &Place, places: &[Place], entries: &Entries) -> Entries {
+    let own = entries.iter().filter(|(path, entry)| place_of(places, &entry.marked(path)) == place);
+    own.map(|(path, entry)| (path.strip_prefix(&place.prefix).unwrap_or(ROOT).to_owned(), entry.clone()))
+        .collect()
+}
+
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
@@ -154,7 +191,12 @@ mod tests {
     use crate::ids::Digest;
 
     fn listed(paths: &[&str]) -> Vec<Listed> {
-        let file = |path: &&str| Listed { path: (*path).to_owned(), bytes: 1, root: Digest([1; 32]) };
+        let file = |path: &&str| Listed {
+            path: (*path).to_owned(),
+            bytes: 1,
+            root: Digest([1; 32]),
+            attributes: None,
+        };
         paths.iter().map(file).collect()
     }
 
@@ -168,7 +210,7 @@ mod tests {
         symlink(&fast, dest.join("a/wal")).expect("made");
         symlink(&fast, dest.join("not-needed")).expect("made");
         let files = listed(&["a/b/1", "a/wal/2", "a/wal/deep/3", "b"]);
-        let parts = split(places(&dest, &files).found, files.clone());
+        let parts = split(places(&dest, &files, &Entries::new()).found, files.clone());
         let shown: Vec<_> = parts
             .iter()
             .map(|(place, files)| {
@@ -182,10 +224,10 @@ mod tests {
         );
         symlink(dest.join("a"), dest.join("loop")).expect("made");
         symlink(base.join("nowhere"), dest.join("lost")).expect("made");
-        let of = places(&dest, &listed(&["loop/x", "lost/x", "x"]));
+        let of = places(&dest, &listed(&["loop/x", "lost/x", "x"]), &Entries::new());
         let refused: BTreeSet<_> = of.refused.iter().map(|(prefix, _)| prefix.as_str()).collect();
         assert_eq!((of.found.len(), refused), (1, ["loop/", "lost/"].into()));
-        let unneeded = places(&dest, &listed(&["x"]));
+        let unneeded = places(&dest, &listed(&["x"]), &Entries::new());
         assert_eq!((unneeded.found.len(), unneeded.refused), (1, vec![]));
         assert_eq!(unescaped("/a\\040b"), "/a b");
     }

@@ -7,12 +7,14 @@ use futures_util::future::try_join;
 
 use crate::ids::{GroupId, Nanos};
 use crate::limits::{ANSWER_TIMEOUT, BACKOFF_FIRST, ENTRIES_MAX, PAGE_ENTRIES_MAX, SOURCE_BUSY_MAX};
+use crate::segment::is_inside_link;
 use crate::transfer::back_off;
 use crate::transport::{Peer, RefusedCode, Stream, Transport};
 use crate::uring::{Core, sleep, timeout};
 use crate::wire::{Body, Class, Cursor, ListPage, Purpose};
 
-use crate::engine::pull::left_out::Omitted;
+use crate::engine::pull::archive::entry::{Entries, Entry, ROOT};
+use crate::engine::pull::left_out::{LeftOutReason, Omitted};
 use crate::engine::pull::listing::{self, Answer, Ask, Listed, ListingError, Row};
 use crate::engine::pull::report::{PullError, PullProgress};
 
@@ -72,6 +74,8 @@ async fn open(transport: &Transport, peer: Peer, tell: &dyn Fn(PullProgress)) ->
 pub(in crate::engine) struct Listing {
     /// Files, in the order of their paths.
     pub(in crate::engine) files: Vec<Listed>,
+    /// Folders and links, in format 3.
+    pub(in crate::engine) entries: Entries,
     /// Entries that the source does not replicate, in the order of their paths.
     pub(in crate::engine) left_out: Vec<Omitted>,
     /// Number of those entries.
@@ -80,10 +84,11 @@ pub(in crate::engine) struct Listing {
     pub(in crate::engine) names_left_out: bool,
 }
 
-/// Reads the source's list.
+/// Reads the source's list, in format 3 with `archive`.
 pub(in crate::engine) async fn list(
     transport: &Transport,
     peer: Peer,
+    archive: bool,
     tell: &dyn Fn(PullProgress),
 ) -> Result<Listing, PullError> {
     let mut stream = open(transport, peer, tell).await?;
@@ -91,7 +96,8 @@ pub(in crate::engine) async fn list(
         |error: &dyn fmt::Display| PullError::Unreachable { why: format!("{}: {error}", peer.address) };
     let bad = |why: &dyn fmt::Display| PullError::List { why: why.to_string() };
     let (mut rows, mut skipped) = (Vec::new(), None);
-    let (mut after, mut busy) = (Ask::Rows(b"").encode(), Busy::default());
+    let first = if archive { Ask::Archive(b"") } else { Ask::Rows(b"") };
+    let (mut after, mut busy) = (first.encode(), Busy::default());
     loop {
         let limit = u32::try_from(PAGE_ENTRIES_MAX).expect("a small constant");
         let ask = ListPage { request: 0, limit, after: Cursor(&after) };
@@ -105,6 +111,7 @@ pub(in crate::engine) async fn list(
             return Err(bad(&"it answers with something else"));
         };
         let more = match listing::decode(page.entries).map_err(|error| bad(&error))? {
+            Answer::Files(..) if archive => return Err(PullError::OldSource { address: peer.address }),
             Answer::Files(count, more) => {
                 skipped = Some(u64::from(count));
                 more
@@ -123,11 +130,13 @@ pub(in crate::engine) async fn list(
         };
         extend(&mut rows, more, page.end, ENTRIES_MAX).map_err(|error| bad(&error))?;
         if page.end {
-            return Ok(Listing::of(rows, skipped));
+            let listing = Listing::of(rows, skipped);
+            listing.check(archive).map_err(|error| bad(&error))?;
+            return Ok(listing);
         }
         // A source of format 1 answers a cursor of format 2 with its first page, and that cursor is above all of its
         // own.
-        let is_first = Ask::decode(&after) == Ask::Rows(b"");
+        let is_first = Ask::decode(&after) == first;
         if !is_first && page.next.0 <= &after[..] {
             return Err(bad(&"it goes round"));
         }
@@ -143,10 +152,53 @@ impl Listing {
             match row {
                 Row::File(file) => listing.files.push(file),
                 Row::LeftOut(omitted) => listing.left_out.push(omitted),
+                Row::Entry(path, entry) => drop(listing.entries.insert(path, entry)),
             }
         }
         listing.skipped = skipped.unwrap_or(listing.left_out.len() as u64);
         listing
+    }
+
+    /// Leaves out the links that may lead out of the tree. `start` returns the offset in a link's path at which the
+    /// link's tree begins.
+    pub(in crate::engine) fn leave_out_links(&mut self, start: impl Fn(&str) -> usize) {
+        self.entries.retain(|path, entry| {
+            let stays =
+                entry.target.as_ref().is_none_or(|target| is_inside_link(&path[start(path)..], target));
+            if !stays {
+                let (path, reason) = (path.clone().into_bytes(), LeftOutReason::OutsideLink);
+                self.left_out.push(Omitted { path, reason, last: None });
+                self.skipped += 1;
+            }
+            stays
+        });
+        self.left_out.sort_by(|one, other| one.path.cmp(&other.path));
+    }
+
+    /// Lets the owner read every file and folder, because the next pull has to.
+    pub(in crate::engine) fn keep_readable(&mut self) {
+        self.files
+            .iter_mut()
+            .filter_map(|file| file.attributes.as_mut())
+            .for_each(|file| file.mode = file.mode_of_copy());
+        self.entries.values_mut().for_each(|entry| entry.attributes.mode |= 0o500);
+    }
+
+    /// Checks that all rows have the requested format. In format 3, each path must be in a listed folder, and so not
+    /// below a link.
+    fn check(&self, archive: bool) -> Result<(), ListingError> {
+        let files = self.files.iter().map(|file| (&file.path, file.attributes.is_some()));
+        for (path, has_attributes) in files.chain(self.entries.keys().map(|path| (path, true))) {
+            let refuse = |why: &str| Err(ListingError::Path { path: path.clone(), why: why.to_owned() });
+            if has_attributes != archive {
+                return refuse("its row has another format than the pull asked for");
+            }
+            let folder = path.rsplit_once('/').map_or(ROOT, |(folder, _)| folder);
+            if archive && !self.entries.get(folder).is_some_and(Entry::is_folder) {
+                return refuse("it is in no listed folder");
+            }
+        }
+        Ok(())
     }
 }
 
@@ -212,9 +264,24 @@ mod tests {
     use crate::ids::Digest;
 
     fn files(paths: &[&str]) -> Vec<Row> {
-        let file =
-            |path: &&str| Row::File(Listed { path: (*path).to_owned(), bytes: 1, root: Digest([1; 32]) });
+        let file = |path: &&str| {
+            Row::File(Listed { path: (*path).to_owned(), bytes: 1, root: Digest([1; 32]), attributes: None })
+        };
         paths.iter().map(file).collect()
+    }
+
+    #[test]
+    fn a_list_with_a_path_below_a_link_or_with_unrequested_links_is_refused() {
+        let attributes = crate::segment::Attributes { mode: 0o777, modified: 0 };
+        let listing = |target: Option<&str>| {
+            let row = |(path, target): (&str, Option<&str>)| {
+                Row::Entry(path.to_owned(), Entry { target: target.map(str::to_owned), attributes })
+            };
+            Listing::of([(".", None), ("a", target), ("a/b", Some(".."))].map(row).into(), None)
+        };
+        assert_eq!(listing(None).check(true), Ok(()));
+        assert!(listing(None).check(false).is_err());
+        assert!(listing(Some(".")).check(true).is_err());
     }
 
     #[test]

@@ -48,6 +48,8 @@ pub struct PullRequest {
     pub dry_run: bool,
     /// Largest number of payload bytes to receive in a second.
     pub bytes_per_second: Option<u64>,
+    /// Also copy empty folders, modes, modification times, and symbolic links that stay inside the tree.
+    pub archive: bool,
 }
 
 impl PullRequest {
@@ -61,6 +63,7 @@ impl PullRequest {
             exclude: Vec::new(),
             dry_run: false,
             bytes_per_second: None,
+            archive: false,
         }
     }
 }
@@ -88,8 +91,14 @@ pub struct PullOutcome {
 pub struct PullPlan {
     /// Files to fetch.
     pub fetch: Vec<PlannedFile>,
-    /// Paths of files to delete.
+    /// Paths to delete. In all lists, the path of a folder ends with a `/`.
     pub delete: Vec<String>,
+    /// Paths of folders and links that a pull with `archive` would create.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Vec::is_empty"))]
+    pub create: Vec<String>,
+    /// Paths at which a pull with `archive` would change only the mode or the time.
+    #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Vec::is_empty"))]
+    pub update: Vec<String>,
 }
 
 /// File that a pull would fetch.
@@ -138,7 +147,7 @@ pub struct PullReport {
     pub chunks_refetched: u64,
     /// Number of entries that the source has and does not replicate.
     pub skipped: u64,
-    /// Number of files that were deleted because the source no longer has them.
+    /// Number of files, links and folders that were deleted because the source no longer has them.
     pub removed: u64,
     /// Duration of the pull.
     pub seconds: f64,
@@ -211,6 +220,11 @@ pub enum PullError {
         /// Why, and what to change.
         why: String,
     },
+    /// The source runs a release that cannot serve a pull with `archive`.
+    OldSource {
+        /// The source.
+        address: SocketAddr,
+    },
 }
 
 /// Reason why a file could not be fetched in `FETCH_ATTEMPTS_MAX` attempts.
@@ -270,6 +284,11 @@ impl fmt::Display for PullError {
                 f,
                 "the source lists no file, and --delete would delete all {count} here: nothing was deleted. Check that \
                  the source's disk is mounted; --delete-all deletes them all the same"
+            ),
+            Self::OldSource { address } => write!(
+                f,
+                "{address} runs an older `ringway serve` that lists no folders, links, modes or times; update ringway \
+                 there, or pull without --archive"
             ),
             Self::Pattern(error) => error.fmt(f),
             Self::Interrupted => f.write_str("interrupted; what came is kept"),

@@ -18,6 +18,7 @@ use crate::transfer::Limits;
 use crate::transport::{Peer, Transport};
 use crate::uring::Core;
 
+use crate::engine::pull::archive::entry::select;
 use crate::engine::pull::delete::Deletion;
 use crate::engine::pull::destination::{Destination, open_store};
 use crate::engine::pull::endpoint::{self, SOURCE};
@@ -25,7 +26,7 @@ use crate::engine::pull::fetch::{Fetching, Losses};
 use crate::engine::pull::helper_cores::PullCores;
 use crate::engine::pull::left_out::{LeftOut, LeftOutReason};
 use crate::engine::pull::listing::Listed;
-use crate::engine::pull::other_file_systems::{Places, places, split};
+use crate::engine::pull::other_file_systems::{Places, entries_of, place_of, places, split};
 use crate::engine::pull::path_filter::PathFilter;
 use crate::engine::pull::remote_listing::{Listing, list};
 use crate::engine::pull::report::{
@@ -89,15 +90,42 @@ impl Pull {
     /// Makes the destination equal to the source as it is listed now. Returns whether files changed meanwhile. Such
     /// files are left out if this is the last round; otherwise nothing is deleted yet.
     async fn round(&mut self, is_last: bool) -> Result<(PullOutcome, bool), PullError> {
-        let mut listing = list(&self.transport, self.peer, &*self.tell).await?;
-        let deletes = self.request.options.delete || self.request.delete_all;
+        let mut listing = self.list().await?;
         let (mut dests, refused) = self.compare(&mut listing).await?;
-        let deletion = deletes.then(|| Deletion::new(&self.transport, self.peer, &listing));
+        let mut done = self.change(&listing, (&mut dests, refused), is_last).await;
+        // Folders get their modes back after a failure too.
+        for tree in dests.iter_mut().filter_map(|dest| dest.tree.as_mut()) {
+            let finished = tree.finish().await;
+            done = done.and_then(|done| finished.map(|()| done));
+        }
+        done
+    }
+
+    /// Reads the source's list, without the links that may leave the destination.
+    async fn list(&self) -> Result<Listing, PullError> {
+        let mut listing = list(&self.transport, self.peer, self.request.archive, &*self.tell).await?;
+        listing.leave_out_links(|_| 0);
+        listing.keep_readable();
+        Ok(listing)
+    }
+
+    /// Creates, fetches and deletes for one round.
+    async fn change(
+        &self,
+        listing: &Listing,
+        (dests, refused): (&mut [Destination], Option<String>),
+        is_last: bool,
+    ) -> Result<(PullOutcome, bool), PullError> {
+        let deletes = self.request.options.delete || self.request.delete_all;
+        let deletion = deletes.then(|| Deletion::new(&self.transport, self.peer, listing));
         let mut report = PullReport { skipped: listing.skipped, ..PullReport::default() };
-        for dest in &mut dests {
+        for dest in &mut *dests {
             report.removed += dest.make_way(deletion.as_ref()).await?;
         }
-        let lost = self.fetch(&mut dests, &mut report, listing.names_left_out).await?;
+        let lost = self.fetch(dests, &mut report, listing.names_left_out).await?;
+        for tree in dests.iter_mut().filter_map(|dest| dest.tree.as_mut()) {
+            tree.make_links().await;
+        }
         let blocked: Vec<String> = dests.iter().flat_map(|dest| dest.blocked.clone()).collect();
         let changed = only_changed(&blocked, lost, listing.names_left_out)?;
         if let Some(why) = refused {
@@ -114,8 +142,9 @@ impl Pull {
             left_out.sort_by(|one, other| one.path.cmp(&other.path));
         }
         if let Some(deletion) = deletion.filter(|_| is_last || changed.is_empty()) {
-            for dest in &dests {
-                report.removed += deletion.delete(&dest.store, &dest.prefix, &dest.gone).await?;
+            for dest in dests {
+                report.removed +=
+                    deletion.delete((&dest.store, dest.tree.as_mut()), &dest.prefix, &dest.gone).await?;
             }
         }
         Ok((PullOutcome { report, left_out, plan: None }, !changed.is_empty()))
@@ -123,11 +152,8 @@ impl Pull {
 
     /// Returns what the pull would do, and changes no file.
     async fn plan(&mut self) -> Result<PullOutcome, PullError> {
-        let mut listing = list(&self.transport, self.peer, &*self.tell).await?;
-        let mut outcome = PullOutcome {
-            left_out: listing.left_out.iter().map(LeftOut::from).collect(),
-            ..PullOutcome::default()
-        };
+        let mut listing = self.list().await?;
+        let mut outcome = PullOutcome::default();
         let mut plan = PullPlan::default();
         let planned = |prefix: &str, file: &Listed| PlannedFile {
             path: format!("{prefix}{}", file.path),
@@ -138,7 +164,11 @@ impl Pull {
             if let Some(why) = refused {
                 return Err(PullError::Dest { why });
             }
-            for Destination { prefix, have, want, gone, .. } in &dests {
+            for Destination { prefix, have, want, gone, tree, .. } in &dests {
+                if let Some(tree) = tree {
+                    plan.create.extend(tree.to_create().map(|path| format!("{prefix}{path}")));
+                    plan.update.extend(tree.to_update().map(|path| format!("{prefix}{path}")));
+                }
                 plan.fetch.extend(want.values().map(|file| planned(prefix, file)));
                 plan.delete.extend(gone.keys().map(|path| format!("{prefix}{path}")));
                 outcome.report.segments += (have.len() + want.len()) as u64;
@@ -146,8 +176,10 @@ impl Pull {
             }
         } else {
             // No pull was ever made here, and a dry run creates no state.
-            let files = listing.files.iter().filter(|file| self.filter.selects(&file.path));
-            plan.fetch.extend(files.map(|file| planned("", file)));
+            listing.files.retain(|file| self.filter.selects(&file.path));
+            plan.fetch.extend(listing.files.iter().map(|file| planned("", file)));
+            let entries = select(&listing.entries, &listing.files, &self.filter);
+            plan.create.extend(entries.iter().map(|(path, entry)| entry.marked(path)));
             outcome.report.segments = plan.fetch.len() as u64;
         }
         if !(self.request.options.delete || self.request.delete_all) {
@@ -155,6 +187,9 @@ impl Pull {
         }
         plan.fetch.sort_by(|one, other| one.path.cmp(&other.path));
         plan.delete.sort();
+        plan.create.sort();
+        plan.update.sort();
+        outcome.left_out = listing.left_out.iter().map(LeftOut::from).collect();
         outcome.report.skipped = listing.skipped;
         let missing: u64 = plan.fetch.iter().map(|file| file.bytes).sum();
         outcome.report.bytes = outcome.report.bytes_reused + missing;
@@ -171,18 +206,26 @@ impl Pull {
         let mut files = std::mem::take(&mut listing.files);
         let is_empty = files.is_empty();
         files.retain(|file| self.filter.selects(&file.path));
-        let Places { found: places, refused } = places(&self.request.options.dest, &files);
-        files.retain(|file| !refused.iter().any(|(prefix, _)| file.path.starts_with(prefix)));
+        let (root, mut entries) =
+            (&self.request.options.dest, select(&listing.entries, &files, &self.filter));
+        let Places { found: places, refused } = places(root, &files, &entries);
+        // In a folder that a link of the user leads to, `..` is outside of the destination.
+        listing.leave_out_links(|path| match place_of(&places, path) {
+            place if place.root.starts_with(root) => 0,
+            place => place.prefix.len(),
+        });
+        let is_refused = |path: &str| refused.iter().any(|(prefix, _)| path.starts_with(prefix));
+        files.retain(|file| !is_refused(&file.path));
+        entries.retain(|path, entry| listing.entries.contains_key(path) && !is_refused(&entry.marked(path)));
         let mut dests = Vec::new();
-        for (place, files) in split(places, files) {
+        for (place, files) in split(places.clone(), files) {
             let store = match self.stores.get(&place.root) {
                 Some(store) => Rc::clone(store),
                 None => open_store(&place, self.boot).await?,
             };
-            self.stores.insert(place.root, Rc::clone(&store));
-            let mut dest = Destination::compare(&store, place.prefix, files, &listing.left_out).await?;
-            let Destination { prefix, gone, .. } = &mut dest;
-            gone.retain(|path, _| self.filter.selects(&format!("{prefix}{path}")));
+            self.stores.insert(place.root.clone(), Rc::clone(&store));
+            let listed = (files, entries_of(&place, &places, &entries));
+            let dest = Destination::compare(&store, place, listed, (listing, &self.filter)).await?;
             if !self.request.dry_run {
                 dest.discard_unwanted().await?;
             }

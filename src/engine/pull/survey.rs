@@ -11,8 +11,10 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 
 use crate::manifest::{RESERVED_COMPONENT, SafePath};
+use crate::segment::{Attributes, CUTS_FOLDER};
 use crate::transfer::Stamp;
 
+use crate::engine::pull::archive::entry::{self, Entries, ROOT, attributes_of};
 use crate::engine::pull::left_out::{LeftOutReason, Omitted};
 use crate::engine::pull::listing::is_carried;
 use crate::engine::pull::other_file_systems::PART;
@@ -29,7 +31,7 @@ pub(in crate::engine) enum Rules {
     Manifest,
     /// Names that `serve` lists. A folder below the root that holds a `.ringway` is left out as a whole, because it is
     /// a pull's destination or a node's root. A folder on another disk that belongs to the surveyed destination is not
-    /// left out.
+    /// left out. The folder of the cuts at the root is omitted, like `.ringway`.
     Served,
 }
 
@@ -42,6 +44,8 @@ pub(in crate::engine) struct Seen {
     pub(in crate::engine) facts: Facts,
     /// Metadata in the form that served files have.
     pub(in crate::engine) stamp: Stamp,
+    /// Mode and exact mtime.
+    pub(in crate::engine) attributes: Attributes,
 }
 
 /// Result of a survey.
@@ -49,6 +53,8 @@ pub(in crate::engine) struct Seen {
 pub(in crate::engine) struct Survey {
     /// Regular files, sorted by path.
     pub(in crate::engine) files: Vec<Seen>,
+    /// Folders and links, for [`Rules::Served`]. The links are also among the entries that were left out.
+    pub(in crate::engine) entries: Entries,
     /// Entries that were left out, in the order of the walk.
     pub(in crate::engine) left_out: Vec<Omitted>,
     /// First error of a folder or file below the root. Its entry is among those left out.
@@ -75,6 +81,7 @@ pub(in crate::engine) fn survey_folders(
     enter("", &folder.0);
     let entries = folder.entries().map_err(|error| at(root, &error))?;
     let mut surveyor = Surveyor { rules, found: Survey::default(), enter };
+    surveyor.note(ROOT, None, &folder.0.metadata()?);
     surveyor.visit_all(&folder, entries, root, "", 0);
     let mut found = surveyor.found;
     found.files.sort_by(|one, other| one.path.cmp(&other.path));
@@ -142,6 +149,7 @@ impl Surveyor<'_> {
             raw.extend_from_slice(name.as_bytes());
             match facts {
                 Ok(_) if name == RESERVED_COMPONENT && (depth == 0 || self.rules == Rules::Served) => {}
+                Ok(_) if name == CUTS_FOLDER && depth == 0 && self.rules == Rules::Served => {}
                 Ok(facts) => self.visit(folder, (&dir.join(&name), raw), (&name, &facts), depth),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => self.fail(&dir.join(&name), raw, &error),
@@ -158,6 +166,13 @@ impl Surveyor<'_> {
     ) {
         let kind = facts.file_type();
         if kind.is_symlink() {
+            if let Ok(path) = std::str::from_utf8(&raw)
+                && self.takes(path)
+                && let Ok(target) = fs::read_link(folder.path().join(name))
+                && let Some(target) = target.to_str()
+            {
+                self.note(path, Some(target), facts);
+            }
             return self.leave_out(raw, LeftOutReason::Symlink);
         }
         if !kind.is_file() && !kind.is_dir() {
@@ -169,7 +184,8 @@ impl Surveyor<'_> {
             Err(error) => return self.leave_out(error.into_bytes(), LeftOutReason::Name),
         };
         if kind.is_file() {
-            return self.found.files.push(Seen { path, facts: Facts::of(facts), stamp: facts.into() });
+            let (stamp, attributes) = (facts.into(), attributes_of(facts));
+            return self.found.files.push(Seen { path, facts: Facts::of(facts), stamp, attributes });
         }
         match Folder::open(&folder.path().join(name)) {
             Ok(Some(inner)) => self.descend(&inner, at_path, path, depth + 1),
@@ -192,7 +208,19 @@ impl Surveyor<'_> {
         if self.rules == Rules::Served && has_state && !is_part(folder) {
             return self.leave_out(path.into_bytes(), LeftOutReason::Replica);
         }
+        match folder.0.metadata() {
+            Ok(facts) => self.note(&path, None, &facts),
+            Err(error) => return self.fail(dir, path.into_bytes(), &error),
+        }
         self.visit_all(folder, entries, dir, &format!("{path}/"), depth);
+    }
+
+    /// Notes a folder, or a link with its target.
+    fn note(&mut self, path: &str, target: Option<&str>, facts: &Metadata) {
+        if self.rules == Rules::Served {
+            let entry = entry::Entry { target: target.map(str::to_owned), attributes: attributes_of(facts) };
+            self.found.entries.insert(path.to_owned(), entry);
+        }
     }
 
     fn takes(&self, path: &str) -> bool {

@@ -89,7 +89,7 @@ fn between_serve_and_pull_a_marker_can_be_read_only_without_tls() {
         let ready: serde_json::Value = serde_json::from_str(&serving.first_line()).expect("ready");
         let recording = Recording::default();
         let address = relay(ready["listening"].as_str().expect("one").parse().expect("one"), &recording);
-        let mut pull = support::binary::pull(address, &dir.path().join("dest"), &secret, &[]);
+        let mut pull = support::binary::pull(address, &dir.path().join("dest"), &secret, &["--archive"]);
         secured("target", &mut pull);
         let pulled = pull.output().expect("the binary runs");
         assert!(pulled.status.success(), "{}", errors(&pulled));

@@ -22,10 +22,10 @@ const ROUNDS: usize = 5;
 const NAMES: [&str; 9] = ["a", "b.log", "c:1", "CURRENT", "d/1", "d/2", "d/e/3", "wal/4", "wal/5"];
 
 /// Random numbers from a seed.
-struct Chance(u64);
+pub struct Chance(pub u64);
 
 impl Chance {
-    fn below(&mut self, limit: usize) -> usize {
+    pub fn below(&mut self, limit: usize) -> usize {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;

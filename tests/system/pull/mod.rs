@@ -1,5 +1,6 @@
 //! Tests of `ringway serve` and `ringway pull` from outside: a verified, resumable, durable copy of a directory.
 
+mod archive;
 mod chance;
 mod chosen;
 mod cores;

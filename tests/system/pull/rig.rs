@@ -16,7 +16,10 @@ pub struct Rig {
 
 impl Rig {
     pub fn new() -> Self {
-        let dir = tempfile::tempdir().expect("a directory");
+        Self::within(tempfile::tempdir().expect("a directory"))
+    }
+
+    pub fn within(dir: tempfile::TempDir) -> Self {
         let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
         fs::create_dir(&source).expect("made");
         let secret = secret(dir.path(), "secret");
