@@ -61,6 +61,12 @@ impl<H: Host> Keeper<H> {
             // The first marker of each pattern is replaced in its place. Later ones would be a second history then.
             paths.extend(rivals.windows(2).filter(|two| two[0].0 == two[1].0).map(|two| two[1].clone()));
             paths.retain(is_marker);
+            if paths.iter().any(|(class, ..)| *class == Class::Log) {
+                // The new markers ignore a log before theirs. The old ones need it: a crash may have lost its note.
+                let logs = self.tree.entries.keys().map(|path| self.rules.order(path));
+                let first = logs.filter(|(class, ..)| *class == Class::Log).min();
+                paths.retain(|one| one.0 != Class::Log || first.as_ref().is_none_or(|first| one > first));
+            }
             paths.sort_unstable();
         }
         self.evict_all(paths.into_iter().rev().collect())

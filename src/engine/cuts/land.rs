@@ -343,7 +343,11 @@ impl<H: Host> Keeper<H> {
         let known =
             Known { lineage: staged.entry.lineage().unwrap_or_default(), is_linked: staged.is_linked };
         self.memory.note(path, &self.host.disk().stat(at)?, Some(known));
-        self.memory.store(self.host.disk())
+        if self.rules.class(path) == Class::Data || self.rules.unit(path).is_some_and(|unit| unit != path) {
+            return self.memory.store(self.host.disk());
+        }
+        // A marker without its note would count as an engine's after a power cut, and go before its successor comes.
+        self.memory.flush(self.host.disk())
     }
 
     /// Gives folders their times again, and makes their names durable.

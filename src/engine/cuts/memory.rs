@@ -40,7 +40,7 @@ pub(super) struct Known {
     pub(super) is_linked: bool,
 }
 
-/// New notes on files are not flushed. A file without one is sent again, or is set aside and not removed.
+/// Only a replica flushes new notes. A file without one is sent again, or is set aside and not removed.
 #[derive(Default)]
 pub(super) struct Memory {
     pub(super) position: Position,
@@ -131,6 +131,12 @@ impl Memory {
             }
         });
         Ok(())
+    }
+
+    /// Writes the new notes, and makes them durable.
+    pub(super) fn flush(&mut self, disk: &mut impl Disk) -> io::Result<()> {
+        self.store(disk)?;
+        disk.sync(At::Private(KNOWN)).inspect_err(|_| self.written = None)
     }
 
     pub(super) fn known(&self, path: &str, stat: &Stat) -> Option<Known> {
