@@ -48,7 +48,7 @@ def write(engine, journal, node, is_light):
             commit(engine.add, batch)
             if not is_light and engine.can_remove and number % 4 == 0:
                 commit(engine.remove, rows.pop(-15))
-            if not is_light and number % engine.period == 0:
+            if not is_light and number % engine.period == 0 and not (engine.spares_readers and has_backlog(journal)):
                 engine.maintain()
             # Uneven pauses keep the commits out of step with the cuts.
             time.sleep(random.uniform(0.3, 0.7) if is_light else random.uniform(0, engine.pause))
@@ -57,6 +57,11 @@ def write(engine, journal, node, is_light):
         if not signals:
             note("crash", error=repr(error))
             raise
+
+
+def has_backlog(journal):
+    history, positions = journal.history(), journal.positions()
+    return min(positions.values(), default=0) < len(history) - 5
 
 
 def fingerprint(engine):

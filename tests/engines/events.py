@@ -60,6 +60,11 @@ class Journal:
                 states.append(event.state)
         return {name: position for position, name in enumerate(states)}
 
+    def positions(self):
+        """Returns the position of the last read on each node that has always been a replica."""
+        reads, history, writers = self.find("read"), self.history(), {start.node for start in self.find("start")}
+        return {read.node: history.get(read.state, -1) for read in reads if read.node not in writers}
+
     def bad_reads(self):
         """Returns descriptions of the reads that failed, had a wrong state, or went back."""
         reads, history, last = self.find("read"), self.history(), {}

@@ -19,6 +19,8 @@ class Engine:
     # Longest pause between two batches, in seconds.
     pause = 0.3
     can_remove = True
+    # Whether `maintain` is left out while a reader lags, because the reader needs every file of the log.
+    spares_readers = False
     # Owner of the files, if that is not the user of the nodes.
     user = None
 

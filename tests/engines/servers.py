@@ -103,6 +103,7 @@ class PostgresArchive(Server):
 
     marker = "base/*/backup_manifest"
     period = 15
+    spares_readers = True
     user = "postgres" if os.geteuid() == 0 else None
     verified = None
 

@@ -142,7 +142,7 @@ class Trial:
             history = self.journal.history()
             if not replicas or commit.state not in history:
                 raise Failure("the lease has moved by itself; try --patient if the machine is busy")
-            positions = {read.node: history.get(read.state, -1) for read in self.journal.find("read")}
+            positions = self.journal.positions()
             return all(positions.get(node, -1) >= history[commit.state] for node in replicas)
 
         self.until(f"reads of {commit.state}", is_read, 0.1)
