@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use crate::digest::VerifiedChunks;
 use crate::ids::{Digest, Nanos, SegmentId};
-use crate::limits::{CHUNK_BYTES, STORE_OPERATIONS_MAX};
+use crate::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX, STORE_OPERATIONS_MAX};
 use crate::uring::{Buffer, Core, File, yield_now};
 
 use crate::segment::disk_error::{DiskError, Doing, failed, failed_at};
@@ -18,6 +18,9 @@ use crate::segment::store::{Inner, Store};
 
 /// Age above which a file that replaces a segment's is not about to be registered.
 const SETTLE_TIME: Nanos = Nanos::from_secs(5);
+/// Number of records above which a look takes whole pages. One request for each name would cost a hand-over to a
+/// worker, which is many times the cost of the call (kernel-notes/many-names.md).
+const MANY_RECORDS: usize = 10_000;
 
 impl Store {
     /// Waits until a segment was found whose file is gone or has changed. Returns all that were found since the last
@@ -85,9 +88,11 @@ impl Store {
         &self,
         after: Option<SegmentId>,
     ) -> Result<(Option<SegmentId>, Vec<(SegmentId, Identity)>), DiskError> {
+        let is_large = self.0.inventory.table().len() > MANY_RECORDS;
+        let count = if is_large { PAGE_ENTRIES_MAX } else { STORE_OPERATIONS_MAX };
         let (records, last): (Vec<Record>, _) = {
             let table = self.0.inventory.table();
-            let page: Vec<_> = table.after(after).take(STORE_OPERATIONS_MAX).collect();
+            let page: Vec<_> = table.after(after).take(count).collect();
             let last = page.last().map(|(record, _)| record.id);
             // A file without a pin is held open, and its name belongs to the engine.
             let held_open = self.0.held_open.borrow();
@@ -99,16 +104,21 @@ impl Store {
         };
         let folders = Folders::default();
         let found = self.0.look_at_all(&records, &folders).await?;
-        let mut changed = Vec::new();
+        let (mut changed, mut by_name) = (Vec::new(), Vec::new());
         for (record, found) in records.iter().zip(found) {
             if found != Some(record.identity) {
                 self.suspect(record);
+            } else if record.owner == Ownership::Engine && is_large {
+                by_name.push(Record { owner: Ownership::Ours, ..record.clone() });
             } else if record.owner == Ownership::Engine
                 && let Some(named) = self.0.look_at_path(&record.path, &folders).await?
                 && named != record.identity
             {
                 changed.push((record.id, named));
             }
+        }
+        for (record, named) in by_name.iter().zip(self.0.look_at_all(&by_name, &folders).await?) {
+            changed.extend(named.filter(|named| *named != record.identity).map(|named| (record.id, named)));
         }
         Ok((last, changed))
     }

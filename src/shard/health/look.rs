@@ -14,6 +14,9 @@ use crate::shard::context::Inner;
 
 /// Pause between two looks.
 const PAUSE: Nanos = Nanos::from_secs(60);
+/// Pause for each file of a large shard, which is some hundred times the cost of its check, and the limit of that sum.
+const PAUSE_PER_FILE: Nanos = Nanos::from_millis(4);
+const PAUSE_FOR_FILES_MAX: Nanos = Nanos::from_secs(3600);
 /// A look that takes long is followed by a pause that is this many times as long.
 const PAUSE_FACTOR: u64 = 100;
 /// Age in seconds above which an engine's file counts as changed. Before, the engine may still register it.
@@ -26,7 +29,9 @@ impl Inner {
             let began = Core::current().now();
             reporter.set(self.look_at_files().await);
             let took = Core::current().now().since(began);
-            sleep(Nanos(PAUSE.0.max(took.0.saturating_mul(PAUSE_FACTOR)))).await;
+            let files = self.store.last_and_count().map_or(0, |(_, count)| count);
+            let pause = PAUSE_PER_FILE.0.saturating_mul(files).clamp(PAUSE.0, PAUSE_FOR_FILES_MAX.0);
+            sleep(Nanos(pause.max(took.0.saturating_mul(PAUSE_FACTOR)))).await;
         }
     }
 

@@ -9,7 +9,7 @@ use crate::ids::{Nanos, SegmentId};
 use crate::journal::replace;
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::repair::{ScrubSchedule, VERIFIED, VerifiedTimes};
-use crate::segment::{ReadError, Scrubbed};
+use crate::segment::{ATTRIBUTES_LABEL, ReadError, Scrubbed};
 use crate::uring::{Buffer, Core, Dir, OpenOptions, sleep, timeout, yield_now};
 
 use crate::shard::context::{Inner, Shard};
@@ -135,7 +135,13 @@ impl Inner {
 
     /// Returns the time at which a segment was last verified: by a scrub, or when it landed.
     pub(in crate::shard) fn verified_at(&self, id: SegmentId) -> Option<u64> {
-        let landed = self.store.record(id)?.identity.modified.0 / Nanos::SECOND.0;
+        let modified = self.store.record(id)?.identity.modified;
+        // A file with attributes has the time of its original. It has landed after its registration.
+        let registered = self.group.get().and_then(|group| {
+            let entry = group.machine().borrow().entry(&id).cloned()?;
+            entry.label(ATTRIBUTES_LABEL).map(|_| entry.sealed_at)
+        });
+        let landed = registered.unwrap_or(modified).0 / Nanos::SECOND.0;
         let (read, now) = (self.health.times.borrow().of(id).unwrap_or_default(), seconds());
         // A time in the future comes from a wrong clock, and says nothing.
         [landed, read].into_iter().filter(|at| *at <= now).max().or(Some(0))
