@@ -18,8 +18,8 @@ use crate::segment::store::{Inner, Store};
 
 /// Age above which a file that replaces a segment's is not about to be registered.
 const SETTLE_TIME: Nanos = Nanos::from_secs(5);
-/// Number of records above which a look takes whole pages. One request for each name would cost a hand-over to a
-/// worker, which is many times the cost of the call (kernel-notes/many-names.md).
+/// Number of records above which a look takes whole pages. One request for each name would cost several calls, or
+/// a hand-over to a worker (kernel-notes/many-names.md).
 const MANY_RECORDS: usize = 10_000;
 
 impl Store {

@@ -86,9 +86,8 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         Op::Receive { .. } => Route::Ring(Kept::Received(0, false)),
         Op::Accept { .. } => Route::Ring(Kept::From(Box::new(Address::empty()))),
         Op::Open { options, .. } => Route::Ring(Kept::How(Box::new(how(*options)))),
-        // An open file's metadata is in memory. The ring would hand each request to a worker thread all the same.
+        // The ring would hand each request to a worker thread, also for an open file or a name that is in memory.
         Op::Stat { file } => Route::Now(sys::facts(file.raw()).map(|facts| Outcome::Stat(stat(&facts)))),
-        // The ring would do so for a name in memory too.
         Op::StatName { dir, name } => match sys::facts_in_memory(dir.raw(), name) {
             Ok(facts) => Route::Now(Ok(Outcome::Stat(stat(&facts)))),
             Err(Errno::NOT_FOUND) => Route::Now(Err(Errno::NOT_FOUND)),
