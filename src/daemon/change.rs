@@ -1,10 +1,13 @@
 //! Changes of a manifest, as the command line sends them.
 
-use ringway::engine::{Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment};
+use ringway::engine::{
+    Attributes, Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment, SegmentFilter, Shard,
+};
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
 use super::http::Refusal;
+use super::watch;
 
 /// Batch of changes, as the command line sends it.
 #[derive(Serialize, Deserialize, Debug)]
@@ -70,7 +73,7 @@ pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport
         "delete" => Ok(Change::delete(*path, &asked.reason)),
         other => Err((400, format!("{other:?} is no kind of change"))),
     };
-    let changes = paths.iter().zip(facts).map(make).collect::<Result<Vec<_>, _>>()?;
+    let mut changes = paths.iter().zip(facts).map(make).collect::<Result<Vec<_>, _>>()?;
     let durability = match asked.durability.as_str() {
         "committed" => Durability::Committed,
         "quorum" => Durability::LandedQuorum,
@@ -79,6 +82,9 @@ pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport
     };
     let ask = ChangeOptions { durability, timeout: Nanos::from_millis(asked.timeout_millis) };
     let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    if watch::is_watched(asked.shard) {
+        changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
+    }
     let refused = |error: ChangeError| {
         let is_later = error.is_retryable() || error == ChangeError::Stopped;
         let why = if let ChangeError::Refused { ordinal: Some(at), why } = &error
@@ -112,4 +118,15 @@ pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport
         reached: committed.reached,
         absent,
     })
+}
+
+/// Gives a registration the attributes that the watcher has registered for its path, so that it counts as a repetition.
+fn keep_attributes(shard: &Shard, change: &mut Change) {
+    if let Change::Register(new) = change
+        && let Ok(found) = shard.find(SegmentFilter::prefix(&new.path), None).wait()
+        && let Some(known) = found.segments.first().filter(|known| known.path == new.path)
+        && let Some(Attributes { mode, modified }) = Attributes::among(&known.labels)
+    {
+        *new = new.clone().with_attributes(mode, modified);
+    }
 }

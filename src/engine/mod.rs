@@ -50,6 +50,7 @@ mod membership;
 mod node;
 mod offline;
 mod open_verified;
+mod outline;
 mod placer;
 mod placing;
 mod pull;
@@ -83,6 +84,8 @@ pub use crate::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::problems::{Problem, ProblemKind, ProblemReporter};
 pub use crate::raft::GroupRole;
 pub use crate::repair::{ParseVersionError, VersionOrder, VersionVector};
+#[doc(hidden)]
+pub use crate::segment::{Attributes, is_cut_file};
 pub use crate::segment::{TrashCause, TrashRules, TrashStatus};
 pub use crate::shard::{Absence, AbsentFile, MissingFiles};
 pub use crate::shard::{Event, EventCursor, EventKind, EventSegment, OwnData, ParseCursorError};
@@ -132,6 +135,8 @@ pub use offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
 pub use offline::rejoin::{RejoinError, Rejoining};
 pub use offline::seal::SealError;
 pub use offline::stopped_root::RootError;
+#[doc(hidden)]
+pub use outline::{Outline, Shape};
 pub use placer::{FilePlacer, PlaceError, Placed};
 pub use placing::{HookRunner, HookStats};
 pub use pull::digest_directory::DigestProgress;

@@ -11,23 +11,28 @@ use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
 use std::path::Path;
 
 use rustix::fs::{
-    AtFlags, Dir, FileType, Mode, OFlags, RenameFlags, mkdirat, openat, renameat, renameat_with, statat,
-    unlinkat,
+    AtFlags, Dir, FileType, Gid, Mode, OFlags, RenameFlags, Timespec, Timestamps, UTIME_OMIT, Uid, chownat,
+    futimens, mkdirat, openat, readlinkat, renameat, renameat_with, statat, symlinkat, unlinkat,
 };
 use rustix::io::Errno;
 
 use crate::digest::TreeHasher;
-use crate::ids::Digest;
+use crate::ids::{Digest, Nanos};
 use crate::limits::CHUNK_BYTES;
 use crate::manifest::{RESERVED_COMPONENT, SafePath};
+use crate::segment::{Attributes, CUTS_FOLDER};
 
 use super::digests::{kernel, tree_digest_of};
+use super::outline::Shape;
 use super::token::new_cluster_id;
 
 /// Beginning of the name of a file that is being written.
 const UNFINISHED: &str = "restoring-";
 /// Flags that open a file for reading. Opening a FIFO would otherwise wait for a writer.
 const READ: OFlags = OFlags::RDONLY.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
+
+/// Root of the digest tree of a file, and its attributes.
+type Wanted = (Digest, Option<Attributes>);
 
 /// Writer of restored files into one directory. New files and folders get the owner, the group and the permissions of
 /// that directory, as far as this process and the file system can give them. The calls block.
@@ -90,25 +95,35 @@ impl FilePlacer {
     /// # Errors
     /// [`PlaceError`].
     pub fn place(&mut self, path: &str, root: Digest, content: &mut dyn Read) -> Result<Placed, PlaceError> {
+        self.place_with(path, (root, None), content)
+    }
+
+    /// Gives `path` the content like `place`. A new file gets the attributes.
+    pub(super) fn place_with(
+        &mut self,
+        path: &str,
+        wanted: Wanted,
+        content: &mut dyn Read,
+    ) -> Result<Placed, PlaceError> {
         SafePath::parse(path).map_err(|error| PlaceError::Path { why: error.to_string() })?;
         let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
         match self.folder(above, false).and_then(|folder| Ok(openat(&folder, name, READ, Mode::empty())?)) {
-            Ok(found) => return self.compare(File::from(found), above, root),
+            Ok(found) => return self.compare(File::from(found), above, wanted.0),
             Err(error) if error.kind() == io::ErrorKind::NotFound => {}
             Err(error) => return Err(refused(error)),
         }
-        self.write_and_name(path, root, content, false)
+        self.write_and_name(path, wanted, content, false)
     }
 
     /// Gives `path` the content like `place`, and replaces the file that has the path.
     pub(super) fn replace(
         &mut self,
         path: &str,
-        root: Digest,
+        wanted: Wanted,
         content: &mut dyn Read,
     ) -> Result<Placed, PlaceError> {
-        match self.place(path, root, content) {
-            Err(PlaceError::Occupied) => self.write_and_name(path, root, content, true),
+        match self.place_with(path, wanted, content) {
+            Err(PlaceError::Occupied) => self.write_and_name(path, wanted, content, true),
             placed => placed,
         }
     }
@@ -125,14 +140,14 @@ impl FilePlacer {
     fn write_and_name(
         &mut self,
         path: &str,
-        root: Digest,
+        wanted: Wanted,
         content: &mut dyn Read,
         replaces: bool,
     ) -> Result<Placed, PlaceError> {
         let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
         let private = self.make_folder(&self.top, RESERVED_COMPONENT).map_err(PlaceError::Write)?;
         let unfinished = format!("{UNFINISHED}{}", new_cluster_id());
-        let placed = self.write(&private, &unfinished, root, content).and_then(|_locked| {
+        let placed = self.write(&private, &unfinished, wanted, content).and_then(|_locked| {
             let folder = self.folder(above, true).map_err(refused)?;
             match replaces {
                 true => renameat(&private, &unfinished, &folder, name).map_err(|errno| refused(errno.into())),
@@ -145,6 +160,91 @@ impl FilePlacer {
         placed?;
         self.note_changed(above);
         Ok(Placed::Written)
+    }
+
+    /// Gives `path` a folder or a link. An entry for which `is_outdated` holds gets the new mode or target.
+    ///
+    /// # Errors
+    /// [`PlaceError`].
+    #[doc(hidden)]
+    pub fn place_shape(
+        &mut self,
+        path: &str,
+        shape: &Shape,
+        is_outdated: &dyn Fn(&Shape) -> bool,
+    ) -> Result<(), PlaceError> {
+        if !shape.is_allowed_at(path) {
+            return Err(PlaceError::Path { why: "it leads out of the directory".to_owned() });
+        }
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let place = || {
+            let folder = self.folder(above, true)?;
+            match (shape, shape_at(&folder, name)?) {
+                (Shape::Link(_), Some(found)) if found == *shape => return Ok(false),
+                (Shape::Folder(mode), Some(Shape::Folder(found)))
+                    if found == mode | 0o700 || !is_outdated(&Shape::Folder(found)) =>
+                {
+                    return Ok(false);
+                }
+                (Shape::Folder(mode), _) => self.hand_over(
+                    &self.make_folder(&folder, name)?,
+                    mode | 0o700 | (self.facts.mode() & 0o2000),
+                ),
+                (Shape::Link(target), Some(found @ Shape::Link(_))) if is_outdated(&found) => {
+                    let private = self.make_folder(&self.top, RESERVED_COMPONENT)?;
+                    let unfinished = format!("{UNFINISHED}{}", new_cluster_id());
+                    self.make_link(target, &private, &unfinished)?;
+                    renameat(&private, &unfinished, &folder, name)?;
+                }
+                (Shape::Link(target), _) => {
+                    // Deleted files may have left their folder behind.
+                    let _no_empty_folder = unlinkat(&folder, name, AtFlags::REMOVEDIR);
+                    self.make_link(target, &folder, name)?;
+                }
+            }
+            Ok(true)
+        };
+        if place().map_err(refused)? {
+            self.note_changed(above);
+        }
+        Ok(())
+    }
+
+    /// Removes an empty folder, or a link with this very target. Returns whether the path is free.
+    ///
+    /// # Errors
+    /// The directory refuses the removal.
+    #[doc(hidden)]
+    pub fn remove_shape(&mut self, path: &str, shape: &Shape) -> io::Result<bool> {
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let removed = self.folder(above, false).and_then(|folder| {
+            match shape {
+                Shape::Folder(_) => unlinkat(&folder, name, AtFlags::REMOVEDIR)?,
+                Shape::Link(_) if shape_at(&folder, name)?.is_some_and(|found| found != *shape) => {
+                    return Ok(false);
+                }
+                Shape::Link(_) => unlinkat(&folder, name, AtFlags::empty())?,
+            }
+            flush_folder(&folder).map(|()| true)
+        });
+        removed.or_else(|error| match Errno::from_io_error(&error) {
+            Some(Errno::NOENT) => Ok(true),
+            Some(Errno::NOTEMPTY | Errno::EXIST | Errno::NOTDIR | Errno::LOOP | Errno::BUSY) => Ok(false),
+            _ => Err(error),
+        })
+    }
+
+    /// Sets the time of a folder whose entries are complete.
+    #[cfg(feature = "backup")]
+    pub(super) fn date_folder(&self, path: &str, modified: i128) -> io::Result<()> {
+        set_modified(&self.folder(path, false)?, modified)
+    }
+
+    fn make_link(&self, target: &str, folder: &File, name: &str) -> io::Result<()> {
+        symlinkat(target, folder, name)?;
+        let (user, group) = (Uid::from_raw(self.facts.uid()), Gid::from_raw(self.facts.gid()));
+        let _grants_nothing = chownat(folder, name, Some(user), Some(group), AtFlags::SYMLINK_NOFOLLOW);
+        Ok(())
     }
 
     /// Makes the names of the placed files durable.
@@ -177,11 +277,11 @@ impl FilePlacer {
         &mut self,
         folder: &File,
         name: &str,
-        root: Digest,
+        (root, attributes): Wanted,
         content: &mut dyn Read,
     ) -> Result<File, PlaceError> {
         let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
-        let mode = self.facts.mode() & 0o664;
+        let mode = attributes.map_or(self.facts.mode() & 0o664, Attributes::mode_of_copy);
         let created = openat(folder, name, flags, Mode::from_raw_mode(mode));
         let mut file = File::from(created.map_err(|errno| PlaceError::Write(errno.into()))?);
         // Without locks another placer may remove the file. The rename then fails, which is safe.
@@ -201,6 +301,9 @@ impl FilePlacer {
             return Err(PlaceError::Damaged);
         }
         self.hand_over(&file, mode);
+        if let Some(Attributes { modified, .. }) = attributes {
+            set_modified(&file, modified).map_err(PlaceError::Write)?;
+        }
         file.sync_all().map_err(PlaceError::Write)?;
         Ok(file)
     }
@@ -215,7 +318,7 @@ impl FilePlacer {
     }
 
     fn make_folder(&self, above: &File, name: &str) -> io::Result<File> {
-        let mode = self.facts.mode() & 0o3777;
+        let mode = if name == CUTS_FOLDER { 0o700 } else { self.facts.mode() & 0o3777 };
         let is_new = match mkdirat(above, name, Mode::from_raw_mode(mode)) {
             Ok(()) => true,
             Err(Errno::EXIST) => false,
@@ -240,6 +343,36 @@ impl FilePlacer {
 impl Drop for FilePlacer {
     fn drop(&mut self) {
         let _not_empty = unlinkat(&self.top, RESERVED_COMPONENT, AtFlags::REMOVEDIR);
+    }
+}
+
+/// Returns the folder or link that has a name. Fails with `EEXIST` for any other entry.
+fn shape_at(folder: &File, name: &str) -> io::Result<Option<Shape>> {
+    let mode = match statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
+        Err(Errno::NOENT) => return Ok(None),
+        found => found?.st_mode,
+    };
+    if FileType::from_raw_mode(mode) == FileType::Directory {
+        return Ok(Some(Shape::Folder(mode & 0o777)));
+    }
+    let target = readlinkat(folder, name, Vec::new())
+        .map_err(|errno| if errno == Errno::INVAL { Errno::EXIST } else { errno })?;
+    Ok(Some(Shape::Link(target.to_string_lossy().into_owned())))
+}
+
+/// Sets the time of a file, if its file system lets this process.
+fn set_modified(file: &File, nanos: i128) -> io::Result<()> {
+    let second = i128::from(Nanos::SECOND.0);
+    let last_modification = Timespec {
+        tv_sec: nanos.div_euclid(second).try_into().map_err(io::Error::other)?,
+        tv_nsec: nanos.rem_euclid(second).try_into().map_err(io::Error::other)?,
+    };
+    match futimens(
+        file,
+        &Timestamps { last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT }, last_modification },
+    ) {
+        Err(Errno::PERM | Errno::OPNOTSUPP) => Ok(()),
+        set => Ok(set?),
     }
 }
 

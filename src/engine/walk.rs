@@ -66,16 +66,22 @@ pub fn walk(root: &Path) -> io::Result<Walk> {
 /// # Errors
 /// The root cannot be read.
 pub fn walk_readable(root: &Path) -> io::Result<(Walk, Vec<String>)> {
-    walk_folders(root, &mut |_, _| {})
+    survey(root, Rules::Manifest).map(readable)
 }
 
 /// Walks like [`walk_readable`], and calls `enter` with the path and the descriptor of each folder before it lists the
-/// folder. The path of the root is empty.
+/// folder. The path of the root is empty. Also returns the permission bits of the files, in their order.
 ///
 /// # Errors
 /// The root cannot be read.
-pub fn walk_folders(root: &Path, enter: &mut dyn FnMut(&str, &File)) -> io::Result<(Walk, Vec<String>)> {
-    survey_folders(root, Rules::Manifest, enter).map(readable)
+pub fn walk_folders(
+    root: &Path,
+    enter: &mut dyn FnMut(&str, &File),
+) -> io::Result<(Walk, Vec<String>, Vec<u32>)> {
+    let survey = survey_folders(root, Rules::Manifest, enter)?;
+    let modes = survey.files.iter().map(|seen| seen.attributes.mode).collect();
+    let (walk, unreadable) = readable(survey);
+    Ok((walk, unreadable, modes))
 }
 
 fn readable(survey: Survey) -> (Walk, Vec<String>) {

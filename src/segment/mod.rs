@@ -61,7 +61,9 @@ pub use inventory::file::{INVENTORY, records_in};
 pub use inventory::record::{InventoryCut, Ownership, Record};
 pub use landing::error::LandError;
 pub use landing::land::{Landed, Step};
-pub use path::{CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, is_cut_file, is_inside_link};
+pub use path::{
+    CUT_OUTDATED, CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, is_cut_file, is_inside_link,
+};
 pub use pins::inline::SmallFile;
 pub use pins::table::{DigestError, Digested, PinError};
 pub use private_names::{SegmentVersion, captured_name};

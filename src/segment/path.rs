@@ -14,6 +14,8 @@ use crate::limits::{PATH_BYTES_MAX, PATH_COMPONENT_BYTES_MAX};
 pub const PRIVATE_FOLDER: &str = ".ringway";
 /// Folder at the top of a shard's directory for the segments of its cuts (decision D41).
 pub const CUTS_FOLDER: &str = ".ringway-cuts";
+/// Reason with which a segment of a cut is deleted that is not worth a place in the trash.
+pub const CUT_OUTDATED: &str = "compaction:cut";
 
 /// Returns whether a path is in the folder of the cuts.
 #[must_use]

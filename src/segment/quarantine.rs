@@ -248,7 +248,7 @@ impl Inner {
             Err(errno) if errno.is_disk_full() => {
                 return match look_at(folder, path.name(), path.as_str()).await? {
                     Some(still) if still == *found => {
-                        self.move_to_trash(version, (folder, path.name())).await;
+                        self.move_named_to_trash(version, path, (folder, path.name())).await;
                         folder.remove(path.name()).await.map_err(failed(Doing::Unlink, path))
                     }
                     Some(_) | None => Err(failed(Doing::Rename, path)(errno)),
@@ -258,7 +258,7 @@ impl Inner {
         }
         let came = look_at(staging, &gone, path.as_str()).await?;
         if came == Some(*found) {
-            self.move_to_trash(version, (staging, &gone)).await;
+            self.move_named_to_trash(version, path, (staging, &gone)).await;
             return staging.remove(&gone).await.map_err(failed(Doing::Unlink, path));
         }
         if let Some(came) = came

@@ -8,12 +8,13 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, MissingFiles, PathFilter, SegmentStatus, Shard, ShardError};
+use ringway::engine::{Engine, MissingFiles, PathFilter, SegmentStatus, Shard, ShardError, is_cut_file};
 use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::Refusal;
 
+use super::outlines::Outlines;
 use super::replace_durably;
 
 /// Number of segments in one page of a manifest, and of paths in an answer.
@@ -30,6 +31,7 @@ static DIRECTORIES: Mutex<BTreeMap<u32, Arc<Directory>>> = Mutex::new(BTreeMap::
 pub(super) struct Directory {
     pub(super) filter: PathFilter,
     hold: Mutex<Hold>,
+    pub(super) outlines: Mutex<Outlines>,
 }
 
 /// Deletions that wait for an operator.
@@ -83,10 +85,11 @@ impl DeletionsReport {
 
 impl Directory {
     /// Makes a directory known to requests, with the hold that an earlier start has recorded.
-    pub(super) fn open(shard: u32, filter: PathFilter, record: &Path) -> Arc<Self> {
+    pub(super) fn open(shard: u32, filter: PathFilter, record: &Path, outlines: Outlines) -> Arc<Self> {
         // Without the record, the watcher judges the missing files again.
         let hold = fs::read(record).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
-        let directory = Arc::new(Self { filter, hold: Mutex::new(hold.unwrap_or_default()) });
+        let (hold, outlines) = (Mutex::new(hold.unwrap_or_default()), Mutex::new(outlines));
+        let directory = Arc::new(Self { filter, hold, outlines });
         DIRECTORIES.lock().unwrap_or_else(PoisonError::into_inner).insert(shard, Arc::clone(&directory));
         directory
     }
@@ -132,6 +135,11 @@ impl Hold {
         }
         replace_durably(record, &serde_json::to_vec(self).expect("plain values serialise"))
     }
+}
+
+/// Returns whether this node registers the files of a shard one by one.
+pub(crate) fn is_watched(shard: u32) -> bool {
+    Directory::of(shard).is_some()
 }
 
 /// Answers a request about held deletions.
@@ -180,7 +188,7 @@ fn discard_within(
     let mut paths = Vec::new();
     let listed = each_segment(&shard, &mut |segment| {
         let is_meant = directory.filter.selects(&segment.path) && selects(&segment.path);
-        if is_meant && !is_file(&shard, &segment.path) {
+        if is_meant && !is_cut_file(&segment.path) && !is_file(&shard, &segment.path) {
             paths.push(segment.path);
         }
     });
@@ -188,7 +196,14 @@ fn discard_within(
         Err(ShardError::Elsewhere(holders)) if holders.is_away() => return Ok(MissingFiles::default()),
         listed => listed.map_err(|error| (503, error.to_string()))?,
     }
-    shard.restore_missing_files(paths, within).wait().map_err(|error| (503, error.to_string()))
+    // Without the lock, the watcher would delete the links as soon as the files are back.
+    let mut outlines = directory.outlines.lock().unwrap_or_else(PoisonError::into_inner);
+    let mut done =
+        shard.restore_missing_files(paths, within).wait().map_err(|error| (503, error.to_string()))?;
+    if !outlines.own.0.is_empty() {
+        done.failed.extend(outlines.bring_back(selects).map_err(|error| (503, error.to_string()))?);
+    }
+    Ok(done)
 }
 
 /// Calls `take` with each segment of the manifest.

@@ -8,6 +8,7 @@
 //!   out the folders that `mounts` finds without their disks.
 //! - `watcher` compares a listing with the manifest, and commits the difference.
 //! - `foreign` finds the changes of files that other nodes have registered.
+//! - `own_outline` registers links and empty folders, and `outlines` lands them on every node.
 //! - `mass_deletion` decides which deletions wait for an operator (decision D33). It is pure.
 //! - `deletions` lists, confirms and discards these deletions for the admin endpoint.
 //!
@@ -20,6 +21,8 @@ mod foreign;
 mod mass_deletion;
 mod mounts;
 mod notifications;
+mod outlines;
+mod own_outline;
 mod problems;
 mod scan;
 mod watcher;
@@ -32,13 +35,15 @@ use std::path::Path;
 use ringway::engine::Facts;
 use ringway::ids::Nanos;
 
-pub(crate) use deletions::discard;
 pub(crate) use deletions::{DeletionsAction, DeletionsBody, DeletionsReport, answer};
+pub(crate) use deletions::{discard, is_watched};
 pub(crate) use notifications::Notifications;
 pub(crate) use watcher::{Watched, start};
 
 /// Time for a leader to confirm that this node's manifest is up to date.
 const BARRIER_TIMEOUT: Nanos = Nanos::from_secs(2);
+/// Time for a leader to commit a batch.
+const COMMIT_TIMEOUT: Nanos = Nanos::from_secs(30);
 
 /// Size, inode and modification time of each file, as of its registration or its arrival.
 type Known = BTreeMap<String, (u64, u64, i128)>;

@@ -9,13 +9,16 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Facts, Problem, ProblemKind, Shard, SkipReason, Walk, is_log_file, walk_folders};
+use ringway::engine::cuts::CUTS_FOLDER;
+use ringway::engine::{
+    Facts, Problem, ProblemKind, Shape, Shard, SkipReason, Walk, is_cut_file, is_log_file, walk_folders,
+};
 
 use super::deletions::Directory;
 use super::mounts::{MountPoints, Mounts};
 use super::notifications::Notifications;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
-use super::{BARRIER_TIMEOUT, Known, folders};
+use super::{BARRIER_TIMEOUT, Known, facts, folders};
 
 /// Pause between two walks of an idle directory. These walks find the changes that send no notification.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
@@ -23,13 +26,23 @@ const PAUSE_MIN: Duration = Duration::from_secs(10);
 const PAUSE_PER_FILE: Duration = Duration::from_millis(2);
 const PAUSE_MAX: Duration = Duration::from_secs(600);
 
+/// Permission bits of files, by size, inode and time.
+pub(super) type Modes = BTreeMap<(u64, u64, i128), u32>;
+
 /// Files of the directory at one check.
+#[derive(Default)]
 pub(super) struct Scan {
     /// Files that the filter selects.
     pub(super) files: BTreeMap<String, Facts>,
     /// Files that were written to since the previous scan, whatever their size and time say.
     pub(super) written: BTreeSet<String>,
-    /// Entries whose content is unknown: links, growing files, displaced folders, and entries that cannot be read.
+    /// Permission bits of the files.
+    pub(super) modes: Modes,
+    /// Folders and links that an outline can have.
+    pub(super) shapes: BTreeMap<String, Shape>,
+    /// Folders with a selected file below them.
+    pub(super) filled: BTreeSet<String>,
+    /// Entries whose content is unknown: other links, growing files, displaced folders, and unreadable entries.
     opaque: BTreeSet<String>,
 }
 
@@ -50,13 +63,15 @@ pub(super) struct Scanner {
     root: Option<(u64, u64)>,
     /// Time until which the last scan holds, unless a notification comes.
     valid_until: Option<Instant>,
+    /// Whether the level of the cluster allows attributes and outlines.
+    pub(super) has_outlines: bool,
 }
 
 impl Scanner {
     /// Creates a scanner that keeps the mount points of the directory in the file `record`.
     pub(super) fn new(shard: Shard, directory: Arc<Directory>, record: PathBuf) -> Self {
         let (notifications, mounts) = (Notifications::default(), Mounts::open(record));
-        Self { shard, directory, notifications, mounts, root: None, valid_until: None }
+        Self { shard, directory, notifications, mounts, root: None, valid_until: None, has_outlines: false }
     }
 
     /// Returns whether a scan may find anything else than the last one.
@@ -75,30 +90,42 @@ impl Scanner {
     pub(super) fn scan(&mut self, known: &Known, problems: &mut Vec<Problem>) -> Option<Scan> {
         let root = self.find_root();
         self.valid_until = None;
-        let (found, unreadable, mounts) = self.walk(problems)?;
+        let mut scan = Scan::default();
+        let (mut found, unreadable, mounts) = self.walk(&mut scan, problems)?;
+        found.skipped.retain(|one| {
+            let link = (one.why == SkipReason::Symlink).then(|| self.link(&one.path)).flatten();
+            link.map(|link| scan.shapes.insert(one.path.clone(), link)).is_none()
+        });
         let pause = (PAUSE_MIN + PAUSE_PER_FILE.mul_f64(found.files.len() as f64)).min(PAUSE_MAX);
         let filter = &self.directory.filter;
         let skipped = found.skipped.into_iter().filter(|one| match one.why {
             SkipReason::Special => filter.selects(&one.path),
             SkipReason::Symlink | SkipReason::Name => !filter.excludes(&one.path),
         });
-        let skipped = skipped.map(|one| (one.path, format!("it is {}", one.why)));
+        let skipped = skipped.map(|one| match one.why == SkipReason::Symlink && self.has_outlines {
+            true => {
+                (one.path, "it is a symbolic link that may leave the directory, or is not included".into())
+            }
+            false => (one.path, format!("it is {}", one.why)),
+        });
         let unreadable: Vec<String> = unreadable.into_iter().filter(|path| !filter.excludes(path)).collect();
         // A failing disk or a lack of descriptors ends without a notification.
         let mut is_lasting = unreadable.is_empty();
-        let mut opaque = BTreeSet::new();
         for (path, why) in
             skipped.chain(unreadable.into_iter().map(|path| (path, "it cannot be read".into())))
         {
             problems.push(not_registered(&why, EXCLUDE).at_path(&path));
-            opaque.insert(path);
+            scan.opaque.insert(path);
         }
-        let files =
-            found.files.into_iter().filter(|file| filter.selects(&file.path) && !is_log_file(&file.path));
-        let files = files.map(|file| (file.path, file.facts)).collect();
-        let mut scan = Scan { files, written: BTreeSet::new(), opaque };
+        found.files.retain(|file| filter.selects(&file.path) && !is_cut_file(&file.path));
+        let mut filled = BTreeSet::new();
+        filled.extend(found.files.iter().flat_map(|file| folders(&file.path)));
+        scan.filled = filled.into_iter().map(str::to_owned).collect();
+        let files = found.files.into_iter().filter(|file| !is_log_file(&file.path));
+        scan.files = files.map(|file| (file.path, file.facts)).collect();
         is_lasting &= self.leave_growing(&mut scan, problems)? == 0;
         self.leave_displaced(&mut scan, (&mounts, known), problems)?;
+        scan.shapes.retain(|path, _| !folders(path).chain([&**path]).any(|part| scan.opaque.contains(part)));
         is_lasting &= self.mounts.is_stored();
         // The node opens a directory that was removed and made again.
         if root.is_some()
@@ -114,13 +141,34 @@ impl Scanner {
         Some(scan)
     }
 
+    /// Returns a link that is selected, and stays inside of the directory both by its text and on this disk.
+    fn link(&self, path: &str) -> Option<Shape> {
+        let root = fs::canonicalize(self.shard.directory()).ok().filter(|_| self.has_outlines)?;
+        let link = Shape::Link(fs::read_link(root.join(path)).ok()?.into_os_string().into_string().ok()?);
+        let leaves = fs::canonicalize(root.join(path)).is_ok_and(|end| !end.starts_with(&root));
+        (self.directory.filter.selects(path) && link.is_allowed_at(path) && !leaves).then_some(link)
+    }
+
     /// Walks the directory, and watches its folders. Returns the entries, the unreadable paths, and the mount
     /// points. A missing directory counts as empty.
-    fn walk(&mut self, problems: &mut Vec<Problem>) -> Option<(Walk, Vec<String>, MountPoints)> {
+    fn walk(
+        &mut self,
+        scan: &mut Scan,
+        problems: &mut Vec<Problem>,
+    ) -> Option<(Walk, Vec<String>, MountPoints)> {
         let (mut mounts, had_gap) = (MountPoints::default(), self.notifications.gap().is_some());
         tracing::debug!(shard = self.shard.id().0, "reads the directory");
         self.notifications.begin_walk();
         let walked = walk_folders(self.shard.directory(), &mut |path, folder| {
+            if path == CUTS_FOLDER || is_cut_file(path) {
+                return;
+            }
+            if !path.is_empty()
+                && self.directory.filter.selects(path)
+                && let Ok(found) = folder.metadata()
+            {
+                scan.shapes.insert(path.to_owned(), Shape::Folder((found.mode() & 0o777) | 0o700));
+            }
             if path.is_empty() || !self.directory.filter.excludes(path) {
                 self.notifications.watch(path, folder);
                 if let Err(error) = mounts.note(path, folder) {
@@ -132,7 +180,7 @@ impl Scanner {
         if let Some(why) = self.notifications.gap().filter(|_| !had_gap) {
             tracing::warn!(shard = self.shard.id().0, why, "the watched directory is read every second");
         }
-        let (found, unreadable) = match walked {
+        let (found, unreadable, modes) = match walked {
             Ok(found) => found,
             Err(error) => {
                 let remedy = "mount its disk, create it, or let the node's user read it";
@@ -140,6 +188,7 @@ impl Scanner {
                 (error.kind() == io::ErrorKind::NotFound).then(Default::default)?
             }
         };
+        scan.modes = found.files.iter().map(|file| facts(file.facts)).zip(modes).collect();
         Some((found, unreadable, mounts))
     }
 
@@ -209,7 +258,7 @@ impl Scanner {
 }
 
 /// Returns the files below a folder. The path of the root is empty.
-fn below<'a>(
+pub(super) fn below<'a>(
     known: &'a Known,
     folder: &str,
 ) -> impl Iterator<Item = (&'a String, &'a (u64, u64, i128))> + use<'a> {

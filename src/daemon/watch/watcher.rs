@@ -3,30 +3,32 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
+use std::mem;
+use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
-    Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, PathFilter, Problem,
-    ProblemKind, ProblemReporter, Shard, ShardError,
+    Attributes, Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, Outline,
+    PathFilter, Problem, ProblemKind, ProblemReporter, Shard, ShardError, cuts,
 };
-use ringway::ids::{Nanos, ShardId};
+use ringway::ids::ShardId;
 
 use super::deletions::{Directory, Hold, each_segment, is_file};
 use super::foreign::ForeignFiles;
 use super::mass_deletion::{EarlierSizes, Observed, RecentDeletions, Weight};
+use super::outlines::{self, Outlines};
+use super::own_outline::Compared;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
-use super::scan::{Scan, Scanner};
-use super::{BARRIER_TIMEOUT, Known, facts, folders};
+use super::scan::{Modes, Scan, Scanner};
+use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT, Known, facts, folders};
 
 /// Interval between two checks of a directory.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
 /// Maximum number of changes in a batch. All its files are digested before it is committed.
 const BATCH_MAX: usize = 256;
-/// Time for a leader to commit a batch.
-const COMMIT_TIMEOUT: Nanos = Nanos::from_secs(30);
 /// Pause before a refused file is tried again, and between two look-ups of the held paths.
 const RETRY: Duration = Duration::from_secs(3);
 /// Longest time for which deletions wait while further files vanish.
@@ -64,6 +66,10 @@ struct Watcher {
     record: (PathBuf, Hold),
     scanner: Scanner,
     foreign: ForeignFiles,
+    /// Modes of the last scan.
+    modes: Option<Modes>,
+    /// Files that this process has registered without attributes. A node that starts learns the level a little later.
+    bare: BTreeSet<String>,
     /// Time of the present check. All waits count from such times, so that those of one check end together.
     now: Instant,
     /// Files that were written to within the quiet time, whatever their time of modification says, and when.
@@ -88,6 +94,7 @@ struct Registered {
     is_own: bool,
     /// Whether this node has its verified file.
     is_here: bool,
+    mode: Option<u32>,
 }
 
 type Manifest = BTreeMap<String, Registered>;
@@ -96,15 +103,16 @@ type Planned = (String, Option<Facts>, Change);
 
 /// Watches directories until the node stops, each on a thread of its own.
 pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
+    outlines::start(engine, &watched.iter().map(|one| one.shard).collect())?;
     for Watched { shard: id, quiet, filter, holds_deletions } in watched {
         let root = &engine.config().root;
         let memory = root.join(format!("registered-{id:04}.json"));
         let record = root.join(format!("held-deletions-{id:04}.json"));
         let known = fs::read(&memory).ok().and_then(|bytes| serde_json::from_slice(&bytes).ok());
         let generation = fs::read_to_string(memory.with_extension(GENERATION)).unwrap_or_default();
-        let directory = Directory::open(id, filter, &record);
-        let stored = directory.hold().clone();
         let shard = engine.shard(ShardId(id)).map_err(io::Error::other)?;
+        let directory = Directory::open(id, filter, &record, Outlines::new(engine, shard.clone(), true));
+        let stored = directory.hold().clone();
         let mut watcher = Watcher {
             scanner: Scanner::new(shard.clone(), Arc::clone(&directory), memory.with_extension("mounts")),
             shard,
@@ -118,6 +126,8 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
             is_unstored: false,
             record: (record, stored),
             foreign: ForeignFiles::default(),
+            modes: None,
+            bare: BTreeSet::new(),
             now: Instant::now(),
             written: BTreeMap::new(),
             is_settled: false,
@@ -132,6 +142,7 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
         let run = move || {
             // A shard that is not open may come back, so only the node's answer counts.
             while !matches!(engine.heard().wait(), Err(NoAnswer::Stopped)) {
+                watcher.follow_level(&engine);
                 if let Some(problems) = watcher.look() {
                     reporter.set(problems.into_iter().map(|problem| problem.in_shard(ShardId(id))));
                 }
@@ -144,8 +155,23 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
 }
 
 impl Watcher {
+    fn follow_level(&mut self, engine: &Engine) {
+        if !self.scanner.has_outlines && engine.level().wait().is_ok_and(|now| now.level >= Outline::LEVEL) {
+            (self.scanner.has_outlines, self.is_settled) = (true, false);
+            mem::take(&mut self.bare).iter().for_each(|path| self.note_changed(path));
+        }
+    }
+
+    /// Makes a registered file count as changed.
+    fn note_changed(&mut self, path: &str) {
+        if let Some((_, inode, _)) = self.known.get_mut(path) {
+            (*inode, self.is_unstored) = (0, true);
+        }
+    }
+
     /// Registers the changes since the last check. Returns what it has left out, or `None` if nothing has changed.
     fn look(&mut self) -> Option<Vec<Problem>> {
+        self.is_settled &= !self.directory.outlines.try_lock().is_ok_and(|mut outlines| outlines.follow());
         let (is_changed, open) = (self.scanner.is_due(), self.shard.check_open().wait());
         if self.is_settled && !is_changed && open.is_ok() && self.shard.generation().0 == self.generation {
             return None;
@@ -157,14 +183,20 @@ impl Watcher {
             // The node removes the files that it had fetched.
             self.missing.clear();
             problems.push(nothing_registered(&ChangeError::Elsewhere(holders)));
+        } else if cuts::has_cuts(&self.shard) == Ok(true) {
+            let remedy =
+                "give the section `[register.N]` the `engine` or `markers` of the other nodes, or remove it";
+            problems.push(not_registered("the shard is replicated as cuts", remedy));
         } else if let Some(scan) = self.scanner.scan(&self.known, &mut problems) {
             self.now = Instant::now();
             self.note_written(&scan);
             self.foreign.note(&scan, &self.known);
             problems.extend(self.future_times(&scan));
             let compared = self.compare(&scan);
-            self.is_settled = compared.is_ok() && !self.is_waiting(&scan);
+            let is_compared = compared.is_ok();
+            self.is_settled = is_compared && !self.is_waiting(&scan);
             problems.extend(compared.err().map(|error| nothing_registered(&error)));
+            problems.extend(self.publish_outline(&scan, is_compared));
             let removals = self.foreign.removals(&self.shard, &self.known);
             problems.extend(removals.unwrap_or_else(|error| vec![nothing_registered(&error)]));
         }
@@ -177,9 +209,55 @@ impl Watcher {
         Some(problems)
     }
 
+    /// Registers the links and the empty folders. None is deleted unless the deletions of files were judged.
+    fn publish_outline(&mut self, scan: &Scan, is_compared: bool) -> Option<Problem> {
+        let holds =
+            !is_compared || !self.directory.hold().files.is_empty() || !self.shard.directory().is_dir();
+        let (known, received, now, quiet) = (&self.known, &self.foreign.received, self.now, self.quiet);
+        let published = match self.directory.outlines.try_lock() {
+            _ if !self.scanner.has_outlines => Ok(true),
+            Ok(mut outlines) => outlines.publish(&Compared { scan, known, received, now, quiet, holds }),
+            Err(_) => Ok(false),
+        };
+        self.is_settled &= matches!(published, Ok(true));
+        let why = format!("links and empty folders: {}", published.err().filter(|_| is_compared)?);
+        Some(not_registered(&why, "correct that; the node tries again every second"))
+    }
+
+    /// Makes the files count as changed that have another mode than at the last scan, or after a start in the manifest.
+    fn note_modes(&mut self, scan: &Scan) -> Result<(), ChangeError> {
+        if !self.scanner.has_outlines || self.modes.as_ref() == Some(&scan.modes) {
+            return Ok(());
+        }
+        let mut manifest = Manifest::new();
+        if self.modes.is_none() && !self.known.is_empty() {
+            if self.shard.are_registered(Vec::new(), BARRIER_TIMEOUT).wait().is_err() {
+                return Ok(());
+            }
+            manifest = self.manifest()?;
+        }
+        let before = self.modes.replace(scan.modes.clone()).unwrap_or_default();
+        for (path, known) in &mut self.known {
+            let was = before.get(known).copied().or_else(|| manifest.get(path)?.mode);
+            if was.zip(scan.modes.get(known)).is_some_and(|(was, now)| was != *now) {
+                (known.1, self.is_unstored) = (0, true);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether a file has got its name or its metadata within the quiet time.
+    fn has_just_come(&self, path: &str) -> bool {
+        let changed =
+            |found: fs::Metadata| i128::from(found.ctime()) * 1_000_000_000 + i128::from(found.ctime_nsec());
+        let found = fs::symlink_metadata(self.shard.directory().join(path));
+        found.is_ok_and(|found| (self.quiet_since()..wall_clock()).contains(&changed(found)))
+    }
+
     /// Returns whether a later check has work to do even if the directory stays as it is.
     fn is_waiting(&self, scan: &Scan) -> bool {
         !self.missing.is_empty()
+            || (self.scanner.has_outlines && self.modes.is_none())
             || !self.directory.hold().files.is_empty()
             || !self.record.1.files.is_empty()
             || scan.files.iter().any(|(path, found)| self.is_new(path, *found))
@@ -238,6 +316,7 @@ impl Watcher {
 
     fn compare(&mut self, scan: &Scan) -> Result<(), ChangeError> {
         self.follow_recovery()?;
+        self.note_modes(scan)?;
         let is_refused = |path: &String| scan.files.get(path).is_some_and(|found| self.is_new(path, *found));
         let ended: Vec<String> = self.refused.keys().filter(|path| !is_refused(path)).cloned().collect();
         ended.iter().for_each(|path| _ = self.refused.remove(path));
@@ -274,7 +353,7 @@ impl Watcher {
         gone.extend(self.directory.hold().confirmed.iter().cloned());
         // A file may have come since the directory was read.
         gone.retain(|path| manifest.get(path).is_some_and(|one| one.is_own) && !is_file(&self.shard, path));
-        let mut rest = self.plan(&sealed, gone, &manifest)?;
+        let mut rest = self.plan(&sealed, &scan.modes, gone, &manifest)?;
         while !rest.is_empty() {
             let more = rest.split_off(rest.len().min(BATCH_MAX));
             self.batch(rest)?;
@@ -367,7 +446,8 @@ impl Watcher {
         tracing::debug!(shard = self.shard.id().0, "reads the manifest");
         let mut paths = Manifest::new();
         each_segment(&self.shard, &mut |one| {
-            paths.insert(one.path, Registered { is_own: one.origin == self.node, is_here: one.here });
+            let mode = Attributes::among(&one.labels).map(|attributes| attributes.mode);
+            paths.insert(one.path, Registered { is_own: one.origin == self.node, is_here: one.here, mode });
         })?;
         self.looked_up = Some(Instant::now());
         Ok(paths)
@@ -377,15 +457,22 @@ impl Watcher {
     fn plan(
         &mut self,
         sealed: &[(&String, &Facts)],
+        modes: &Modes,
         gone: Vec<String>,
         manifest: &Manifest,
     ) -> Result<Vec<Planned>, ChangeError> {
         let (mut puts, mut foreign) = (Vec::new(), Vec::new());
+        let receives = !self.foreign.received.is_empty() || manifest.values().any(|one| !one.is_own);
         for (path, found) in sealed.iter().map(|(path, found)| ((*path).clone(), **found)) {
-            let file = NewSegment { facts: Some(found), ..NewSegment::at(&path) };
+            let mut file = NewSegment { facts: Some(found), ..NewSegment::at(&path) };
+            if let Some(mode) = modes.get(&facts(found)).filter(|_| self.scanner.has_outlines) {
+                file = file.with_attributes(*mode, found.modified);
+            }
             match manifest.get(&path) {
                 Some(one) if one.is_own => puts.push((path, Some(found), Change::Update(file))),
                 Some(_) => foreign.push((path, found)),
+                // A file of another node lands with an old time, and may have been deleted since.
+                None if receives && self.has_just_come(&path) => {}
                 None => puts.push((path, Some(found), Change::Register(file))),
             }
         }
@@ -437,6 +524,8 @@ impl Watcher {
         for (path, found, _) in changes {
             self.refused.remove(&path);
             self.foreign.forget(&path);
+            self.bare.remove(&path);
+            self.bare.extend((found.is_some() && !self.scanner.has_outlines).then(|| path.clone()));
             if let Some(found) = found {
                 let before = self.known.insert(path, facts(found)).map_or(0, |(bytes, ..)| bytes);
                 grown = grown.saturating_add(found.bytes.saturating_sub(before));

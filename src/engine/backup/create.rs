@@ -393,7 +393,7 @@ fn copy(writer: &Writer, copier: usize, held: &Held<'_>, file: &SourceFile) -> R
 
 fn entry(file: &SourceFile, sha256: String) -> Entry {
     let SourceFile { path, bytes, root, tier, labels, .. } = file.clone();
-    Entry { path, bytes, sha256, root: root.to_string(), tier, labels, growing: false }
+    Entry { path, bytes, sha256, root: root.to_string(), tier, labels, growing: false, made: None }
 }
 
 fn add_shard(document: &mut Document, held: &Held<'_>, content: &Content) {

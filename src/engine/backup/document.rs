@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use time::{Date, Month, Time, UtcDateTime};
 
 use super::report::{BackupGap, GrowingFile};
+use super::unfold::Made;
 use crate::engine::digests::open_regular;
 
 /// Version of the documents and of the mark.
@@ -56,7 +57,7 @@ pub(super) struct ShardPart {
 }
 
 /// File of a backup.
-#[derive(Serialize, Deserialize, Clone, Debug)]
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
 pub(super) struct Entry {
     pub(super) path: String,
     pub(super) bytes: u64,
@@ -71,6 +72,9 @@ pub(super) struct Entry {
     /// Whether the file was still growing. Older versions keep its content like that of any segment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) growing: bool,
+    /// Makings of an entry of an unfolded document that is not one stored file.
+    #[serde(skip)]
+    pub(super) made: Option<Box<Made>>,
 }
 
 /// Document with the name of its file.

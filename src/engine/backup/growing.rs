@@ -60,6 +60,7 @@ impl GrowingReader<'_> {
             root: tree.root.to_string(),
             tier: 0,
             labels: Vec::new(),
+            made: None,
             growing: true,
         };
         self.writer.store(self.copier, new, &entry).map(|()| Ok(entry))

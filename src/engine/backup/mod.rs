@@ -24,6 +24,7 @@ mod rules;
 mod rules_tests;
 mod source;
 mod target;
+mod unfold;
 mod writer;
 
 pub use create::BackupOptions;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Read, Write};
+use std::io::{self, Write};
 use std::path::Path;
 
 use rustix::io::Errno;
@@ -15,11 +15,14 @@ use super::error::{BackupError, NodeError};
 use super::report::{BackupGap, BackupNote, GapKind, GrowingFile, RestoreReport, ShardLeft};
 use super::target::RestoreTarget;
 use super::writer::flush_path;
+use crate::engine::cuts::saved::is_head;
 use crate::engine::digests::open_regular;
+use crate::engine::outline::Shape;
 use crate::engine::placer::{FilePlacer, PlaceError};
 use crate::engine::types::change::NewSegment;
 use crate::ids::ShardId;
 use crate::manifest::RESERVED_COMPONENT;
+use crate::segment::{Attributes, is_cut_file};
 
 /// File with the digests of the restored files.
 const SUMS: &str = "SHA256SUMS";
@@ -119,7 +122,7 @@ impl Backups {
         target: &dyn RestoreTarget,
         options: &RestoreOptions,
     ) -> Result<RestoreReport, BackupError> {
-        let (mut restore, document) = Restore::begin(self, options)?;
+        let (mut restore, document) = Restore::begin(self, options, false)?;
         let parts = document.shards.iter().map(|part| (part.shard, options.files(part)));
         let parts: Vec<_> = parts.filter(|(_, files)| !files.is_empty()).collect();
         if let Some((shard, _)) = parts.iter().find(|(shard, _)| *shard >= target.node_config().shards) {
@@ -140,15 +143,20 @@ impl Backups {
         dir: impl AsRef<Path>,
         options: &RestoreOptions,
     ) -> Result<RestoreReport, BackupError> {
-        let (mut restore, document) = Restore::begin(self, options)?;
+        let (mut restore, document) = Restore::begin(self, options, true)?;
         restore.plain(dir.as_ref(), &document, options)?;
         restore.end()
     }
 }
 
 impl<'a> Restore<'a> {
-    fn begin(backups: &'a Backups, options: &RestoreOptions) -> Result<(Self, Document), BackupError> {
-        let (Backup { name, document }, mut report) = choose(backups, options)?;
+    /// Returns the chosen document. It is unfolded with `unfolds`, and for a choice of paths.
+    fn begin(
+        backups: &'a Backups,
+        options: &RestoreOptions,
+        unfolds: bool,
+    ) -> Result<(Self, Document), BackupError> {
+        let (Backup { name, mut document }, mut report) = choose(backups, options)?;
         let path = backups.document_path(&name);
         let lock = open_regular(&path).map_err(BackupError::disk(&path))?;
         let (is_going, claim) = match lock.try_lock_shared() {
@@ -162,6 +170,9 @@ impl<'a> Restore<'a> {
                 &path,
                 "a newer backup replaces this one; run the restore again",
             ));
+        }
+        if unfolds && options.paths.is_empty() {
+            backups.unfold(&mut document);
         }
         let is_chosen = |gap: &&BackupGap| {
             gap.path.as_ref().map_or(options.has_shard(gap.shard), |path| options.has(gap.shard, path))
@@ -190,8 +201,11 @@ impl<'a> Restore<'a> {
         options: &RestoreOptions,
     ) -> Result<(), BackupError> {
         let named = |part: &ShardPart, entry: &Entry| format!("shard-{:04}/{}", part.shard, entry.path);
-        let all =
-            document.shards.iter().flat_map(|part| part.segments.iter().map(move |entry| named(part, entry)));
+        let end = |entry: &Entry| if matches!(entry.shape(), Some(Shape::Folder(_))) { "/" } else { "" };
+        let all = document
+            .shards
+            .iter()
+            .flat_map(|part| part.segments.iter().map(move |entry| named(part, entry) + end(entry)));
         fs::create_dir_all(dir).map_err(BackupError::disk(dir))?;
         refuse_other_files(dir, &all.collect())?;
         let mut placer = FilePlacer::open(dir).map_err(BackupError::disk(dir))?;
@@ -201,16 +215,19 @@ impl<'a> Restore<'a> {
         for part in &document.shards {
             for entry in options.files(part) {
                 let path = named(part, entry);
-                if self.place((&mut placer, dir), part.shard, &path, entry)? {
-                    self.count(part.shard, entry);
-                }
+                let Some(sha256) = self.bring((&mut placer, dir), part.shard, &path, entry)? else {
+                    continue;
+                };
                 // A backslash begins the line of a name with signs that had to be escaped.
                 let escaped = path.replace('\\', "\\\\").replace('\n', "\\n");
-                sums.insert(format!(
-                    "{}{}  {escaped}\n",
-                    if escaped == path { "" } else { "\\" },
-                    entry.sha256
-                ));
+                sums.insert(format!("{}{}  {escaped}\n", if escaped == path { "" } else { "\\" }, sha256));
+            }
+            for entry in options.files(part).into_iter().filter(|entry| !end(entry).is_empty()) {
+                if let Some(Attributes { modified, .. }) = Attributes::among(&entry.labels)
+                    && let Err(error) = placer.date_folder(&named(part, entry), modified)
+                {
+                    self.fail(part.shard, entry, GapKind::Refused, error);
+                }
             }
         }
         placer.flush().map_err(BackupError::disk(dir))?;
@@ -228,6 +245,31 @@ impl<'a> Restore<'a> {
         flush_path(dir)
     }
 
+    /// Puts an entry of an unfolded document into a directory. Returns the SHA-256 of a file, if that is known.
+    fn bring(
+        &mut self,
+        (placer, dir): (&mut FilePlacer, &Path),
+        shard: u32,
+        path: &str,
+        entry: &Entry,
+    ) -> Result<Option<String>, BackupError> {
+        if let Some(shape) = entry.shape() {
+            if let Err(error) = placer.place_shape(path, shape, &|_| false) {
+                let kind =
+                    if matches!(error, PlaceError::Occupied) { GapKind::Occupied } else { GapKind::Refused };
+                self.fail(shard, entry, kind, format!("in {}, {error}", dir.display()));
+            }
+            return Ok(None);
+        }
+        let digested =
+            self.backups.digested(entry).map_err(|why| self.fail(shard, entry, GapKind::Damaged, why));
+        let Ok(entry) = digested else { return Ok(None) };
+        if self.place((placer, dir), shard, path, &entry)? {
+            self.count(shard, &entry);
+        }
+        Ok(Some(entry.sha256))
+    }
+
     /// Restores a shard if the node holds it. Otherwise notes it as left, unless another node has restored it.
     fn shard(
         &mut self,
@@ -238,7 +280,7 @@ impl<'a> Restore<'a> {
         let before = (self.report.files, self.report.bytes, self.report.growing_included.len());
         let mut nodes = holders_elsewhere(target, shard)?;
         if nodes.is_none() {
-            let Err(error) = self.fill(target, shard, files) else { return Ok(()) };
+            let Err(error) = self.fill_all(target, shard, files) else { return Ok(()) };
             // The shard may have moved meanwhile.
             nodes = holders_elsewhere(target, shard)?;
             if nodes.is_none() {
@@ -270,14 +312,57 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    /// Puts files into the directory of a shard that the node holds, and registers them.
-    fn fill(
+    /// Restores a shard that the node holds. The head of a cut comes last, and only if all of the cut has come.
+    fn fill_all(
         &mut self,
         target: &dyn RestoreTarget,
         shard: ShardId,
         files: &[&Entry],
     ) -> Result<(), BackupError> {
-        let (known, dir) = (target.registered(shard)?, target.node_config().segments_dir(shard));
+        let refused =
+            |why: &str| NodeError::Refused(format!("{why}; restore with `--to DIR`, and copy the files"));
+        let hidden = files.iter().filter(|entry| is_cut_file(&entry.path));
+        let hidden: BTreeMap<&str, &Entry> = hidden.map(|entry| (entry.path.as_str(), *entry)).collect();
+        let known = target.registered(shard)?;
+        if known.keys().any(|path| is_head(path) && !hidden.contains_key(path.as_str())) {
+            return Err(refused("the shard has a cut already").into());
+        }
+        let cut = self.backups.cut_among(&hidden).map_err(|why| refused(&why))?;
+        let (made, files): (Vec<&Entry>, Vec<&Entry>) = files.iter().partition(|entry| entry.made.is_some());
+        let why = "only a restore of the whole shard, or one with `--to DIR`, brings it";
+        made.iter().for_each(|entry| self.fail(shard.0, entry, GapKind::Refused, why));
+        let (heads, rest): (Vec<&Entry>, Vec<&Entry>) = files.iter().partition(|entry| is_head(&entry.path));
+        let filled = self.fill(target, (shard, &known), &rest);
+        let Some(cut) = cut else { return filled };
+        if let Err(BackupError::Node(NodeError::Refused(why))) = &filled {
+            // No node gets the lease of an empty shard by itself.
+            let command = format!(
+                "ringway cluster hand-over writer --shard {shard} --to {}",
+                target.node_config().node
+            );
+            return Err(
+                NodeError::Refused(format!("{why}; `{command}` gives this node the writer lease")).into()
+            );
+        }
+        filled?;
+        let needed = cut.segments();
+        let failed = self.report.failed.iter().filter(|gap| gap.shard == shard.0);
+        if failed.filter_map(|gap| gap.path.as_ref()).any(|path| needed.contains(path))
+            || !needed.iter().all(|path| hidden.contains_key(path.as_str()))
+        {
+            return Err(refused("the cut is not complete, so no node gets its files").into());
+        }
+        self.fill(target, (shard, &known), &heads)
+    }
+
+    /// Puts files into the directory of a shard that the node holds, and registers them.
+    fn fill(
+        &mut self,
+        target: &dyn RestoreTarget,
+        (shard, known): (ShardId, &BTreeMap<String, String>),
+        files: &[&Entry],
+    ) -> Result<(), BackupError> {
+        let dir = target.node_config().segments_dir(shard);
         let mut placer = FilePlacer::open(&dir).map_err(BackupError::disk(&dir))?;
         // A file that was sealed since an earlier attempt is compared like any segment.
         let (growing, sealed): (Vec<&Entry>, Vec<&Entry>) =
@@ -370,8 +455,8 @@ impl<'a> Restore<'a> {
             self.fail(shard, entry, GapKind::Damaged, "the document has no valid digest for it");
             return Ok(false);
         };
-        let mut stored = Stored(self.backups.stored(&entry.sha256).and_then(|path| open_regular(&path)));
-        let (kind, why) = match placer.place(path, root, &mut stored) {
+        let (mut stored, attributes) = (self.backups.content(entry), Attributes::among(&entry.labels));
+        let (kind, why) = match placer.place_with(path, (root, attributes), &mut stored) {
             Ok(_) => return Ok(true),
             Err(PlaceError::Damaged) => (GapKind::Damaged, self.backups.note_damage(entry, &other_content())),
             Err(PlaceError::Read(error)) => (GapKind::Damaged, self.backups.note_damage(entry, &error)),
@@ -401,18 +486,6 @@ impl<'a> Restore<'a> {
     }
 }
 
-/// Stored file. An error of its opening counts only if it is read: the restored file may be there already.
-struct Stored(io::Result<File>);
-
-impl Read for Stored {
-    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
-        match &mut self.0 {
-            Ok(file) => file.read(buffer),
-            Err(error) => Err(io::Error::new(error.kind(), error.to_string())),
-        }
-    }
-}
-
 fn reopen(target: &dyn RestoreTarget, shard: ShardId, entry: &Entry) -> Result<bool, NodeError> {
     let root = entry.root.parse();
     let root = root.map_err(|_| NodeError::Refused("the document has no valid digest for it".to_owned()))?;
@@ -426,6 +499,9 @@ fn stops_every_file(error: &io::Error) -> bool {
 /// Returns the backup to restore, and a report with the remarks about that choice.
 fn choose(backups: &Backups, options: &RestoreOptions) -> Result<(Backup, RestoreReport), BackupError> {
     let Catalog { backups: mut all, mut unreadable } = backups.catalog()?;
+    if !options.paths.is_empty() {
+        all.iter_mut().for_each(|backup| backups.unfold(&mut backup.document));
+    }
     let mut report = RestoreReport::default();
     let has_files =
         |backup: &Backup| backup.document.shards.iter().any(|part| !options.files(part).is_empty());

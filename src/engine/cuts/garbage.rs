@@ -9,20 +9,23 @@ use super::files::{empty_private, present};
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
 use super::paths::join;
+use super::rules::Class;
+use super::saved::real_path;
 use super::tenure::Tenure;
 use super::trouble::{Trouble, on};
 use crate::engine::types::change::Change;
 use crate::engine::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::ids::Nanos;
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::segment::{CUTS_FOLDER, is_cut_file};
+use crate::segment::{CUT_OUTDATED, CUTS_FOLDER, is_cut_file};
 
 /// Time for which the manifest keeps the segments of a former cut. A slow replica still works towards that cut.
 const RETENTION: Nanos = Nanos::from_secs(60);
 /// Shorter time for a spoilt piece, which counts as a changed file at its origin.
 const RETENTION_SPOILT: Nanos = Nanos::from_secs(5);
-/// Reasons of deletions. The trash keeps a deleted file longer than a replaced one.
-pub(super) const REPLACED: &str = "compaction:cut";
+/// Reasons of deletions. The trash keeps a deleted file longer than overwritten data, and nothing else.
+pub(super) const REPLACED: &str = CUT_OUTDATED;
+pub(super) const OVERWRITTEN: &str = "compaction:overwritten";
 pub(super) const DELETED: &str = "gone from the directory";
 
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -108,8 +111,7 @@ impl<H: Host> Keeper<H> {
         }
         let due =
             Vec::from_iter(tenure.garbage.iter().take(BATCH_MAX).take_while(|one| one.due <= now).cloned());
-        let reason = |one: &Garbage| if one.cause == Cause::Deleted { DELETED } else { REPLACED };
-        self.delete(due.iter().map(|one| Change::delete(&one.path, reason(one))).collect()).await?;
+        self.delete(due.iter().map(|one| Change::delete(&one.path, self.reason(one))).collect()).await?;
         for one in due {
             if one.cause == Cause::Spoilt {
                 present(self.host.disk().remove(At::Directory(&one.path))).map_err(on(&one.path))?;
@@ -117,6 +119,17 @@ impl<H: Host> Keeper<H> {
             tenure.garbage.remove(&one);
         }
         Ok(())
+    }
+
+    /// Returns the reason of a deletion. An earlier writer does not tell which of its pieces were replaced markers.
+    fn reason(&self, one: &Garbage) -> &'static str {
+        let marker = real_path(&one.path).filter(|of| self.rules.class(of) != Class::Data);
+        match (one.cause, marker) {
+            (Cause::Spoilt, _) | (Cause::Replaced, Some(_)) => REPLACED,
+            (Cause::Deleted, Some(of)) if self.tree.entries.contains_key(&of) => REPLACED,
+            (Cause::Replaced, None) => OVERWRITTEN,
+            (Cause::Deleted, _) => DELETED,
+        }
     }
 
     /// Deletes the segments under the engine's own names that the cut has taken over. The store would go on writing

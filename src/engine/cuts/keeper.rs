@@ -11,7 +11,7 @@ use std::task::{Context, Poll};
 use super::control::{CutAnswer, CutControl, CutRequest, CutStatus, Waiting};
 use super::files::present;
 use super::format::{Basis, Content, Head, Record};
-use super::garbage::{DELETED, REPLACED};
+use super::garbage::{DELETED, OVERWRITTEN, REPLACED};
 use super::host::{At, Disk, Host, Kind};
 use super::land::Staged;
 use super::listing::{Listing, Seen};
@@ -490,7 +490,8 @@ impl<H: Host> Keeper<H> {
                 self.has_news |= what == EventKind::Registered && path.starts_with(&Head::prefix());
                 self.has_plain |= what == EventKind::Registered && !is_cut_file(&path);
                 if let EventKind::Deleted { reason } = &what {
-                    self.has_losses |= is_cut_file(&path) && ![DELETED, REPLACED].contains(&reason.as_str());
+                    self.has_losses |=
+                        is_cut_file(&path) && ![DELETED, OVERWRITTEN, REPLACED].contains(&reason.as_str());
                 }
                 if what == EventKind::Repaired {
                     self.verify_at = Nanos::default();

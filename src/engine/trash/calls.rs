@@ -9,6 +9,7 @@ use super::answer::TrashRequest;
 use super::question::{Page, TrashQuestion};
 use super::source::TrashSource;
 use super::types::{TrashError, TrashListing, TrashedFile, UnaskedNode};
+use crate::engine::cuts::saved::real_path;
 use crate::engine::handle::Engine;
 use crate::engine::types::reply::Reply;
 use crate::engine::types::request::{Request, ask};
@@ -101,7 +102,10 @@ fn file_of(shard: ShardId, told: &[(u64, TrashNote, TrashState)]) -> Option<Tras
         (in_state(TrashState::Kept).collect(), in_state(TrashState::Expected).count() > 0);
     (best.cause == TrashCause::Deleted || pending || !nodes.is_empty()).then(|| TrashedFile {
         shard: shard.0,
-        path: best.path.to_string(),
+        // A copy that was given up returns to the manifest, under its hidden name.
+        path: real_path(&best.path)
+            .filter(|_| best.cause != TrashCause::GivenUp)
+            .unwrap_or_else(|| best.path.to_string()),
         segment: best.version.id.to_string(),
         root: best.version.root.to_string(),
         bytes: best.bytes,

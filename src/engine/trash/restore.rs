@@ -7,13 +7,14 @@ use std::os::unix::fs::DirBuilderExt;
 use std::time::{Duration, Instant};
 
 use crate::ids::{Nanos, ShardId};
-use crate::segment::{PRIVATE_FOLDER, SegmentVersion, TRASH_FOLDER, TrashCause};
+use crate::segment::{PRIVATE_FOLDER, SegmentVersion, TRASH_FOLDER, TrashCause, is_cut_file};
 
 use super::selection::TrashSelection;
 use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place};
 use super::types::{TrashError, TrashListing, TrashRestored, TrashedFile};
+use crate::engine::cuts::has_cuts;
 use crate::engine::handle::{Engine, Shard};
-use crate::engine::placer::FilePlacer;
+use crate::engine::placer::{FilePlacer, Placed};
 use crate::engine::root::layout::beside;
 use crate::engine::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
 use crate::engine::types::lookup::{SegmentFilter, SegmentInfo};
@@ -32,6 +33,8 @@ enum Way {
     Update,
     /// The path has this content, which the node lacks. The node takes the file by itself.
     Return,
+    /// The next cut takes the file.
+    Cut,
 }
 
 /// One restore into a shard.
@@ -40,6 +43,7 @@ struct Restore<'a> {
     shard: &'a Shard,
     selection: &'a TrashSelection,
     placer: FilePlacer,
+    has_cuts: bool,
     done: TrashRestored,
 }
 
@@ -86,7 +90,8 @@ impl Engine {
         let _exists = DirBuilder::new().mode(0o700).create(shard.directory());
         shard.restore_missing_files(Vec::new(), WITHIN).wait().map_err(TrashError::failed)?;
         let placer = FilePlacer::open(shard.directory()).map_err(TrashError::failed)?;
-        let mut restore = Restore { engine: self, shard: &shard, selection, placer, done };
+        let has_cuts = has_cuts(&shard)?;
+        let mut restore = Restore { engine: self, has_cuts, shard: &shard, selection, placer, done };
         files.chunks(BATCH).try_for_each(|batch| restore.batch(batch))?;
         Ok(restore.done)
     }
@@ -116,6 +121,8 @@ impl Restore<'_> {
             ) {
                 (Ok(_), Way::Register) => changes.push((file, Change::Register(new))),
                 (Ok(_), Way::Update) => changes.push((file, Change::Update(new))),
+                (Ok(Placed::Written), Way::Cut) => self.done.restored += 1,
+                (Ok(Placed::Present), Way::Cut) => self.done.present += 1,
                 (Ok(_), Way::Return) => returned.push(file),
                 (Err(why), _) => self.done.fail(file.name(), why),
             }
@@ -155,11 +162,15 @@ impl Restore<'_> {
             }
             Some(now) if now.root.to_string() == file.root => return Some(Way::Return),
             _ if !is_wanted => return None,
-            _ if file.path.is_empty() => {
+            _ if file.path.is_empty() || is_cut_file(&file.path) => {
                 "no node knows its path any more; restore it to a directory".to_owned()
             }
             // A registration would end the growing file on every node.
             _ if grows => "a growing file has its path; restore it to a directory".to_owned(),
+            None if self.has_cuts && self.shard.writer().is_some() => return Some(Way::Cut),
+            None if self.has_cuts => {
+                "ask the node with the writer lease, or restore it to a directory".to_owned()
+            }
             None => return Some(Way::Register),
             Some(_) if !self.selection.overwrite => OCCUPIED.to_owned(),
             // A repeated restore would otherwise bring back the version that the first one has replaced.

@@ -6,6 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use crate::ids::{Digest, SegmentId, ShardId};
+use crate::segment::Attributes;
 
 use super::selection::TrashSelection;
 use super::types::{TrashError, TrashListing, TrashRestored, TrashedFile};
@@ -121,10 +122,11 @@ pub(super) fn place<'a>(
     open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
 ) -> Result<Placed, String> {
     let (root, name) = (file.version().ok_or("the listing is not valid")?.root, file.name());
+    let wanted = (root, Attributes::among(&file.labels));
     let offers_overwrite = !overwrite && placer.has_file(&name);
     let mut attempt = |content: &mut dyn Read| match overwrite {
-        true => placer.replace(&name, root, content),
-        false => placer.place(&name, root, content),
+        true => placer.replace(&name, wanted, content),
+        false => placer.place_with(&name, wanted, content),
     };
     let mut refusals = Vec::new();
     for node in &file.nodes {

@@ -12,7 +12,7 @@ use super::index::{Loss, TrashState};
 use super::note::{TrashCause, TrashNote};
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::inventory::record::Record;
-use crate::segment::path::RelativePath;
+use crate::segment::path::{RelativePath, is_cut_file};
 use crate::segment::private_names::SegmentVersion;
 use crate::segment::store::{Inner, Store};
 
@@ -100,6 +100,8 @@ impl Inner {
             // An earlier process has written the note.
             Some((note, TrashState::Dropped)) => table.put(*shard, note, TrashState::Expected),
             Some((_, TrashState::Expected | TrashState::Kept)) => {}
+            // The shard has told which segments of a cut are worth keeping.
+            None if cause != TrashCause::GivenUp && is_cut_file(record.path.as_str()) => {}
             None => {
                 let note = TrashNote::unnamed(record.stem(), cause, Core::current().wall(), record.len);
                 table.expect(*shard, TrashNote { path: record.path.as_str().into(), ..note });
@@ -133,6 +135,18 @@ impl Inner {
         if let Some((trash, shard)) = &self.trash {
             // Boxed, to keep the futures of all callers small.
             Box::pin(keep(trash, *shard, version, from)).await;
+        }
+    }
+
+    /// Moves the file that has had a path to the trash, unless it is a part of a cut that the trash does not expect.
+    pub(in crate::segment) async fn move_named_to_trash(
+        &self,
+        version: SegmentVersion,
+        path: &RelativePath,
+        from: (&Dir, &str),
+    ) {
+        if !is_cut_file(path.as_str()) || self.is_expected(version) {
+            self.move_to_trash(version, from).await;
         }
     }
 

@@ -1,7 +1,7 @@
 //! Tells the trash why files are going to be removed, with the labels that only the manifest knows.
 
 use crate::manifest::{Change, Entry, State};
-use crate::segment::{SegmentVersion, TrashCause, TrashNote};
+use crate::segment::{ATTRIBUTES_LABEL, CUT_OUTDATED, SegmentVersion, TrashCause, TrashNote, is_cut_file};
 use crate::uring::{Core, yield_now};
 
 use crate::shard::context::Inner;
@@ -14,6 +14,8 @@ impl Inner {
     pub(in crate::shard) fn note_change_for_trash(&self, change: &Change) {
         match change {
             Change::Updated { previous, .. } => self.note_for_trash(previous, TrashCause::Replaced),
+            Change::Deleted { entry, reason }
+                if is_cut_file(entry.path().as_str()) && **reason == *CUT_OUTDATED => {}
             Change::Deleted { entry, reason } if reason.starts_with(COMPACTION) => {
                 self.note_for_trash(entry, TrashCause::Replaced);
             }
@@ -55,7 +57,11 @@ impl Inner {
         let version = SegmentVersion { id: entry.id, root: entry.root };
         let is_here =
             || self.store.has_file_of(version) || self.replication.pinning.borrow().contains(&entry.id);
-        if self.store.has_trash() && is_here() {
+        // Of the segments of a cut, only whole files have attributes. A copy that is given up may be needed as a whole.
+        let is_useless = cause != TrashCause::GivenUp
+            && is_cut_file(entry.path().as_str())
+            && entry.label(ATTRIBUTES_LABEL).is_none();
+        if self.store.has_trash() && !is_useless && is_here() {
             self.store.expect_in_trash(TrashNote {
                 tier: entry.tier.0,
                 path: entry.path().as_str().into(),

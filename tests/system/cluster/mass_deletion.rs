@@ -42,7 +42,7 @@ pub(super) fn steer(root: &Path, command: &[&str]) -> Value {
 pub(super) fn listed(root: &Path) -> Vec<String> {
     let page = steer(root, &["segments"]);
     let paths = page["segments"].as_array().expect("a list").iter().filter_map(|one| one["path"].as_str());
-    paths.map(str::to_owned).collect()
+    paths.filter(|path| !path.starts_with(".ringway-cuts/")).map(str::to_owned).collect()
 }
 
 /// Returns the first node's problems of one kind.
@@ -151,7 +151,7 @@ fn without_the_hold_only_an_empty_directory_waits() {
 fn what_is_left_out_is_named_and_delays_no_other_file() {
     let Place { root, .. } = &Place::new();
     let (_nodes, ours) = (watched(root, 1, "exclude = [\"known-link\"]\n"), segments(root, 1));
-    ["link", "known-link"].iter().for_each(|name| symlink("level-0", ours.join(name)).expect("made"));
+    ["link", "known-link"].iter().for_each(|name| symlink("../outside", ours.join(name)).expect("made"));
     write(&ours, "new\nline", b"x");
     fs::remove_file(ours.join(old(0))).expect("removed");
     write(&ours, &format!("{}/inner", old(0)), &content(7, 30_000));

@@ -1,0 +1,123 @@
+//! Registers the links and the empty folders of a watched directory, as one outline that replaces the one before.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::time::{Duration, Instant};
+
+use ringway::engine::cuts::CUTS_FOLDER;
+use ringway::engine::{Change, ChangeOptions, FilePlacer, Outline, Shape, new_cluster_id};
+
+use super::outlines::{Failure, Outlines, at};
+use super::scan::{Scan, below};
+use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT, Known, folders};
+
+/// Time for which a vanished entry waits longer than a file. A mass deletion that has begun with it is held by then.
+const AFTER_FILES: Duration = Duration::from_secs(2);
+
+/// State of a watcher after it has compared the files of a scan.
+pub(super) struct Compared<'a> {
+    pub(super) scan: &'a Scan,
+    pub(super) known: &'a Known,
+    pub(super) received: &'a Known,
+    pub(super) now: Instant,
+    pub(super) quiet: Duration,
+    /// Whether deletions are held.
+    pub(super) holds: bool,
+}
+
+impl Outlines {
+    /// Registers the differences that have lasted for the quiet time. Returns whether none is left.
+    pub(super) fn publish(&mut self, state: &Compared<'_>) -> Result<bool, Failure> {
+        if self.listed.is_none() {
+            return Ok(false);
+        }
+        self.remember(|memory| {
+            let landed = memory.landed.iter().map(|(path, _)| path);
+            let used: BTreeSet<&str> =
+                state.received.keys().chain(landed).flat_map(|path| folders(path)).collect();
+            memory.foreign_folders.retain(|folder| state.scan.shapes.contains_key(folder));
+            memory.foreign_folders.extend(used.into_iter().map(str::to_owned));
+        })?;
+        let (mut next, mut differing) = (self.own.clone(), BTreeMap::new());
+        for (path, shape, wait) in self.differences(state) {
+            let since = self.differing.get(path).copied().unwrap_or(state.now);
+            differing.insert(path.clone(), since);
+            if wait.is_some_and(|wait| state.now - since >= wait) {
+                next.0.remove(path);
+                next.0.extend(shape.map(|shape| (path.clone(), shape.clone())));
+            }
+        }
+        self.differing = differing;
+        if next != self.own {
+            self.commit(&next)?;
+        }
+        Ok(self.differing.is_empty())
+    }
+
+    /// Returns each path that differs, with its new entry and the time that has to pass. `None` is a wait for files.
+    fn differences<'a>(
+        &'a self,
+        state: &Compared<'a>,
+    ) -> Vec<(&'a String, Option<&'a Shape>, Option<Duration>)> {
+        let Compared { scan, known, quiet, holds, .. } = *state;
+        let has_registered = |path: &str| known.contains_key(path) || below(known, path).next().is_some();
+        let mut all = Vec::new();
+        for (path, shape) in scan.shapes.iter().filter(|(path, _)| !scan.filled.contains(*path)) {
+            let is_foreign = at(&self.memory.landed, path).next().is_some()
+                || (matches!(shape, Shape::Folder(_)) && self.memory.foreign_folders.contains(path));
+            if self.own.0.get(path).map_or(!is_foreign, |own| own != shape) {
+                all.push((path, Some(shape), (!has_registered(path)).then_some(quiet)));
+            }
+        }
+        for (path, shape) in &self.own.0 {
+            let is_filled =
+                scan.filled.contains(path) && (matches!(shape, Shape::Link(_)) || has_registered(path));
+            if is_filled || folders(path).chain([&**path]).any(|part| scan.files.contains_key(part)) {
+                all.push((path, None, Some(Duration::ZERO)));
+            } else if !scan.shapes.contains_key(path) && scan.lacks(path) {
+                all.push((path, None, (!holds).then_some(quiet.saturating_add(AFTER_FILES))));
+            }
+        }
+        all
+    }
+
+    fn commit(&mut self, next: &Outline) -> Result<(), Failure> {
+        // An earlier attempt may have been committed after all.
+        self.shard.are_registered(Vec::new(), BARRIER_TIMEOUT).wait()?;
+        if self.follow() || self.listed.is_none() {
+            return Ok(());
+        }
+        let mut own = self.own_paths();
+        let mut changes: Vec<Change> = own.iter().map(|path| Change::delete(path, "outdated")).collect();
+        let (bytes, root) = next.encode();
+        if bytes.len() as u64 > Outline::BYTES_MAX {
+            return Err(format!("{} are too many", next.0.len()).into());
+        }
+        let (path, directory) =
+            (format!("{}{}", Outline::PREFIX, new_cluster_id()), self.shard.directory().to_owned());
+        // The store has second names of the files that it needs.
+        for left in self
+            .memory
+            .own
+            .difference(&own)
+            .filter(|left| self.listed.iter().flatten().all(|(path, _)| path != *left))
+        {
+            let _mostly_gone = fs::remove_file(directory.join(left));
+        }
+        if !next.0.is_empty() {
+            own.insert(path.clone());
+            self.remember(|memory| memory.own = own)?;
+            let mut placer = FilePlacer::open(&directory)?;
+            placer.place(&path, root, &mut &bytes[..])?;
+            placer.flush()?;
+            changes.push(Change::register(path));
+        }
+        self.shard.batch(changes, ChangeOptions::default().within(COMMIT_TIMEOUT)).wait()?;
+        if next.0.is_empty() {
+            // The store removes no folder of an engine's directory.
+            self.own_paths().iter().for_each(|path| _ = fs::remove_file(directory.join(path)));
+            let _has_other_outlines = fs::remove_dir(directory.join(CUTS_FOLDER));
+        }
+        Ok(())
+    }
+}
