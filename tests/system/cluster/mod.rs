@@ -2,6 +2,7 @@
 //! are on a disk.
 
 mod asked;
+mod attributes;
 mod backups;
 mod bad_input;
 mod commands;
@@ -31,6 +32,7 @@ mod runner;
 mod seven;
 mod shard_leases;
 mod space;
+mod stored_cuts;
 mod trash;
 mod two_of_five;
 mod unopened;
