@@ -87,7 +87,7 @@ impl Runner<'_> {
                 End::Silent => self.say("stopping the engine: the node does not answer".to_owned()),
             }
             let status = self.end(engine);
-            match end {
+            match if self.is_stopped() { End::Finished } else { end } {
                 // The lock is still held, so a stopping node and a hand-over wait for this cut too.
                 End::Finished => return self.last_cut(status).map(Some),
                 End::Refused(_) => {}

@@ -139,9 +139,14 @@ pub(crate) fn finish() {
     let times = connections.iter().filter(|(stream, _)| stream.strong_count() > 0).map(|(_, time)| *time);
     let until = Instant::now() + times.max().unwrap_or_default().min(ENGINES_TIME_MAX) + NOTICE_TIME;
     let mut written = all();
-    written.retain(|_, directory| directory.control.status().is_writer);
+    let has_engine = |directory: &Directory| matches!(lock(directory), Err(TryLockError::WouldBlock));
+    // A lease that has just lapsed may come back in time.
+    written.retain(|_, directory| {
+        let status = directory.control.status();
+        directory.has_section && (status.is_writer || status.uncut_since.is_some() || has_engine(directory))
+    });
     for (shard, directory) in &written {
-        while matches!(lock(directory), Err(TryLockError::WouldBlock)) {
+        while has_engine(directory) {
             if Instant::now() >= until {
                 tracing::warn!(shard, "the engine has not ended; its further commits are in no cut");
                 break;

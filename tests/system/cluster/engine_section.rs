@@ -88,8 +88,9 @@ fn held_deletions_of_cuts_are_listed_discarded_and_confirmed() {
     assert_eq!([files("list"), files("confirm"), files("discard")], [0, 0, 0]);
     for (action, is_back) in [("discard", true), ("confirm", false)] {
         fs::rename(ours.join("data"), dir.path().join(action)).expect("moved");
-        fleet.wait("the deletions are held", |_| files("list") == 4);
-        assert_eq!(files(action), 4);
+        // The folder counts too.
+        fleet.wait("the deletions are held", |_| files("list") == 5);
+        assert_eq!(files(action), 5);
         fleet.wait("the hold has ended", |_| files("list") == 0);
         assert_eq!(fs::read(ours.join("data/3")).ok(), is_back.then(|| content(3, 400_000)));
     }

@@ -25,16 +25,18 @@ const STUBBORN: &str = r#"trap '' TERM; sleep 600 & echo $! >> "$ROOT/children";
 /// Starts nodes whose marker is `HEAD`. Node 1 has the first files, and makes the cuts.
 pub fn with_markers(root: &Path, count: u8) -> Fleet {
     let mut fleet = Fleet::new(root, &loopback(count));
-    fleet.found();
-    fleet.numbers().for_each(|node| fleet.stop(node));
-    write(&fleet.segments(1), "HEAD", b"0\n");
     for node in fleet.numbers() {
         let text = fs::read_to_string(config(root, node)).expect("there");
         let section = "[register.0]\nmarkers = ['HEAD']\nexclude = ['*.tmp']\n";
         fs::write(config(root, node), text + section).expect("written");
-        fleet.start(node);
     }
+    fleet.found();
+    write(&fleet.segments(1), "HEAD.tmp", b"0\n");
+    fs::rename(fleet.segments(1).join("HEAD.tmp"), fleet.segments(1).join("HEAD")).expect("renamed");
     fleet.wait("node 1 has made a cut", |fleet| fleet.run(1, &["cuts", "wait"]).status.success());
+    // On a busy machine, a failover could come at any time, and would lose commits.
+    let manual = ["cluster", "lease", "writer", "--shard", "0", "--mode", "manual"];
+    fleet.wait("the lease stays", |fleet| fleet.run(1, &manual).status.success());
     fleet
 }
 
@@ -77,10 +79,11 @@ fn a_hand_over_and_a_clean_stop_of_the_node_lose_no_commit() {
     fleet.wait("the engine commits at node 1", |_| commits_at(1));
     let mut second = start(root, 2, "60", COUNTER);
     until_said(root, "waiting: the node does not have the writer lease of shard 0");
-    let hand_over = ["cluster", "hand-over", "writer", "--shard", "0", "--to", "2"];
-    fleet.wait("the lease is handed over", |fleet| fleet.run(1, &hand_over).status.success());
+    let hand_over = |to| ["cluster", "hand-over", "writer", "--shard", "0", "--to", to];
+    fleet.wait("the lease is handed over", |fleet| fleet.run(1, &hand_over("2")).status.success());
     fleet.wait("the engine commits at node 2", |_| commits_at(2));
     fleet.stop(2);
+    fleet.wait("the lease is handed back", |fleet| fleet.run(1, &hand_over("1")).status.success());
     fleet.wait("the engine commits at node 1 again", |_| commits_at(1));
     for runner in [&mut first, &mut second] {
         runner.signal(libc::SIGTERM);
