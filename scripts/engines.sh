@@ -11,7 +11,7 @@
 # 4. The three directories have to become equal in names, content, modes, owners and times of files.
 #
 #   --binary    program to test, instead of a release build
-#   --patient   for a busy machine: a lease lasts 4 s, and deleted markers stay for 3 s
+#   --patient   for a busy machine: elections wait longer, a lease lasts 6 s, and deleted markers stay for 3 s
 #   --together  tests the engines at the same time
 #   --lag       only measures the time from a small commit to the end of the first read that has it
 #   --plain     control: step 1 with a section without `engine`, which passes if the checks fail

@@ -55,6 +55,7 @@ class Trial:
         common = ["[owner]", f'0 = "{user}:{user}"'] if user else []
         if self.asked.patient:
             common += ["[transfer]", "delete_grace_millis = 3000"]
+            common += ["[raft]", "election_min_millis = 750", "election_max_millis = 1500"]
         for node in reversed(NODES):
             self.cluster.configure(node, common + sections.get(node, []))
             self.cluster.start_node(node, *["--bootstrap"] * (node == 1))
@@ -63,7 +64,7 @@ class Trial:
     def start(self):
         self.start_nodes({node: ["[register.0]", f'engine = "{self.cluster.engine}"'] for node in NODES})
         if self.asked.patient:
-            self.cluster.ask(1, "cluster", "lease", "writer", "--mode", "automatic", "--silence", "4000")
+            self.cluster.ask(1, "cluster", "lease", "writer", "--mode", "automatic", "--silence", "6000")
         for node in NODES:
             self.cluster.start_runner(node, self.flags)
         self.start_readers()
@@ -192,14 +193,14 @@ def passes(asked, engine):
                 failures.append(failure)
         if failures:
             cluster.save_status()
-    print(f"{engine}: {'FAILED' if failures else 'ok'}: {'; '.join(trial.results)}", *failures, sep="\n  ")
-    if not failures:
+    if failures:
+        failures.append(f"the directories, the logs and the journal stay in {work}")
+        for log in sorted(work.glob("*.log")):
+            print(f"--- {log.name}", *log.read_text(errors="replace").splitlines()[-30:], sep="\n", file=sys.stderr)
+    else:
         shutil.rmtree(work)
-        return True
-    print(f"  the directories, the logs and the journal stay in {work}")
-    for log in sorted(work.glob("*.log")):
-        print(f"--- {log.name}", *log.read_text(errors="replace").splitlines()[-30:], sep="\n", file=sys.stderr)
-    return False
+    print(f"{engine}: {'FAILED' if failures else 'ok'}: {'; '.join(trial.results)}", *failures, sep="\n  ")
+    return not failures
 
 
 def main():
