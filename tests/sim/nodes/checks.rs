@@ -229,6 +229,8 @@ pub struct Watcher {
     pub has_duties: bool,
     /// Whether the process takes part at the level of placement.
     pub has_placement: bool,
+    /// Shard whose readers use the names of an engine, and no views.
+    pub cut_shard: Option<ShardId>,
 }
 
 impl Watcher {
@@ -236,7 +238,7 @@ impl Watcher {
     fn follow(&self, shard: &Shard, opening: u32) {
         watch_group(&Core::current(), self.node, shard.id().group(), shard.group().clone(), &self.checks);
         shard.spawn_call(follow(self.node, shard.clone(), Rc::clone(&self.checks)));
-        if self.checks.borrow().reads_versions {
+        if self.checks.borrow().reads_versions && self.cut_shard != Some(shard.id()) {
             shard.spawn_call(read_versions(self.node, shard.clone(), Rc::clone(&self.checks)));
         }
         shard.spawn_call(watch_shard(

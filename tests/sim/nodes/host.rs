@@ -53,9 +53,20 @@ pub struct Shape {
     /// Whether the data root is on another file system than the segments.
     pub has_other_disk: bool,
     pub has_trash: bool,
+    /// Whether a further shard, after those of the workload, has the cuts of an engine with markers.
+    pub has_cuts: bool,
 }
 
 impl Shape {
+    pub fn cut_shard(&self) -> Option<ShardId> {
+        self.has_cuts.then_some(ShardId(self.shards))
+    }
+
+    /// Returns the number of shards, with that of the cuts.
+    pub fn all_shards(&self) -> u32 {
+        self.shards + u32::from(self.has_cuts)
+    }
+
     /// Returns the data root of each node.
     pub fn root(&self) -> &'static str {
         if self.has_other_disk { OTHER_ROOT } else { ROOT }
@@ -81,6 +92,7 @@ pub fn three() -> Shape {
         has_placement: false,
         has_other_disk: false,
         has_trash: false,
+        has_cuts: false,
     }
 }
 
@@ -132,8 +144,8 @@ pub fn config(sim: &Sim, shape: &Shape, node: NodeId, ports: &BTreeMap<NodeId, u
         root: shape.root().into(),
         listen: address(node),
         members,
-        shards: shape.shards,
-        segments: (0..shape.shards).filter(|_| shape.has_other_disk).map(segments).collect(),
+        shards: shape.all_shards(),
+        segments: (0..shape.all_shards()).filter(|_| shape.has_other_disk).map(segments).collect(),
         cores: CoreConfig { count: shape.cores, ..CoreConfig::default() },
         raft: RaftConfig { snapshot_entries: shape.snapshot_entries, ..RaftConfig::default() },
         transfer: TransferConfig { rates: shape.rates, ..TransferConfig::default() },
@@ -218,7 +230,7 @@ impl Host {
         if shape.has_other_disk && sim.host(self.node).disk.absolute(OTHER_ROOT.as_bytes()).is_err() {
             sim.host(self.node).disk.plant_mount(OTHER_ROOT, 1 << 40);
         }
-        for shard in 0..shape.shards {
+        for shard in 0..shape.all_shards() {
             sim.host(self.node).disk.plant_dir(&format!("{ROOT}/shard-{shard:04}/segments"));
             begins(checks, self.node, ShardId(shard));
         }
@@ -234,6 +246,7 @@ impl Host {
             held_at: self.held_at,
             has_duties: shape.has_duties,
             has_placement: shape.has_placement,
+            cut_shard: shape.cut_shard(),
         };
         let config = config(sim, shape, self.node, &self.ports);
         // Each power cut makes a new boot id, so files that were staged before belong to another boot.
@@ -241,6 +254,9 @@ impl Host {
         let boot = boot.try_into().expect("sixteen bytes");
         let opening = Opening::new(config, &secret(), boot, Rc::new(watcher));
         let mut opening = Box::new(opening.expect("a sound configuration"));
+        if let Some(shard) = shape.cut_shard() {
+            opening.cut_shards([shard]);
+        }
         if shape.has_trash {
             opening.use_trash(TrashRules::default());
         }

@@ -70,7 +70,7 @@ pub fn folder(group: GroupId) -> String {
 
 impl Cluster {
     pub fn groups(&self) -> Vec<GroupId> {
-        let shards = self.shards().into_iter().map(ShardId::group);
+        let shards = (0..self.shape.all_shards()).map(|shard| ShardId(shard).group());
         std::iter::once(GroupId::CLUSTER).chain(shards).collect()
     }
 

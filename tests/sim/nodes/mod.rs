@@ -34,6 +34,7 @@ mod linked;
 mod load;
 mod losing;
 mod losses;
+mod markers;
 mod moving;
 mod one_way;
 mod parted;

@@ -106,6 +106,12 @@ impl Sim {
         self.world.borrow_mut()
     }
 
+    /// Returns the world for a thread of a process that blocks in its calls, and so has no ring.
+    #[must_use]
+    pub fn shared_world(&self) -> SharedWorld {
+        Rc::clone(&self.world)
+    }
+
     /// Returns a host, to read or to change its disk, clocks and fault plan.
     #[must_use]
     pub fn host(&self, id: NodeId) -> std::cell::RefMut<'_, Node> {

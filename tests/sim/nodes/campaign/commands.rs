@@ -103,6 +103,9 @@ impl Run {
             [(LeaseKind::Writer, Item::WriterLease), (LeaseKind::Compactor, Item::CompactorLease)]
                 [usize::from(self.choose(3) == 0)];
         let (kept, to) = (Some(Item::HandOver), (self.choose(2) == 0).then_some(other));
+        if self.has_cuts(shard) && kind == LeaseKind::Writer {
+            return self.keep(kept, engine.hand_shard_lease_over(shard, kind, to, secs(5)));
+        }
         match self.choose(if self.plan.has(needs) { 8 } else { 2 }) {
             0 => self.keep(kept, engine.transfer_leader(GroupId::CLUSTER, other)),
             1 => self.keep(kept, engine.transfer_leader(shard.group(), other)),

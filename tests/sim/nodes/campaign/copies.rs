@@ -88,7 +88,9 @@ impl Run {
         for node in self.cluster.nodes() {
             let deleted = self.cluster.sim.host(node).deleted.replace(Vec::new()).unwrap_or_default();
             let mut lost: BTreeMap<ShardId, BTreeSet<Digest>> = BTreeMap::new();
-            for (name, mut content) in deleted.into_iter().filter(|(name, _)| is_copy(name)) {
+            let cuts = self.cluster.shape.cut_shard().map(|shard| shard.group().folder());
+            let counts = |name: &str| is_copy(name) && cuts.as_ref().is_none_or(|cuts| !name.contains(cuts));
+            for (name, mut content) in deleted.into_iter().filter(|(name, _)| counts(name)) {
                 let shard =
                     self.cluster.shards().into_iter().find(|shard| name.contains(&shard.group().folder()));
                 let (shard, mut bytes) =

@@ -81,11 +81,12 @@ impl Run {
     /// Chooses the place of an event. Writers and leaders are hit more often than other nodes.
     pub fn aim(&self) -> Aim {
         let Self { cluster, plan, .. } = self;
-        let (nodes, shard) = (cluster.shape.nodes, ShardId(self.choose(cluster.shape.shards.into()) as u32));
+        let (nodes, shard) =
+            (cluster.shape.nodes, ShardId(self.choose(cluster.shape.all_shards().into()) as u32));
         let (path, any) =
             (PATHS[self.choose(plan.files.len() as u64) as usize], NodeId(1 + self.choose(nodes)));
 
-        let writer = || plan.has(Item::WriterLease).then(|| self.any_writer(shard));
+        let writer = || (plan.has(Item::WriterLease) || self.has_cuts(shard)).then(|| self.any_writer(shard));
         let node = match self.choose(5) {
             0 | 1 => self.appender(path).or_else(writer),
             2 => cluster.leader_of(shard.group()),
@@ -102,6 +103,11 @@ impl Run {
         }
     }
 
+    /// Moves an event that needs registered files away from the shard of cuts.
+    pub fn without_cuts(&self, aim: Aim) -> Aim {
+        if self.has_cuts(aim.shard) { Aim { shard: SHARD, ..aim } } else { aim }
+    }
+
     /// Returns the node of a growing file's latest writer.
     fn appender(&self, path: &str) -> Option<NodeId> {
         self.writers.iter().rev().find(|writer| writer.id.file.path == path).map(|writer| writer.id.node)
@@ -113,7 +119,7 @@ impl Run {
         } else if COMMANDS.contains(&item) {
             return self.command(item, aim);
         } else if LOSSES.contains(&item) {
-            return self.lose(item, aim);
+            return self.lose(item, self.without_cuts(aim));
         } else if CALLS.contains(&item) {
             self.call(item, aim.path);
             return Ok(());

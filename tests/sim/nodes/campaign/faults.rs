@@ -94,6 +94,7 @@ impl Run {
                 self.network(item, aim, way)
             }
             (Item::Unopened | Item::Blocked | Item::ReaderPin, _) => {
+                let aim = if item == Item::Blocked { self.without_cuts(aim) } else { aim };
                 let Some((node, effect)) = self.trouble_shard(item, aim) else { return };
                 let until = if item == Item::Blocked && self.recovery.is_some() {
                     FOREVER

@@ -34,7 +34,9 @@ items! {
         Updates,
         /// The engines rest now and then, so that groups fall asleep.
         Sleep,
-        Queue, Views, Conditions, OtherDisk, Limits, Trash;
+        Queue, Views, Conditions, OtherDisk, Limits, Trash,
+        /// A further shard replicates the directory of an engine with markers as cuts.
+        Markers;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
         Kill, PowerCut, CrashAtStep, Pause, Partition,
@@ -100,7 +102,7 @@ impl Item {
     }
 
     /// Returns whether the event may leave a group with the logs of a bare majority.
-    fn weakens(self) -> bool {
+    pub fn weakens(self) -> bool {
         matches!(self, Self::LostDisk | Self::LostFolder | Self::LostRecord) || self.is_recovery()
     }
 }
@@ -130,10 +132,13 @@ pub struct Plan {
 impl Plan {
     pub fn drawn(seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x7a11);
-        let chances = [(FEATURES, 3), (&event_kinds()[..], 6), (CALLS, 2), (BEGINNINGS, 10)]
+        // `Markers` has random numbers of its own, so that the recorded seeds keep their plans.
+        let features = Vec::from_iter(FEATURES.iter().copied().filter(|item| *item != Item::Markers));
+        let chances = [(&features[..], 3), (&event_kinds()[..], 6), (CALLS, 2), (BEGINNINGS, 10)]
             .map(|(items, odds)| items.iter().copied().filter(|_| rng.below(odds) == 0).collect::<Vec<_>>());
         let mut items: BTreeSet<Item> = chances.into_iter().flatten().collect();
         items.extend([Item::SmallFiles, Item::Conditions].into_iter().filter(|_| rng.coin()));
+        items.extend((Rng::new(seed ^ 0xc075).below(4) == 0).then_some(Item::Markers));
         let (first, second) = pair_of(seed);
         items.extend([first, second].into_iter().flat_map(|item| [Some(item), item.need()]).flatten());
         drop_idle(&mut items);
@@ -185,6 +190,7 @@ impl Plan {
             rates: if self.has(Item::Limits) { self.shape.rates } else { Rates::default() },
             has_other_disk: self.has(Item::OtherDisk),
             has_trash: self.has(Item::Trash),
+            has_cuts: self.has(Item::Markers),
             ..self.shape
         }
     }

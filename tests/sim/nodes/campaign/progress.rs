@@ -10,6 +10,7 @@ use ringway::engine::{ChangeOptions, NewSegment, ProblemKind};
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 
 use crate::nodes::checks::Found;
+use crate::nodes::markers::confirm;
 use crate::nodes::tails::found;
 use crate::nodes::{millis, secs};
 
@@ -63,6 +64,9 @@ impl Run {
                     .or_else(|| run.short_of_copies(*shard))
                     .or_else(|| run.unnamed_file(*shard)))
             })?;
+        }
+        if let Some(shard) = self.cluster.shape.cut_shard() {
+            confirm(self, |run| run.is_writable(shard))?;
         }
         if self.plan.has(Item::Blocked) {
             // The pauses between the attempts at a blocked file are long by now.

@@ -13,6 +13,7 @@ use ringway::limits::INLINE_FILE_BYTES_MAX;
 
 use crate::nodes::checks::Found;
 use crate::nodes::ledger::file;
+use crate::nodes::markers::make_equal;
 use crate::nodes::tails::found;
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs};
@@ -63,6 +64,7 @@ impl Run {
             return Ok(());
         }
         let mut taken = if is_whole { self.cluster.shards() } else { vec![aim.shard] };
+        taken.extend(self.cluster.shape.cut_shard().filter(|_| is_whole));
         taken.retain(|shard| self.cluster.holders(*shard).contains(&survivor));
         let logged = self.bring_level(survivor, &taken)?;
         self.tell(format_args!("{item:?} on node {survivor} without {lost:?}"));
@@ -100,6 +102,9 @@ impl Run {
         self.deletes = false;
         self.until_idle()?;
         self.make_whole()?;
+        if self.markers.is_some() {
+            make_equal(self)?;
+        }
         let (shard, mut logged) = (shards[0], Vec::new());
         let writer = self.any_writer(shard);
         if self.plan.has(Item::SmallFiles) && writer != survivor {
@@ -145,7 +150,9 @@ impl Run {
         name: &str,
         bytes: usize,
     ) -> Result<Option<String>, Found> {
-        let Some((_, handle)) = self.handle(node, shard) else { return Ok(None) };
+        let Some((_, handle)) = self.handle(node, shard).filter(|_| !self.has_cuts(shard)) else {
+            return Ok(None);
+        };
         let (number, _) = self.cluster.drawn_content();
         let path = format!("{name}{number}");
         self.cluster.seal_bytes(node, shard, path.clone(), &content(number, bytes), false);

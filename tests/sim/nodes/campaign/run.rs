@@ -15,6 +15,7 @@ use ringway::manifest::{Change, State};
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::{Cluster, poll_call};
+use crate::nodes::markers::{Driver, Markers, confirm};
 use crate::nodes::tails::{UNLISTED, found};
 use crate::nodes::{millis, secs};
 use crate::simulator::{Rng, SimOptions};
@@ -64,6 +65,7 @@ pub struct Run {
     pub overlaps: Overlaps,
     pub registers: Registers,
     pub queued: Queued,
+    pub markers: Option<Markers>,
     /// Times until which engines of sealed files work, and work much.
     pub works_until: Nanos,
     pub hurries_until: Nanos,
@@ -118,7 +120,9 @@ impl Run {
         }));
         let paths = PATHS.into_iter().take(plan.files.len()).filter(|_| plan.has(Item::Growing));
         let reader = |path, node| Reader::new(path, NodeId(node), node == 2 && is_upgraded);
+        let keeps_copies = !plan.items.iter().any(|item| item.weakens() || *item == Item::Replicas);
         Self {
+            markers: Markers::new(&cluster, keeps_copies),
             readers: paths.flat_map(|path| [1, 2].map(|node| reader(path, node))).collect(),
             is_told: std::env::var_os("TELL").is_some(),
             choices: RefCell::new(Rng::new(seed)),
@@ -178,6 +182,10 @@ impl Run {
             self.insist("the shards are placed", |engine| engine.set_placement(change, secs(5)))?;
             self.orders.copies = 3;
         }
+        if self.markers.is_some() {
+            // Before the first cut, a failover may need an operator's choice.
+            confirm(self, |_| true)?;
+        }
         self.plan.events.clone().into_iter().try_for_each(|event| self.event(event))?;
         self.check_progress()?;
         self.settle()
@@ -206,6 +214,8 @@ impl Run {
             if self.plan.has(Item::Log) {
                 self.step_log()?;
             }
+            let works = (self.rests_until..self.works_until).contains(&self.now());
+            self.markers.iter_mut().try_for_each(|markers| markers.step(&mut self.cluster, works))?;
             for (item, mut call) in std::mem::take(&mut self.calls) {
                 match poll_call(Pin::new(&mut call)) {
                     Some(answer) => self.tell(format_args!("a call of {item:?} ends: {answer}")),
@@ -329,6 +339,11 @@ impl Run {
         ShardId(self.draw(self.cluster.shape.shards.into()) as u32)
     }
 
+    /// Returns whether a shard has cuts. No other engine writes to it.
+    pub fn has_cuts(&self, shard: ShardId) -> bool {
+        self.cluster.shape.cut_shard() == Some(shard)
+    }
+
     pub fn paths(&self) -> Vec<&'static str> {
         PATHS[..if self.plan.has(Item::Growing) { self.plan.files.len() } else { 0 }].to_vec()
     }
@@ -353,7 +368,11 @@ impl Run {
     pub fn any_writer(&self, shard: ShardId) -> NodeId {
         let holds =
             |node: &NodeId| self.handle(*node, shard).is_some_and(|(_, shard)| shard.writer().is_some());
-        let nodes = self.cluster.nodes().into_iter().filter(|_| self.plan.has(Item::WriterLease));
+        let nodes = self
+            .cluster
+            .nodes()
+            .into_iter()
+            .filter(|_| self.plan.has(Item::WriterLease) || self.has_cuts(shard));
         let writers: Vec<NodeId> = nodes.filter(holds).collect();
         writers
             .get(self.draw(writers.len().max(1) as u64) as usize)
@@ -387,5 +406,15 @@ impl Run {
         if self.is_told {
             eprintln!("{} ms: {what}", self.now().0 / 1_000_000);
         }
+    }
+}
+
+impl Driver for Run {
+    fn parts(&mut self) -> (&Cluster, &mut Markers) {
+        (&self.cluster, self.markers.as_mut().expect("the plan has the item"))
+    }
+
+    fn until(&mut self, time: Nanos, mut look: impl FnMut(&mut Self) -> Option<Found>) -> Result<(), Found> {
+        self.within(time, |run| Ok(look(run)))
     }
 }

@@ -6,6 +6,7 @@ use ringway::raft::GroupRole;
 
 use crate::nodes::checks::Found;
 use crate::nodes::leases::check_epochs;
+use crate::nodes::markers::finish;
 use crate::nodes::tails::found;
 use crate::nodes::{millis, secs};
 
@@ -64,6 +65,9 @@ impl Run {
         self.restore_rotten();
         self.cluster.mend()?;
         self.cluster.compare()?;
+        if self.markers.is_some() {
+            finish(self)?;
+        }
         self.soon(|run| {
             Ok(run
                 .problems()
@@ -119,6 +123,7 @@ impl Run {
             || (problem.kind == ProblemKind::ChangeDropped && self.plan.has(Item::Queue))
             || (problem.kind == ProblemKind::TrashFailing
                 && DISK_FAULTS.iter().any(|item| self.plan.has(*item)))
+            || self.markers.as_ref().is_some_and(|markers| markers.may_stay(&self.cluster, *node, problem))
             || problem.shard.is_some_and(|shard| self.keeps_own_files(*node, ShardId(shard)))
     }
 

@@ -107,10 +107,17 @@ impl Disk {
     /// # Errors
     /// `NOT_FOUND`, `EXISTS`, `CROSSES`, `TOO_MANY_LINKS`, EPERM for a directory.
     pub fn link(&mut self, from: (Inode, &[u8]), to: (Inode, &[u8]), rng: &mut Rng) -> Result<(), Errno> {
-        let inode = self.lookup(from.0, from.1)?;
+        self.link_inode(self.lookup(from.0, from.1)?, to, rng)
+    }
+
+    /// Makes a second name for an open file.
+    ///
+    /// # Errors
+    /// Those of `link`. A file that has lost its last name is `NOT_FOUND`.
+    pub fn link_inode(&mut self, inode: Inode, to: (Inode, &[u8]), rng: &mut Rng) -> Result<(), Errno> {
         match self.lookup(to.0, to.1) {
             Ok(_) => return Err(Errno::EXISTS),
-            Err(Errno::NOT_FOUND) => {}
+            Err(Errno::NOT_FOUND) if self.meta(inode).links > 0 => {}
             Err(errno) => return Err(errno),
         }
         if self.is_dir(inode) {
@@ -268,13 +275,27 @@ impl Disk {
         now: UnixNanos,
         rng: &mut Rng,
     ) -> Result<Inode, Errno> {
+        self.make_named(Body::Directory(Names::default()), (dir, name), now, rng)
+    }
+
+    /// Makes a directory or a symbolic link.
+    ///
+    /// # Errors
+    /// `EXISTS`.
+    pub fn make_named(
+        &mut self,
+        body: Body,
+        (dir, name): (Inode, &[u8]),
+        now: UnixNanos,
+        rng: &mut Rng,
+    ) -> Result<Inode, Errno> {
         match self.lookup(dir, name) {
             Ok(_) => return Err(Errno::EXISTS),
             Err(Errno::NOT_FOUND) => {}
             Err(errno) => return Err(errno),
         }
         let device = self.meta(dir).device;
-        let inode = self.make(Body::Directory(Names::default()), device, now, rng);
+        let inode = self.make(body, device, now, rng);
         self.edit(dir, vec![(name.to_vec(), Some(inode))], None, rng);
         Ok(inode)
     }

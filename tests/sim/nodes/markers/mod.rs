@@ -1,0 +1,18 @@
+//! Model of an engine that writes data and then markers, with the product's keeper of cuts on every node.
+//!
+//! - `files` is a node's directory on the simulated disk, with its notifications.
+//! - `engine` writes the directory. `history` has the states of all engines, and opens a directory as a reader does.
+//! - `site` is the keeper's host. Between two calls of the keeper it runs the engine, the faults and the reader.
+//! - `model` starts and stops keepers and engines, and checks what a failover keeps. `ending` checks the end of a run.
+//! - `scene` is a small test of the model. The campaign has it as the item `Markers`.
+
+mod ending;
+mod engine;
+mod files;
+mod history;
+mod model;
+mod scene;
+mod site;
+
+pub use ending::{Driver, confirm, finish, make_equal};
+pub use model::Markers;
