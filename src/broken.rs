@@ -151,6 +151,16 @@ pub enum Broken {
     BarrierSkipped,
     /// The cores flush no file and no directory.
     FlushesSkipped,
+    /// A cut is taken from one look at the directory, whatever changes meanwhile.
+    CutLookedOnce,
+    /// The head of a cut is committed before a majority has its content.
+    CutHeadEarly,
+    /// A replica gives the markers of a cut their names before the data.
+    CutMarkersFirst,
+    /// A replica does not flush the folders in which it has landed files of a cut.
+    CutUnflushed,
+    /// A writer hands the lease over while its engine still runs.
+    CutHandedEarly,
 }
 
 /// Fault with which every thread begins. The tests of real processes choose it by the variable `RINGWAY_BROKEN`.

@@ -15,15 +15,16 @@ use super::listing::{Seen, UNREADABLE};
 use super::rules::Class;
 use super::tenure::Tenure;
 use super::trouble::{EXCLUDE, IN_PLACE, Trouble, on};
+use crate::broken::{self, Broken};
 
 /// Private folder of the pieces that are not registered yet.
 pub(super) const CAPTURED: &str = "cuts/captured";
 /// Looks of one attempt.
 const LOOKS_MAX: usize = 32;
 /// Number of ranges of an appended file that become one, so that a file has few pieces.
-const MERGED_PIECES: usize = 16;
+pub(super) const MERGED_PIECES: usize = 16;
 /// Size above which ranges are not merged, because that sends their bytes again.
-const MERGED_BYTES_MAX: u64 = 16 << 20;
+pub(super) const MERGED_BYTES_MAX: u64 = 16 << 20;
 /// Pieces of one file. The next cut sends it whole.
 const PIECES_MAX: usize = 16_384;
 /// Bytes at each end of an appended file that show whether it is still the same.
@@ -81,6 +82,9 @@ impl<H: Host> Keeper<H> {
                 }
             }
             self.listing.doubted.extend(missed.iter().cloned());
+            if broken::is(Broken::CutLookedOnce) {
+                return Ok(takes_data);
+            }
             let changes = self.look()?;
             let breaks = |path: &&String| match (self.rules.class(path), changes.get(*path)) {
                 // A marker may name a file that has only got another mode or time.

@@ -16,6 +16,7 @@ use super::paths::parent;
 use super::rules::Class;
 use super::tenure::Tenure;
 use super::trouble::{IN_PLACE, Trouble, on};
+use crate::broken::{self, Broken};
 use crate::engine::types::change::{Change, ChangeError, ChangeOptions, Condition, Durability, NewSegment};
 use crate::engine::types::error::LocateError;
 use crate::engine::types::request::ShardRequest;
@@ -73,7 +74,9 @@ impl<H: Host> Keeper<H> {
                 draft.unsent.insert(path.clone(), (NewSegment::at(path), bytes.len() as u64));
             }
             // Small files travel in the entry of the head, so its commit shows that a majority has them.
-            let is_small = |(_, bytes): &(NewSegment, u64)| *bytes <= INLINE_FILE_BYTES_MAX;
+            let is_small = |(_, bytes): &(NewSegment, u64)| {
+                *bytes <= INLINE_FILE_BYTES_MAX || broken::is(Broken::CutHeadEarly)
+            };
             if draft.unsent.len() + 2 > INLINE_CHANGES_MAX || !draft.unsent.values().all(is_small) {
                 while !draft.unsent.is_empty() {
                     self.send(tenure, &mut draft).await?;

@@ -15,6 +15,7 @@ use super::memory::{Known, Position};
 use super::paths::{below, parent};
 use super::rules::Class;
 use super::trouble::{Trouble, on};
+use crate::broken::{self, Broken};
 use crate::ids::Nanos;
 
 /// Size up to which a marker is a copy of its piece and no link, because an engine may rewrite it in place.
@@ -264,6 +265,11 @@ impl<H: Host> Keeper<H> {
             }
         }
         order.sort_unstable();
+        if broken::is(Broken::CutMarkersFirst) {
+            order.sort_by_key(|(class, _, path)| {
+                *class == Class::Data && staged[path].entry.lineage().is_some()
+            });
+        }
         have_folder(self.host.disk(), At::Directory("")).map_err(on(""))?;
         let (mut touched, mut whole) = (BTreeSet::new(), BTreeSet::new());
         let mut present_class = Class::Data;
@@ -352,7 +358,7 @@ impl<H: Host> Keeper<H> {
 
     /// Gives folders their times again, and makes their names durable.
     pub(super) fn settle(&mut self, folders: BTreeSet<String>) -> Result<(), Trouble> {
-        for folder in folders {
+        for folder in folders.into_iter().filter(|_| !broken::is(Broken::CutUnflushed)) {
             let (disk, at) = (self.host.disk(), At::Directory(&folder));
             let settled =
                 match self.tree.entries.get(&folder).filter(|entry| entry.content == Content::Folder) {

@@ -12,6 +12,7 @@ use super::keeper::{Keeper, RETRY, TICK};
 use super::listing::UNREADABLE;
 use super::rules::Class;
 use super::trouble::{EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
+use crate::broken::{self, Broken};
 use crate::engine::HandOverDelay;
 use crate::ids::Nanos;
 use crate::problems::{Problem, ProblemKind};
@@ -132,7 +133,7 @@ impl<H: Host> Keeper<H> {
     async fn turn(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         self.check_lease(tenure)?;
         let is_stopped = self.control.lock().permit.is_none();
-        let is_last = is_stopped && !self.host.has_engine();
+        let is_last = is_stopped && (!self.host.has_engine() || broken::is(Broken::CutHandedEarly));
         self.check().await?;
         if std::mem::take(&mut self.has_news) && self.last_head().await? != self.tree.head {
             return Err(Trouble::Outdated);
