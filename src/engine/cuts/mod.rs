@@ -29,6 +29,8 @@ mod rules;
 pub(super) mod saved;
 mod stored;
 mod tenure;
+#[cfg(test)]
+mod tests;
 mod tree;
 mod trouble;
 
