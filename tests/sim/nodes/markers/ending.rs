@@ -53,17 +53,13 @@ pub fn finish(driver: &mut impl Driver) -> Result<(), Found> {
     hand_over(driver)?;
     confirm(driver, |_| true)?;
     make_equal(driver)?;
-    let mut next = Nanos(0);
-    let mut left = None;
-    driver.until(SOON.plus(RETENTION), |driver| {
+    driver.until(SOON, |driver| {
         let (cluster, markers) = driver.parts();
-        if cluster.sim.now() >= next {
-            next = cluster.sim.now().plus(secs(2));
-            left = cluster.holders(markers.shard).into_iter().find_map(|node| {
-                Some(found("leftovers", format!("node {node} {}", markers.leftover(cluster, node)?)))
-            });
-        }
-        left.clone()
+        // A minute of an idle cluster would take longer than the rest of the run.
+        markers.sites.values().for_each(|site| site.borrow_mut().skipped.0 += RETENTION.0);
+        cluster.holders(markers.shard).into_iter().find_map(|node| {
+            Some(found("leftovers", format!("node {node} {}", markers.leftover(cluster, node)?)))
+        })
     })
 }
 

@@ -19,7 +19,7 @@ use super::history::{History, Layout, State, Version, record};
 /// Folders that stay, also while they are empty.
 const FOLDERS: [&str; 2] = ["data", "log"];
 const LINK: &str = "link";
-/// Shortest time between two commits. Within one tick of the disk's clock, a marker could get an earlier one's metadata.
+/// Shortest time between two commits. In one tick of the disk's clock, two markers could get the same metadata.
 const TICK: Nanos = millis(4);
 
 #[derive(Debug)]

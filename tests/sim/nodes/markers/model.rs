@@ -81,6 +81,7 @@ impl Markers {
             seen: 0,
             crash: None,
             delay: Nanos(0),
+            skipped: Nanos(0),
             found: None,
         };
         Some(Self {

@@ -21,7 +21,7 @@ use super::files::{Files, Open, error};
 use super::history::{History, State};
 
 /// One change in so many is followed by a power cut on a copy of the disk.
-const TRIAL_ODDS: u64 = 16;
+const TRIAL_ODDS: u64 = 8;
 
 /// Relation of a directory to the cuts.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -47,6 +47,8 @@ pub struct Site {
     pub crash: Option<How>,
     /// Time by which slow calls delay the keeper's next poll.
     pub delay: Nanos,
+    /// Time that the keeper's clock has skipped.
+    pub skipped: Nanos,
     pub found: Option<Found>,
 }
 
@@ -244,8 +246,8 @@ impl Host for SimHost {
     }
 
     fn now(&self) -> Nanos {
-        let files = &self.0.borrow().files;
-        files.world.borrow().clock(files.node)
+        let Site { files, skipped, .. } = &*self.0.borrow();
+        files.world.borrow().clock(files.node).plus(*skipped)
     }
 
     fn wall(&self) -> i128 {
