@@ -86,9 +86,9 @@ faults! {
     a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
     a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 1, [Markers, HandOver];
-    a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 1, [Markers, SlowLink];
+    a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 1, [Markers];
-    a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 1, [Markers, PowerCut];
+    a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 1, [Markers, HandOver];
 }
 

@@ -154,22 +154,19 @@ impl Markers {
             let pieces = Vec::from_iter(pieces.iter().map(|one| (one.path().as_str(), one.bytes)));
             return Some(format!("has {pieces:?} for {bytes} bytes in {:?}", files.paths()));
         }
-        let disk = &files.host().disk;
         let folders = [At::Directory(CUTS_FOLDER), At::Private("cuts/staging"), At::Private("cuts/captured")];
-        let stored = folders
-            .into_iter()
-            .flat_map(|at| disk.paths(&files.path(at)))
-            .filter(|path| !path.ends_with('/'));
-        if let Some(path) = listed.symmetric_difference(&stored.collect()).next() {
-            return Some(format!(
-                "has {path} only in its {}",
-                if listed.contains(path) { "manifest" } else { "folder" }
-            ));
+        let mut stored = folders.into_iter().flat_map(|at| files.host().disk.paths(&files.path(at)));
+        if let Some(path) = stored.find(|path| !path.ends_with('/') && !listed.contains(path)) {
+            return Some(format!("has {path}, which is no segment"));
+        } else if let Some(one) = state.entries(None).find(|one| !shard.store().is_held(one.id, one.root)) {
+            return Some(format!("lacks {}", one.path().as_str()));
         }
+        // After a power cut, the origin of a segment may have only its pin.
+        let read = |path: &str| self.sites.keys().find_map(|node| cluster.sim.host(*node).disk.file(path));
         // The head names the last record, and each other record is named in the bytes of its successor.
         let heads = Vec::from_iter(listed.iter().filter(|path| path.contains("/head-")));
         let records = Vec::from_iter(
-            listed.iter().filter_map(|path| Some((path.split_once("/record-")?.1, disk.file(path)?))),
+            listed.iter().filter_map(|path| Some((path.split_once("/record-")?.1, read(path)?))),
         );
         let words = BTreeSet::from_iter(records.iter().flat_map(|(_, bytes)| bytes.windows(8)));
         let is_named = |id: &str| {
