@@ -38,6 +38,8 @@ pub(super) const TICK: Nanos = Nanos::from_millis(100);
 pub(super) const RETRY: Nanos = Nanos::from_millis(250);
 /// Shortest time between two rounds. An engine that writes without a pause would otherwise keep a core busy.
 pub(super) const BREATH: Nanos = Nanos::from_millis(5);
+/// Further looks before a directory counts as one that has lost its markers.
+const BARE_LOOKS: usize = 2;
 /// Interval of the checks for which no notification comes.
 const CHECK: Nanos = Nanos::from_secs(2);
 
@@ -338,6 +340,20 @@ impl<H: Host> Keeper<H> {
 
     /// Brings the listing up to date, and returns its changes.
     pub(super) fn look(&mut self) -> Result<BTreeMap<String, Seen>, Trouble> {
+        let mut changes = self.look_once()?;
+        // A look during a compaction may miss both the old markers and the new one.
+        for _ in 0..BARE_LOOKS {
+            if changes.is_empty() || !self.is_bare() {
+                break;
+            }
+            for (path, seen) in self.look_once()? {
+                changes.entry(path).and_modify(|before| *before = seen.max(*before)).or_insert(seen);
+            }
+        }
+        Ok(changes)
+    }
+
+    fn look_once(&mut self) -> Result<BTreeMap<String, Seen>, Trouble> {
         let changes = self.listing.look(&mut self.host, &self.rules)?;
         for (path, seen) in &changes {
             if let Some(stat) = self.listing.entries.get(path).filter(|_| *seen == Seen::Written) {
