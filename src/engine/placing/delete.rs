@@ -18,6 +18,8 @@ use crate::engine::root::layout::{beside, text};
 const MARKER: &str = "elsewhere";
 /// Folder with files of unknown origin. It is not deleted unless it is empty.
 const QUARANTINE: &str = "quarantine";
+/// Folder with the notes on the files that cuts have landed. These files stay, and the shard may return.
+const CUT_NOTES: &str = "cuts";
 
 /// Returns whether this node has deleted the shard, or has begun to.
 pub(in crate::engine) async fn is_elsewhere(root: &Dir, shard: ShardId) -> bool {
@@ -72,7 +74,7 @@ pub(super) async fn delete(node: &CoreNode, id: ShardId, shard: Option<&Shard>) 
     let above = text(beside(&segments)).map_err(|error| error.to_string())?;
     let private = Dir::open_root(&above).await.map_err(errno)?;
     if let Ok(private) = private.open_dir(PRIVATE_FOLDER).await {
-        remove_all_but(&private, &[QUARANTINE, TRASH_FOLDER]).await.map_err(errno)?;
+        remove_all_but(&private, &[QUARANTINE, TRASH_FOLDER, CUT_NOTES]).await.map_err(errno)?;
         let _not_empty = private.remove_dir(QUARANTINE).await;
         private.sync().await.map_err(errno)?;
     }
