@@ -135,6 +135,9 @@ impl Store {
         if self.0.inventory.table().known(id).is_none_or(|(now, _)| *now != record) {
             return Ok(Gone::Unknown); // the record was replaced while this call waited for the name's lock
         }
+        if why.is_none() && super::is_cut_file(record.path.as_str()) && !self.0.is_registered_again(&record) {
+            self.0.remove_spoilt(&record).await?;
+        }
         if why.is_none() {
             self.0.expect_record(&record, TrashCause::Deleted);
         }
@@ -200,6 +203,19 @@ impl Inner {
         }
         self.sync_folder(record.path.folder()).await?;
         Ok(Gone::File)
+    }
+
+    /// Unlinks a piece of a cut that has changed. It is a link to an engine's file, and would keep that file's space.
+    async fn remove_spoilt(&self, record: &Record) -> Result<(), DiskError> {
+        let Ok(folder) = self.folder_of(&record.path).await else { return Ok(()) };
+        if let Some(found) = look_at(&folder, record.path.name(), record.path.as_str()).await?
+            && found != record.identity
+            && !self.is_of_another(record, &found).await?
+        {
+            folder.remove(record.path.name()).await.map_err(failed(Doing::Unlink, &record.path))?;
+            self.sync_folder(record.path.folder()).await?;
+        }
+        Ok(())
     }
 
     /// Unlinks an engine's own file, if it is still the one that was registered. Any other file stays.

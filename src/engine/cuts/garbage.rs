@@ -182,6 +182,7 @@ impl<H: Host> Keeper<H> {
                 present(self.host.disk().remove(At::Directory(path))).map_err(on(path))?;
             }
         }
-        Ok(())
+        // No later search finds the files of this writer that a power cut brings back.
+        present(self.host.disk().sync(At::Directory(CUTS_FOLDER))).map(drop).map_err(on(CUTS_FOLDER))
     }
 }
