@@ -13,7 +13,7 @@ use ringway::limits::INLINE_FILE_BYTES_MAX;
 
 use crate::nodes::checks::Found;
 use crate::nodes::ledger::file;
-use crate::nodes::markers::make_equal;
+use crate::nodes::markers::{Markers, make_equal};
 use crate::nodes::tails::found;
 use crate::nodes::workload::content;
 use crate::nodes::{millis, secs};
@@ -68,6 +68,10 @@ impl Run {
         taken.retain(|shard| self.cluster.holders(*shard).contains(&survivor));
         let logged = self.bring_level(survivor, &taken)?;
         self.tell(format_args!("{item:?} on node {survivor} without {lost:?}"));
+        self.markers
+            .iter_mut()
+            .filter(|one| is_whole || one.shard == aim.shard)
+            .for_each(Markers::expect_recovery);
         self.stop(Item::Kill, survivor, FOREVER);
         let theirs = if self.choose(2) == 0 { self.write_theirs(&lost, aim.shard)? } else { None };
         lost.iter().for_each(|node| self.stop(item, *node, FOREVER));

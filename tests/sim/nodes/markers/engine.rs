@@ -41,6 +41,8 @@ pub struct Engine {
     /// Times before which the engine takes no step, and begins no commit.
     pauses_until: Nanos,
     rests_until: Nanos,
+    /// Further time without a commit.
+    rest: Nanos,
     has_committed: bool,
 }
 
@@ -48,10 +50,10 @@ impl Engine {
     /// Takes one step if one is due. Only with `may_commit` does the engine begin another commit.
     pub fn step(&mut self, files: &mut Files, history: &mut History, may_commit: bool) -> Result<(), String> {
         let now = files.world.borrow().clock(files.node);
-        if self.is_idle() && may_commit && now >= self.rests_until {
+        if self.is_idle() && may_commit && now >= self.rests_until.plus(self.rest) {
             self.plan(files, history)?;
             let rest = if files.rng.below(3) == 0 { files.rng.below(800) } else { 0 };
-            (self.rests_until, self.has_committed) = (now.plus(TICK).plus(millis(rest)), true);
+            (self.rests_until, self.rest, self.has_committed) = (now.plus(TICK), millis(rest), true);
         }
         if now >= self.pauses_until
             && let Some(step) = self.steps.pop_front()
@@ -60,6 +62,11 @@ impl Engine {
                 .map_err(|error| format!("{:.60}: {error}", format!("{step:?}")))?;
         }
         Ok(())
+    }
+
+    /// Ends the rest between two commits, as a signal to stop does.
+    pub fn wake(&mut self) {
+        self.rest = Nanos(0);
     }
 
     pub fn is_idle(&self) -> bool {

@@ -131,6 +131,14 @@ impl Markers {
         Ok(())
     }
 
+    /// Lets each directory be set back once. After a recovery, a keeper treats its files like those of a former writer.
+    pub fn expect_recovery(&mut self) {
+        for (node, site) in self.sites.iter().filter(|(_, site)| site.borrow().role == Role::Replica) {
+            site.borrow_mut().role =
+                Role::Written(self.processes.get(node).and_then(|one| one.control.status().landed));
+        }
+    }
+
     /// Returns the node of the latest engine, while that runs.
     pub fn writer(&self) -> Option<NodeId> {
         self.engines.last().map(|(node, ..)| *node).filter(|node| self.sites[node].borrow().engine.is_some())
@@ -203,6 +211,7 @@ impl Markers {
             self.engines.push((node, state, state));
             self.check_confirmed()?;
         }
+        site.engine.iter_mut().filter(|_| permit != process.permit).for_each(Engine::wake);
         site.run_engine(4);
         if site.engine.is_some() && permit != process.permit && self.rng.below(8) == 0 {
             (site.engine, self.engines[process.engine].2) = (None, site.read()?);
