@@ -35,7 +35,7 @@ pub(super) struct Piece {
 
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
 pub(super) enum Content {
-    /// Of two files with the same lineage, one is the beginning of the other. An empty file has no piece.
+    /// A file, which has no piece if it is empty. It is the beginning of each longer file with its lineage.
     File {
         lineage: Id,
         pieces: Vec<Piece>,

@@ -89,7 +89,7 @@ faults! {
     a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
-    a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 1, [Markers, HandOver];
+    a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 85, [Markers, HandOver];
 }
 
 #[test]

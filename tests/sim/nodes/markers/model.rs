@@ -120,7 +120,7 @@ impl Markers {
                 Some(How::Kill) => cluster.sim.kill(node),
                 Some(How::PowerCut) => cluster.sim.power_cut(node),
                 None if runs => {
-                    self.supervise(site, &mut process)?;
+                    self.supervise(cluster, site, &mut process)?;
                     self.wait(cluster, site, &mut process)?;
                 }
                 None => {}
@@ -134,8 +134,9 @@ impl Markers {
     /// Lets each directory be set back once. After a recovery, a keeper treats its files like those of a former writer.
     pub fn expect_recovery(&mut self) {
         for (node, site) in self.sites.iter().filter(|(_, site)| site.borrow().role == Role::Replica) {
-            site.borrow_mut().role =
-                Role::Written(self.processes.get(node).and_then(|one| one.control.status().landed));
+            site.borrow_mut().role = Role::Written(
+                self.processes.get(node).and_then(|one| Some(one.control.status().landed?.number)),
+            );
         }
     }
 
@@ -187,10 +188,10 @@ impl Markers {
     }
 
     /// Starts, runs and stops the engine of a node. An engine goes on for some steps after its permission has ended.
-    fn supervise(&mut self, site: &mut Site, process: &mut Process) -> Result<(), Found> {
+    fn supervise(&mut self, cluster: &Cluster, site: &mut Site, process: &mut Process) -> Result<(), Found> {
         let (node, permit, status) = (site.files.node, process.control.permit(), process.control.status());
         if let Role::Written(from) | Role::SetBack(from) = site.role
-            && status.landed.is_some_and(|cut| cut.node != node && Some(cut) != from)
+            && status.landed.is_some_and(|cut| cut.node != node && Some(cut.number) != from)
         {
             site.role = Role::Replica;
             site.read()?;
@@ -206,7 +207,7 @@ impl Markers {
         if site.engine.is_none() && permit.is_some() {
             let state = site.read()?;
             tracing::info!(%node, state, "an engine starts");
-            (site.engine, site.role) = (Some(Engine::default()), Role::Written(status.landed));
+            (site.engine, site.role) = (Some(Engine::default()), Role::Written(self.last_cut(cluster, node)));
             (process.permit, process.engine, process.hands_over) = (permit, self.engines.len(), None);
             self.engines.push((node, state, state));
             self.check_confirmed()?;
@@ -219,6 +220,15 @@ impl Markers {
             process.hands_over = process.shard.writer().filter(|_| permit.is_none() && status.is_writer);
         }
         Ok(())
+    }
+
+    /// Returns the number of the head in a node's manifest. The keeper's status may still have an earlier one.
+    fn last_cut(&self, cluster: &Cluster, node: NodeId) -> Option<u64> {
+        let machine = cluster.shard(node, self.shard)?.group().machine();
+        machine
+            .borrow()
+            .entries(None)
+            .find_map(|one| one.path().as_str().split_once("/head-")?.1[..20].parse().ok())
     }
 
     /// Asks now and then to wait for the engine's commits, and notes what the answers confirm.

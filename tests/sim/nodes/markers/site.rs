@@ -8,7 +8,7 @@ use std::path::Path;
 use std::rc::Rc;
 
 use ringway::engine::PathFilter;
-use ringway::engine::cuts::{At, CUTS_FOLDER, Changes, CutSummary, Disk, Host, Stat};
+use ringway::engine::cuts::{At, CUTS_FOLDER, Changes, Disk, Host, Stat};
 use ringway::ids::Nanos;
 use ringway::uring::Errno;
 
@@ -27,10 +27,10 @@ const TRIAL_ODDS: u64 = 8;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Role {
     Replica,
-    /// An engine has gone on from this cut.
-    Written(Option<CutSummary>),
+    /// An engine has gone on from the cut with this number.
+    Written(Option<u64>),
     /// The keeper has begun to undo that engine's work. Only such a directory need not open.
-    SetBack(Option<CutSummary>),
+    SetBack(Option<u64>),
 }
 
 /// Directory of one node, with its engine.
