@@ -9,6 +9,7 @@ mod commands;
 mod corruption;
 mod corruptor;
 mod engine_section;
+mod cuts;
 mod failover;
 mod first_cluster;
 mod first_start;

@@ -1,0 +1,269 @@
+//! Tests the cuts of a directory with markers, on real processes and a real file system.
+
+use std::collections::BTreeMap;
+use std::ffi::OsStr;
+use std::fs::{self, File, Permissions};
+use std::io::Write;
+use std::os::unix::ffi::OsStrExt;
+use std::os::unix::fs::{FileExt, MetadataExt, PermissionsExt, symlink};
+use std::os::unix::net::UnixListener;
+use std::path::Path;
+use std::time::{Duration, UNIX_EPOCH};
+
+use super::fleet::{Fleet, loopback};
+use super::mass_deletion::problems_of;
+use crate::disk::Disk;
+use crate::processes::{Place, config};
+use support::binary::{content, errors, files, json, write};
+
+const SECTION: &str = "markers = ['log/*', 'block-*/', 'HEAD']\nappended = ['*.wal']\nexclude = ['*.tmp']\n";
+
+/// Starts three nodes with a section each. The directory of the first one has a marker.
+fn with_sections(root: &Path, section: &str) -> Fleet {
+    let mut fleet = Fleet::new(root, &loopback(3));
+    fleet.found();
+    write(&fleet.segments(1), "HEAD", b"0");
+    configure(&mut fleet, root, &format!("[register.0]\n{section}"));
+    fleet
+}
+
+fn configure(fleet: &mut Fleet, root: &Path, more: &str) {
+    fleet.numbers().for_each(|node| fleet.stop(node));
+    for node in fleet.numbers() {
+        fs::write(config(root, node), fs::read_to_string(config(root, node)).expect("there") + more)
+            .expect("written");
+        fleet.start(node);
+    }
+    fleet.all_ready();
+}
+
+#[track_caller]
+fn steer(fleet: &Fleet, node: u64, command: &[&str]) {
+    let done = fleet.run(node, command);
+    assert!(done.status.success(), "{command:?}: {}\n{}", errors(&done), fleet.log(node));
+}
+
+/// Replaces the marker, and waits for its cut.
+#[track_caller]
+fn commit(fleet: &Fleet, node: u64, head: &str) {
+    let dir = fleet.segments(node);
+    write(&dir, "HEAD.tmp", head.as_bytes());
+    fs::rename(dir.join("HEAD.tmp"), dir.join("HEAD")).expect("renamed");
+    fleet.wait("the cut is made", |fleet| fleet.run(node, &["cuts", "wait"]).status.success());
+}
+
+/// Returns mode, time and content of everything below a folder. Returns `None` if an entry goes meanwhile.
+fn tree(dir: &Path) -> Option<BTreeMap<String, (u32, i64, i64, Vec<u8>)>> {
+    let mut all = BTreeMap::new();
+    for entry in fs::read_dir(dir).ok()? {
+        let (name, path) =
+            entry.map(|entry| (entry.file_name().to_string_lossy().into_owned(), entry.path())).ok()?;
+        let found = fs::symlink_metadata(&path).ok()?;
+        if name == ".ringway-cuts" || name.starts_with("odd") {
+        } else if found.is_file() {
+            all.insert(name, (found.mode(), found.mtime(), found.mtime_nsec(), fs::read(path).ok()?));
+        } else if found.is_dir() {
+            all.extend(tree(&path)?.into_iter().map(|(below, one)| (format!("{name}/{below}"), one)));
+            all.insert(name, (found.mode(), 0, 0, Vec::new()));
+        } else {
+            all.insert(name, (0, 0, 0, fs::read_link(path).ok()?.as_os_str().as_bytes().to_vec()));
+        }
+    }
+    Some(all)
+}
+
+#[track_caller]
+fn until_same(fleet: &Fleet, writer: u64) {
+    let expected = tree(&fleet.segments(writer));
+    fleet.wait("all have the writer's tree", |fleet| {
+        fleet.numbers().all(|node| tree(&fleet.segments(node)) == expected)
+    });
+}
+
+/// Returns the contents of the files that a node has set aside, by their paths.
+fn set_aside(fleet: &Fleet, node: u64) -> BTreeMap<String, Vec<u8>> {
+    let all = files(&fleet.segments(node).with_file_name(".ringway/quarantine")).into_iter();
+    all.filter_map(|(path, bytes)| Some((path.strip_prefix("cut-")?.split_once('/')?.1.to_owned(), bytes)))
+        .collect()
+}
+
+#[track_caller]
+fn until_problem(fleet: &Fleet, root: &Path, words: &str) {
+    fleet.wait(words, |_| {
+        problems_of(root, 1, "not_registered").iter().any(|one| one.to_string().contains(words))
+    });
+}
+
+/// Changes a file, and gives it its time back.
+fn overwrite(file: &Path, bytes: &[u8]) {
+    let file = File::options().write(true).open(file).expect("there");
+    let time = file.metadata().and_then(|found| found.modified()).expect("readable");
+    file.write_all_at(bytes, 0).and_then(|()| file.set_modified(time)).expect("written");
+}
+
+fn hidden(fleet: &Fleet, end: &str) -> Vec<(String, u64)> {
+    let page = json(&fleet.run(1, &["segments", "--limit", "1000", "-o", "json"]));
+    let all = page["segments"].as_array().expect("a list").iter();
+    let all = all.filter_map(|one| Some((one["path"].as_str()?.to_owned(), one["bytes"].as_u64()?)));
+    all.filter(|(path, _)| path.ends_with(end)).collect()
+}
+
+#[test]
+fn whatever_a_directory_holds_is_replicated_or_named() {
+    let Place { root, .. } = &Place::new();
+    let fleet = with_sections(root, SECTION);
+    let ours = fleet.segments(1);
+    let long = format!("{0}/{0}", "ü%".repeat(80));
+    for (seed, path) in (0..).zip(["data/large", "to-folder", "to-file/below", "block-1/chunks/1", &long]) {
+        write(&ours, path, &content(seed, 100_000));
+    }
+    write(&ours, "empty", b"");
+    fs::create_dir_all(ours.join("refs/none")).expect("made");
+    fs::set_permissions(ours.join("refs"), Permissions::from_mode(0o750)).expect("set");
+    File::open(ours.join("to-folder"))
+        .and_then(|file| file.set_modified(UNIX_EPOCH - Duration::from_secs(5)))
+        .expect("set");
+    for (link, target) in
+        [("refs/up", "../data/large"), ("here", "."), ("odd-chain", "here/.."), ("odd-out", "/tmp")]
+    {
+        symlink(target, ours.join(link)).expect("made");
+    }
+    fs::write(ours.join(OsStr::from_bytes(b"odd-\xff")), "x").expect("written");
+    write(&ours, "odd-\n", b"x");
+    let _socket = UnixListener::bind(ours.join("odd")).expect("made");
+    commit(&fleet, 1, "1");
+    until_same(&fleet, 1);
+    assert!(
+        fs::metadata(fleet.segments(2).join("data/large")).expect("there").nlink() > 1,
+        "data is stored once"
+    );
+
+    fs::remove_file(ours.join("to-folder"))
+        .and_then(|()| fs::remove_dir_all(ours.join("to-file")))
+        .expect("removed");
+    write(&ours, "to-folder/below", b"a");
+    write(&ours, "to-file", b"b");
+    overwrite(&ours.join("data/large"), b"other");
+    fs::set_permissions(ours.join(&long), Permissions::from_mode(0o751)).expect("set");
+    fs::rename(ours.join("block-1"), ours.join("block-2"))
+        .and_then(|()| fs::remove_dir(ours.join("refs/none")))
+        .expect("done");
+    commit(&fleet, 1, "2");
+    until_same(&fleet, 1);
+    let named =
+        || Vec::from_iter(problems_of(root, 1, "not_registered").iter().map(|one| one["path"].clone()));
+    fleet
+        .wait("the rest is named", |_| named() == ["odd", "odd-\\n", "odd-chain", "odd-out", "odd-\u{fffd}"]);
+    assert!(fs::symlink_metadata(fleet.segments(2).join("odd-chain")).is_err());
+    assert_eq!(set_aside(&fleet, 2), BTreeMap::new());
+}
+
+#[test]
+fn a_log_is_sent_in_ranges_and_a_deleted_piece_is_sent_again() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = with_sections(root, SECTION);
+    fleet.wait("node 1 writes", |fleet| fleet.run(1, &["cuts", "wait"]).status.success());
+    fleet.kill(3);
+    let mut log = File::create(fleet.segments(1).join("1.wal")).expect("made");
+    for round in 0..20 {
+        log.write_all(&content(round, 10_000)).expect("written");
+        steer(&fleet, 1, &["cuts", "wait"]);
+    }
+    let pieces = hidden(&fleet, "1.wal+");
+    let sent: u64 = pieces.iter().map(|(_, bytes)| bytes).sum();
+    assert!((200_000..=400_000).contains(&sent), "{pieces:?}");
+    steer(&fleet, 1, &["delete", &pieces.last().expect("there").0]);
+    fleet.start(3);
+    until_same(&fleet, 1);
+    log.set_len(0).and_then(|()| log.write_all_at(&content(99, 300_000), 0)).expect("written");
+    until_same(&fleet, 1);
+}
+
+#[test]
+fn a_returning_writer_keeps_its_commits_until_another_node_makes_a_cut_and_then_sets_them_aside() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = with_sections(root, SECTION);
+    commit(&fleet, 1, "1");
+    fleet.kill(1);
+    let uncut = ["HEAD", "data/own", "log/1", "log/2"].map(|path| (path.to_owned(), b"uncut".to_vec()));
+    uncut.iter().for_each(|(path, bytes)| write(&fleet.segments(1), path, bytes));
+    let before = tree(&fleet.segments(1));
+    let writer = |fleet: &super::asked::Asked| {
+        fleet.others(1).find(|node| fleet.run(*node, &["cuts", "wait"]).status.success())
+    };
+    fleet.wait("another node writes", |fleet| writer(fleet).is_some());
+    fleet.start(1);
+    until_problem(&fleet, root, "lacks the writer lease");
+    assert_eq!(tree(&fleet.segments(1)), before);
+    let next = writer(&fleet).expect("the lease has stayed");
+    write(&fleet.segments(next), "log/1", b"other");
+    commit(&fleet, next, "2");
+    until_same(&fleet, next);
+    assert_eq!(set_aside(&fleet, 1), uncut.into());
+    fleet.wait("the node says so", |_| problems_of(root, 1, "files_set_aside").len() == 1);
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_removed_and_rotten_files_come_back_and_a_lost_disk_or_an_empty_marker_gives_no_cut() {
+    let Place { root, dir, .. } = &Place::new();
+    let fleet = with_sections(root, SECTION);
+    let ours = fleet.segments(1);
+    write(&ours, "data/a", &content(1, 100_000));
+    commit(&fleet, 1, "1");
+    until_same(&fleet, 1);
+    let whole = tree(&ours);
+    let is_whole = |node| tree(&fleet.segments(node)) == whole;
+    fs::rename(fleet.segments(3), dir.path().join("third")).expect("moved");
+    fleet.wait("the replica is back", |_| is_whole(3));
+    for node in [1, 2] {
+        // A write through a name in another folder sends no notification, like rot.
+        let name = dir.path().join(format!("rot-{node}"));
+        fs::hard_link(fleet.segments(node).join("data/a"), &name).expect("linked");
+        overwrite(&name, b"rot");
+        fleet.run(node, &["scrub"]);
+        fleet.wait("the engine's name is repaired", |_| is_whole(node));
+    }
+    fs::rename(&ours, dir.path().join("first")).expect("moved");
+    until_problem(&fleet, root, "lost its markers");
+    write(&ours, "HEAD", b"anew");
+    until_problem(&fleet, root, "lacks files of the last cut");
+    assert!(is_whole(2));
+    steer(&fleet, 1, &["deletions", "discard"]);
+    assert!(is_whole(1));
+    if let Some(_cover) = Disk::in_memory(&ours.join("data"), 1024, 100) {
+        until_problem(&fleet, root, "not on the disk of its files");
+    }
+    write(&ours, "HEAD", b"");
+    until_problem(&fleet, root, "the marker is empty");
+    assert!(is_whole(2));
+    commit(&fleet, 1, "2");
+    until_same(&fleet, 1);
+}
+
+/// The store of a replica removed the names of the plain segments after the first cut had taken them over.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_plain_section_gets_markers_and_no_node_loses_a_name() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = with_sections(root, "quiet_seconds = 1\n");
+    write(&fleet.segments(2), "data/a", &content(1, 100_000));
+    let has_all = |fleet: &super::asked::Asked| {
+        fleet
+            .numbers()
+            .all(|node| ["HEAD", "data/a"].iter().all(|path| fleet.segments(node).join(path).exists()))
+    };
+    fleet.wait("the files are replicated", has_all);
+    configure(&mut fleet, root, SECTION);
+    let choose = ["cluster", "hand-over", "writer", "--shard", "0", "--to", "3"];
+    fleet.wait("node 3 is chosen", |fleet| fleet.run(1, &choose).status.success());
+    commit(&fleet, 3, "1");
+    fleet.wait("the plain segments are gone", |_| {
+        hidden(&fleet, "").iter().all(|(path, _)| path.starts_with('.'))
+    });
+    for round in 2..30 {
+        assert!(has_all(&fleet));
+        commit(&fleet, 3, &round.to_string());
+    }
+    until_same(&fleet, 3);
+}
