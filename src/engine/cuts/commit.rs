@@ -25,8 +25,8 @@ use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::segment::CUTS_FOLDER;
 use crate::wire::encode_value;
 
-/// Changes of one entry of the log.
-pub(super) const BATCH_MAX: usize = 1000;
+/// Changes of one entry of the log. A larger entry could keep a core from its heartbeats.
+pub(super) const BATCH_MAX: usize = 256;
 /// Time after which content that has reached no majority is registered again.
 const LANDING_TIME: Nanos = Nanos::from_secs(600);
 /// Time for which a large file has to rest before it is sent. The engine may only have paused in writing it.

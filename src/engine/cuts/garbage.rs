@@ -142,7 +142,7 @@ impl<H: Host> Keeper<H> {
                 self.tree.entries.contains_key(&one.path)
                     || (one.here && !self.listing.entries.contains_key(&one.path))
             });
-        for some in covered.chunks(BATCH_MAX / 2) {
+        for some in covered.chunks(BATCH_MAX) {
             self.delete(some.iter().map(|one| Change::delete(&one.path, "the shard has cuts")).collect())
                 .await?;
         }

@@ -82,7 +82,7 @@ pub(super) struct Keeper<H> {
     pub(super) has_losses: bool,
     /// Entries that an attempt has staged before its cut was outdated.
     pub(super) staged: BTreeMap<String, Staged>,
-    /// Delay of a hand-over until the first tenure. The directory may have commits from before the start.
+    /// Delay of a hand-over until the next tenure. The directory may have commits that are in no cut.
     pub(super) starting: Option<HandOverDelay>,
     pub(super) status: CutStatus,
     pub(super) requests: Vec<Waiting>,
@@ -210,15 +210,23 @@ impl<H: Host> Keeper<H> {
         }
     }
 
-    /// Begins to follow the shard. Returns false if other nodes hold it, and nothing is left of it here.
+    /// Begins to follow the shard. Returns false if other nodes hold it, .
     async fn open(&mut self) -> Result<bool, Trouble> {
         match self.shard.check_open().await {
             Err(ShardError::Elsewhere(holders)) if holders.is_away() => {
-                (self.status.has_caught_up, self.offered) = (true, OfferedDirectory::Unknown);
+                (self.status.has_caught_up, self.starting) = (true, None);
                 self.look()?;
                 let remedy = "let the readers use another node, and remove the files";
                 let is_empty = self.listing.entries.values().all(|stat| stat.is_folder());
-                return if is_empty { Ok(false) } else { Err(Trouble::new(holders, remedy)) };
+                // The shard comes to a node with the first files.
+                self.offered = match (self.status.last, is_empty) {
+                    (Some(_), _) => OfferedDirectory::Unknown,
+                    (None, true) => OfferedDirectory::Empty,
+                    (None, false) => OfferedDirectory::HasFiles,
+                };
+                let stale = Trouble::new(holders, remedy).problem(false).filter(|_| !is_empty);
+                self.left_out.set(stale.map(|problem| problem.in_shard(self.shard.id())));
+                return Ok(false);
             }
             open => open.map_err(Trouble::of_shard)?,
         }

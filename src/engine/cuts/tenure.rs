@@ -59,7 +59,8 @@ impl<H: Host> Keeper<H> {
     pub(super) async fn write(&mut self, epoch: u64) -> Result<(), Trouble> {
         let Some(mut tenure) = self.take_over(epoch).await? else { return Ok(()) };
         tracing::info!(shard = %self.shard.id(), epoch, "this node makes the cuts of the directory");
-        self.status.is_writer = true;
+        (self.status.is_writer, self.starting, self.released) = (true, None, None);
+        self.left_out.clear();
         loop {
             match Box::pin(self.turn(&mut tenure)).await {
                 Ok(()) => {
@@ -79,13 +80,14 @@ impl<H: Host> Keeper<H> {
         }
         (self.status.is_writer, self.control.lock().permit) = (false, None);
         tracing::info!(shard = %self.shard.id(), epoch, "this node makes no more cuts");
+        self.starting = self.released.is_none().then_some(tenure.hand_over);
         self.left_out.clear();
         Err(Trouble::Outdated)
     }
 
     async fn take_over(&mut self, epoch: u64) -> Result<Option<Tenure>, Trouble> {
         let hand_over = self.shard.delay_hand_over();
-        self.starting = None;
+
         let Some((patterns, _)) = self.section.clone() else { return Ok(None) };
         if hand_over.is_asked() && self.released == Some(epoch) {
             return Ok(None);

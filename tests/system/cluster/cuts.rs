@@ -193,6 +193,7 @@ fn a_returning_writer_keeps_its_commits_until_another_node_makes_a_cut_and_then_
     };
     fleet.wait("another node writes", |fleet| writer(fleet).is_some());
     fleet.start(1);
+    fleet.all_ready();
     until_problem(&fleet, root, "lacks the writer lease");
     assert_eq!(tree(&fleet.segments(1)), before);
     let next = writer(&fleet).expect("the lease has stayed");
