@@ -30,7 +30,7 @@ impl<H: Host> Keeper<H> {
         let is_surplus = |path: &&String| {
             let is_whole = |unit: &str| unit == *path || self.tree.entries.contains_key(unit);
             !self.tree.entries.contains_key(*path)
-                && !(is_known && self.leaving.contains_key(*path))
+                && (!is_known || !self.leaving.contains_key(*path))
                 && self
                     .listing
                     .entries

@@ -257,12 +257,13 @@ impl<H: Host> Keeper<H> {
             return Err(Trouble::new("another file system covers the directory", remedy));
         }
         let root = root.map(|stat| stat.inode);
-        if root.is_none() {
-            self.host.disk().make_folder(At::Directory("")).map_err(on(""))?;
-            (self.root, self.listing.is_whole) = (None, false);
-        } else if root != self.root {
-            // The store opens a directory that was removed and made again.
-            self.shard.restore_missing_files(Vec::new(), PROPOSE_TIMEOUT).await.map_err(Trouble::of_shard)?;
+
+        if root.is_none() || root != self.root {
+            // The store opens a directory that was made again. With any path, it also makes a missing one.
+            self.shard
+                .restore_missing_files(vec![Head::prefix()], PROPOSE_TIMEOUT)
+                .await
+                .map_err(Trouble::of_shard)?;
             (self.root, self.listing.is_whole) = (root, false);
         }
         if self.host.now() >= self.check_at {

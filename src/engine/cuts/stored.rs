@@ -87,6 +87,7 @@ impl<H: Host> Keeper<H> {
             let waited = self.host.now().since(since);
             if waited > Nanos::SECOND {
                 self.offered = OfferedDirectory::Unknown;
+                self.check().await?;
                 // The segment may wait for this space.
                 self.remove_due(false)?;
             }

@@ -74,7 +74,7 @@ impl DutyKeeper {
             let mut choice = self.choice(&state, shard, &offers);
             writers.observe(&mut choice, monitor, self.group.node(), now);
             let (to, way) = choice.due()?;
-            tracing::info!(%shard, %to, ?way, signs = ?choice.signs, "the writer of a directory is to change");
+            tracing::info!(%shard, %to, ?way, "the writer of a directory is to change");
             Some(LeaseChange { lease, to, seen: state.lease(lease).epoch, way })
         };
         let changes: Vec<LeaseChange> = machine.borrow().cut_shards().filter_map(change).collect();
