@@ -3,9 +3,8 @@
 use std::collections::BTreeSet;
 use std::mem;
 
-use super::capture::CAPTURED;
 use super::commit::BATCH_MAX;
-use super::files::{empty_private, present};
+use super::files::present;
 use super::host::{At, Disk, Host};
 use super::keeper::Keeper;
 use super::paths::join;
@@ -23,6 +22,8 @@ use crate::segment::{CUT_OUTDATED, CUTS_FOLDER, is_cut_file};
 const RETENTION: Nanos = Nanos::from_secs(60);
 /// Shorter time for a spoilt piece, which counts as a changed file at its origin.
 const RETENTION_SPOILT: Nanos = Nanos::from_secs(5);
+/// Pause between two sweeps, for each entry of the cut and a thousand more.
+const SWEEP_MILLIS: u64 = 5;
 /// Reasons of deletions. The trash keeps a deleted file longer than overwritten data, and nothing else.
 pub(super) const REPLACED: &str = CUT_OUTDATED;
 pub(super) const OVERWRITTEN: &str = "compaction:overwritten";
@@ -93,6 +94,7 @@ impl<H: Host> Keeper<H> {
             }
         }
         self.collect_garbage(tenure).await?;
+        self.sweep_if_due().await?;
         if self.tree.head.is_some() && self.listing.is_whole && mem::take(&mut self.has_plain) {
             let retired = self.retire_plain().await;
             self.has_plain |= !matches!(retired, Ok(true));
@@ -161,17 +163,35 @@ impl<H: Host> Keeper<H> {
         }
     }
 
+    /// Returns the low half of the numbers that this node draws as a writer. A recovery changes it, because the files
+    /// of lost cuts have to stay.
+    pub(super) fn writer_tag(&self) -> u32 {
+        crc32fast::hash(&[self.engine.config().node.0, self.generation].map(u64::to_le_bytes).concat())
+    }
+
+    /// Sweeps some time after deletions. The store leaves a file that it has not recorded before a crash.
+    pub(super) async fn sweep_if_due(&mut self) -> Result<(), Trouble> {
+        let now = self.host.now();
+        if self.has_deletions && now >= self.sweep_at && self.section.is_some() && self.tree.head.is_some() {
+            self.sweep_at =
+                now.plus(Nanos::from_millis(SWEEP_MILLIS * (1000 + self.tree.entries.len() as u64)));
+            self.sweep().await?;
+            self.has_deletions = false;
+        }
+        Ok(())
+    }
+
     /// Removes the hidden files that this node has made and that the manifest does not have.
     pub(super) async fn sweep(&mut self) -> Result<(), Trouble> {
-        let Some(own) = self.memory.position.writer.map(|writer| format!("{writer:016x}-")) else {
-            return Ok(());
-        };
-        empty_private(self.host.disk(), CAPTURED).map_err(on(CAPTURED))?;
+        let present_writer = self.memory.position.writer.map(|writer| format!("{writer:016x}-"));
+        let own = [self.tree.head.map(|_| format!("{:08x}-", self.writer_tag())), present_writer];
         let names = present(self.host.disk().list(At::Directory(CUTS_FOLDER))).map_err(on(CUTS_FOLDER))?;
         let names = names.into_iter().flatten().filter_map(|name| String::from_utf8(name).ok());
         let (paths, needed) = (names.map(|name| join(CUTS_FOLDER, &name)), self.tree.segments());
-        for paths in Vec::from_iter(paths.filter(|path| path.contains(&own) && !needed.contains(path)))
-            .chunks(BATCH_MAX)
+        for paths in Vec::from_iter(
+            paths.filter(|path| own.iter().flatten().any(|own| path.contains(own)) && !needed.contains(path)),
+        )
+        .chunks(BATCH_MAX)
         {
             let listed = self
                 .shard

@@ -80,6 +80,9 @@ pub(super) struct Keeper<H> {
     pub(super) has_plain: bool,
     /// Whether somebody else has deleted a hidden segment.
     pub(super) has_losses: bool,
+    /// Whether segments were deleted since the last sweep, and the earliest time of the next one.
+    pub(super) has_deletions: bool,
+    pub(super) sweep_at: Nanos,
     /// Entries that an attempt has staged before its cut was outdated.
     pub(super) staged: BTreeMap<String, Staged>,
     /// Delay of a hand-over until the next tenure. The directory may have commits that are in no cut.
@@ -126,6 +129,8 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
         has_news: true,
         has_plain: true,
         has_losses: false,
+        has_deletions: true,
+        sweep_at: Nanos::default(),
         staged: BTreeMap::new(),
         status: CutStatus::default(),
         requests: Vec::new(),
@@ -190,6 +195,7 @@ impl<H: Host> Keeper<H> {
         }
         (self.status.landed, self.status.has_caught_up) = (Some(head.summary), true);
         self.offered = OfferedDirectory::Replica;
+        let _repeated_later = self.sweep_if_due().await;
         match epoch {
             Some(epoch) => Box::pin(self.write(epoch)).await,
             None => self.answer_without_lease(),
@@ -504,6 +510,7 @@ impl<H: Host> Keeper<H> {
             let cursor = match &events {
                 Ok(events) => events.last().map(|last| last.cursor),
                 Err(EventsError::Gap { now }) => {
+                    self.has_deletions = true;
                     (self.has_news, self.has_plain, self.verify_at) = (true, true, Nanos::default());
                     Some(*now)
                 }
@@ -515,6 +522,7 @@ impl<H: Host> Keeper<H> {
                 self.has_news |= what == EventKind::Registered && path.starts_with(&Head::prefix());
                 self.has_plain |= what == EventKind::Registered && !is_cut_file(&path);
                 if let EventKind::Deleted { reason } = &what {
+                    self.has_deletions = true;
                     self.has_losses |=
                         is_cut_file(&path) && ![DELETED, OVERWRITTEN, REPLACED].contains(&reason.as_str());
                 }

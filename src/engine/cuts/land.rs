@@ -6,6 +6,7 @@ use std::io;
 use std::mem;
 use std::rc::Rc;
 
+use super::capture::CAPTURED;
 use super::control::CutRequest;
 use super::files::{STAGING, copy, empty_private, have_folder, make_private, present, remove_private};
 use super::format::{Content, Entry, Head};
@@ -59,10 +60,11 @@ impl<H: Host> Keeper<H> {
             self.memory.forget_files();
             self.memory.store(self.host.disk()).map_err(on(".ringway/cuts"))?;
             self.begin_anew();
-        } else {
+        } else if position.writer.is_some() {
             self.sweep().await?;
         }
         if has_lost_cuts || position.writer.is_some() {
+            empty_private(self.host.disk(), CAPTURED).map_err(on(CAPTURED))?;
             self.memory.move_to(self.host.disk(), Position::default()).map_err(on(".ringway/cuts"))?;
         }
         self.follow(&self.tree.patterns.clone())?;

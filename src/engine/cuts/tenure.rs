@@ -100,8 +100,13 @@ impl<H: Host> Keeper<H> {
         self.follow(&patterns)?;
 
         self.sweep().await?;
-        let (now, writer) =
-            (self.host.now(), self.memory.position.writer.unwrap_or_else(|| self.host.random()));
+        let (now, writer) = (
+            self.host.now(),
+            self.memory
+                .position
+                .writer
+                .unwrap_or_else(|| self.host.random() << 32 | u64::from(self.writer_tag())),
+        );
         let mut tenure = Tenure {
             epoch,
             permit: self.host.random(),
