@@ -8,7 +8,7 @@
 # Then it writes a file, and prints the time until that is registered.
 #
 # RINGWAY names another program than the one of the release build, and SECONDS_IDLE another length than 600 s. A shorter
-# one may miss the rare walks of an idle directory.
+# one may miss the rare walks of an idle directory. With MARKERS=1, the directory is replicated as cuts.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 files=${1:-200000} length=${SECONDS_IDLE:-600}
@@ -29,9 +29,19 @@ used() {
     awk '{ print $14 + $15 }' "$1/stat"
 }
 
+section="quiet_seconds = 1" name=ringway-watch
+[ -z "${MARKERS:-}" ] || section='markers = ["last", "new"]' name=ringway-cuts
+is_registered() {
+    if [ -n "${MARKERS:-}" ]; then
+        "$RINGWAY" cuts wait --endpoint 127.0.0.1:29431 --secret-file "$root/node/secret"
+    else
+        "$RINGWAY" segments --after g --endpoint 127.0.0.1:29431 | grep -q "$1"
+    fi
+}
+
 # registered PATH PAUSE: waits until a file is registered whose path comes after those of the folders.
 registered() {
-    until "$RINGWAY" segments --after g --endpoint 127.0.0.1:29431 2> /dev/null | grep -q "$1"; do
+    until is_registered "$1" > /dev/null 2>&1; do
         kill -0 "$node" || { tail "$root/log" >&2; exit 1; }
         sleep "$2"
     done
@@ -46,7 +56,7 @@ done
 # The node registers files in the order of their paths.
 echo > "$root/watched/last"
 "$RINGWAY" config init "$root/node" --shards 1 --root "$root/data" --member 127.0.0.1:29430 > "$root/made"
-printf '\n[segments]\n0 = "%s"\n[register.0]\nquiet_seconds = 1\n' "$root/watched" >> "$root/node/node-1.toml"
+printf '\n[segments]\n0 = "%s"\n[register.0]\n%s\n' "$root/watched" "$section" >> "$root/node/node-1.toml"
 sleep 2
 SECONDS=0
 "$RINGWAY" node --config "$root/node/node-1.toml" --bootstrap-node 1 > "$root/out" 2> "$root/log" &
@@ -55,7 +65,7 @@ registered last 1
 echo "$files files: registered after $SECONDS s"
 sleep 30
 
-thread=$(dirname "$(grep -lx ringway-watch /proc/$node/task/*/comm)")
+thread=$(dirname "$(grep -lx "$name" /proc/$node/task/*/comm)")
 before=("$(used "$thread")" "$(used /proc/$node)")
 sleep "$length"
 share() {
@@ -67,4 +77,4 @@ echo "$files files, idle for $length s: the watching thread takes $(share "$thre
 began=$(date +%s%3N)
 echo > "$root/watched/new"
 registered new 0.05
-echo "$files files: a new file is registered after $(($(date +%s%3N) - began)) ms, with 1 s of quiet time"
+echo "$files files: a new file is registered after $(($(date +%s%3N) - began)) ms, with $section"
