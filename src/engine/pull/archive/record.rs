@@ -86,7 +86,7 @@ mod tests {
         let entries = [("a".to_owned(), None), ("a/c".to_owned(), Some("b".to_owned()))].into();
         let record = Record { is_durable: true, entries };
         let bytes = record.encode();
-        assert_eq!(hex(&bytes), vector("archive record"));
+        assert_eq!(hex(&bytes), vector("pulled entries"));
         assert_eq!(Record::decode(&bytes), Some(record));
         for at in 0..bytes.len() {
             let mut damaged = bytes.clone();
