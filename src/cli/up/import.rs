@@ -48,7 +48,11 @@ fn outside(dir: &Path, root: &Path) -> Result<(), Failure> {
     if !root.starts_with(dir) {
         return Ok(());
     }
-    let why = format!("the root {} is inside {}, which is to be replicated", root.display(), dir.display());
+    let why = format!(
+        "the root {} is inside {}, which is to be imported or watched",
+        root.display(),
+        dir.display()
+    );
     Err(Failure::new(Exit::Usage, why))
 }
 

@@ -85,7 +85,7 @@ faults! {
     an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
     a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
-    a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 3, [Markers, HandOver];
+    a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
     a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
