@@ -18,6 +18,8 @@ use support::binary::{content, errors, files, json, write};
 
 const SECTION: &str = "markers = ['log/*', 'block-*/', 'HEAD']\nappended = ['*.wal']\nexclude = ['*.tmp']\n";
 
+type Tree = BTreeMap<String, (u32, i64, i64, Vec<u8>)>;
+
 /// Starts three nodes with a section each. The directory of the first one has a marker.
 fn with_sections(root: &Path, section: &str) -> Fleet {
     let mut fleet = Fleet::new(root, &loopback(3));
@@ -53,7 +55,7 @@ fn commit(fleet: &Fleet, node: u64, head: &str) {
 }
 
 /// Returns mode, time and content of everything below a folder. Returns `None` if an entry goes meanwhile.
-fn tree(dir: &Path) -> Option<BTreeMap<String, (u32, i64, i64, Vec<u8>)>> {
+fn tree(dir: &Path) -> Option<Tree> {
     let mut all = BTreeMap::new();
     for entry in fs::read_dir(dir).ok()? {
         let (name, path) =
