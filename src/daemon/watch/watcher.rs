@@ -462,7 +462,6 @@ impl Watcher {
         manifest: &Manifest,
     ) -> Result<Vec<Planned>, ChangeError> {
         let (mut puts, mut foreign) = (Vec::new(), Vec::new());
-        let receives = !self.foreign.received.is_empty() || manifest.values().any(|one| !one.is_own);
         for (path, found) in sealed.iter().map(|(path, found)| ((*path).clone(), **found)) {
             let mut file = NewSegment { facts: Some(found), ..NewSegment::at(&path) };
             if let Some(mode) = modes.get(&facts(found)).filter(|_| self.scanner.has_outlines) {
@@ -471,8 +470,8 @@ impl Watcher {
             match manifest.get(&path) {
                 Some(one) if one.is_own => puts.push((path, Some(found), Change::Update(file))),
                 Some(_) => foreign.push((path, found)),
-                // A file of another node lands with an old time, and may have been deleted since.
-                None if receives && self.has_just_come(&path) => {}
+                // A file lands with an old time, also from the own log after a start, and may have been deleted since.
+                None if self.has_just_come(&path) => {}
                 None => puts.push((path, Some(found), Change::Register(file))),
             }
         }
