@@ -61,7 +61,10 @@ impl<H: Host> Keeper<H> {
         let files: Vec<_> =
             files.map(|(path, entry)| (entry.modified, u128::from(entry.bytes()), path.as_str())).collect();
         let bytes = files.iter().map(|(_, bytes, _)| bytes).sum();
-        let is_mass = !files.is_empty() && self.is_mass_deletion(tenure, files, bytes);
+        // A held marker may name any file of the cut, and a replica that catches up lands it before the later ones.
+        let is_marker = |path: &str| matches!(self.rules.class(path), Class::Marker(_));
+        let is_named = gone.iter().any(|(path, entry)| entry.is_held && is_marker(path) && may_stay(path));
+        let is_mass = !files.is_empty() && (is_named || self.is_mass_deletion(tenure, files, bytes));
         let step = |(path, entry): (&String, &Entry)| {
             let is_held =
                 may_stay(path) && (is_mass || entry.is_held || below(&self.tree.held, path).next().is_some());
