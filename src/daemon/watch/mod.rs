@@ -19,6 +19,7 @@
 mod deletions;
 mod foreign;
 mod mass_deletion;
+mod mount_table;
 mod mounts;
 mod notifications;
 mod outlines;

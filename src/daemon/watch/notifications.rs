@@ -11,9 +11,10 @@ use std::time::{Duration, Instant};
 
 use ringway::engine::cuts::Changes;
 use ringway::engine::{PathFilter, is_log_file};
-use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::io::Errno;
+
+use super::mount_table::MountTable;
 
 /// Types in statfs(2) of the file systems that only this host changes: ext4, XFS, btrfs, F2FS, bcachefs, ZFS, tmpfs and
 /// overlayfs.
@@ -38,8 +39,9 @@ const EVENTS_MAX: usize = 100_000;
 #[derive(Default)]
 pub(crate) struct Notifications {
     inotify: Option<OwnedFd>,
-    /// Table of mounts. The kernel marks the descriptor when the table changes.
-    mount_table: Option<File>,
+    mount_table: Option<MountTable>,
+    /// Whether the caller has read the directory since the last events were taken.
+    was_read: bool,
     /// Path of each watched folder, by the number of its watch.
     folders: BTreeMap<i32, String>,
     /// Watches of the previous walk that the present one has not come to yet.
@@ -64,7 +66,7 @@ impl Notifications {
 
     fn open(&mut self) -> io::Result<()> {
         if self.mount_table.is_none() {
-            self.mount_table = Some(File::open("/proc/self/mountinfo")?);
+            self.mount_table = Some(MountTable::open()?);
         }
         if self.inotify.is_none() {
             self.inotify = Some(inotify::init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?);
@@ -75,6 +77,10 @@ impl Notifications {
     /// Watches a folder. The call has to come before the folder is listed, so that no change lies between the two.
     pub(crate) fn watch(&mut self, path: &str, folder: &File) {
         let Some(inotify) = &self.inotify else { return };
+        self.was_read = true;
+        if let Some(table) = self.mount_table.as_mut().filter(|_| path.is_empty()) {
+            table.note(folder);
+        }
         if !rustix::fs::fstatfs(folder).is_ok_and(|of| LOCAL.contains(&(of.f_type as u32))) {
             self.gap.get_or_insert_with(|| "other hosts may change its file system".to_owned());
         }
@@ -112,8 +118,7 @@ impl Notifications {
             *changes = Changes { is_unknown: true, ..Changes::default() };
         }
         self.open.retain(|_, written| written.elapsed() < OPEN_TIME);
-        let at_once = Timespec::default();
-        changes.is_unknown |= poll(&mut [PollFd::new(mount_table, PollFlags::PRI)], Some(&at_once)) != Ok(0);
+        changes.is_unknown |= mount_table.is_changed(mem::take(&mut self.was_read));
         let mut buffer = [MaybeUninit::uninit(); 16 << 10];
         let mut reader = inotify::Reader::new(inotify, &mut buffer);
         for count in 0.. {
@@ -176,6 +181,7 @@ impl Notifications {
     /// Takes the received changes, for a caller that reads only these paths again.
     pub(crate) fn take_changes(&mut self) -> Changes {
         self.changes.is_unknown |= self.gap.is_some();
+        self.was_read |= self.is_changed();
         mem::take(&mut self.changes)
     }
 
