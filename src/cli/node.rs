@@ -17,13 +17,13 @@ use super::exit::{Exit, Failure};
 use super::log;
 use super::output::announce;
 use super::reload::Running;
-use super::stop::{reload_signal, stop_signal};
+use super::stop::{pause, reload_signal, stop_signal};
 use super::systemd;
 use crate::daemon::cuts::{self, presets, runners};
 use crate::daemon::{self, Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, watch};
 
-/// Interval between two checks of the stop signal.
-const STOP_INTERVAL: Duration = Duration::from_millis(20);
+/// Longest interval between two checks whether the node has to stop. A signal ends it early.
+const STOP_INTERVAL: Duration = Duration::from_millis(250);
 
 #[derive(Serialize)]
 struct Ready {
@@ -211,7 +211,7 @@ fn work(
         }
         running.look_at_certificates();
         log_problem.set(log::problem());
-        thread::sleep(STOP_INTERVAL);
+        pause(STOP_INTERVAL);
     }
     Ok(End::Stopped)
 }

@@ -3,8 +3,10 @@
 use std::io::{IsTerminal, stderr};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 use std::{process, thread};
 
+use rustix::event::{Timespec, poll};
 use signal_hook::consts::{SIGHUP, SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
@@ -26,6 +28,11 @@ pub(crate) fn reload_signal() -> Result<Arc<AtomicBool>, Failure> {
     let reload = Arc::new(AtomicBool::new(false));
     signal_hook::flag::register(SIGHUP, Arc::clone(&reload))?;
     Ok(reload)
+}
+
+/// Sleeps until the time is over or a signal comes. The kernel prefers the main thread for a signal.
+pub(crate) fn pause(length: Duration) {
+    let _interrupted = poll(&mut [], Timespec::try_from(length).ok().as_ref());
 }
 
 /// Ends the command at a signal and prints a line. This suits commands that need no clean-up.

@@ -21,7 +21,7 @@ use serde::{Deserialize, Serialize};
 use super::{BARRIER_TIMEOUT, folders, replace_durably};
 
 /// Shortest pause between two checks of a shard.
-const PAUSE: Duration = Duration::from_millis(250);
+const PAUSE: Duration = Duration::from_secs(1);
 /// Pause for each shard and for each entry, which is some hundred times the cost of its check.
 const PAUSE_EACH: Duration = Duration::from_millis(10);
 const PAUSE_MAX: Duration = Duration::from_secs(600);

@@ -13,10 +13,10 @@ use crate::cluster::{ClusterState, LeaseChange, LeaseId, LeaseKind, LeaseMode, R
 use crate::ids::{LogIndex, Nanos, ShardId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::raft::GroupRole;
-use crate::uring::{Core, Priority, sleep, timeout};
+use crate::uring::{Core, Priority, deadline, sleep};
 
 use super::board::{Tenure, lease_at};
-use super::keeper::{DutyKeeper, LEASE_INTERVAL};
+use super::keeper::{DutyKeeper, next_lease_look};
 use super::question::{lease_command, propose_as};
 use crate::engine::types::duties::ClusterEvent;
 use crate::engine::types::reply::Reply;
@@ -26,7 +26,7 @@ use crate::engine::types::request::{RegistrarRequest, Request, ShardRequest, ask
 const RENEW_INTERVAL: Nanos = Nanos::from_millis(200);
 /// Interval while this node waits for the shards to apply their fences, or for its changes to end.
 const FENCE_INTERVAL: Nanos = Nanos::from_millis(5);
-/// Time-out of one confirmation.
+/// Shortest time-out of one confirmation. Under a longer lease, it may take a third of the tenure.
 const RENEW_TIMEOUT: Nanos = Nanos::from_millis(400);
 /// Time for which no change may be under way before a lease is handed over.
 const QUIET: Nanos = Nanos::from_millis(100);
@@ -74,10 +74,11 @@ impl DutyKeeper {
             if !self.is_running() {
                 return;
             }
-            let rest = if self.hold() { FENCE_INTERVAL } else { LEASE_INTERVAL };
+            let rest =
+                if self.hold() { Core::current().now().plus(FENCE_INTERVAL) } else { next_lease_look() };
             let has_leases = self.group.machine().borrow().duties().has_leases();
             if has_leases {
-                let _either = timeout(rest, changed).await;
+                let _either = deadline(rest, changed).await;
             } else {
                 changed.await;
             }
@@ -242,7 +243,9 @@ impl DutyKeeper {
     async fn renew(self: Rc<Self>) {
         while self.is_running() && !self.holding.known.borrow().own.is_empty() {
             let begun = Core::current().now();
-            if Box::pin(self.group.read_barrier(RENEW_TIMEOUT)).await.is_ok() {
+            let third = |id: &LeaseId| Nanos(self.board.tenure(*id).lasts.0 / 3);
+            let limit = self.holding.known.borrow().own.iter().map(third).min().unwrap_or_default();
+            if Box::pin(self.group.read_barrier(limit.max(RENEW_TIMEOUT))).await.is_ok() {
                 self.holding.confirmed.set(Some(begun));
             }
             sleep(RENEW_INTERVAL).await;

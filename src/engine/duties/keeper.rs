@@ -31,11 +31,16 @@ use crate::engine::types::request::Request;
 /// Interval between two looks while no lease is on.
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(500);
 /// Longest interval between two looks while a lease is on.
-pub(super) const LEASE_INTERVAL: Nanos = Nanos::from_millis(50);
+const LEASE_INTERVAL: Nanos = Nanos::from_millis(50);
 /// Number of events that are kept for consumers.
 const EVENTS_MAX: usize = 1024;
 /// Number of events that are kept in addition for each shard. One failover changes the leases of all shards.
 const SHARD_EVENTS_MAX: usize = 8;
+
+/// Returns the time of the next look at the leases. All tasks share it, so that an idle core wakes once for them.
+pub(super) fn next_lease_look() -> Nanos {
+    Nanos((Core::current().now().0 + 1).next_multiple_of(LEASE_INTERVAL.0))
+}
 
 /// Keeper of this node's leases.
 pub(in crate::engine) struct DutyKeeper {
@@ -139,7 +144,7 @@ impl DutyKeeper {
                 self.verdicts.take();
                 self.board.set_leavers(Vec::new());
             }
-            let rest = Core::current().now().plus(if has_leases { LEASE_INTERVAL } else { LOOK_INTERVAL });
+            let rest = if has_leases { next_lease_look() } else { Core::current().now().plus(LOOK_INTERVAL) };
             let _either = deadline(rest, changed).await;
         }
     }
