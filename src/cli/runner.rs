@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use ringway::engine::ProcessGroup;
-use signal_hook::consts::{SIGKILL, SIGTERM};
+use signal_hook::consts::{SIGKILL, SIGTERM, SIGTSTP};
 
 use super::args_cuts::Run;
 use super::ask::{steered_within, token};
@@ -50,6 +50,8 @@ enum End {
 /// Runs the command. If the engine has run to its end, the process exits with the engine's code.
 pub(crate) fn run(asked: &Run, quiet: bool) -> Result<(), Failure> {
     let mut runner = Runner { asked, stop: stop_signal()?, quiet, said: String::new() };
+    // Ctrl-Z would stop this process alone, and the engine would outlast its lease.
+    signal_hook::flag::register(SIGTSTP, Arc::default())?;
     while !runner.is_stopped() {
         match connect(asked) {
             Ok((node, directory)) => {

@@ -173,7 +173,7 @@ impl WriterChoice<'_> {
         let is_unheard = |node: &NodeId| {
             let runs = state.copy(*node, self.shard).is_some_and(ReplicaState::is_open);
             match self.offer(*node) {
-                Some(offer) => runs && offer.directory == OfferedDirectory::Unknown,
+                Some(offer) => offer.directory == OfferedDirectory::Unknown,
                 None => !self.offers.contains_key(node) && (runs || sections.contains(node)),
             }
         };

@@ -231,7 +231,7 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Waits before a change is repeated, or returns why it must not be.
-    async fn pause_after(&mut self, tenure: &Tenure, error: &ChangeError) -> Result<(), Trouble> {
+    async fn pause_after(&mut self, tenure: &mut Tenure, error: &ChangeError) -> Result<(), Trouble> {
         if !error.is_retryable() {
             return Err(refused(error));
         }

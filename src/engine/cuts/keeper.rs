@@ -216,21 +216,20 @@ impl<H: Host> Keeper<H> {
         }
     }
 
-    /// Begins to follow the shard. Returns false if other nodes hold it, .
+    /// Begins to follow the shard. Returns false if other nodes hold it.
     async fn open(&mut self) -> Result<bool, Trouble> {
         match self.shard.check_open().await {
             Err(ShardError::Elsewhere(holders)) if holders.is_away() => {
                 (self.status.has_caught_up, self.starting) = (true, None);
                 self.look()?;
                 let remedy = "let the readers use another node, and remove the files";
+                let why = format!("{holders}, so {} stays as it was", self.shard.directory().display());
                 let is_empty = self.listing.entries.values().all(|stat| stat.is_folder());
                 // The shard comes to a node with the first files.
-                self.offered = match (self.status.last, is_empty) {
-                    (Some(_), _) => OfferedDirectory::Unknown,
-                    (None, true) => OfferedDirectory::Empty,
-                    (None, false) => OfferedDirectory::HasFiles,
-                };
-                let stale = Trouble::new(holders, remedy).problem(false).filter(|_| !is_empty);
+                let has_first_files = self.status.last.is_none() && !is_empty;
+                self.offered =
+                    if has_first_files { OfferedDirectory::HasFiles } else { OfferedDirectory::Empty };
+                let stale = Trouble::new(why, remedy).problem(false).filter(|_| !is_empty);
                 self.left_out.set(stale.map(|problem| problem.in_shard(self.shard.id())));
                 return Ok(false);
             }
@@ -451,7 +450,7 @@ impl<H: Host> Keeper<H> {
 
     pub(super) fn publish(&mut self) {
         self.status.held = if self.status.is_writer { Arc::clone(&self.tree.held) } else { Arc::default() };
-        if self.offered != OfferedDirectory::Unknown && self.status.last.is_some() {
+        if self.offered != OfferedDirectory::Unknown && self.status.last.is_some() && self.events.is_some() {
             self.offered = OfferedDirectory::Replica;
         } else if self.status.is_writer && self.listing.entries.values().any(|stat| !stat.is_folder()) {
             self.offered = OfferedDirectory::HasFiles;
@@ -536,6 +535,7 @@ impl<H: Host> Keeper<H> {
 
 impl<H> Drop for Keeper<H> {
     fn drop(&mut self) {
+        self.shard.offer_writer(WriterOffer::default());
         let mut shared = self.control.lock();
         (shared.is_stopped, shared.permit) = (true, None);
         shared.requests.clear();

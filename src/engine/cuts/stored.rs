@@ -61,10 +61,16 @@ impl<H: Host> Keeper<H> {
         head: Head,
         path: &str,
     ) -> Result<Option<Stored<H::Disk>>, Trouble> {
-        let since = self.host.now();
+        let (since, mut has_waited) = (self.host.now(), false);
         loop {
             let error = match self.open_segment(path).await {
-                Ok(stored) => return Ok(Some(stored)),
+                Ok(stored) => {
+                    // A holder keeps the lease for as long as its landing advances.
+                    if has_waited && self.shard.writer().is_some() {
+                        self.offered = OfferedDirectory::Replica;
+                    }
+                    return Ok(Some(stored));
+                }
                 Err(error @ (LocateError::Elsewhere(_) | LocateError::Stopped)) => {
                     return Err(Trouble::of_shard(error));
                 }
@@ -92,6 +98,7 @@ impl<H: Host> Keeper<H> {
                 self.remove_due(false)?;
             }
             self.report(Some(&Trouble::at(path, error, remedy)));
+            has_waited = true;
             self.sleep(Nanos(waited.0 / 4).clamp(BREATH, TICK)).await;
         }
     }

@@ -13,6 +13,7 @@ use super::listing::UNREADABLE;
 use super::rules::Class;
 use super::trouble::{EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
 use crate::broken::{self, Broken};
+use crate::cluster::LeaseId;
 use crate::engine::HandOverDelay;
 use crate::ids::Nanos;
 use crate::problems::{Problem, ProblemKind};
@@ -22,9 +23,13 @@ const DATA_QUIET: Nanos = Nanos::from_secs(1);
 const DATA_WAIT_MAX: Nanos = Nanos::from_secs(30);
 /// Pause after a cut, which limits their rate.
 const PAUSE: Nanos = Nanos::from_millis(20);
+/// Longest lapse of the lease that a cut on its way outlasts. A later cut takes the same files again.
+const LAPSE_MAX: Nanos = Nanos::from_secs(30);
 
 pub(super) struct Tenure {
     epoch: u64,
+    /// Last time at which this node had the lease.
+    held_at: Nanos,
     /// Number of the engine's permission to write.
     permit: u64,
     hand_over: HandOverDelay,
@@ -109,6 +114,7 @@ impl<H: Host> Keeper<H> {
         );
         let mut tenure = Tenure {
             epoch,
+            held_at: now,
             permit: self.host.random(),
             hand_over,
             last_id: Id { writer, serial: self.host.random() >> 1 },
@@ -131,15 +137,29 @@ impl<H: Host> Keeper<H> {
         Ok(Some(tenure))
     }
 
-    /// Ends the tenure without the lease, and stops the engine for a hand-over.
-    pub(super) fn check_lease(&self, tenure: &Tenure) -> Result<(), Trouble> {
-        self.control.lock().permit = (!tenure.hand_over.is_asked()).then_some((tenure.epoch, tenure.permit));
-        if self.shard.writer() == Some(tenure.epoch) { Ok(()) } else { Err(Trouble::Outdated) }
+    /// Checks the lease while a cut is on its way. The cut outlasts a lapse: on an overloaded host, a large one would
+    /// otherwise begin anew for ever. An engine that a hand-over has stopped stays so, because this may be the last cut.
+    pub(super) fn check_lease(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
+        self.control.lock().permit.take_if(|_| tenure.hand_over.is_asked());
+        self.status.is_writer = self.shard.writer() == Some(tenure.epoch);
+        if self.status.is_writer {
+            tenure.held_at = self.host.now();
+        }
+        let is_granted = self.shard.duties.tenure(LeaseId::writer(self.shard.id())).epoch == tenure.epoch;
+        if is_granted && self.host.now().since(tenure.held_at) < LAPSE_MAX {
+            Ok(())
+        } else {
+            Err(Trouble::Outdated)
+        }
     }
 
     async fn turn(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         self.check_lease(tenure)?;
-        let is_stopped = self.control.lock().permit.is_none();
+        if !self.status.is_writer {
+            return Err(Trouble::Outdated);
+        }
+        let is_stopped = tenure.hand_over.is_asked();
+        self.control.lock().permit = (!is_stopped).then_some((tenure.epoch, tenure.permit));
         let is_last = is_stopped && (!self.host.has_engine() || broken::is(Broken::CutHandedEarly));
         self.check().await?;
         if std::mem::take(&mut self.has_news) && self.last_head().await? != self.tree.head {
@@ -161,9 +181,9 @@ impl<H: Host> Keeper<H> {
         tenure.is_confirmed = self.is_asked(CutRequest::Confirm);
         let cut = self.cut(tenure, is_last || !self.requests.is_empty()).await;
         self.report_left_out(tenure);
-        let is_whole = cut.is_ok() && tenure.unreadable.is_empty();
+        let is_whole = cut.is_ok() && self.first_unreadable(tenure).is_none();
         if is_last
-            && self.control.permit().is_none()
+            && tenure.hand_over.is_asked()
             && (is_whole || self.is_bare() || (self.listing.is_whole && self.listing.markers == 0))
         {
             self.released = Some(tenure.epoch);
@@ -203,9 +223,7 @@ impl<H: Host> Keeper<H> {
             self.make_cut(tenure, takes_data, has_commit).await?;
         }
         if is_asked {
-            let unreadable =
-                self.listing.skipped.iter().find(|(_, why)| **why == UNREADABLE).map(|(path, _)| path);
-            if let Some(path) = tenure.unreadable.first().or(unreadable) {
+            if let Some(path) = self.first_unreadable(tenure) {
                 let refusal = Err(format!("the cut lacks {path:?}: {UNREADABLE}"));
                 self.answer(|request| request == CutRequest::Wait, &refusal);
             }
@@ -267,6 +285,11 @@ impl<H: Host> Keeper<H> {
             )),
             None => Ok(false),
         }
+    }
+
+    fn first_unreadable<'a>(&'a self, tenure: &'a Tenure) -> Option<&'a String> {
+        let skipped = self.listing.skipped.iter().find(|(_, why)| **why == UNREADABLE);
+        tenure.unreadable.first().or(skipped.map(|(path, _)| path))
     }
 
     fn report_left_out(&self, tenure: &Tenure) {

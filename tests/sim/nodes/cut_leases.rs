@@ -274,6 +274,8 @@ fn k3_a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
         let lacking = |scene: &Scene| (1..=5).find(|node| scene.state().copy(NodeId(*node), SHARD).is_none());
         let first = lacking(&scene).expect("there are more nodes than copies");
         scene.offer(&all, Empty, true);
+        scene.offer(&[first], Unknown, false);
+        scene.stays(secs(2))?;
         scene.offer(&[first], HasFiles, false);
         scene.gets(first, secs(20))?;
         scene.offer(&all, Replica, true);
