@@ -13,7 +13,7 @@ use std::time::{Duration, UNIX_EPOCH};
 use super::fleet::{Fleet, loopback};
 use super::mass_deletion::problems_of;
 use crate::disk::Disk;
-use crate::processes::{Place, config};
+use crate::processes::{Place, ask, config};
 use support::binary::{content, errors, files, json, write};
 
 const SECTION: &str = "markers = ['log/*', 'block-*/', 'HEAD']\nappended = ['*.wal']\nexclude = ['*.tmp']\n";
@@ -22,7 +22,24 @@ type Tree = BTreeMap<String, (u32, i64, i64, Vec<u8>)>;
 
 /// Starts three nodes with a section each. The directory of the first one has a marker.
 fn with_sections(root: &Path, section: &str) -> Fleet {
-    let mut fleet = Fleet::new(root, &loopback(3));
+    found(Fleet::new(root, &loopback(3)), root, section)
+}
+
+/// Prepares three nodes that require TLS.
+fn with_tls(root: &Path) -> Fleet {
+    let fleet = Fleet::new(root, &loopback(3));
+    for node in fleet.numbers() {
+        ask(&["certs", root.join("certs").to_str().expect("utf-8"), "--node", &node.to_string()]);
+        let rest = fs::read_to_string(config(root, node)).expect("there");
+        let files = format!(
+            "authority_file = '../certs/authority.pem'\ncertificate_file = '../certs/node-{node}.pem'"
+        );
+        fs::write(config(root, node), format!("tls = 'require'\n{files}\n{rest}")).expect("written");
+    }
+    fleet
+}
+
+fn found(mut fleet: Fleet, root: &Path, section: &str) -> Fleet {
     fleet.found();
     write(&fleet.segments(1), "HEAD", b"0");
     configure(&mut fleet, root, &format!("[register.0]\n{section}"));
@@ -40,14 +57,14 @@ fn configure(fleet: &mut Fleet, root: &Path, more: &str) {
 }
 
 #[track_caller]
-fn steer(fleet: &Fleet, node: u64, command: &[&str]) {
+pub(super) fn steer(fleet: &Fleet, node: u64, command: &[&str]) {
     let done = fleet.run(node, command);
     assert!(done.status.success(), "{command:?}: {}\n{}", errors(&done), fleet.log(node));
 }
 
 /// Replaces the marker, and waits for its cut.
 #[track_caller]
-fn commit(fleet: &Fleet, node: u64, head: &str) {
+pub(super) fn commit(fleet: &Fleet, node: u64, head: &str) {
     let dir = fleet.segments(node);
     write(&dir, "HEAD.tmp", head.as_bytes());
     fs::rename(dir.join("HEAD.tmp"), dir.join("HEAD")).expect("renamed");
@@ -75,7 +92,7 @@ fn tree(dir: &Path) -> Option<Tree> {
 }
 
 #[track_caller]
-fn until_same(fleet: &Fleet, writer: u64) {
+pub(super) fn until_same(fleet: &Fleet, writer: u64) {
     let expected = tree(&fleet.segments(writer));
     fleet.wait("all have the writer's tree", |fleet| {
         fleet.numbers().all(|node| tree(&fleet.segments(node)) == expected)
@@ -103,7 +120,7 @@ fn overwrite(file: &Path, bytes: &[u8]) {
     file.write_all_at(bytes, 0).and_then(|()| file.set_modified(time)).expect("written");
 }
 
-fn hidden(fleet: &Fleet, end: &str) -> Vec<(String, u64)> {
+pub(super) fn hidden(fleet: &Fleet, end: &str) -> Vec<(String, u64)> {
     let page = json(&fleet.run(1, &["segments", "--limit", "1000", "-o", "json"]));
     let all = page["segments"].as_array().expect("a list").iter();
     let all = all.filter_map(|one| Some((one["path"].as_str()?.to_owned(), one["bytes"].as_u64()?)));
@@ -161,9 +178,9 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
 }
 
 #[test]
-fn a_log_is_sent_in_ranges_and_a_deleted_piece_is_sent_again() {
+fn a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
     let Place { root, .. } = &Place::new();
-    let mut fleet = with_sections(root, SECTION);
+    let mut fleet = found(with_tls(root), root, SECTION);
     fleet.wait("node 1 writes", |fleet| fleet.run(1, &["cuts", "wait"]).status.success());
     fleet.kill(3);
     let mut log = File::create(fleet.segments(1).join("1.wal")).expect("made");
@@ -241,6 +258,34 @@ fn slow_removed_and_rotten_files_come_back_and_a_lost_disk_or_an_empty_marker_gi
     until_problem(&fleet, root, "the marker is empty");
     assert!(is_whole(2));
     commit(&fleet, 1, "2");
+    until_same(&fleet, 1);
+}
+
+/// A later cut deleted data that a held marker named, and a replica landed that marker without its data.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_small_deletion_is_held_while_a_marker_is_held_and_both_come_back() {
+    let Place { root, dir, .. } = &Place::new();
+    let fleet = with_sections(root, SECTION);
+    let ours = fleet.segments(1);
+    let cut = || fleet.wait("the cut is made", |fleet| fleet.run(1, &["cuts", "wait"]).status.success());
+    cut();
+    let manual = ["cluster", "lease", "writer", "--shard", "0", "--mode", "manual"];
+    fleet.wait("the lease stays", |fleet| fleet.run(1, &manual).status.success());
+    // The markers have most of the bytes, and no newer file could be their compaction.
+    write(&ours, "small", b"data");
+    (1..=2).for_each(|seed| write(dir.path(), &format!("log/{seed}"), &content(seed, 10_000)));
+    fs::rename(dir.path().join("log"), ours.join("log")).expect("moved");
+    cut();
+    let whole = tree(&ours);
+    for path in ["log", "small"] {
+        fs::rename(ours.join(path), dir.path().join(path)).expect("moved");
+        cut();
+    }
+    fleet.wait("the deletions are held", |_| !problems_of(root, 1, "deletions_held").is_empty());
+    fleet.wait("they are discarded", |fleet| fleet.run(1, &["deletions", "discard"]).status.success());
+    assert!(ours.join("small").exists(), "the later deletion was not held");
+    assert!(tree(&ours) == whole);
     until_same(&fleet, 1);
 }
 

@@ -4,7 +4,7 @@ use std::fs;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::ops::Deref;
 use std::path::Path;
-
+use std::process::Command;
 use std::sync::Arc;
 
 use serde_json::Value;
@@ -72,7 +72,7 @@ impl Fleet {
     #[track_caller]
     pub fn found(&mut self) {
         for number in self.numbers() {
-            self.launch(number, &["--bootstrap"][..usize::from(number == 1)]);
+            self.launch_first(number, number == 1);
         }
         self.all_ready();
         // The level rises a moment after the bootstrap, and decides whether small files travel in the log.
@@ -84,20 +84,22 @@ impl Fleet {
 
     /// Starts one of the first nodes. `founds` is for the one that bootstraps the cluster.
     pub fn launch_first(&mut self, number: u64, founds: bool) {
-        self.launch(number, &["--bootstrap"][..usize::from(founds)]);
+        self.start_with(number, |command| _ = command.args(founds.then_some("--bootstrap")));
     }
 
     /// Starts a node.
     pub fn start(&mut self, number: u64) {
-        self.launch(number, &[]);
+        self.start_with(number, |_| ());
     }
 
-    fn launch(&mut self, number: u64, more: &[&str]) {
+    /// Starts a node with a changed command.
+    pub fn start_with(&mut self, number: u64, change: impl FnOnce(&mut Command)) {
         let home = self.root.join(format!("node-{number}"));
         let log = fs::File::options().create(true).append(true).open(home.join("log")).expect("made");
         ports::until_free(setting(&self.root, number, "listen").parse().expect("an address"));
         let mut command = self.command(number);
-        command.args(["node", "-v", "--config"]).arg(home.join("node.toml")).args(more).stderr(log);
+        command.args(["node", "-v", "--config"]).arg(home.join("node.toml")).stderr(log);
+        change(&mut command);
         let before = self.process(number).replace(Running::start(command));
         assert!(before.is_none(), "node {number} runs already");
     }

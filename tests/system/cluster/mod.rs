@@ -8,6 +8,7 @@ mod bad_input;
 mod commands;
 mod corruption;
 mod corruptor;
+mod cut_leases;
 mod cuts;
 mod engine_section;
 mod failover;

@@ -47,14 +47,14 @@ fn run_as(mut command: Command, root: &Path, node: u64, more: &[&str]) -> Comman
 }
 
 /// Starts `ringway run`, with its standard error in the file `said`.
-fn start(root: &Path, node: u64, stop_seconds: &str, script: &str) -> Running {
+pub(super) fn start(root: &Path, node: u64, stop_seconds: &str, script: &str) -> Running {
     let mut command =
         run_as(ringway(), root, node, &["--stop-timeout", stop_seconds, "--", "sh", "-c", script]);
     command.stderr(fs::File::options().create(true).append(true).open(root.join("said")).expect("made"));
     Running::start(command)
 }
 
-fn text(root: &Path, name: &str) -> String {
+pub(super) fn text(root: &Path, name: &str) -> String {
     fs::read_to_string(root.join(name)).unwrap_or_default()
 }
 
@@ -112,6 +112,8 @@ fn a_node_has_one_engine_which_dies_with_its_runner_and_with_the_node() {
     until("only the second engine runs", || {
         text(root, "children").lines().count() > 1 && children(root) == 1
     });
+    // Ctrl-Z stopped the runner alone, and its engine outlasted the lease.
+    second.signal(libc::SIGTSTP);
     fleet.signal(1, libc::SIGSTOP);
     until("the engine of a frozen node ends", || children(root) == 0);
     fleet.signal(1, libc::SIGCONT);
