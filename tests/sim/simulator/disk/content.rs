@@ -5,6 +5,7 @@
 //! which they were set. Unsynced blocks are kept, lost or torn independently of each other. If a size is kept and a
 //! block below it is lost, the block reads as zeros. File systems that do not order data before metadata behave so.
 
+use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -49,6 +50,9 @@ pub struct Content {
     medium: BTreeMap<u64, Block>,
     medium_bytes: u64,
     unreadable: BTreeSet<u64>,
+    /// Numbers of the last sync that has begun, and of the latest one that has succeeded.
+    begun: Cell<u64>,
+    succeeded: u64,
 }
 
 /// Content that a sync makes durable. It is the content at the sync's submission, not at its completion.
@@ -56,6 +60,7 @@ pub struct Content {
 pub struct SyncPoint {
     blocks: Vec<(u64, Block)>,
     sizes: u64,
+    number: u64,
 }
 
 fn zeros() -> Block {
@@ -236,11 +241,18 @@ impl Content {
     #[must_use]
     pub fn sync_point(&self) -> SyncPoint {
         let blocks = self.dirty.iter().filter_map(|block| Some((*block, Rc::clone(self.blocks.get(block)?))));
-        SyncPoint { blocks: blocks.collect(), sizes: self.settled + self.sizes.len() as u64 }
+        self.begun.set(self.begun.get() + 1);
+        SyncPoint {
+            blocks: blocks.collect(),
+            number: self.begun.get(),
+            sizes: self.settled + self.sizes.len() as u64,
+        }
     }
 
     /// Applies a successful sync.
-    pub fn synced(&mut self, point: SyncPoint) {
+    pub fn synced(&mut self, mut point: SyncPoint) {
+        self.drop_overtaken(&mut point);
+        self.succeeded = self.succeeded.max(point.number);
         self.settle(point.sizes.saturating_sub(self.settled) as usize);
         for (block, bytes) in point.blocks {
             self.clean(block, &bytes);
@@ -250,7 +262,8 @@ impl Content {
 
     /// Applies a failed sync. Its data is marked clean and stays in the cache until it is evicted, as on all Linux file
     /// systems (Rebello and others, ATC 2020).
-    pub fn sync_failed(&mut self, point: SyncPoint, rng: &mut Rng) {
+    pub fn sync_failed(&mut self, mut point: SyncPoint, rng: &mut Rng) {
+        self.drop_overtaken(&mut point);
         self.settle(point.sizes.saturating_sub(self.settled) as usize);
         for (block, bytes) in point.blocks {
             self.clean(block, &bytes);
@@ -258,6 +271,15 @@ impl Content {
             if rng.below(4) == 0 {
                 self.medium.insert(block, bytes);
             }
+        }
+    }
+
+    /// Keeps a slow sync from undoing a later one. The kernel writes the versions of a page in their order.
+    fn drop_overtaken(&self, point: &mut SyncPoint) {
+        if point.number < self.succeeded {
+            point
+                .blocks
+                .retain(|(block, bytes)| self.blocks.get(block).is_some_and(|now| Rc::ptr_eq(now, bytes)));
         }
     }
 
@@ -370,4 +392,15 @@ fn tear(old: &mut Block, new: &Block, rng: &mut Rng) {
             old.copy_from_slice(new);
         }
     }
+}
+
+#[test]
+fn a_slow_sync_does_not_undo_a_later_one() {
+    let (mut content, rng, mut read) = (Content::default(), &mut Rng::new(1), [0; 3]);
+    content.write(0, b"old", false, rng);
+    let slow = content.sync_point();
+    content.write(0, b"new", false, rng);
+    content.synced(content.sync_point());
+    content.synced(slow);
+    assert_eq!((content.read(0, &mut read, true), &read), (Ok(3), b"new"));
 }
