@@ -5,13 +5,14 @@
 #
 # The script fills a directory with small files (200,000 unless told), 200 to a folder, and waits until one node has
 # registered them. It prints the processor time of the watching thread and of the whole node, in per cent of one core.
-# Then it writes a file, and prints the time until that is registered.
+# A node without a watched directory runs beside it, for comparison.
+# Then the script writes a file, and prints the time until that is registered.
 #
-# RINGWAY names another program than the one of the release build, and SECONDS_IDLE another length than 600 s. A shorter
-# one may miss the rare walks of an idle directory. With MARKERS=1, the directory is replicated as cuts.
+# RINGWAY names another program than the one of the release build, and SECONDS_IDLE another length than 1,800 s. A
+# shorter one may miss the rare walks of an idle directory. With MARKERS=1, the directory is replicated as cuts.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-files=${1:-200000} length=${SECONDS_IDLE:-600}
+files=${1:-200000} length=${SECONDS_IDLE:-1800}
 if ! [[ $files =~ ^[1-9][0-9]*$ && $length =~ ^[1-9][0-9]*$ ]]; then
     echo "FILES and SECONDS_IDLE take a number from 1 on, not $files and $length" >&2
     exit 2
@@ -21,8 +22,8 @@ if [ -z "${RINGWAY:-}" ]; then
     RINGWAY=target/release/ringway
 fi
 RINGWAY=$(realpath "$RINGWAY")
-root=$(mktemp -d) node=
-trap 'kill $node 2> /dev/null || true; wait; rm -rf "$root"' EXIT
+root=$(mktemp -d) node='' bare=
+trap 'kill $node $bare 2> /dev/null || true; wait; rm -rf "$root"' EXIT
 
 # Prints the processor time of a process or thread below /proc, in hundredths of a second.
 used() {
@@ -63,16 +64,20 @@ SECONDS=0
 node=$!
 registered last 1
 echo "$files files: registered after $SECONDS s"
+"$RINGWAY" config init "$root/bare" --shards 1 --root "$root/none" --member 127.0.0.1:29440 > "$root/made"
+"$RINGWAY" node --config "$root/bare/node-1.toml" --bootstrap-node 1 > "$root/bare.log" 2>&1 &
+bare=$!
 sleep 30
 
 thread=$(dirname "$(grep -lx "$name" /proc/$node/task/*/comm)")
-before=("$(used "$thread")" "$(used /proc/$node)")
+before=("$(used "$thread")" "$(used /proc/$node)" "$(used /proc/$bare)")
 sleep "$length"
 share() {
     awk "BEGIN { printf \"%.2f\", ($(used "$1") - $2) / $length }"
 }
 echo "$files files, idle for $length s: the watching thread takes $(share "$thread" "${before[0]}") % of a core," \
     "and the whole node $(share /proc/$node "${before[1]}") %"
+echo "a node without a watched directory takes $(share /proc/$bare "${before[2]}") %"
 
 began=$(date +%s%3N)
 echo > "$root/watched/new"
