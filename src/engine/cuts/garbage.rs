@@ -145,8 +145,10 @@ impl<H: Host> Keeper<H> {
                     || (one.here && !self.listing.entries.contains_key(&one.path))
             });
         for some in covered.chunks(BATCH_MAX) {
-            self.delete(some.iter().map(|one| Change::delete(&one.path, "the shard has cuts")).collect())
-                .await?;
+            self.delete(
+                some.iter().map(|one| Change::delete(&one.path, "compaction:the shard has cuts")).collect(),
+            )
+            .await?;
         }
         Ok(waiting.is_empty())
     }
@@ -165,8 +167,8 @@ impl<H: Host> Keeper<H> {
 
     /// Returns the low half of the numbers that this node draws as a writer. A recovery changes it, because the files
     /// of lost cuts have to stay.
-    pub(super) fn writer_tag(&self) -> u32 {
-        crc32fast::hash(&[self.engine.config().node.0, self.generation].map(u64::to_le_bytes).concat())
+    pub(super) fn writer_tag(&self, generation: u64) -> u32 {
+        crc32fast::hash(&[self.engine.config().node.0, generation].map(u64::to_le_bytes).concat())
     }
 
     /// Sweeps some time after deletions. The store leaves a file that it has not recorded before a crash.
@@ -175,16 +177,19 @@ impl<H: Host> Keeper<H> {
         if self.has_deletions && now >= self.sweep_at && self.section.is_some() && self.tree.head.is_some() {
             self.sweep_at =
                 now.plus(Nanos::from_millis(SWEEP_MILLIS * (1000 + self.tree.entries.len() as u64)));
-            self.sweep().await?;
+            self.sweep(false).await?;
             self.has_deletions = false;
         }
         Ok(())
     }
 
     /// Removes the hidden files that this node has made and that the manifest does not have.
-    pub(super) async fn sweep(&mut self) -> Result<(), Trouble> {
+    /// After the loss of cuts, such files may be the only copies, and go to the quarantine.
+    pub(super) async fn sweep(&mut self, has_lost_cuts: bool) -> Result<(), Trouble> {
+        let tag =
+            self.writer_tag(if has_lost_cuts { self.memory.position.generation } else { self.generation });
         let present_writer = self.memory.position.writer.map(|writer| format!("{writer:016x}-"));
-        let own = [self.tree.head.map(|_| format!("{:08x}-", self.writer_tag())), present_writer];
+        let own = [self.tree.head.map(|_| format!("{tag:08x}-")), present_writer];
         let names = present(self.host.disk().list(At::Directory(CUTS_FOLDER))).map_err(on(CUTS_FOLDER))?;
         let names = names.into_iter().flatten().filter_map(|name| String::from_utf8(name).ok());
         let (paths, needed) = (names.map(|name| join(CUTS_FOLDER, &name)), self.tree.segments());
@@ -199,7 +204,12 @@ impl<H: Host> Keeper<H> {
                 .await
                 .map_err(Trouble::of_shard)?;
             for (path, _) in paths.iter().zip(listed).filter(|(_, is_listed)| !is_listed) {
-                present(self.host.disk().remove(At::Directory(path))).map_err(on(path))?;
+                let gone = if has_lost_cuts {
+                    self.set_aside(path, false)
+                } else {
+                    self.host.disk().remove(At::Directory(path))
+                };
+                present(gone).map_err(on(path))?;
             }
         }
         // No later search finds the files of this writer that a power cut brings back.

@@ -104,13 +104,13 @@ impl<H: Host> Keeper<H> {
         }
         self.follow(&patterns)?;
 
-        self.sweep().await?;
+        self.sweep(false).await?;
         let (now, writer) = (
             self.host.now(),
             self.memory
                 .position
                 .writer
-                .unwrap_or_else(|| self.host.random() << 32 | u64::from(self.writer_tag())),
+                .unwrap_or_else(|| self.host.random() << 32 | u64::from(self.writer_tag(self.generation))),
         );
         let mut tenure = Tenure {
             epoch,
@@ -138,7 +138,7 @@ impl<H: Host> Keeper<H> {
     }
 
     /// Checks the lease while a cut is on its way. The cut outlasts a lapse: on an overloaded host, a large one would
-    /// otherwise begin anew for ever. An engine that a hand-over has stopped stays so, because this may be the last cut.
+    /// otherwise begin anew for ever. An engine that a hand-over has stopped stays so: this may be the last cut.
     pub(super) fn check_lease(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         self.control.lock().permit.take_if(|_| tenure.hand_over.is_asked());
         self.status.is_writer = self.shard.writer() == Some(tenure.epoch);

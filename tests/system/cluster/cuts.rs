@@ -14,7 +14,7 @@ use super::fleet::{Fleet, loopback};
 use super::mass_deletion::problems_of;
 use crate::disk::Disk;
 use crate::processes::{Place, ask, config};
-use support::binary::{content, errors, files, json, write};
+use support::binary::{content, errors, files, json, run, write};
 
 const SECTION: &str = "markers = ['log/*', 'block-*/', 'HEAD']\nappended = ['*.wal']\nexclude = ['*.tmp']\n";
 
@@ -287,6 +287,27 @@ fn slow_a_small_deletion_is_held_while_a_marker_is_held_and_both_come_back() {
     assert!(ours.join("small").exists(), "the later deletion was not held");
     assert!(tree(&ours) == whole);
     until_same(&fleet, 1);
+}
+
+/// A power cut had brought a removed piece back, and nothing looked for it after the recovery.
+#[test]
+#[ignore = "long tier"]
+fn long_a_writer_that_returns_from_a_recovery_sets_its_unregistered_pieces_aside() {
+    let Place { root, .. } = &Place::new();
+    let mut fleet = with_sections(root, SECTION);
+    commit(&fleet, 1, "1");
+    until_same(&fleet, 1);
+    let piece = hidden(&fleet, "HEAD~")[0].0.replace("HEAD", "left");
+    [3, 2, 1].into_iter().for_each(|node| fleet.kill(node));
+    write(&fleet.segments(1), &piece, b"left");
+    let recovered = run(&["recover", "--yes", "--config", config(root, 2).to_str().expect("text")]);
+    assert!(recovered.status.success(), "{}", errors(&recovered));
+    fleet.start(2);
+    fleet.wait("node 2 writes", |fleet| fleet.run(2, &["cuts", "wait"]).status.success());
+    commit(&fleet, 2, "2");
+    [1, 3].into_iter().for_each(|node| fleet.start(node));
+    until_same(&fleet, 2);
+    assert_eq!(set_aside(&fleet, 1).remove(&piece), Some(b"left".to_vec()));
 }
 
 /// The store of a replica removed the names of the plain segments after the first cut had taken them over.
