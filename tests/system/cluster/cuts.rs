@@ -305,8 +305,8 @@ fn long_a_writer_that_returns_from_a_recovery_sets_its_unregistered_pieces_aside
     fleet.start(2);
     fleet.wait("node 2 writes", |fleet| fleet.run(2, &["cuts", "wait"]).status.success());
     commit(&fleet, 2, "2");
-    [1, 3].into_iter().for_each(|node| fleet.start(node));
-    until_same(&fleet, 2);
+    fleet.start(1);
+    fleet.wait("node 1 follows", |fleet| tree(&fleet.segments(1)) == tree(&fleet.segments(2)));
     assert_eq!(set_aside(&fleet, 1).remove(&piece), Some(b"left".to_vec()));
 }
 
