@@ -334,23 +334,24 @@ impl Inner {
         durability: Durability,
         until: Nanos,
     ) -> Committed {
-        let members = self.members();
-        let voters: Vec<NodeId> = match durability {
-            Durability::LandedQuorum => self.group().voters().into_keys().collect(),
-            Durability::Committed | Durability::Landed(_) => Vec::new(),
-        };
         let count = |nodes: &[NodeId]| u32::try_from(nodes.len()).unwrap_or(u32::MAX);
-        let replicas = count(&members);
-        let landed = || self.landed_on(&members, &segments);
+        // The shard may move during the wait, and a node that has left it lands nothing.
         let is_reached = || match durability {
             Durability::Committed => true,
-            Durability::Landed(wanted) => landed() >= wanted.min(replicas),
-            Durability::LandedQuorum => self.landed_on(&voters, &segments) > count(&voters) / 2,
+            Durability::Landed(wanted) => {
+                let members = self.members();
+                self.landed_on(&members, &segments) >= wanted.min(count(&members))
+            }
+            Durability::LandedQuorum => {
+                let voters = Vec::from_iter(self.group().voters().into_keys());
+                self.landed_on(&voters, &segments) > count(&voters) / 2
+            }
         };
         let reached = deadline(until, self.changed.until(|| is_reached().then_some(()))).await.is_ok();
+        let members = self.members();
         // The files exist on this node, although a moment may pass until they count as landed.
-        let landed = landed().max(u32::from(!segments.is_empty()));
-        Committed { index, landed, replicas, reached, segments }
+        let landed = self.landed_on(&members, &segments).max(u32::from(!segments.is_empty()));
+        Committed { index, landed, replicas: count(&members), reached, segments }
     }
 
     /// Returns the number of these members on which all of the segments have landed.

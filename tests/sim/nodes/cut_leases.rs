@@ -8,13 +8,14 @@ use ringway::cluster::{
 };
 use ringway::engine::OfferedDirectory::{self, Empty, HasFiles, Replica, Unknown};
 use ringway::engine::{
-    ChangeOptions, DutyError, Engine, HandOverDelay, LeaseKind, LeaseMode, LeaseRule, NewSegment,
+    ChangeOptions, Durability, DutyError, Engine, HandOverDelay, LeaseKind, LeaseMode, LeaseRule, NewSegment,
     PlacementChange, PlanChange, ProblemKind, Reply, Shard, WriterOffer,
 };
 use ringway::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
+use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::simulator::SimOptions;
+use crate::simulator::{Fault, OpKind, Rule, SimOptions};
 
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -376,6 +377,24 @@ fn k3_the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the_s
         scene.stays(secs(5))?;
         assert!(scene.commits(scene.owners()[0])? && scene.commits(scene.owners()[1])?);
         Ok(())
+    });
+}
+
+#[test]
+fn k3_a_wait_for_a_majority_of_copies_counts_the_voters_after_a_move() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::running(seed, 3, &[2])?;
+        let refusal = || Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Write).path("staging").times(u64::MAX);
+        [1, 3].into_iter().for_each(|node| _ = scene.cluster.sim.fault(NodeId(node), refusal()));
+        scene.cluster.seal_bytes(NodeId(2), SHARD, "piece".to_owned(), &content(1, 100_000), false);
+        let options = ChangeOptions::durable(Durability::LandedQuorum).within(secs(600));
+        let mut reply = scene.shard(2).expect("it runs").register(NewSegment::at("piece"), options);
+        scene.stays(secs(1))?;
+        assert!(poll(&mut reply).is_none());
+        scene.place(1)?;
+        scene.until("the wait ends", secs(2), |_| {
+            poll(&mut reply).is_some_and(|done| done.is_ok_and(|done| done.reached))
+        })
     });
 }
 
