@@ -343,8 +343,10 @@ impl Inner {
                 self.landed_on(&members, &segments) >= wanted.min(count(&members))
             }
             Durability::LandedQuorum => {
-                let voters = Vec::from_iter(self.group().voters().into_keys());
-                self.landed_on(&voters, &segments) > count(&voters) / 2
+                let (sets, has_most) = (self.group().voter_sets(), |set: Vec<_>| {
+                    self.landed_on(&set, &segments) > count(&set) / 2
+                });
+                !sets.is_empty() && sets.into_iter().map(Vec::from_iter).all(has_most)
             }
         };
         let reached = deadline(until, self.changed.until(|| is_reached().then_some(()))).await.is_ok();
