@@ -135,7 +135,8 @@ impl Shard {
             return Has::Good;
         }
         // The content may be here although the inventory has no record of it yet.
-        let is_near = replication.pinning.borrow().contains(&id) || replication.inline.borrow().contains(&id);
+        let is_pinning = replication.pinning.borrow().contains(&id) && !self.0.has_other_content(id);
+        let is_near = is_pinning || replication.inline.borrow().contains(&id);
         if is_near || (self.is_here(entry) && !self.0.health.is_repairing(id)) {
             Has::Unsure
         } else {

@@ -71,6 +71,14 @@ impl Inner {
         }
     }
 
+    /// Returns whether this origin has found other content under the path of a segment that it waits to pin.
+    pub(in crate::shard) fn has_other_content(&self, id: SegmentId) -> bool {
+        matches!(
+            self.replication.stuck.borrow().pin_errors.get(&id),
+            Some((_, PinError::OtherContent { .. }))
+        )
+    }
+
     /// Returns whether another node has announced that it holds a segment.
     pub(in crate::shard) fn is_offered(&self, id: SegmentId) -> bool {
         let driver = self.replication.driver.get();
@@ -128,7 +136,6 @@ impl Inner {
                     tracing::debug!(%error, shard = %self.id, segment = %id, "a registered file is not pinned yet");
                     let mut stuck = self.replication.stuck.borrow_mut();
                     let since = stuck.pin_errors.get(&id).map_or(Core::current().now(), |(since, _)| *since);
-                    let error = format!("the registered file was changed or cannot be read: {error}");
                     stuck.pin_errors.insert(id, (since, error));
                 }
             }

@@ -156,7 +156,8 @@ impl Inner {
                 rest.count += 1;
             } else if let Some(entry) = state.entry(&id) {
                 let detail = match why {
-                    Absence::Blocked => (stuck.pin_errors.get(&id).map(|(_, error)| error.clone()))
+                    Absence::Blocked => (stuck.pin_errors.get(&id))
+                        .map(|(_, why)| format!("the registered file was changed or cannot be read: {why}"))
                         .or_else(|| driver.fetcher().refusal(id)),
                     Absence::Unavailable => {
                         driver.with_plan(|plan| plan.last_failure(id)).map(|last| last.word().to_owned())
