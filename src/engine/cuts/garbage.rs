@@ -165,10 +165,9 @@ impl<H: Host> Keeper<H> {
         }
     }
 
-    /// Returns the low half of the numbers that this node draws as a writer. A recovery changes it, because the files
-    /// of lost cuts have to stay.
-    pub(super) fn writer_tag(&self, generation: u64) -> u32 {
-        crc32fast::hash(&[self.engine.config().node.0, generation].map(u64::to_le_bytes).concat())
+    /// Returns the low half of the numbers that this node draws as a writer.
+    pub(super) fn writer_tag(&self) -> u32 {
+        crc32fast::hash(&[self.engine.config().node.0, 0].map(u64::to_le_bytes).concat())
     }
 
     /// Sweeps some time after deletions. The store leaves a file that it has not recorded before a crash.
@@ -186,10 +185,8 @@ impl<H: Host> Keeper<H> {
     /// Removes the hidden files that this node has made and that the manifest does not have.
     /// After the loss of cuts, such files may be the only copies, and go to the quarantine.
     pub(super) async fn sweep(&mut self, has_lost_cuts: bool) -> Result<(), Trouble> {
-        let tag =
-            self.writer_tag(if has_lost_cuts { self.memory.position.generation } else { self.generation });
         let present_writer = self.memory.position.writer.map(|writer| format!("{writer:016x}-"));
-        let own = [self.tree.head.map(|_| format!("{tag:08x}-")), present_writer];
+        let own = [self.tree.head.map(|_| format!("{:08x}-", self.writer_tag())), present_writer];
         let names = present(self.host.disk().list(At::Directory(CUTS_FOLDER))).map_err(on(CUTS_FOLDER))?;
         let names = names.into_iter().flatten().filter_map(|name| String::from_utf8(name).ok());
         let (paths, needed) = (names.map(|name| join(CUTS_FOLDER, &name)), self.tree.segments());

@@ -57,14 +57,12 @@ impl<H: Host> Keeper<H> {
         let has_lost_cuts = head.summary.number <= position.number || self.generation != position.generation;
         if has_lost_cuts && position.landed.is_some() {
             // A recovery has lost cuts, so the directory may have the only copies of their files.
-            self.sweep(true).await?;
             self.memory.forget_files();
             self.memory.store(self.host.disk()).map_err(on(".ringway/cuts"))?;
             self.begin_anew();
-        } else if position.writer.is_some() {
-            self.sweep(false).await?;
         }
         if has_lost_cuts || position.writer.is_some() {
+            self.sweep(has_lost_cuts).await?;
             empty_private(self.host.disk(), CAPTURED).map_err(on(CAPTURED))?;
             self.memory.move_to(self.host.disk(), Position::default()).map_err(on(".ringway/cuts"))?;
         }

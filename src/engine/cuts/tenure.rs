@@ -110,7 +110,7 @@ impl<H: Host> Keeper<H> {
             self.memory
                 .position
                 .writer
-                .unwrap_or_else(|| self.host.random() << 32 | u64::from(self.writer_tag(self.generation))),
+                .unwrap_or_else(|| self.host.random() << 32 | u64::from(self.writer_tag())),
         );
         let mut tenure = Tenure {
             epoch,
