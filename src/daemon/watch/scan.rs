@@ -23,8 +23,8 @@ use super::{BARRIER_TIMEOUT, Known, facts, folders};
 /// Pause between two walks of an idle directory. These walks find the changes that send no notification.
 const PAUSE_MIN: Duration = Duration::from_secs(10);
 /// Further pause for each file, which is some hundred times the cost of its check.
-const PAUSE_PER_FILE: Duration = Duration::from_millis(2);
-const PAUSE_MAX: Duration = Duration::from_secs(600);
+const PAUSE_PER_FILE: Duration = Duration::from_millis(8);
+const PAUSE_MAX: Duration = Duration::from_secs(1800);
 
 /// Permission bits of files, by size, inode and time.
 pub(super) type Modes = BTreeMap<(u64, u64, i128), u32>;

@@ -85,6 +85,7 @@ struct Watcher {
     /// Time at which the manifest was last read.
     looked_up: Option<Instant>,
     held_problem: ProblemReporter,
+    engine: Engine,
 }
 
 /// Segment of the manifest, as this node has it.
@@ -137,12 +138,13 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
             earlier: EarlierSizes::default(),
             looked_up: None,
             held_problem: engine.problem_reporter(),
+            engine: engine.clone(),
         };
         let (engine, reporter) = (engine.clone(), engine.problem_reporter());
         let run = move || {
             // A shard that is not open may come back, so only the node's answer counts.
             while !matches!(engine.heard().wait(), Err(NoAnswer::Stopped)) {
-                watcher.follow_level(&engine);
+                watcher.follow_level();
                 if let Some(problems) = watcher.look() {
                     reporter.set(problems.into_iter().map(|problem| problem.in_shard(ShardId(id))));
                 }
@@ -155,8 +157,12 @@ pub(crate) fn start(engine: &Engine, watched: Vec<Watched>) -> io::Result<()> {
 }
 
 impl Watcher {
-    fn follow_level(&mut self, engine: &Engine) {
-        if !self.scanner.has_outlines && engine.level().wait().is_ok_and(|now| now.level >= Outline::LEVEL) {
+    fn has_level_risen(&self) -> bool {
+        !self.scanner.has_outlines && self.engine.level().wait().is_ok_and(|now| now.level >= Outline::LEVEL)
+    }
+
+    fn follow_level(&mut self) {
+        if self.has_level_risen() {
             (self.scanner.has_outlines, self.is_settled) = (true, false);
             mem::take(&mut self.bare).iter().for_each(|path| self.note_changed(path));
         }
@@ -354,7 +360,8 @@ impl Watcher {
         // A file may have come since the directory was read.
         gone.retain(|path| manifest.get(path).is_some_and(|one| one.is_own) && !is_file(&self.shard, path));
         let mut rest = self.plan(&sealed, &scan.modes, gone, &manifest)?;
-        while !rest.is_empty() {
+        // The next check would register all of these files again, with their attributes.
+        while !rest.is_empty() && !self.has_level_risen() {
             let more = rest.split_off(rest.len().min(BATCH_MAX));
             self.batch(rest)?;
             rest = more;

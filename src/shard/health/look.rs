@@ -15,7 +15,7 @@ use crate::shard::context::Inner;
 /// Pause between two looks.
 const PAUSE: Nanos = Nanos::from_secs(60);
 /// Pause for each file of a large shard, which is some hundred times the cost of its check, and the limit of that sum.
-const PAUSE_PER_FILE: Nanos = Nanos::from_millis(4);
+const PAUSE_PER_FILE: Nanos = Nanos::from_millis(8);
 const PAUSE_FOR_FILES_MAX: Nanos = Nanos::from_secs(3600);
 /// A look that takes long is followed by a pause that is this many times as long.
 const PAUSE_FACTOR: u64 = 100;
