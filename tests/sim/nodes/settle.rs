@@ -145,6 +145,14 @@ impl Cluster {
     fn scrub(&mut self) -> Result<(), Found> {
         // Removed files stay for their grace time.
         self.go_on(secs(1))?;
+        // A node that has become a holder meanwhile still removes files.
+        let removes = |cluster: &Self| {
+            cluster
+                .places()
+                .into_iter()
+                .any(|(node, id)| cluster.shard(node, id).is_some_and(|one| one.leaving() > 0))
+        };
+        let _checked_below = self.until(secs(5), |cluster| cluster.is_settled() && !removes(cluster))?;
         // A scrub would also repair what no fault has damaged. Damage may spread to files that share their blocks.
         if self.ledger.rotten_files.is_empty() && !self.ledger.has_lost {
             for (node, id) in self.places() {

@@ -33,6 +33,7 @@ pub struct Copies {
     excused: BTreeSet<(ShardId, SegmentId)>,
     /// Nodes that the cluster had at the last look.
     members: Vec<NodeId>,
+    members_at: LogIndex,
     /// Nodes that have ever lost files.
     damaged: BTreeSet<NodeId>,
     /// Number of deletions of a committed content.
@@ -138,6 +139,11 @@ impl Run {
     /// Checks the files when a node is removed. A node that may not have answered is removed as the operator has asked.
     fn check_members(&mut self) -> Result<(), Found> {
         let Some(state) = self.cluster.state() else { return Ok(()) };
+        // After a start of all nodes, their states go through earlier members again.
+        if state.borrow().applied() < self.copies.members_at {
+            return Ok(());
+        }
+        self.copies.members_at = state.borrow().applied();
         let members: Vec<NodeId> = state.borrow().nodes().map(|node| node.record.id).collect();
         let before = std::mem::replace(&mut self.copies.members, members);
         let is_gone = |node: &NodeId| !self.copies.members.contains(node) && self.orders.away == Some(*node);
