@@ -1,5 +1,5 @@
-//! Orders of events that the pinned release of openraft gets wrong, and that Ringway guards against (decision D5). Each
-//! scene also runs without its guard, to show that it reaches the order.
+//! Orders of events that the pinned release of openraft gets wrong, and that Ringway guards against (decision D5). A
+//! scene whose guard has a switch also runs without it, to show that it reaches the order.
 
 use std::panic::{UnwindSafe, catch_unwind, resume_unwind};
 
@@ -230,4 +230,36 @@ fn needless_snapshot(seed: u64) -> Result<(), String> {
 #[test]
 fn a_snapshot_that_is_not_needed_is_acknowledged_only_when_its_entries_are_durable() {
     check(needless_snapshot, Broken::SnapshotUnprepared, 1);
+}
+
+/// The answers to a leader's last appends are slow, and the others go on under a new leader. The old one begins a read
+/// barrier just before the answers arrive, one by one.
+fn delayed_answers(seed: u64) {
+    const DELAY: Nanos = Nanos::from_millis(1800);
+    let (mut cluster, [leader, follower, third]) = trio(seed);
+    let (deposed, others) = (cluster.group(leader), [follower, third]);
+    let (before, arrival) = (deposed.watermarks(), cluster.sim.now().plus(DELAY));
+    cluster.sim.link(follower, leader).latency = DELAY;
+    cluster.sim.block(third, leader);
+    (0..3).for_each(|_| burst(&mut cluster, leader, 1));
+    others.into_iter().for_each(|node| cluster.sim.block(leader, node));
+    let groups = others.map(|node| cluster.group(node));
+    let has_left = |group: &Group<Tape>| group.watermarks().term > before.term;
+    cluster.sim.run_until(|| groups.iter().all(has_left), DELAY);
+    let acknowledged = cluster.propose(b"of the new leader");
+    cluster.sim.run_for(arrival.since(cluster.sim.now()));
+    let marks = deposed.watermarks();
+    assert_eq!((marks.leader, marks.committed), (Some(leader), before.committed), "seed {seed}: no news yet");
+    let (core, asked) = (cluster.running[&leader].core.clone(), deposed.clone());
+    if let Ok(index) = cluster.sim.block_on(&core, async move { asked.read_barrier(secs(1)).await }) {
+        assert!(index >= acknowledged, "seed {seed}: a barrier at {index} misses entry {acknowledged}");
+    }
+    assert!(deposed.watermarks().committed > before.committed, "seed {seed}: the answers have arrived");
+}
+
+/// The first answer committed an entry, so openraft sent an append without entries. It credited the last answer to that
+/// append, and took it for a consent from after the barrier's start.
+#[test]
+fn a_delayed_answer_does_not_confirm_a_deposed_leader() {
+    Seeds::two_of(1..=20).into_iter().for_each(delayed_answers);
 }
