@@ -445,6 +445,36 @@ fn a_file_that_no_node_has_blocks_no_leave_and_no_move() {
     });
 }
 
+/// The shard returned to the origin of a lost file, whose engine had put other content under the path. The origin
+/// counted as a possible copy for ever, so the shard could not leave it again.
+#[test]
+fn other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_origin() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let mut scene = Scene::found(seed, 2, true)?;
+        let holder = scene.targets(1)?[0];
+        let origin = NodeId(3 - holder.0);
+        let (bytes, shard) = (content(7, 50_000), scene.engine(origin).shard(SHARD).expect("it exists"));
+        scene.cluster.seal_bytes(origin, SHARD, PATH.to_owned(), &bytes, false);
+        scene.answer(shard.register(NewSegment::at(PATH), ChangeOptions::default()))?.expect("registered");
+        scene.acknowledged = Some(bytes.to_vec());
+        scene.place(holder, rules(1))?;
+        scene.wait_for_replicas(holder, &[(holder, "present")])?;
+        scene.lose_file(origin);
+        scene.cluster.seal_bytes(origin, SHARD, PATH.to_owned(), &content(8, 50_000), false);
+        // The restart shows the holder its loss. While it offers the file, the origin would turn to a fetch.
+        scene.cluster.kill(holder, millis(100));
+        scene.lose_file(holder);
+        scene.acknowledged = None;
+        scene.until(secs(5), |_| false)?;
+        for (from, to) in [(holder, origin), (origin, holder)] {
+            scene.answer(scene.engine(to).pin_shard(SHARD, to, secs(20)))?.expect("committed");
+            scene.answer(scene.engine(to).unpin_shard(SHARD, from, secs(20)))?.expect("committed");
+            scene.wait_for_replicas(to, &[(to, "present")])?;
+        }
+        Ok(())
+    });
+}
+
 /// A node kept a deleted file for its readers, and took it for one that the holder lacks. It left the shard's group and
 /// came back for ever.
 #[test]
