@@ -134,8 +134,8 @@ where
         };
         let Some(done) = this.waiting.pop_front() else { unreachable!("it was just polled") };
         let item = this.settle(&done, answer);
-        // openraft credits a success to every append that ends no later, and takes the time of the last one as the member's
-        // consent. A delayed answer would so confirm a deposed leader, by an append without entries that it has just sent.
+        // openraft credits a success to every append that ends no later, and takes the time of the last one as the
+        // member's consent. A delayed answer would so confirm a deposed leader that has just sent an empty append.
         if this.waiting.front().is_some_and(|next| next.sent.last <= done.sent.last) {
             context.waker().wake_by_ref();
             return Poll::Pending;

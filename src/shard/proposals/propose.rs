@@ -340,7 +340,7 @@ impl Inner {
             Durability::Committed => true,
             Durability::Landed(wanted) => {
                 let members = self.members();
-                self.landed_on(&members, &segments) >= wanted.min(count(&members))
+                self.landed_on(&members, &segments) >= wanted.min(count(&members).max(1))
             }
             Durability::LandedQuorum => {
                 let (sets, has_most) = (self.group().voter_sets(), |set: Vec<_>| {

@@ -8,8 +8,7 @@ use std::sync::Weak;
 use crate::config::Spread;
 use crate::ids::{Incarnation, LogIndex, Nanos, NodeId, SegmentId};
 use crate::problems::ProblemReporter;
-use crate::segment::Identity;
-use crate::segment::PinError;
+use crate::segment::{Identity, PinError};
 use crate::stats::TransferStats;
 use crate::transfer::{Driver, Helpers, LocalShards, Pacer, Resolver};
 use crate::uring::Notify;
@@ -56,7 +55,7 @@ pub(in crate::shard) struct Replication {
 #[derive(Debug, Default)]
 pub(in crate::shard) struct Stuck {
     pub(super) reasons: BTreeMap<SegmentId, Absence>,
-    /// Files of this origin that cannot be pinned, with the time of the first error and the last one.
+    /// Files of this origin that cannot be pinned, with the time of the first error, and the last error.
     pub(super) pin_errors: BTreeMap<SegmentId, (Nanos, PinError)>,
     /// Number of chunks that each repeated fetch in progress had at the first look. More chunks are progress.
     pub(super) written: BTreeMap<SegmentId, u32>,
