@@ -86,14 +86,14 @@ fn that_a_snapshot_outruns_the_log_is_found() {
 /// In this product a leader keeps asking its log for purged entries, and sends the member neither them nor a snapshot.
 #[test]
 fn that_a_follower_waits_for_purged_entries_is_found() {
-    is_found_in(1, Broken::PurgedAwaited, 7, purged);
+    is_found_in(1, Broken::PurgedAwaited, 13, purged);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
 /// reached.
 #[test]
 fn that_a_replica_that_begins_anew_refuses_its_leader_is_found() {
-    is_found_from(85, Broken::PlacementEarly, 91);
+    is_found_from(85, Broken::PlacementEarly, 116);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.

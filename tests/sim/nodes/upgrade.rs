@@ -150,6 +150,6 @@ fn slow_r1_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
 /// This product raises the level of the cluster although no member has promised it.
 #[test]
 fn that_the_level_is_raised_without_promises_is_found() {
-    let (seed, _) = found_by("old_builds", Broken::LevelUnpromised, 1, scene);
+    let (seed, _) = found_by("old_builds", Broken::LevelUnpromised, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }

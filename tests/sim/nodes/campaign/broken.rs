@@ -58,21 +58,21 @@ faults! {
     a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 6, [SmallFiles, Blocked];
     a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 845, [Copies, Outage];
     a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 452, [Copies, ReaderPin, Drain];
-    a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 244, [LostDisk, LostFiles];
+    a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 307, [LostDisk, LostFiles];
     a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
     a_read_without_a_barrier_is_found: "linearizable", BarrierSkipped, 5, [Conditions, Partition];
-    a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
+    a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 223, [Conditions, Kill];
     a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     a_compactor_that_writes_through_the_queue_is_found:
         "one_writer", QueueUnleased, 121, [WriterLease, CompactorLease, Queue];
     a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 18, [RecoverCluster];
     old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 21669, [Growing, Cut, Race, Partition];
+        "acknowledged_records", TailCutUncounted, 14172, [Growing, Cut, Race, Partition];
     a_lost_folder_that_still_promises_is_found: "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 206, [Growing, Kill, Race];
     an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 593, [Growing, Partition, Race];
+        "late_acknowledgement", TailAcknowledgedAlone, 1004, [Growing, Partition, Race];
     a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 13190, [Growing, Seal, Race, Partition];
     voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
@@ -85,7 +85,7 @@ faults! {
     an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
     a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
-    a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
+    a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 3, [Markers, HandOver];
     a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
