@@ -130,7 +130,9 @@ impl Run {
             ));
         }
         // An engine empties the file that it has sealed or removed by itself. Readers of old versions lose it then.
-        if start == 0 && records.first().is_some_and(|first| self.ledger.borrow().is_left(*first, id.node)) {
+        // It appends to one that it has sealed without a byte, with the same result.
+        let is_left = records.first().is_some_and(|first| self.ledger.borrow().is_left(*first, id.node));
+        if start == 0 && (is_left || content.is_empty()) {
             (records, end) = (Vec::new(), 0);
             let checks = &mut *self.cluster.checks.borrow_mut();
             let sealed = checks
@@ -138,7 +140,8 @@ impl Run {
                 .values()
                 .flatten()
                 .filter(|fact| fact.path == path)
-                .filter_map(|fact| fact.content);
+                .filter_map(|fact| fact.content)
+                .filter(|(_, _, len)| is_left || *len == 0);
             checks.overlaid.extend(sealed.map(|(segment, ..)| (id.node, SHARD.group(), segment)));
         }
         self.ledger.borrow_mut().opened(id, &records)?;
