@@ -167,7 +167,12 @@ impl<H: Host> Keeper<H> {
 
     /// Returns the low half of the numbers that this node draws as a writer.
     pub(super) fn writer_tag(&self) -> u32 {
-        crc32fast::hash(&[self.engine.config().node.0, 0].map(u64::to_le_bytes).concat())
+        self.tag_of(u64::MAX)
+    }
+
+    /// Returns the tag that builds up to ad2e2ea use in a generation. They leave the files of lost cuts in place.
+    fn tag_of(&self, generation: u64) -> u32 {
+        crc32fast::hash(&[self.engine.config().node.0, generation].map(u64::to_le_bytes).concat())
     }
 
     /// Sweeps some time after deletions. The store leaves a file that it has not recorded before a crash.
@@ -186,12 +191,16 @@ impl<H: Host> Keeper<H> {
     /// After the loss of cuts, such files may be the only copies, and go to the quarantine.
     pub(super) async fn sweep(&mut self, has_lost_cuts: bool) -> Result<(), Trouble> {
         let present_writer = self.memory.position.writer.map(|writer| format!("{writer:016x}-"));
-        let own = [self.tree.head.map(|_| format!("{:08x}-", self.writer_tag())), present_writer];
+        let mark = |tag: u32| self.tree.head.map(|_| format!("{tag:08x}-"));
+        let own = [mark(self.writer_tag()), mark(self.tag_of(self.generation)), present_writer];
+        let former = Vec::from_iter((0..self.generation).map(|generation| mark(self.tag_of(generation))));
+        let has =
+            |path: &str, marks: &[Option<String>]| marks.iter().flatten().any(|mark| path.contains(mark));
         let names = present(self.host.disk().list(At::Directory(CUTS_FOLDER))).map_err(on(CUTS_FOLDER))?;
         let names = names.into_iter().flatten().filter_map(|name| String::from_utf8(name).ok());
         let (paths, needed) = (names.map(|name| join(CUTS_FOLDER, &name)), self.tree.segments());
         for paths in Vec::from_iter(
-            paths.filter(|path| own.iter().flatten().any(|own| path.contains(own)) && !needed.contains(path)),
+            paths.filter(|path| (has(path, &own) || has(path, &former)) && !needed.contains(path)),
         )
         .chunks(BATCH_MAX)
         {
@@ -201,7 +210,7 @@ impl<H: Host> Keeper<H> {
                 .await
                 .map_err(Trouble::of_shard)?;
             for (path, _) in paths.iter().zip(listed).filter(|(_, is_listed)| !is_listed) {
-                let gone = if has_lost_cuts {
+                let gone = if has_lost_cuts || !has(path, &own) {
                     self.set_aside(path, false)
                 } else {
                     self.host.disk().remove(At::Directory(path))

@@ -308,6 +308,15 @@ fn long_a_writer_that_returns_from_a_recovery_sets_its_unregistered_pieces_aside
     fleet.start(1);
     fleet.wait("node 1 follows", |fleet| tree(&fleet.segments(1)) == tree(&fleet.segments(2)));
     assert_eq!(set_aside(&fleet, 1).remove(&piece), Some(b"left".to_vec()));
+
+    // The build ad2e2ea follows a recovery and leaves such a piece. It was removed when the node next wrote.
+    let tag = crc32fast::hash(&[1, 0].map(u64::to_le_bytes).concat());
+    let kept = format!("{}~00000001{tag:08x}-0000000000000001", piece.split_once('~').expect("an id").0);
+    write(&fleet.segments(1), &kept, b"kept");
+    let choose = ["cluster", "hand-over", "writer", "--shard", "0", "--to", "1"];
+    fleet.wait("node 1 is chosen", |fleet| fleet.run(2, &choose).status.success());
+    fleet.wait("the piece is swept", |fleet| !fleet.segments(1).join(&kept).exists());
+    fleet.wait("the piece is set aside", |_| set_aside(&fleet, 1).remove(&kept) == Some(b"kept".to_vec()));
 }
 
 /// The store of a replica removed the names of the plain segments after the first cut had taken them over.
