@@ -311,7 +311,7 @@ fn long_a_writer_that_returns_from_a_recovery_sets_its_unregistered_pieces_aside
 
     // The build ad2e2ea follows a recovery and leaves such a piece. It was removed when the node next wrote.
     let tag = crc32fast::hash(&[1, 0].map(u64::to_le_bytes).concat());
-    let kept = format!("{}~00000001{tag:08x}-0000000000000001", piece.split_once('~').expect("an id").0);
+    let kept = format!(".ringway-cuts/00000001{tag:08x}-0000000000000001.kept~");
     write(&fleet.segments(1), &kept, b"kept");
     let choose = ["cluster", "hand-over", "writer", "--shard", "0", "--to", "1"];
     fleet.wait("node 1 is chosen", |fleet| fleet.run(2, &choose).status.success());
