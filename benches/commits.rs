@@ -17,14 +17,15 @@
 
 use std::collections::VecDeque;
 use std::error::Error;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use ringway::engine::{Change, ChangeOptions, Engine, NewSegment, SegmentStatus, Shard, block_on};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::ids::{Nanos, ShardId};
 
 mod cluster;
+mod led;
 mod machine;
 mod quantile;
 mod taken;
@@ -85,7 +86,7 @@ fn main() -> Result<(), Failure> {
     if options.queued_only {
         return Ok(());
     }
-    let engines = open(&options.dir, 3)?;
+    let engines = led::open(&options.dir, 3)?;
     let origin = engines[0].shard(ShardId(0))?;
     let time = Duration::from_secs(options.seconds);
     let mut files = Files { shard: &origin, made: 0 };
@@ -115,28 +116,6 @@ fn main() -> Result<(), Failure> {
     beside.print("one client beside the bulk");
     engines.into_iter().for_each(Engine::shut_down);
     Ok(())
-}
-
-/// Opens nodes with one shard, and makes node 1 the leader of the shard's group.
-fn open(dir: &Path, nodes: usize) -> Result<Vec<Engine>, Failure> {
-    let addresses = cluster::addresses(nodes)?;
-    let engines: Vec<Engine> =
-        (1..=nodes).map(|node| cluster::open(dir, node, &addresses)).collect::<Result<_, _>>()?;
-    engines[0].bootstrap().wait()?;
-    let group = ShardId(0).group();
-    loop {
-        let status = engines[0].status().wait()?;
-        let leader = status.groups.iter().find(|other| other.group == group.0).and_then(|group| group.leader);
-        match leader {
-            Some(1) => return Ok(engines),
-            Some(other) => {
-                let leader = &engines[usize::try_from(other - 1)?];
-                let _it_may_have_moved = leader.transfer_leader(group, NodeId(1)).wait();
-            }
-            None => {}
-        }
-        std::thread::sleep(Duration::from_millis(50));
-    }
 }
 
 /// Sealed files at the origin, each for one registration.
@@ -253,7 +232,7 @@ fn in_flight(files: &mut Files<'_>, time: Duration) -> Result<(), Failure> {
 /// Measures one kind of change at one number in flight, and prints it with `taken::Meter`. The files are synced first,
 /// as a storage engine seals them.
 fn case(options: &Options, way: &str) -> Result<(), Failure> {
-    let engines = open(&options.dir, options.nodes)?;
+    let engines = led::open(&options.dir, options.nodes)?;
     let origin = engines[0].shard(ShardId(0))?;
     let (time, patience) = (Duration::from_secs(options.seconds), Duration::from_secs(600));
     let mut files = Files { shard: &origin, made: 0 };
@@ -297,7 +276,7 @@ fn case(options: &Options, way: &str) -> Result<(), Failure> {
 
 /// Measures `register` one by one, then the registrar one by one and 256 at a time.
 fn queued(options: &Options, nodes: usize) -> Result<(), Failure> {
-    let engines = open(&options.dir.join(format!("queued-{nodes}")), nodes)?;
+    let engines = led::open(&options.dir.join(format!("queued-{nodes}")), nodes)?;
     let origin = engines[0].shard(ShardId(0))?;
     let (time, patience) = (Duration::from_secs(options.seconds), Duration::from_secs(600));
     let mut files = Files { shard: &origin, made: 0 };

@@ -1,14 +1,16 @@
 #!/bin/bash
 # Compares `ringway pull` with other programs that copy files, alternating in one run: the same files, all durable.
 #
-#   scripts/bench-peers.sh [--shape A|B|C|D|S] [--mib N] [--rounds 5] [--source memory|cold] [--movers "NAME …"]
+#   scripts/bench-peers.sh [--shape A|B|C|D|E|S] [--mib N] [--rounds 5] [--source memory|cold] [--movers "NAME …"]
 #                          [--dir DIR] [--congestion cubic|bbr|keep] [--delay MS [--loss PERCENT]] [--install]
-#                          [--plot FILE.svg]
+#                          [--plot FILE.svg] [--tree DIR]
 #
-# Shapes: A has files of 512 MiB, B of 16 MiB, C of 64 KiB, S of 64 MiB, and D has one file. --mib is their total size
-# (2048). The time ends when every file exists under its final name, is checked as the class demands, and data and
-# folders are durable:
-# - L1 (a weak checksum, fsync): rsync, rsync-4 (four processes at once)
+# Shapes: A has files of 512 MiB, B of 16 MiB, C of 64 KiB, E of 4 KiB, S of 64 MiB, and D has one file. --mib is
+# their total size (2048). --tree takes the regular files of a directory instead. The time ends when every file exists
+# under its final name, is checked as the class demands, and data and folders are durable:
+# - limit: cp (a local `cp -r` and one syncfs)
+# - L1 (a weak checksum): rsync (flushes each file), rsync-4 (four of them at once), rsync-syncfs (one syncfs at the
+#   end), rclone (a local copy with MD5, and one syncfs)
 # - L2 (SHA-256 of every byte): ringway, ringway-1 (pulls with one core), ringway-cold (hashes the source within the
 #   measured time), rsync-verify (openssl afterwards), aria2 (from nginx), curl (from nginx; tee to openssl, dd with
 #   O_DIRECT)
@@ -31,25 +33,26 @@
 # A program that fails gets a row with its error. The output also names the programs that are not installed. --install
 # installs those that Debian has with apt-get (needs root).
 set -euo pipefail
-shape=S mib=2048 rounds=5 source=memory dir='' congestion=cubic delay='' loss=0 install='' plot=''
+shape=S mib=2048 rounds=5 source=memory dir='' congestion=cubic delay='' loss=0 install='' plot='' tree=''
 words=("$@")
-movers='ringway ringway-1 ringway-cold rsync rsync-4 rsync-verify aria2 curl sendme'
+movers='ringway ringway-1 ringway-cold cp rclone rsync rsync-syncfs rsync-4 rsync-verify aria2 curl sendme'
 usage() { sed -n '4,6s/^# *//p' "$0" >&2; exit 2; }
 while [ $# -gt 0 ]; do
     case $1 in
         --install) install=1; shift; continue ;;
-        --shape|--mib|--rounds|--source|--movers|--dir|--congestion|--delay|--loss|--plot) [ $# -gt 1 ] || usage ;;
+        --shape|--mib|--rounds|--source|--movers|--dir|--congestion|--delay|--loss|--plot|--tree) [ $# -gt 1 ] || usage ;;
         *) usage ;;
     esac
     case $1 in
         --shape) shape=$2 ;; --mib) mib=$2 ;; --rounds) rounds=$2 ;; --source) source=$2 ;; --movers) movers=$2 ;;
         --dir) dir=$2/bench-peers.$$ ;; --congestion) congestion=$2 ;; --delay) delay=$2 ;;
-        --loss) loss=$2 ;; --plot) plot=$(realpath -m "$2") ;;
+        --loss) loss=$2 ;; --plot) plot=$(realpath -m "$2") ;; --tree) tree=$(realpath "$2") ;;
     esac
     shift 2
 done
 case $shape in
     A) kib=$((512 * 1024)) ;; B) kib=$((16 * 1024)) ;; C) kib=64 ;; D) kib=$((mib * 1024)) ;; S) kib=$((64 * 1024)) ;;
+    E) kib=4 ;;
     *) usage ;;
 esac
 files=$((mib * 1024 / kib))
@@ -72,7 +75,7 @@ fi
 
 if [ -n "$install" ]; then
     apt-get install -y -q --no-install-recommends rsync nginx-light aria2 curl openssl time \
-        openssh-server syncthing >/dev/null
+        openssh-server syncthing rclone >/dev/null
 fi
 cd "$(dirname "$0")/.."
 for tool in openssl time; do
@@ -104,13 +107,19 @@ export RINGWAY DIR=$dir SOURCE=$dir/source TARGET=$dir/target-0
 export RSYNC_PORT=18730 NGINX_PORT=18731 SSH_PORT=18732
 # openssl ends with a signal when head has read enough.
 random() { { openssl enc -aes-128-ctr -pass "pass:$1" -nosalt -pbkdf2 -in /dev/zero 2>/dev/null || true; } | head -c "$2"; }
-if [ "$shape" = C ]; then
-    random all "$((mib * 1024 * 1024))" | split -b 65536 -a 6 -d - "$SOURCE/segment-"
+if [ -n "$tree" ]; then
+    (cd "$tree" && find . -type f -print0 | xargs -0 cp --parents -t "$SOURCE")
+elif [ "$kib" -le 64 ]; then
+    random all "$((mib * 1024 * 1024))" | split -b "${kib}K" -a 7 -d - "$SOURCE/segment-"
 else
     for i in $(seq "$files"); do random "$i" "$((kib * 1024))" >"$SOURCE/segment-$i"; done
 fi
 sync
 bytes=$((files * kib * 1024))
+if [ -n "$tree" ]; then
+    read -r files bytes < <(find "$SOURCE" -type f -printf '%s\n' | awk '{sum += $1} END {printf "%d %.0f\n", NR, sum}')
+    shape=$(basename "$tree") kib=$((bytes / files / 1024))
+fi
 # Each openssl gets so few files that it writes its lines to the pipe in one piece.
 digests() { (cd "$1" && find . -type f -printf '%P\0' | xargs -0 -P2 -n32 openssl dgst -sha256 -r) | sort -k2; }
 export -f digests
@@ -206,6 +215,11 @@ mover_ringway-tls() {
         --authority-file "$DIR/certs/authority.pem" --certificate-file "$DIR/certs/target.pem"
 }
 mover_rsync() { rsync_one; }
+mover_rsync-syncfs() {
+    rsync -r -t -W --checksum-choice=xxh128 "rsync://$FAR:$RSYNC_PORT/source/" "$TARGET/" && sync -f "$TARGET"
+}
+mover_rclone() { rclone copy --config '' --no-check-dest --transfers 8 "$SOURCE" "$TARGET" && sync -f "$TARGET"; }
+mover_cp() { cp -r --reflink=never "$SOURCE" "$TARGET" && sync -f "$TARGET"; }
 mover_rsync-ssh() {
     rsync -r -t -W --fsync --checksum-choice=xxh128 "$FAR:$SOURCE/" "$TARGET/" \
         -e "ssh -p $SSH_PORT -i $DIR/ssh/key -o StrictHostKeyChecking=no -o UserKnownHostsFile=/dev/null -o LogLevel=ERROR"
@@ -312,7 +326,7 @@ mover_syncthing() {
 }
 export -f durable checked listening rsync_one curl_one syncthing_config syncthing_waits mover_ringway mover_ringway-1 \
     mover_ringway-cold mover_ringway-tls mover_rsync mover_rsync-4 mover_rsync-verify mover_rsync-ssh mover_tcp \
-    mover_aria2 mover_curl mover_sendme mover_syncthing
+    mover_aria2 mover_curl mover_sendme mover_syncthing mover_rsync-syncfs mover_rclone mover_cp
 
 wants() { case " $movers " in *" $1"*) return 0 ;; *) return 1 ;; esac; }
 serve_up
@@ -325,10 +339,11 @@ if { wants aria2 || wants curl || wants tcp; } && has nginx nginx; then nginx_up
 if wants sendme && has sendme "sendme (cargo install sendme --locked)"; then sendme_up; fi
 for name in $movers; do
     case $name in
-        ringway|ringway-1|ringway-cold|ringway-tls) ;;
+        ringway|ringway-1|ringway-cold|ringway-tls|cp) ;;
+        rclone) has rclone rclone || continue ;;
         rsync-ssh) { [ -n "$(type -P rsync)" ] && [ -n "$(type -P sshd)" ]; } || continue ;;
         syncthing) [ -n "$(type -P syncthing)" ] || continue ;;
-        rsync|rsync-4|rsync-verify) [ -n "$(type -P rsync)" ] || continue ;;
+        rsync|rsync-4|rsync-verify|rsync-syncfs) [ -n "$(type -P rsync)" ] || continue ;;
         aria2) { has aria2c aria2 && [ -n "$(type -P nginx)" ]; } || continue ;;
         curl|tcp) { has curl curl && [ -n "$(type -P nginx)" ]; } || continue ;;
         sendme) [ -n "$(type -P sendme)" ] || continue ;;
@@ -376,7 +391,7 @@ for _ in $(seq "$rounds"); do
     for name in "${chosen[@]}"; do measure "$name"; done
 done
 
-class() { case $1 in tcp) ;; rsync|rsync-4) echo L1 ;; rsync-ssh) echo L1+ ;; sendme|syncthing|ringway-tls) echo L2+ ;; *) echo L2 ;; esac; }
+class() { case $1 in tcp|cp) echo - ;; rsync|rsync-4|rsync-syncfs|rclone) echo L1 ;; rsync-ssh) echo L1+ ;; sendme|syncthing|ringway-tls) echo L2+ ;; *) echo L2 ;; esac; }
 median() { grep "^$1 " "$dir/samples" | awk -v c="$2" '{print $c}' | sort -n | awk '{v[NR]=$1} END{print v[int((NR+1)/2)]}'; }
 table() {
     for name in "${chosen[@]}"; do
@@ -392,7 +407,7 @@ table() {
 echo "# shape $shape: $files files of $kib KiB, source in $source, $(stat -f -c %T "$dir"), $rounds rounds, medians"
 echo "# $(uname -sr), $(nproc) cores, $(sed -n 's/^model name.*: //p' /proc/cpuinfo | head -1), congestion control $(sysctl -n net.ipv4.tcp_congestion_control)"
 [ -z "$delay" ] || echo "# round trip of $delay ms, $loss % of the packets lost"
-for tool in "rsync --version" "nginx -v" "aria2c --version" "curl --version" "openssl version" "sendme --version" "syncthing --version" "ssh -V"; do
+for tool in "rsync --version" "rclone --version" "nginx -v" "aria2c --version" "curl --version" "openssl version" "sendme --version" "syncthing --version" "ssh -V"; do
     [ -z "$(type -P "${tool%% *}")" ] || echo "# $($tool 2>&1 | head -1 | cut -c1-60)"
 done
 [ ${#missing[@]} -eq 0 ] || printf '# not installed here: %s\n' "${missing[@]}"
@@ -402,8 +417,9 @@ echo "# peak MiB of ringway serve: $(awk '/VmHWM/{printf "%.1f", $2 / 1024}' "/p
 
 # Draws two panels of bars; those of Ringway have another colour.
 if [ -n "$plot" ]; then
-    grep -v failed "$dir/table" | awk -v title="$files files of $kib KiB, source in $source, $(nproc) cores" '
-        { name[NR] = $1 " (" $2 ")"; rate[NR] = $4; cpu[NR] = $5; if ($4 > top) top = $4; if ($5 > most) most = $5 }
+    grep -v failed "$dir/table" | awk -v many="$((files > 1000 ? files : 0))" -v bytes="$bytes" -v title="$files files of $kib KiB, source in $source, $(nproc) cores" '
+        many { $4 = many / $3 / 1000; $5 *= bytes / 1e9 }
+        { name[NR] = $1 ($2 == "-" ? "" : " (" $2 ")"); rate[NR] = $4; cpu[NR] = $5; if ($4 > top) top = $4; if ($5 > most) most = $5 }
         function panel(x, label, values, scale,   i, y, w) {
             printf "<text x=\"%d\" y=\"44\" font-weight=\"bold\">%s</text>\n", x, label
             for (i = 1; i <= NR; i++) {
@@ -417,8 +433,8 @@ if [ -n "$plot" ]; then
             print "<rect width=\"100%\" height=\"100%\" fill=\"white\"/>"
             printf "<text x=\"10\" y=\"20\" font-size=\"14\">%s</text>\n", title
             for (i = 1; i <= NR; i++) printf "<text x=\"10\" y=\"%d\">%s</text>\n", 69 + (i - 1) * 26, name[i]
-            panel(140, "GB/s", rate, top)
-            panel(430, "CPU seconds per GB, whole machine", cpu, most)
+            panel(140, many ? "thousands of files a second" : "GB/s", rate, top)
+            panel(430, "CPU seconds" (many ? "" : " per GB") ", whole machine", cpu, most)
             print "</svg>"
         }' >"$plot"
     echo "# plot: $plot"

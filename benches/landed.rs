@@ -1,0 +1,143 @@
+//! Measures a whole cluster: from the engine's first call until every node has every file on its disk.
+//!
+//! `cargo bench -p ringway-benches --bench landed [-- --nodes 3] [--files 20000] [--kib 4] [--seconds 60]
+//! [--in-flight 256] [--batch 1] [--dir DIR]`
+//!
+//! The files differ from each other, and are written and flushed before the time starts. The calls end with the files
+//! or after `--seconds`, so a sustained rate needs enough files. The time ends after a syncfs(2), so that work counts
+//! which a node delays. The limit is `cp -r` with one syncfs(2), for the first 20,000 files.
+
+use std::cell::Cell;
+use std::error::Error;
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use ringway::engine::{Change, ChangeOptions, Engine, block_on};
+use ringway::ids::{Nanos, ShardId};
+
+mod cluster;
+mod led;
+mod machine;
+mod quantile;
+mod taken;
+
+type Failure = Box<dyn Error + Send + Sync>;
+
+const FOLDER_FILES: usize = 1000;
+/// Files that `cp` copies.
+const COPIED: usize = 20_000;
+/// Files after which the rate and the memory are printed.
+const STEP: usize = 100_000;
+
+fn main() -> Result<(), Failure> {
+    let temporary = tempfile::tempdir()?;
+    let mut dir = temporary.path().to_owned();
+    let (mut nodes, mut files, mut kib, mut seconds, mut in_flight, mut batch) = (3, COPIED, 4, 60, 256, 1);
+    let mut arguments = std::env::args().skip(1);
+    while let Some(argument) = arguments.next() {
+        let mut value = || arguments.next().ok_or(format!("{argument} wants a value"));
+        match argument.as_str() {
+            "--dir" => dir = PathBuf::from(value()?),
+            "--nodes" => nodes = value()?.parse()?,
+            "--files" => files = value()?.parse()?,
+            "--kib" => kib = value()?.parse()?,
+            "--seconds" => seconds = value()?.parse()?,
+            "--in-flight" => in_flight = value()?.parse()?,
+            "--batch" => batch = value()?.parse()?,
+            "--bench" => {}
+            other => return Err(format!("unknown argument {other}").into()),
+        }
+    }
+    machine::print();
+    let engines = led::open(&dir, nodes)?;
+    let origin = engines[0].shard(ShardId(0))?;
+    write(&origin.directory(), files, kib << 10)?;
+    let limit = copy(&origin.directory().join("0"), &dir)? / files.min(COPIED) as f64;
+    origin.delete("wakes the shard", "", ChangeOptions::default()).wait()?;
+
+    let (meter, begun) = (taken::Meter::begin(&dir)?, Instant::now());
+    let (done, step) = (Cell::new(0), Cell::new(begun));
+    let register = async |first: usize| {
+        let numbers = first..files.min(first + batch);
+        let changes = numbers.clone().map(|number| Change::register(path(number))).collect();
+        origin.batch(changes, ChangeOptions::default().within(Nanos::from_secs(120))).await?;
+        if done.replace(done.get() + numbers.len()) / STEP < done.get() / STEP {
+            let rate = STEP as f64 / step.replace(Instant::now()).elapsed().as_secs_f64();
+            println!("{} files: {rate:.0} a second, {} MiB of memory", done.get(), memory_mib()?);
+        }
+        Ok::<(), Failure>(())
+    };
+    let each =
+        block_on(taken::each((0..files).step_by(batch), in_flight, Duration::from_secs(seconds), register))?;
+    let (committed, done) = (begun.elapsed().as_secs_f64(), done.get());
+    engines.iter().try_for_each(|engine| wait_for(engine, done as u64))?;
+    flush(&dir)?;
+    let landed = begun.elapsed().as_secs_f64();
+    println!("# calls, calls a second, p50 ms, p99 ms, CPU s for 10,000 calls, flushes for 100 calls");
+    meter.end(each);
+    println!(
+        "{nodes} nodes, {done} files of {kib} KiB: committed after {committed:.2} s, on all disks after {landed:.2} s; \
+         for each node {:.2} times the time of cp ({:.0} files a second)",
+        landed / (done * nodes) as f64 / limit,
+        1.0 / limit
+    );
+    engines.into_iter().for_each(Engine::shut_down);
+    Ok(())
+}
+
+fn path(number: usize) -> String {
+    format!("{}/{}/{number}", number / COPIED, number / FOLDER_FILES)
+}
+
+/// Writes the files and flushes them, as an engine seals them.
+fn write(dir: &Path, files: usize, bytes: usize) -> Result<(), Failure> {
+    let mut content = cluster::noise(1, bytes);
+    for number in 0..files {
+        let file = dir.join(path(number));
+        if let Some(folder) = file.parent().filter(|_| number.is_multiple_of(FOLDER_FILES)) {
+            fs::create_dir_all(folder)?;
+        }
+        content.chunks_mut(1024).for_each(|part| part[..8].copy_from_slice(&(number as u64).to_le_bytes()));
+        fs::write(file, &content)?;
+    }
+    flush(dir)
+}
+
+/// Returns the seconds of a durable copy of a folder.
+fn copy(from: &Path, dir: &Path) -> Result<f64, Failure> {
+    let begun = Instant::now();
+    if !Command::new("cp").args(["-r", "--reflink=never"]).arg(from).arg(dir.join("copy")).status()?.success()
+    {
+        return Err("cp has failed".into());
+    }
+    flush(dir)?;
+    Ok(begun.elapsed().as_secs_f64())
+}
+
+fn flush(dir: &Path) -> Result<(), Failure> {
+    Ok(rustix::fs::syncfs(fs::File::open(dir)?)?)
+}
+
+/// Waits until a node has all files.
+fn wait_for(engine: &Engine, files: u64) -> Result<(), Failure> {
+    let begun = Instant::now();
+    loop {
+        let shard = engine.status().wait()?.shards.remove(0);
+        if shard.segments == files && shard.installed == shard.applied && shard.missing == 0 {
+            return Ok(());
+        }
+        if begun.elapsed() > Duration::from_secs(600) {
+            return Err(format!("{} files are still missing", shard.missing).into());
+        }
+        std::thread::sleep(Duration::from_millis(10));
+    }
+}
+
+/// Returns the memory of this process, which has all nodes.
+fn memory_mib() -> Result<u64, Failure> {
+    let status = fs::read_to_string("/proc/self/status")?;
+    let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.split_whitespace().next());
+    Ok(kib.ok_or("the kernel tells no memory")?.parse::<u64>()? >> 10)
+}
