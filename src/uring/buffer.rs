@@ -22,6 +22,14 @@ use super::buffer_parts::{Cuts, PART_BYTES};
 #[repr(C, align(4096))]
 struct Page([u8; IO_ALIGNMENT]);
 
+/// Pages that a thread keeps in dropped buffers of one size.
+const KEPT_PAGES_MAX: usize = 256;
+
+thread_local! {
+/// Dropped buffers of one to four pages. The allocator is slow to align them, and small files need many.
+    static KEPT: [RefCell<Vec<Box<[Page]>>>; 4] = Default::default();
+}
+
 /// Memory for one operation. Its first `filled()` bytes are the content.
 pub struct Buffer {
     memory: Memory,
@@ -43,6 +51,11 @@ impl Buffer {
     #[must_use]
     pub fn heap(bytes: usize) -> Self {
         let pages = bytes.div_ceil(IO_ALIGNMENT).max(1);
+        if let Ok(Some(kept)) = KEPT.try_with(|kept| kept.get(pages - 1)?.borrow_mut().pop()) {
+            let mut buffer = Self { memory: Memory::Own(kept), filled: 0 };
+            buffer.memory_mut().fill(0);
+            return buffer;
+        }
         Self { memory: Memory::Own(vec![Page([0; IO_ALIGNMENT]); pages].into_boxed_slice()), filled: 0 }
     }
 
@@ -130,7 +143,15 @@ impl Buffer {
 
 impl Drop for Buffer {
     fn drop(&mut self) {
-        if let Memory::Lent { slot, part, home } = &self.memory {
+        if let Memory::Own(pages) = &mut self.memory {
+            let _the_thread_ends = KEPT.try_with(|kept| {
+                if let Some(kept) = kept.get(pages.len() - 1)
+                    && kept.borrow().len() * pages.len() < KEPT_PAGES_MAX
+                {
+                    kept.borrow_mut().push(std::mem::take(pages));
+                }
+            });
+        } else if let Memory::Lent { slot, part, home } = &self.memory {
             let is_whole = part.is_none_or(|part| home.cuts.borrow_mut().take_back(*slot, part));
             if is_whole {
                 home.free.borrow_mut().push(*slot);

@@ -19,8 +19,9 @@ use crate::limits::{ROUND_BULK_TIME_MAX, SEND_GRACE, TURN_BULK_POLLS_MAX, TURN_P
 use super::buffer::Slab;
 use super::disk_full::DiskFull;
 use super::errno::Errno;
+use super::flushes::Flushes;
 use super::handle::Handle;
-use super::op::{Completion, Op};
+use super::op::{Completion, Op, Outcome};
 use super::operation::{Operation, Operations};
 use super::probe::Probe;
 use super::ring::{Ring, SignalReads, Unpark};
@@ -47,9 +48,8 @@ struct Inner {
     operations: Operations,
     ring: RefCell<Box<dyn Ring>>,
     slab: Slab,
-    /// Permits for flushes of segments. There are fewer permits than file workers, so that a flush of the log finds a
-    /// worker.
-    flushes: Semaphore,
+    flushes: Rc<Flushes>,
+    spare_descriptors: Semaphore,
     completions: RefCell<Vec<Completion>>,
     turns_cut: Cell<u64>,
     disk_full: Rc<DiskFull>,
@@ -81,11 +81,12 @@ impl Core {
         ring.register(&slab);
         let id = NEXT_CORE.fetch_add(1, Ordering::Relaxed);
         let remote = Remote::new(id, ring.unparker());
-        let flushes = Semaphore::new(((ring.file_workers() * 3 / 4) as usize).max(1));
+        let flushes = Flushes::new(&*ring);
         Self(Rc::new(Inner {
             tasks: Tasks::new(remote),
             timers: Timers::default(),
             operations: Operations::default(),
+            spare_descriptors: Semaphore::new(ring.spare_descriptors()),
             ring: RefCell::new(ring),
             slab,
             flushes,
@@ -353,9 +354,17 @@ impl Core {
         self.0.outside.wake(waker);
     }
 
-    /// Returns the permits for flushes of segments. They keep a worker free for the flush of the log.
-    pub(crate) fn flushes(&self) -> &Semaphore {
-        &self.0.flushes
+    /// Returns the permits for files that stay open only to save work.
+    pub(crate) fn spare_descriptors(&self) -> &Semaphore {
+        &self.0.spare_descriptors
+    }
+
+    pub(super) fn answer(&self, op: &Op) -> Option<Result<Outcome, Errno>> {
+        self.0.ring.borrow().answer(op)
+    }
+
+    pub(super) fn flushes(&self) -> Rc<Flushes> {
+        Rc::clone(&self.0.flushes)
     }
 
     /// Returns the signal that every operation of this core sets which fails for lack of space.

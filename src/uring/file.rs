@@ -48,11 +48,16 @@ async fn done(op: Op) -> Result<(), Errno> {
     submit(op).await.0.map(|_| ())
 }
 
-async fn flush(file: &Rc<Handle>, data_only: bool) -> Result<(), Errno> {
+pub(super) async fn flush(file: &Rc<Handle>, data_only: bool) -> Result<(), Errno> {
     if broken::is(Broken::FlushesSkipped) {
         return Ok(());
     }
     done(Op::Sync { file: Rc::clone(file), data_only }).await
+}
+
+async fn flush_with_others(file: &Rc<Handle>, data_only: bool) -> Result<(), Errno> {
+    let flushes = Core::current().flushes();
+    flushes.flush(file, data_only).await
 }
 
 async fn opened(op: Op) -> Result<Rc<Handle>, Errno> {
@@ -62,8 +67,17 @@ async fn opened(op: Op) -> Result<Rc<Handle>, Errno> {
     }
 }
 
-async fn stat(op: Op) -> Result<Stat, Errno> {
-    match submit(op).await.0? {
+/// Asks about an open file. The task goes on at once if the ring answers within the call.
+async fn ask(op: Op) -> Result<Outcome, Errno> {
+    let answer = Core::current().answer(&op);
+    match answer {
+        Some(answer) => answer,
+        None => submit(op).await.0,
+    }
+}
+
+fn stat(answer: Result<Outcome, Errno>) -> Result<Stat, Errno> {
+    match answer? {
         Outcome::Stat(stat) => Ok(stat),
         other => unreachable!("a stat completed with {other:?}"),
     }
@@ -116,7 +130,7 @@ impl File {
 
     /// Returns whether the page cache is known to have written all of the file. The disk may not have flushed it.
     pub async fn is_written(&self) -> bool {
-        matches!(submit(Op::Unwritten { file: Rc::clone(&self.0) }).await.0, Ok(Outcome::Count(0)))
+        matches!(ask(Op::Unwritten { file: Rc::clone(&self.0) }).await, Ok(Outcome::Count(0)))
     }
 
     pub(super) fn handle(&self) -> &Rc<Handle> {
@@ -206,13 +220,12 @@ impl File {
         flush(&self.0, true).await
     }
 
-    /// Flushes a segment. Flushes of segments use fewer workers than the ring has, so that the log's flush finds one.
-    /// Further flushes wait here.
+    /// Flushes a segment, together with others that wait. The log's flush waits for none of them.
     ///
     /// # Errors
     /// The errors of `sync_data`.
     pub async fn sync_segment(&self) -> Result<(), Errno> {
-        self.flush_segment(true).await
+        flush_with_others(&self.0, true).await
     }
 
     /// Flushes a segment as `sync_segment` does, with its owner, mode and time (fsync).
@@ -220,14 +233,7 @@ impl File {
     /// # Errors
     /// The errors of `sync_data`.
     pub async fn sync_with_attributes(&self) -> Result<(), Errno> {
-        self.flush_segment(false).await
-    }
-
-    async fn flush_segment(&self, data_only: bool) -> Result<(), Errno> {
-        let core = Core::current();
-        let flushes = core.flushes();
-        let _place = flushes.until(|| flushes.has_room().then(|| flushes.take())).await;
-        flush(&self.0, data_only).await
+        flush_with_others(&self.0, false).await
     }
 
     /// Allocates blocks for the first `bytes` and extends the size to them. On a full disk the file may keep the blocks
@@ -281,7 +287,16 @@ impl File {
     /// # Errors
     /// The kernel's error.
     pub async fn stat(&self) -> Result<Stat, Errno> {
-        stat(Op::Stat { file: Rc::clone(&self.0) }).await
+        stat(ask(Op::Stat { file: Rc::clone(&self.0) }).await)
+    }
+
+    /// Gives the file a further name.
+    ///
+    /// # Errors
+    /// The errors of `Dir::link`. `NOT_FOUND` if the file has no name any more.
+    pub async fn link(&self, to_dir: &Dir, to: &str) -> Result<(), Errno> {
+        let (from, to) = (CString::default(), component(to)?);
+        done(Op::Link { from_dir: Rc::clone(&self.0), from, to_dir: Rc::clone(&to_dir.0), to }).await
     }
 
     /// Takes the exclusive advisory lock without waiting.
@@ -297,7 +312,7 @@ impl File {
     /// # Errors
     /// `Errno::NOT_SUPPORTED` where the kernel cannot tell.
     pub async fn resident(&self, offset: u64, bytes: u64) -> Result<u64, Errno> {
-        match submit(Op::Resident { file: Rc::clone(&self.0), offset, bytes }).await.0? {
+        match ask(Op::Resident { file: Rc::clone(&self.0), offset, bytes }).await? {
             Outcome::Count(count) => Ok(count as u64),
             other => unreachable!("a residency query completed with {other:?}"),
         }
@@ -339,12 +354,21 @@ impl Dir {
     /// `CROSSES` for a path that leaves the directory. `LOOP` for a path with a symbolic link. `INVALID` for a FIFO,
     /// device or directory. Otherwise the kernel's error.
     pub async fn open(&self, path: &str, options: OpenOptions) -> Result<File, Errno> {
+        Ok(self.open_with_stat(path, options).await?.0)
+    }
+
+    /// Opens a file as `open` does, and returns its metadata too.
+    ///
+    /// # Errors
+    /// The errors of `open`.
+    pub async fn open_with_stat(&self, path: &str, options: OpenOptions) -> Result<(File, Stat), Errno> {
         let op = Op::Open { dir: Rc::clone(&self.0), path: c_string(path)?, options };
         let file = File::new(opened(op).await?, options.direct);
-        if file.stat().await?.kind != FileKind::Regular {
+        let stat = file.stat().await?;
+        if stat.kind != FileKind::Regular {
             return Err(Errno::INVALID);
         }
-        Ok(file)
+        Ok((file, stat))
     }
 
     /// Creates a file if its name, a single component, is free, and opens it for reading and writing. Where the file
@@ -356,7 +380,9 @@ impl Dir {
     /// error. After every error but `EXISTS` the name is removed again, unless the disk refuses that too.
     pub async fn create(&self, name: &str, direct: bool, room: u64) -> Result<File, Errno> {
         let op = Op::Create { dir: Rc::clone(&self.0), name: component(name)?, direct, room };
-        Ok(File::new(opened(op).await?, direct))
+        let handle = opened(op).await?;
+        handle.is_created.set(true);
+        Ok(File::new(handle, direct))
     }
 
     /// Opens a directory beneath this one by relative path.
@@ -402,6 +428,14 @@ impl Dir {
     /// The kernel's error.
     pub async fn sync(&self) -> Result<(), Errno> {
         flush(&self.0, false).await
+    }
+
+    /// Makes the names in a folder of segments durable, as `File::sync_segment` does for a file.
+    ///
+    /// # Errors
+    /// The kernel's error.
+    pub async fn sync_segments(&self) -> Result<(), Errno> {
+        flush_with_others(&self.0, false).await
     }
 
     /// Renames a file to a name in `to_dir` and replaces the file there. The rename is durable only after a `sync` of
@@ -475,7 +509,7 @@ impl Dir {
     /// # Errors
     /// `NOT_FOUND`, or the kernel's error.
     pub async fn stat_name(&self, name: &str) -> Result<Stat, Errno> {
-        stat(Op::StatName { dir: Rc::clone(&self.0), name: component(name)? }).await
+        stat(submit(Op::StatName { dir: Rc::clone(&self.0), name: component(name)? }).await.0)
     }
 
     /// Returns the metadata of many names, in their order. Links are not followed.
@@ -495,7 +529,7 @@ impl Dir {
     /// # Errors
     /// The kernel's error.
     pub async fn stat(&self) -> Result<Stat, Errno> {
-        stat(Op::Stat { file: Rc::clone(&self.0) }).await
+        stat(ask(Op::Stat { file: Rc::clone(&self.0) }).await)
     }
 
     /// Returns all names in the directory, sorted by their bytes.

@@ -14,6 +14,8 @@ pub struct Handle {
     aside: Cell<bool>,
     /// Whether the descriptor was opened for direct I/O.
     pub(super) direct: Cell<bool>,
+    /// Whether `Op::Create` has made the file.
+    pub(super) is_created: Cell<bool>,
     core: WeakCore,
 }
 
@@ -23,6 +25,7 @@ impl Handle {
             raw: Cell::new(Some(raw)),
             aside: Cell::default(),
             direct: Cell::default(),
+            is_created: Cell::default(),
             core: core.downgrade(),
         }
     }

@@ -26,6 +26,7 @@ mod errno;
 #[cfg(test)]
 mod executor_tests;
 mod file;
+mod flushes;
 mod guest;
 mod handle;
 mod host;
@@ -59,13 +60,16 @@ pub use guest::Tokio;
 pub use guest::{Guest, Hosting};
 pub use handle::Handle;
 pub use host::{HostError, Pinned, block_on, pinned, run};
-pub use kernel::{KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time, open_ring};
+pub use kernel::{
+    KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time, open_ring, raise_open_files,
+    sync_together,
+};
 pub(crate) use kernel::{flush_mappings, is_on_plain_disk};
 pub use mailbox::{MailReceiver, MailSender, SendError, mailbox};
 pub use map::Mapping;
 pub use op::{
     Completion, Congestion, FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, SocketOptions,
-    Space, Stat, Taken, unix_nanos,
+    Space, Stat, Synced, Taken, unix_nanos,
 };
 pub use operation::{Completed, Operation};
 pub use probe::{Finding, IO_URING, Probe, REGISTERED_BUFFERS, ZERO_COPY_SEND};

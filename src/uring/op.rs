@@ -34,6 +34,9 @@ pub struct OpenOptions {
 /// Ids of the user and the group that a file gets. `None` leaves that id as it is.
 pub type Owner = (Option<u32>, Option<u32>);
 
+/// Result of a shared flush for one file. `None` if the file still needs its own flush.
+pub type Synced = Option<Result<(), Errno>>;
+
 /// One request. A variant that names a file holds the file's handle, so that the file stays open until the completion.
 ///
 /// The arrow in a variant's comment names the `Outcome` of success. "buffer" means that the completion returns the
@@ -57,6 +60,9 @@ pub enum Op {
     Write { file: Rc<Handle>, buffer: Buffer, span: Span, offset: u64, flushed: bool },
     /// Flushes a file or directory with fdatasync (`data_only`) or fsync. -> `Done`
     Sync { file: Rc<Handle>, data_only: bool },
+    /// Flushes files and directories together, each as by fsync, unless the host has more than `unwritten_max` bytes to
+    /// write. Only a ring that shares flushes is asked for that. -> `Synced`
+    SyncAll { files: Vec<Rc<Handle>>, unwritten_max: u64 },
     /// Allocates blocks and extends the size (fallocate(2) mode 0). -> `Done`
     Allocate { file: Rc<Handle>, offset: u64, bytes: u64 },
     /// Sets the size. -> `Done`
@@ -76,7 +82,8 @@ pub enum Op {
     StatNames { dir: Rc<Handle>, names: Arc<[CString]> },
     /// Renames one component to another. -> `Done`; `Errno::INVALID` where the file system has only `Taken::Replaced`
     Rename { from_dir: Rc<Handle>, from: CString, to_dir: Rc<Handle>, to: CString, taken: Taken },
-    /// Creates a second name for a file. `Errno::EXISTS` if the name is taken. -> `Done`
+    /// Creates a second name for a file. With an empty `from`, `from_dir` is the file itself. `Errno::EXISTS` if the
+    /// name is taken. -> `Done`
     Link { from_dir: Rc<Handle>, from: CString, to_dir: Rc<Handle>, to: CString },
     /// Removes a name of a file. -> `Done`
     Unlink { dir: Rc<Handle>, name: CString },
@@ -192,6 +199,8 @@ pub enum Outcome {
     Stat(Stat),
     /// Metadata of several names, or the error for each name that has none.
     Stats(Vec<Result<Stat, Errno>>),
+    /// Result for each file of a shared flush.
+    Synced(Vec<Synced>),
     /// Names in a directory.
     Names(Vec<Name>),
     /// Size and free space of a file system.
@@ -339,6 +348,7 @@ impl Op {
             | Self::Create { .. }
             | Self::Close { .. }
             | Self::Sync { .. }
+            | Self::SyncAll { .. }
             | Self::Allocate { .. }
             | Self::Truncate { .. }
             | Self::SetMode { .. }

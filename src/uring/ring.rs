@@ -11,7 +11,7 @@ use crate::ids::{Nanos, UnixNanos};
 
 use super::buffer::Slab;
 use super::errno::Errno;
-use super::op::{Completion, Op};
+use super::op::{Completion, Op, Outcome};
 use super::probe::Probe;
 
 /// I/O backend of one core. It is created, used and dropped on the core's own thread.
@@ -21,6 +21,16 @@ pub trait Ring {
 
     /// Accepts an operation. The call never blocks; the core limits the number of operations in flight.
     fn push(&mut self, token: u64, op: Op);
+
+    /// Answers a question about an open file within the call, if the ring can.
+    fn answer(&self, _op: &Op) -> Option<Result<Outcome, Errno>> {
+        None
+    }
+
+    /// Returns the number of files that the core may keep open only to save work.
+    fn spare_descriptors(&self) -> usize {
+        0
+    }
 
     /// Requests the cancellation of an operation. The operation still completes, with its result or `Errno::CANCELED`.
     fn cancel(&mut self, token: u64);
@@ -55,6 +65,11 @@ pub trait Ring {
     /// Returns whether a write can include its flush.
     fn flushes_writes(&self) -> bool {
         false
+    }
+
+    /// Returns the number of files from which on their flushes are one request, if the ring has such a request.
+    fn shares_flushes_from(&self) -> Option<usize> {
+        None
     }
 
     /// Returns the number of zero-copy sends whose buffer the kernel still holds, on one connection or on all.

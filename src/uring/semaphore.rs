@@ -73,6 +73,12 @@ impl Semaphore {
         Permit(self.clone())
     }
 
+    /// Takes a permit if one is free.
+    #[must_use]
+    pub fn try_take(&self) -> Option<Permit> {
+        self.has_room().then(|| self.take())
+    }
+
     /// Returns the number of permits taken.
     #[must_use]
     pub fn taken(&self) -> usize {

@@ -28,6 +28,8 @@ pub enum Priority {
 pub(crate) struct Remote {
     core: u64,
     woken: Mutex<Vec<TaskKey>>,
+    /// Whether `woken` has a task. It changes under that lock, and saves the lock before each poll.
+    has_woken: AtomicBool,
     parked: AtomicBool,
     unpark: Arc<dyn Unpark>,
 }
@@ -41,7 +43,13 @@ struct TaskKey {
 
 impl Remote {
     pub(crate) fn new(core: u64, unpark: Arc<dyn Unpark>) -> Arc<Self> {
-        Arc::new(Self { core, woken: Mutex::default(), parked: AtomicBool::new(false), unpark })
+        Arc::new(Self {
+            core,
+            woken: Mutex::default(),
+            has_woken: AtomicBool::new(false),
+            parked: AtomicBool::new(false),
+            unpark,
+        })
     }
 }
 
@@ -62,7 +70,10 @@ impl Wake for TaskWaker {
             core.tasks().make_ready(self.key);
             return;
         }
-        self.remote.woken.lock().unwrap_or_else(PoisonError::into_inner).push(self.key);
+        let mut woken = self.remote.woken.lock().unwrap_or_else(PoisonError::into_inner);
+        woken.push(self.key);
+        self.remote.has_woken.store(true, Ordering::Release);
+        drop(woken);
         if self.remote.parked.swap(false, Ordering::SeqCst) {
             self.remote.unpark.unpark();
         }
@@ -151,8 +162,12 @@ impl Tasks {
     }
 
     fn take_remote(&self) {
-        let woken = std::mem::take(&mut *self.remote.woken.lock().unwrap_or_else(PoisonError::into_inner));
-        for key in woken {
+        if !self.remote.has_woken.load(Ordering::Acquire) {
+            return;
+        }
+        let mut woken = self.remote.woken.lock().unwrap_or_else(PoisonError::into_inner);
+        self.remote.has_woken.store(false, Ordering::Release);
+        for key in woken.drain(..) {
             self.make_ready(key);
         }
     }
@@ -168,7 +183,7 @@ impl Tasks {
                 return true;
             }
             slot.queued = false;
-            let (Some(future), Some(waker)) = (slot.future.take(), slot.waker.clone()) else { return true };
+            let (Some(future), Some(waker)) = (slot.future.take(), slot.waker.take()) else { return true };
             slot.running = true;
             (future, waker)
         };
@@ -178,12 +193,11 @@ impl Tasks {
         let slot = &mut slots[key.slot];
         slot.running = false;
         if slot.life == key.life && !done {
-            slot.future = Some(future);
+            (slot.future, slot.waker) = (Some(future), Some(waker));
             return true;
         }
         if slot.life == key.life {
             slot.life = 0;
-            slot.waker = None;
         }
         self.free.borrow_mut().push(key.slot);
         drop(slots);

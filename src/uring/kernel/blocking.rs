@@ -8,10 +8,11 @@ use std::thread;
 
 use crate::uring::errno::Errno;
 use crate::uring::map::Mapping;
-use crate::uring::op::{Name, NameFilter, Outcome, Owner, Space, Stat};
+use crate::uring::op::{Name, NameFilter, Outcome, Owner, Space, Stat, Synced};
 
 use super::finish::stat;
 use super::helper::Work;
+use super::sync_all::sync_all;
 use super::sys;
 
 /// Job for a helper thread. It names descriptors by number, because the ring keeps the operation that holds them.
@@ -41,6 +42,10 @@ pub(super) enum Job {
     },
     Space {
         dir: i32,
+    },
+    SyncAll {
+        files: Vec<i32>,
+        unwritten_max: u64,
     },
     Lock {
         file: i32,
@@ -79,15 +84,9 @@ pub(super) enum Reply {
     Opened(i32),
     Stats(Vec<Result<Stat, Errno>>),
     Names(Vec<Name>),
+    Synced(Vec<Synced>),
     Space(Space),
     Mapped(Option<memmap2::Mmap>),
-}
-
-impl Job {
-    /// Whether the job gives a file a free name. Landing and registering do so for each file.
-    pub(super) fn gives_a_name(&self) -> bool {
-        matches!(self, Self::Create { .. } | Self::RenameNew { .. } | Self::Link { .. })
-    }
 }
 
 impl Work for Job {
@@ -101,6 +100,7 @@ impl Work for Job {
             Self::Stats { dir, names } => Ok(Reply::Stats(stats(dir, &names))),
             Self::List { dir, filter } => list(dir, filter.as_deref()).map(Reply::Names),
             Self::Space { dir } => sys::space(dir).map(Reply::Space),
+            Self::SyncAll { files, unwritten_max } => Ok(Reply::Synced(sync_all(&files, unwritten_max))),
             Self::Lock { file } => sys::lock(file).map(|()| Reply::Done),
             Self::Map { file, bytes } => map(file, bytes).map(Reply::Mapped),
             Self::Reflink { from, to } => sys::reflink(from, to).map(|()| Reply::Done),
@@ -131,6 +131,7 @@ impl Reply {
             Self::Stat(stat) => Outcome::Stat(stat),
             Self::Opened(raw) => Outcome::Opened(raw),
             Self::Stats(stats) => Outcome::Stats(stats),
+            Self::Synced(results) => Outcome::Synced(results),
             Self::Names(names) => Outcome::Names(names),
             Self::Space(space) => Outcome::Space(space),
             Self::Mapped(Some(map)) => Outcome::Mapped(Mapping::mapped(map)),

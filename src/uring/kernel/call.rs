@@ -107,6 +107,7 @@ impl Call {
             | Op::SetAttributes { .. }
             | Op::Stat { .. }
             | Op::StatNames { .. }
+            | Op::SyncAll { .. }
             | Op::Link { .. }
             | Op::List { .. }
             | Op::Space { .. }

@@ -1,4 +1,4 @@
-//! Descriptors that a ring closes when it is dropped.
+//! Descriptors that a ring closes when it is dropped, and the process's limit of them.
 
 use std::collections::BTreeSet;
 
@@ -6,6 +6,33 @@ use crate::uring::errno::Errno;
 use crate::uring::op::{Op, Outcome};
 
 use super::sys;
+
+/// Limit of open files that processes have by default. Nothing is spared from it.
+const USUAL: u64 = 1024;
+const SPARE_MAX: u64 = 2048;
+
+fn limits() -> libc::rlimit {
+    let mut limits = libc::rlimit { rlim_cur: 0, rlim_max: 0 };
+    // SAFETY: `limits` is a live rlimit. A refusal leaves it as it is.
+    unsafe { libc::getrlimit(libc::RLIMIT_NOFILE, &raw mut limits) };
+    limits
+}
+
+/// Raises the process's limit of open files as far as it may.
+pub fn raise_open_files() {
+    let most = limits().rlim_max;
+    if most > 0 {
+        // SAFETY: the argument lives through the call.
+        unsafe { libc::setrlimit(libc::RLIMIT_NOFILE, &libc::rlimit { rlim_cur: most, rlim_max: most }) };
+    }
+}
+
+/// Returns one core's part of a quarter of the descriptors that the process has above the usual limit.
+pub(super) fn spare() -> usize {
+    // SAFETY: the call takes no pointers.
+    let cores = unsafe { libc::sysconf(libc::_SC_NPROCESSORS_ONLN) }.max(1) as u64;
+    (limits().rlim_cur.saturating_sub(USUAL) / 4 / cores).min(SPARE_MAX) as usize
+}
 
 /// Descriptors that the ring opened or adopted, and that are still open.
 #[derive(Default)]

@@ -11,6 +11,7 @@ use io_uring::types::{Fd, FsyncFlags, OpenHow};
 use io_uring::{opcode, squeue};
 
 use crate::broken::{self, Broken};
+use crate::limits::SEGMENT_BYTES_DIRECT_MIN;
 use crate::uring::buffer::{Buffer, Span};
 use crate::uring::errno::Errno;
 use crate::uring::op::{Op, OpenOptions, Outcome, Taken};
@@ -57,6 +58,7 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         // See kernel-notes/many-names.md.
         Op::Link { .. }
         | Op::StatNames { .. }
+        | Op::SyncAll { .. }
         | Op::List { .. }
         | Op::Space { .. }
         | Op::Lock { .. }
@@ -67,10 +69,6 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         Op::Truncate { file, bytes } if !abilities.truncate => {
             Route::Beside(Job::Truncate { file: file.raw(), bytes: *bytes })
         }
-        Op::Resident { file, offset, bytes } => {
-            Route::Now(page_cache::resident(file.raw(), *offset, *bytes).map(Outcome::Count))
-        }
-        Op::Unwritten { file } => Route::Now(page_cache::unwritten(file.raw()).map(Outcome::Count)),
         Op::SendFile { socket, file, offset, bytes } => {
             Route::Now(send_file(socket.raw(), file.raw(), *offset, *bytes).map(Outcome::Count))
         }
@@ -87,7 +85,7 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         Op::Accept { .. } => Route::Ring(Kept::From(Box::new(Address::empty()))),
         Op::Open { options, .. } => Route::Ring(Kept::How(Box::new(how(*options)))),
         // The ring would hand each request to a worker thread, also for an open file or a name that is in memory.
-        Op::Stat { file } => Route::Now(sys::facts(file.raw()).map(|facts| Outcome::Stat(stat(&facts)))),
+        Op::Stat { .. } | Op::Resident { .. } | Op::Unwritten { .. } => Route::Now(answer(op)),
         Op::StatName { dir, name } => match sys::facts_in_memory(dir.raw(), name) {
             Ok(facts) => Route::Now(Ok(Outcome::Stat(stat(&facts)))),
             Err(Errno::NOT_FOUND) => Route::Now(Err(Errno::NOT_FOUND)),
@@ -111,6 +109,31 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
     }
 }
 
+/// Answers a question about an open file.
+pub(super) fn answer(op: &Op) -> Result<Outcome, Errno> {
+    match op {
+        Op::Stat { file } => sys::facts(file.raw()).map(|facts| Outcome::Stat(stat(&facts))),
+        Op::Resident { file, offset, bytes } => {
+            page_cache::resident(file.raw(), *offset, *bytes).map(Outcome::Count)
+        }
+        Op::Unwritten { file } => page_cache::unwritten(file.raw()).map(Outcome::Count),
+        other => unreachable!("{other:?} is no question"),
+    }
+}
+
+/// Returns whether an operation is one of the short steps that each small file takes. One thread does them for many
+/// files in a row. See kernel-notes/directory-changes.md.
+pub(super) fn is_short_step(op: &Op) -> bool {
+    match op {
+        Op::Create { .. } | Op::Link { .. } | Op::Rename { taken: Taken::Kept, .. } => true,
+        Op::SetMode { file, .. } | Op::SetAttributes { file, .. } => file.is_created.get(),
+        Op::Write { file, span, offset: 0, flushed: false, .. } => {
+            file.is_created.get() && !file.direct.get() && (span.len() as u64) < SEGMENT_BYTES_DIRECT_MIN
+        }
+        _ => false,
+    }
+}
+
 /// Returns the job of an operation that io_uring does not support.
 fn job(op: &Op) -> Job {
     match op {
@@ -120,6 +143,10 @@ fn job(op: &Op) -> Job {
         }
         Op::StatNames { dir, names } => Job::Stats { dir: dir.raw(), names: names.clone() },
         Op::List { dir, filter } => Job::List { dir: dir.raw(), filter: filter.clone() },
+        Op::SyncAll { files, unwritten_max } => Job::SyncAll {
+            files: files.iter().map(|file| file.raw()).collect(),
+            unwritten_max: *unwritten_max,
+        },
         Op::Space { dir } => Job::Space { dir: dir.raw() },
         Op::Lock { file } => Job::Lock { file: file.raw() },
         Op::Map { file, bytes } => Job::Map { file: file.raw(), bytes: *bytes },
@@ -186,6 +213,7 @@ pub(super) fn entry(flight: &mut Flight, registered: &Registration, abilities: A
         | Op::MakeDir { .. } => names(op, kept),
         Op::Create { .. }
         | Op::Link { .. }
+        | Op::SyncAll { .. }
         | Op::SetMode { .. }
         | Op::SetAttributes { .. }
         | Op::StatNames { .. }

@@ -54,6 +54,7 @@ pub(super) fn outcome(flight: &Flight, result: i32, is_notification: bool) -> Re
         | Op::SetMode { .. }
         | Op::SetAttributes { .. }
         | Op::StatNames { .. }
+        | Op::SyncAll { .. }
         | Op::List { .. }
         | Op::Stat { .. }
         | Op::Space { .. }

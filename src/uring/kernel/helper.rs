@@ -1,11 +1,11 @@
 //! Helper threads of a ring. They run jobs that may block, return the results through a queue, and end the core's park.
 //! See kernel-notes/directory-changes.md.
 
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::collections::VecDeque;
+use std::sync::mpsc::sync_channel;
+use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
 
-use crate::limits::OPERATIONS_IN_FLIGHT_MAX;
 use crate::uring::errno::Errno;
 use crate::uring::ring::Unpark;
 
@@ -21,10 +21,14 @@ pub(super) trait Work: Send + 'static {
 /// Result of a job, with the name of the job's flight.
 pub(super) type Answer = (u64, Result<Reply, Errno>);
 
+/// Results that a group's only thread collects before it wakes the core, while it has further jobs.
+const ANSWERS_TOGETHER: usize = 32;
+
 /// Core's side of a group of helper threads.
 pub(super) struct Helper<J> {
     name: &'static str,
-    jobs: Option<SyncSender<(u64, J)>>,
+    /// Jobs that the threads do not know yet. The core bounds the number of its operations, and so that of the jobs.
+    new: Vec<(u64, J)>,
     shared: Arc<Shared<J>>,
     threads: Vec<JoinHandle<()>>,
     threads_max: usize,
@@ -33,19 +37,34 @@ pub(super) struct Helper<J> {
 
 /// State that the threads of a group share.
 struct Shared<J> {
-    jobs: Mutex<Receiver<(u64, J)>>,
-    answers: Mutex<Vec<Answer>>,
+    queues: Mutex<Queues<J>>,
+    work: Condvar,
     wake: Arc<Wake>,
+    answers_together: usize,
+}
+
+struct Queues<J> {
+    jobs: VecDeque<(u64, J)>,
+    answers: Vec<Answer>,
+    /// Whether the core was woken for `answers`.
+    is_told: bool,
+    idle: usize,
+    is_stopped: bool,
 }
 
 impl<J: Work> Helper<J> {
     /// Starts the first thread, under a name of at most 15 bytes. Further threads start when there is work for them.
     pub(super) fn start(name: &'static str, threads_max: usize, wake: &Arc<Wake>) -> Result<Self, Errno> {
-        let (jobs, todo) = sync_channel(OPERATIONS_IN_FLIGHT_MAX);
-        let shared = Shared { jobs: Mutex::new(todo), answers: Mutex::default(), wake: Arc::clone(wake) };
+        let queues =
+            Queues { jobs: VecDeque::new(), answers: Vec::new(), is_told: false, idle: 0, is_stopped: false };
+        let shared = Arc::new(Shared {
+            queues: Mutex::new(queues),
+            work: Condvar::new(),
+            wake: Arc::clone(wake),
+            answers_together: if threads_max == 1 { ANSWERS_TOGETHER } else { 1 },
+        });
         let threads = Vec::with_capacity(threads_max);
-        let mut this =
-            Self { name, jobs: Some(jobs), shared: Arc::new(shared), threads, threads_max, pending: 0 };
+        let mut this = Self { name, new: Vec::new(), shared, threads, threads_max, pending: 0 };
         this.start_one()?;
         Ok(this)
     }
@@ -57,18 +76,25 @@ impl<J: Work> Helper<J> {
         Ok(())
     }
 
-    /// Queues a job. Fails with `AGAIN` if `OPERATIONS_IN_FLIGHT_MAX` jobs wait already.
-    pub(super) fn hand(&mut self, flight: u64, job: J) -> Result<(), Errno> {
-        let jobs = self.jobs.as_ref().ok_or(Errno::CANCELED)?;
-        jobs.try_send((flight, job)).map_err(|error| match error {
-            TrySendError::Full(_) => Errno::AGAIN,
-            TrySendError::Disconnected(_) => Errno::IO,
-        })?;
+    /// Queues a job, which begins after `pass_on`.
+    pub(super) fn hand(&mut self, flight: u64, job: J) {
+        self.new.push((flight, job));
         self.pending += 1;
         if self.pending > self.threads.len() && self.threads.len() < self.threads_max {
             let _the_others_do_it = self.start_one();
         }
-        Ok(())
+    }
+
+    /// Gives the new jobs to the threads. A thread is woken once for all of them.
+    pub(super) fn pass_on(&mut self) {
+        if self.new.is_empty() {
+            return;
+        }
+        let mut queues = self.shared.queues();
+        let wanted = queues.idle.min(self.new.len());
+        queues.jobs.extend(self.new.drain(..));
+        drop(queues);
+        (0..wanted).for_each(|_| self.shared.work.notify_one());
     }
 
     /// Returns the results that have arrived since the last call.
@@ -76,14 +102,16 @@ impl<J: Work> Helper<J> {
         if self.pending == 0 {
             return Vec::new();
         }
-        let taken = std::mem::take(&mut *self.shared.answers.lock().unwrap_or_else(PoisonError::into_inner));
-        self.pending -= taken.len();
-        taken
+        let mut queues = self.shared.queues();
+        queues.is_told = false;
+        self.pending -= queues.answers.len();
+        std::mem::take(&mut queues.answers)
     }
 
     /// Lets the threads finish their jobs, and waits for the threads.
     pub(super) fn stop(&mut self) {
-        self.jobs = None;
+        self.pass_on();
+        self.shared.stop();
         for thread in self.threads.drain(..) {
             assert!(thread.join().is_ok(), "a job of a helper thread panicked");
         }
@@ -103,10 +131,33 @@ pub(super) fn run_once(work: Box<dyn FnOnce() + Send>) {
     }
 }
 
+impl<J> Drop for Helper<J> {
+    fn drop(&mut self) {
+        self.shared.stop();
+    }
+}
+
+impl<J> Shared<J> {
+    fn queues(&self) -> MutexGuard<'_, Queues<J>> {
+        self.queues.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn stop(&self) {
+        self.queues().is_stopped = true;
+        self.work.notify_all();
+    }
+}
+
 impl<J: Work> Shared<J> {
-    /// Waits for the next job. None after `Helper::stop`.
+    /// Waits for the next job. None after `stop`, when no job is left.
     fn next(&self) -> Option<(u64, J)> {
-        self.jobs.lock().unwrap_or_else(PoisonError::into_inner).recv().ok()
+        let mut queues = self.queues();
+        while queues.jobs.is_empty() && !queues.is_stopped {
+            queues.idle += 1;
+            queues = self.work.wait(queues).unwrap_or_else(PoisonError::into_inner);
+            queues.idle -= 1;
+        }
+        queues.jobs.pop_front()
     }
 
     fn work(&self) {
@@ -114,13 +165,12 @@ impl<J: Work> Shared<J> {
         let _stays_beside_its_core = sys::run_where_the_process_may();
         while let Some((flight, job)) = self.next() {
             let reply = job.run();
-            let waiting = {
-                let mut answers = self.answers.lock().unwrap_or_else(PoisonError::into_inner);
-                answers.push((flight, reply));
-                answers.len()
-            };
-            // One wake is enough: the core takes all results when it wakes up for the first of them.
-            if waiting == 1 {
+            let mut queues = self.queues();
+            queues.answers.push((flight, reply));
+            let is_due = queues.jobs.is_empty() || queues.answers.len() >= self.answers_together;
+            // One wake is enough: the core takes all results when it wakes up.
+            if is_due && !std::mem::replace(&mut queues.is_told, true) {
+                drop(queues);
                 self.wake.unpark();
             }
         }
@@ -150,7 +200,8 @@ mod tests {
             run_on_cpu(0).expect("a first one");
             let wake = Arc::new(Wake::new().expect("a descriptor"));
             let mut helper = Helper::start("ringway-tried", 1, &wake).expect("a thread");
-            helper.hand(1, Job::Space { dir: -1 }).expect("room for one");
+            helper.hand(1, Job::Space { dir: -1 });
+            helper.pass_on();
             while helper.take().is_empty() {
                 std::thread::yield_now();
             }

@@ -13,13 +13,14 @@ use crate::ids::{Nanos, UnixNanos};
 use crate::limits::SEND_GRACE;
 use crate::uring::buffer::Slab;
 use crate::uring::errno::Errno;
-use crate::uring::op::{Completion, Op};
+use crate::uring::op::{Completion, Op, Outcome};
 use crate::uring::probe::{Probe, REGISTERED_BUFFERS};
 use crate::uring::ring::{Ring, SignalReads, Unpark};
 
-use super::blocking::{Job, Reply};
+use super::blocking::Reply;
+use super::call::Call;
 use super::descriptors::Descriptors;
-use super::entry::{Route, entry, route};
+use super::entry::{Route, answer, entry, is_short_step, route};
 use super::error::RingError;
 use super::finish;
 use super::flight::{CANCEL, Flight, Flights, Kept, WAKE};
@@ -53,10 +54,10 @@ pub struct KernelRing {
     /// Entries of the completion queue at the last look: name, result, flags.
     found: Vec<(u64, i32, u32)>,
     descriptors: Descriptors,
-    helper: Helper<Job>,
+    helper: Helper<Call>,
     /// Helper thread that creates and names files. One thread is enough, because the directory's lock admits one call
     /// at a time.
-    names: Helper<Job>,
+    names: Helper<Call>,
     wake: Arc<Wake>,
     wake_word: Box<[u8; 8]>,
     wake_armed: bool,
@@ -80,8 +81,8 @@ impl KernelRing {
             let started = Helper::start(name, threads, &wake);
             started.map_err(|errno| RingError::Call { name: "pthread_create", errno })
         };
-        // A second thread keeps short jobs from waiting for the listing of a large directory.
-        let (helper, names) = (helper("ringway-helper", 2)?, helper("ringway-names", 1)?);
+        // Further threads keep short jobs from waiting for the listing of a large directory, and for a shared flush.
+        let (helper, names) = (helper("ringway-helper", 3)?, helper("ringway-names", 1)?);
         Ok(Self {
             uring,
             abilities,
@@ -102,6 +103,20 @@ impl KernelRing {
             woken: false,
             random: SystemRandom::new(),
         })
+    }
+
+    /// Hands a call that may block to a helper thread.
+    fn hand(&mut self, token: u64, op: Op, call: Call) {
+        let helper = if is_short_step(&op) { &mut self.names } else { &mut self.helper };
+        helper.hand(self.flights.insert(Flight { token, op, kept: Kept::Nothing, in_kernel: false }), call);
+    }
+
+    /// Passes on what was pushed since the last call.
+    fn pass_on(&mut self) {
+        self.helper.pass_on();
+        self.names.pass_on();
+        self.arm_wake();
+        self.flush_backlog();
     }
 
     /// Puts a request into the submission queue. A full queue is submitted first.
@@ -181,7 +196,12 @@ impl KernelRing {
             let flight = self.flights.remove(name).expect("a helper answers each job once");
             let result = reply.map(Reply::outcome);
             self.descriptors.track(&flight.op, &result);
-            out.push(Completion { token: flight.token, result, buffer: None, more: false });
+            out.push(Completion {
+                token: flight.token,
+                result,
+                buffer: flight.op.into_buffer(),
+                more: false,
+            });
         }
     }
 
@@ -257,19 +277,28 @@ impl Ring for KernelRing {
         true
     }
 
-    fn push(&mut self, token: u64, op: Op) {
+    fn answer(&self, op: &Op) -> Option<Result<Outcome, Errno>> {
+        Some(answer(op))
+    }
+
+    fn spare_descriptors(&self) -> usize {
+        super::descriptors::spare()
+    }
+
+    fn shares_flushes_from(&self) -> Option<usize> {
+        Some(super::sync_all::FILES_MIN)
+    }
+
+    fn push(&mut self, token: u64, mut op: Op) {
         match route(&op, self.abilities) {
             Route::Now(result) => {
                 self.descriptors.track(&op, &result);
                 self.ready.push(Completion { token, result, buffer: op.into_buffer(), more: false });
             }
-            Route::Beside(job) => {
-                let name = self.flights.insert(Flight { token, op, kept: Kept::Nothing, in_kernel: false });
-                let helper = if job.gives_a_name() { &mut self.names } else { &mut self.helper };
-                if let Err(errno) = helper.hand(name, job) {
-                    let _unstarted = self.flights.remove(name);
-                    self.ready.push(Completion { token, result: Err(errno), buffer: None, more: false });
-                }
+            Route::Beside(job) => self.hand(token, op, Call::Job(job)),
+            Route::Ring(_) if is_short_step(&op) => {
+                let call = Call::of(&mut op).expect("a write is a call");
+                self.hand(token, op, call);
             }
             Route::Ring(kept) => {
                 self.descriptors.closing(&op);
@@ -291,8 +320,7 @@ impl Ring for KernelRing {
     }
 
     fn reap(&mut self, completions: &mut Vec<Completion>) {
-        self.arm_wake();
-        self.flush_backlog();
+        self.pass_on();
         let has_work = {
             let submission = self.uring.submission();
             !submission.is_empty() || submission.taskrun() || submission.cq_overflow()
@@ -304,8 +332,7 @@ impl Ring for KernelRing {
     }
 
     fn park(&mut self, deadline: Option<Nanos>, completions: &mut Vec<Completion>) {
-        self.arm_wake();
-        self.flush_backlog();
+        self.pass_on();
         let limit = deadline.map(|at| at.since(self.now()));
         let at_once = self.woken
             || !self.ready.is_empty()

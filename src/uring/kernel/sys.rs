@@ -260,7 +260,20 @@ pub(super) fn rename_new(from: (i32, &CStr), to: (i32, &CStr)) -> Result<(), Err
 /// Creates a second name for a file. A symbolic link is not followed.
 pub(super) fn link(from: (i32, &CStr), to: (i32, &CStr)) -> Result<(), Errno> {
     // SAFETY: both names are C strings.
-    check(unsafe { libc::linkat(from.0, from.1.as_ptr(), to.0, to.1.as_ptr(), 0) }).map(|_| ())
+    let link = |name: &CStr, flags| {
+        check(unsafe { libc::linkat(from.0, name.as_ptr(), to.0, to.1.as_ptr(), flags) }).map(drop)
+    };
+    if !from.1.is_empty() {
+        return link(from.1, 0);
+    }
+    match link(from.1, libc::AT_EMPTY_PATH) {
+        // Before Linux 6.10 that flag needs a capability.
+        Err(Errno::NOT_FOUND) => {
+            let path = std::ffi::CString::new(format!("{}{}", crate::uring::DESCRIPTORS, from.0));
+            link(&path.map_err(|_| Errno::INVALID)?, libc::AT_SYMLINK_FOLLOW)
+        }
+        linked => linked,
+    }
 }
 
 /// Blocks all signals in the calling thread, because an interrupted call would have to be repeated.

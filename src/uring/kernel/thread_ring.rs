@@ -17,7 +17,7 @@ use crate::uring::ring::{Ring, Unpark};
 
 use super::call::Call;
 use super::descriptors::Descriptors;
-use super::entry::{Route, route};
+use super::entry::{Route, answer, is_short_step, route};
 use super::error::RingError;
 use super::flight::Kept;
 use super::helper::Helper;
@@ -84,19 +84,15 @@ impl ThreadRing {
     /// Hands a call that may block to a helper thread.
     fn hand(&mut self, token: u64, op: Op, call: Call) {
         self.descriptors.closing(&op);
-        let helper = if matches!(call, Call::Read(..) | Call::Write(..)) {
-            &mut self.content
-        } else if matches!(&call, Call::Job(job) if job.gives_a_name()) {
+        let helper = if is_short_step(&op) {
             &mut self.names
+        } else if matches!(call, Call::Read(..) | Call::Write(..)) {
+            &mut self.content
         } else {
             &mut self.others
         };
-        match helper.hand(token, call) {
-            Ok(()) => {
-                self.with_helpers.insert(token, op);
-            }
-            Err(errno) => self.complete_now(token, op, Err(errno)),
-        }
+        helper.hand(token, call);
+        self.with_helpers.insert(token, op);
     }
 
     fn complete_now(&mut self, token: u64, op: Op, result: Result<Outcome, Errno>) {
@@ -104,10 +100,11 @@ impl ThreadRing {
         self.ready.push(Completion { token, result, buffer: op.into_buffer(), more: false });
     }
 
-    /// Moves the completions of finished operations to `out`.
+    /// Starts the new calls, and moves the completions of finished operations to `out`.
     fn finish(&mut self, out: &mut Vec<Completion>) {
         out.append(&mut self.ready);
-        let helpers = [&mut self.content, &mut self.others, &mut self.names];
+        let mut helpers = [&mut self.content, &mut self.others, &mut self.names];
+        helpers.iter_mut().for_each(|helper| helper.pass_on());
         for (token, reply) in helpers.into_iter().flat_map(Helper::take) {
             let op = self.with_helpers.remove(&token).expect("a helper answers each call once");
             let result = reply.map(super::blocking::Reply::outcome);
@@ -127,6 +124,18 @@ impl ThreadRing {
 
 impl Ring for ThreadRing {
     fn register(&mut self, _slab: &Slab) {}
+
+    fn answer(&self, op: &Op) -> Option<Result<Outcome, Errno>> {
+        Some(answer(op))
+    }
+
+    fn spare_descriptors(&self) -> usize {
+        super::descriptors::spare()
+    }
+
+    fn shares_flushes_from(&self) -> Option<usize> {
+        Some(super::sync_all::FILES_MIN)
+    }
 
     fn push(&mut self, token: u64, mut op: Op) {
         match route(&op, Abilities::default()) {

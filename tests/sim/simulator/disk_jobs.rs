@@ -331,7 +331,11 @@ impl Run<'_> {
             }
             Ask::Link { from_dir, from, to_dir, to } => {
                 let (from, to) = ((at(*from_dir)?, &from[..]), (at(*to_dir)?, &to[..]));
-                node.disk.link(from, to, rng)
+                if from.1.is_empty() {
+                    node.disk.link_inode(from.0, to, rng)
+                } else {
+                    node.disk.link(from, to, rng)
+                }
             }
             Ask::Unlink { dir, name } => {
                 let dir = at(*dir)?;

@@ -47,6 +47,7 @@ pub mod options;
 mod processes;
 pub mod ring;
 pub mod rng;
+mod shared_flush;
 pub mod trace;
 pub mod world;
 

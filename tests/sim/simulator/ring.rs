@@ -7,6 +7,7 @@ use ringway::ids::{Nanos, UnixNanos};
 use ringway::uring::{Completion, Op, Probe, Ring, Slab, Unpark};
 
 use super::job::CoreKey;
+use super::shared_flush::SharedFlush;
 use super::world::SharedWorld;
 
 /// Flag that requests a turn for a core.
@@ -38,6 +39,7 @@ pub struct SimRing {
     key: CoreKey,
     flag: Arc<Flag>,
     probe: Probe,
+    shared: Option<SharedFlush>,
 }
 
 impl SimRing {
@@ -56,7 +58,7 @@ impl SimRing {
         {
             probe.note(name, in_use, "");
         }
-        (Self { world, key, flag: Arc::clone(&flag), probe }, flag)
+        (Self { world, key, flag: Arc::clone(&flag), probe, shared: None }, flag)
     }
 }
 
@@ -64,7 +66,22 @@ impl Ring for SimRing {
     fn register(&mut self, _slab: &Slab) {}
 
     fn push(&mut self, token: u64, op: Op) {
-        self.world.borrow_mut().submit(self.key, token, op);
+        let Op::SyncAll { files, .. } = op else {
+            return self.world.borrow_mut().submit(self.key, token, op);
+        };
+        let (flush, tokens) = SharedFlush::new(token, files.len());
+        assert!(self.shared.replace(flush).is_none(), "a core shares one flush at a time");
+        for (token, file) in tokens.into_iter().zip(files).filter_map(|(token, file)| Some((token?, file))) {
+            self.push(token, Op::Sync { file, data_only: false });
+        }
+    }
+
+    fn spare_descriptors(&self) -> usize {
+        4
+    }
+
+    fn shares_flushes_from(&self) -> Option<usize> {
+        Some(3)
     }
 
     fn cancel(&mut self, token: u64) {
@@ -74,7 +91,7 @@ impl Ring for SimRing {
     fn reap(&mut self, completions: &mut Vec<Completion>) {
         let ready = self.world.borrow_mut().take_ready(self.key);
         for one in ready {
-            completions.push(one.completion);
+            completions.extend(SharedFlush::pass(&mut self.shared, one.completion));
             drop(one.handles);
         }
     }
