@@ -50,6 +50,8 @@ pub const RECEIVE_PEER_FIRST_BYTES: i64 = STREAM_CREDIT_BYTES as i64;
 pub const RECEIVE_FIRSTS_BYTES_MAX: i64 = 64 * RECEIVE_PEER_FIRST_BYTES;
 /// Size up to which a payload is received into memory of its own instead of a registered buffer.
 pub const PAYLOAD_SMALL_BYTES: usize = IO_ALIGNMENT;
+/// Size up to which payloads are copied, so that several of them share the calls that send and receive them.
+pub(crate) const PAYLOAD_PACKED_BYTES_MAX: usize = 16 * 1024;
 /// Bytes read ahead on a connection, and the most bytes of small frames that are sent in one piece.
 pub const READ_AHEAD_BYTES: usize = 64 * 1024;
 /// Bytes read ahead where a payload is likely to follow. Payload bytes that are read ahead have to be copied to their

@@ -2,7 +2,8 @@
 //! landing.
 
 use std::cell::RefCell;
-use std::collections::BTreeSet;
+use std::collections::btree_map::Entry;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::Rc;
 
@@ -12,11 +13,8 @@ use crate::uring::Notify;
 #[derive(Debug)]
 pub(super) struct Locks<K: Ord + Clone>(Rc<Table<K>>);
 
-#[derive(Debug)]
-struct Table<K> {
-    taken: RefCell<BTreeSet<K>>,
-    freed: Notify,
-}
+/// Keys that are taken, each with the notification of the tasks that wait for it.
+type Table<K> = RefCell<BTreeMap<K, Option<Rc<Notify>>>>;
 
 /// Lock that is held. Dropping it frees the key.
 pub(super) struct Locked<K: Ord + Clone> {
@@ -26,14 +24,23 @@ pub(super) struct Locked<K: Ord + Clone> {
 
 impl<K: Ord + Clone> Default for Locks<K> {
     fn default() -> Self {
-        Self(Rc::new(Table { taken: RefCell::default(), freed: Notify::default() }))
+        Self(Rc::default())
     }
 }
 
 impl<K: Ord + Clone> Locks<K> {
     /// Waits until the key is free and takes it.
     pub(super) async fn lock(&self, key: K) -> Locked<K> {
-        self.0.freed.until(|| self.try_lock(&key)).await
+        loop {
+            let freed = match self.0.borrow_mut().entry(key.clone()) {
+                Entry::Occupied(taken) => Rc::clone(taken.into_mut().get_or_insert_default()),
+                Entry::Vacant(free) => {
+                    free.insert(None);
+                    return Locked { table: Rc::clone(&self.0), key };
+                }
+            };
+            freed.notified().await;
+        }
     }
 
     /// Takes all keys, in their order, so that two tasks that want several keys never deadlock.
@@ -47,30 +54,34 @@ impl<K: Ord + Clone> Locks<K> {
 
     /// Takes the key if it is free.
     pub(super) fn try_lock(&self, key: &K) -> Option<Locked<K>> {
-        let taken = self.0.taken.borrow_mut().insert(key.clone());
-        taken.then(|| Locked { table: Rc::clone(&self.0), key: key.clone() })
+        let mut taken = self.0.borrow_mut();
+        let Entry::Vacant(free) = taken.entry(key.clone()) else { return None };
+        free.insert(None);
+        Some(Locked { table: Rc::clone(&self.0), key: key.clone() })
     }
 
     /// Returns the number of keys that are taken.
     pub(super) fn len(&self) -> usize {
-        self.0.taken.borrow().len()
+        self.0.borrow().len()
     }
 
     /// Returns whether any taken key fulfils a condition.
     pub(super) fn any_locked(&self, is_meant: impl FnMut(&K) -> bool) -> bool {
-        self.0.taken.borrow().iter().any(is_meant)
+        self.0.borrow().keys().any(is_meant)
     }
 
     /// Returns whether the key is taken.
     pub(super) fn is_locked(&self, key: &K) -> bool {
-        self.0.taken.borrow().contains(key)
+        self.0.borrow().contains_key(key)
     }
 }
 
 impl<K: Ord + Clone> Drop for Locked<K> {
     fn drop(&mut self) {
-        self.table.taken.borrow_mut().remove(&self.key);
-        self.table.freed.notify();
+        let waiting = self.table.borrow_mut().remove(&self.key).flatten();
+        if let Some(freed) = waiting {
+            freed.notify();
+        }
     }
 }
 

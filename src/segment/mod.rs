@@ -64,7 +64,7 @@ pub use landing::land::{Landed, Step};
 pub use path::{
     CUT_OUTDATED, CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, is_cut_file, is_inside_link,
 };
-pub use pins::inline::SmallFile;
+pub use pins::inline::{Keeping, SmallFile};
 pub use pins::table::{DigestError, Digested, PinError};
 pub use private_names::{SegmentVersion, captured_name};
 pub use quarantine::{Gone, Health, Why};

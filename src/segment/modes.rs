@@ -3,7 +3,7 @@
 //! Staging files have mode 0600, and so have a node's segments without attributes. The destination of a pull is for
 //! other users too. There a new file follows the umask, and an update keeps mode, owner and group of the older file.
 
-use crate::uring::{Dir, Errno, File, FileKind};
+use crate::uring::{Dir, Errno, File, FileKind, Stat};
 
 use super::store::{Inner, Store};
 
@@ -15,14 +15,14 @@ impl Store {
 }
 
 impl Inner {
-    /// Sets the permissions of a staged file that is about to get a name in `folder`.
-    pub(super) async fn set_mode(&self, file: &File, folder: &Dir, name: &str) {
+    /// Sets the permissions of a staged file that is about to get a name, which `older` has.
+    pub(super) async fn set_mode(&self, file: &File, older: Option<Stat>, name: &str) {
         let Some(umask) = self.umask.get() else { return };
-        let (mode, owner) = match folder.stat_name(name).await {
-            Ok(older) if older.kind == FileKind::Regular => {
+        let (mode, owner) = match older {
+            Some(older) if older.kind == FileKind::Regular => {
                 (older.mode & 0o777, Some((older.owner, older.group)))
             }
-            Ok(_) | Err(_) => (0o666 & !umask, None),
+            Some(_) | None => (0o666 & !umask, None),
         };
         if let Err(errno) = file.set_mode(mode, owner).await {
             tracing::debug!(name, %errno, "the file system takes no mode");

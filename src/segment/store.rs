@@ -17,6 +17,7 @@ use crate::uring::{Dir, Errno, File, Notify, OpenOptions, WriteScheduler};
 
 use super::attributes::AttributeSource;
 use super::disk_error::{DiskError, Doing, failed};
+use super::file::chunked::is_resident;
 use super::file::identity::Identity;
 use super::file::stat::absent;
 use super::hooks::Hooks;
@@ -403,6 +404,20 @@ impl Inner {
         Ok((folder.open(path, options).await?, false))
     }
 
+    /// Opens a file as `open_direct` does, unless the page cache has its content.
+    pub(super) async fn open_to_read(
+        &self,
+        folder: &Dir,
+        path: &str,
+        len: u64,
+    ) -> Result<(File, bool), Errno> {
+        let opened = self.open_direct(folder, path, len, OpenOptions::default()).await?;
+        if opened.1 && is_resident(&opened.0, len).await {
+            return Ok((folder.open(path, OpenOptions::default()).await?, false));
+        }
+        Ok(opened)
+    }
+
     /// Opens the folder of a path, if it exists.
     pub(super) async fn folder_of(&self, path: &RelativePath) -> Result<Dir, Errno> {
         match path.folder() {
@@ -414,6 +429,13 @@ impl Inner {
     /// Opens a folder, creates it if it is absent, and makes its own name durable. Otherwise a power cut could remove a
     /// new folder, and with it a staged file that was just renamed into it.
     pub(super) async fn make_folder(&self, folder: &str) -> Result<Dir, DiskError> {
+        let at = self.open_or_make_folder(folder).await?;
+        self.sync_above(folder).await?;
+        Ok(at)
+    }
+
+    /// Opens a folder, and creates it if it is absent. The caller makes its name durable with `sync_above`.
+    pub(super) async fn open_or_make_folder(&self, folder: &str) -> Result<Dir, DiskError> {
         // The caller has locked its name in the folder, so no removal begins after this one has ended.
         drop(self.folder_removal.lock(()).await);
         let mut at = match folder {
@@ -425,9 +447,7 @@ impl Inner {
             self.forget_durable(folder);
             at = self.make_all(folder).await;
         }
-        let at = at.map_err(failed(Doing::Create, folder))?;
-        self.sync_above(folder).await?;
-        Ok(at)
+        at.map_err(failed(Doing::Create, folder))
     }
 
     async fn make_all(&self, folder: &str) -> Result<Dir, Errno> {
@@ -468,7 +488,7 @@ impl Inner {
 
     /// Makes a folder's own name and the names above it durable, from the bottom up, unless they are known to be
     /// durable. A folder that an earlier attempt created and did not sync is not known to be durable.
-    async fn sync_above(&self, folder: &str) -> Result<(), DiskError> {
+    pub(super) async fn sync_above(&self, folder: &str) -> Result<(), DiskError> {
         let mut at = folder;
         while !at.is_empty() && !self.durable_folders.borrow().contains(at) {
             at = above(at);
@@ -483,7 +503,7 @@ impl Inner {
             "" => self.segments(),
             _ => self.segments().open_dir(folder).await.map_err(failed(Doing::Open, folder))?,
         };
-        dir.sync().await.map_err(failed(Doing::SyncFolder, folder))
+        dir.sync_segments().await.map_err(failed(Doing::SyncFolder, folder))
     }
 
     fn note_durable(&self, folder: &str) {

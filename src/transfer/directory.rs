@@ -112,6 +112,10 @@ impl Directory {
         self.news.until(|| self.is_stale.take().then_some(())).await;
     }
 
+    pub(super) fn bytes(&self, root: Digest) -> Option<u64> {
+        Some(self.files.borrow().0.get(&root)?.first()?.chunks.len())
+    }
+
     pub(super) fn chunk_list(&self, root: Digest) -> Result<VerifiedChunks, Refusal> {
         let files = self.files.borrow();
         let first = files.0.get(&root).and_then(|same| same.first());
@@ -119,7 +123,7 @@ impl Directory {
     }
 
     pub(super) async fn open(&self, root: Digest) -> Result<ChunkedFile, Refusal> {
-        let same = self.files.borrow().0.get(&root).cloned().unwrap_or_default();
+        let same = (0..).map_while(|at| self.files.borrow().0.get(&root)?.get(at).cloned());
         let mut refusal = Refusal::NotHere;
         for served in same {
             match self.open_one(&served).await {
@@ -139,20 +143,21 @@ impl Directory {
 
     async fn open_one(&self, served: &Arc<Served>) -> Result<ChunkedFile, Refusal> {
         let (bytes, root) = (served.chunks.len(), self.root());
-        let open =
-            async |direct| root.open(&served.path, OpenOptions { direct, ..OpenOptions::default() }).await;
+        let open = async |direct| {
+            root.open_with_stat(&served.path, OpenOptions { direct, ..OpenOptions::default() }).await
+        };
         let refuse = |errno: Errno| {
             tracing::warn!(path = %served.path, %errno, "cannot serve a file");
             Refusal::NotHere
         };
-        let mut file = match open(false).await {
-            Ok(file) => file,
+        let (mut file, stat) = match open(false).await {
+            Ok(opened) => opened,
             Err(errno) => {
                 self.note_stale();
                 return Err(refuse(errno));
             }
         };
-        if Stamp::from(file.stat().await.map_err(refuse)?) != served.stamp {
+        if Stamp::from(stat) != served.stamp {
             tracing::info!(path = %served.path, "the file changed since it was digested; it is digested again");
             self.note_stale();
             return Err(Refusal::Superseded);
@@ -160,7 +165,7 @@ impl Directory {
         let mut direct = self.direct.get() && bytes > 0 && !is_resident(&file, bytes).await;
         if direct {
             match open(true).await {
-                Ok(cold) => file = cold,
+                Ok((cold, _)) => file = cold,
                 Err(Errno::INVALID) => {
                     direct = false;
                     if self.direct.replace(false) {

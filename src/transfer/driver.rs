@@ -8,11 +8,11 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::config::{Spread, Work};
 use crate::ids::{Nanos, NodeId, SegmentId};
-use crate::limits::LINKS_MAX;
+use crate::limits::{FETCHES_MAX, LANDINGS_MAX, LINKS_MAX};
 use crate::segment::{self, RelativePath};
 use crate::stats::{LogThrottle, TransferStats};
 use crate::transport::Peer;
-use crate::uring::{Core, Notify, Priority, Task, sleep_until};
+use crate::uring::{Core, Notify, Permit, Priority, Task, sleep_until};
 
 use super::failure::{Failure, Fetched};
 use super::fetch::Fetcher;
@@ -90,6 +90,16 @@ impl Driver {
         if spread != Spread::Never {
             self.plan.borrow_mut().spread(me);
         }
+    }
+
+    /// Fetches more segments at a time, if the core can keep their files open. The next files then arrive while others are
+    /// flushed. The caller keeps the permits.
+    #[must_use]
+    pub fn widen(&self) -> Vec<Permit> {
+        let spare = std::iter::from_fn(|| Core::current().spare_descriptors().try_take());
+        let permits = Vec::from_iter(spare.take(LANDINGS_MAX - FETCHES_MAX));
+        self.plan.borrow_mut().widen(permits.len());
+        permits
     }
 
     /// Asks the embedder's resolver first for the sources of a segment from now on.

@@ -25,7 +25,7 @@ pub struct LandingBatcher {
 }
 
 impl LandingBatcher {
-    /// Starts the only task that lands segments into `store`. The task ends when the lander is dropped and its queue is
+    /// Starts the task that lands segments into `store`. The task ends when the lander is dropped and its queue is
     /// empty.
     #[must_use]
     pub fn start(store: Rc<Store>) -> Self {
@@ -70,10 +70,19 @@ async fn run(store: Rc<Store>, mut receiver: QueueReceiver<Complete>) {
             answers.push((next.landings.len(), next.answer));
             landings.extend(next.landings);
         }
-        let mut outcomes = store.land_all(landings).await.into_iter();
-        for (count, answer) in answers {
-            // A caller that gave up derives the difference again, and finds the segment landed.
-            let _given_up = answer.give(outcomes.by_ref().take(count).collect());
+        let (store, is_full) = (Rc::clone(&store), landings.len() + CHUNK_LEAVES > LANDING_BATCH_MAX);
+        let land = async move {
+            let mut outcomes = store.land_all(landings).await.into_iter();
+            for (count, answer) in answers {
+                // A caller that gave up derives the difference again, and finds the segment landed.
+                let _given_up = answer.give(outcomes.by_ref().take(count).collect());
+            }
+        };
+        // The flush of the next batch runs while a full one is renamed.
+        if is_full {
+            drop(Core::current().spawn(Priority::Bulk, land));
+        } else {
+            land.await;
         }
     }
 }

@@ -118,6 +118,8 @@ pub struct Plan {
     in_flight: BTreeMap<SegmentId, NodeId>,
     /// Number of fetches in flight that are not live.
     behind: usize,
+    /// Fetches that may be in flight beyond `FETCHES_MAX`.
+    more: usize,
     paused_until: Option<Nanos>,
     overflowed: bool,
     /// Number of segments that were stranded since the last `take_stranded`.
@@ -132,6 +134,11 @@ impl Plan {
     /// Fetches large segments from several nodes at once from now on. `me` is this node.
     pub fn spread(&mut self, me: NodeId) {
         self.spread = Some(me);
+    }
+
+    /// Allows `more` fetches at a time than `FETCHES_MAX`.
+    pub fn widen(&mut self, more: usize) {
+        self.more = more;
     }
 
     /// Looks up each segment on this node first from now on.
@@ -216,7 +223,9 @@ impl Plan {
 
     /// Returns the next fetch to begin, or `None` if none can begin now.
     pub fn next(&mut self, sources: &mut Sources, now: Nanos) -> Option<Start> {
-        if self.in_flight.len() >= fetches_max() || self.paused_until.is_some_and(|until| until > now) {
+        if self.in_flight.len() >= fetches_max().saturating_add(self.more)
+            || self.paused_until.is_some_and(|until| until > now)
+        {
             return None;
         }
         self.paused_until = None;
@@ -486,7 +495,11 @@ impl Plan {
 
     fn check(&self) {
         debug_assert!(self.items.len() <= FETCH_QUEUE_MAX, "{} segments planned", self.items.len());
-        debug_assert!(self.in_flight.len() <= fetches_max(), "{} fetches", self.in_flight.len());
+        debug_assert!(
+            self.in_flight.len() <= fetches_max().saturating_add(self.more),
+            "{} fetches",
+            self.in_flight.len()
+        );
         debug_assert!(
             self.behind <= self.in_flight.len(),
             "{} of {} fetches",

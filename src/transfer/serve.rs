@@ -6,19 +6,26 @@ use std::borrow::Cow;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use futures_util::future::join;
+use futures_util::FutureExt;
+use futures_util::future::{join, join_all};
 
 use crate::digest::{Kernel, VerifiedChunks};
 use crate::ids::{Digest, Nanos, SegmentId};
-use crate::limits::{CHUNK_BYTES, FRAME_DIGESTS_MAX, PACE_WAIT_MAX, PEER_SERVES_MAX, PLACE_WAIT, SERVES_MAX};
+use crate::limits::{
+    CHUNK_BYTES, FRAME_DIGESTS_MAX, PACE_WAIT_MAX, PAYLOAD_PACKED_BYTES_MAX, PEER_SERVES_MAX, PLACE_WAIT,
+    SERVES_MAX,
+};
 use crate::segment::{ChunkUnread, ChunkedFile, NotReady, Partial, ReadError, Reader, Store, WriteError};
 use crate::stats::TransferStats;
-use crate::transport::{Stream, StreamError, StreamSender, Who};
+use crate::transport::{Message, Stream, StreamError, StreamSender, Who};
 use crate::uring::{Buffer, Core, Extent, Permit, QuotaPool, Semaphore, deadline, timeout};
 use crate::wire::{Body, Chunk, ChunkList, Cursor, Fetch, FetchRefused, ListPage, ListReply, Refusal};
 
 use super::directory::Directory;
 use super::pace::Pace;
+
+/// Small segments of one stream that are read at the same time, with one permit.
+const TOGETHER_MAX: usize = 32;
 
 /// Storage that segments are served from.
 #[derive(Clone)]
@@ -99,9 +106,27 @@ pub async fn serve(
     let who = stream.who();
     let places = desk.0.of(who);
     let (sender, mut receiver) = stream.split();
+    let mut next = None;
     loop {
-        let Ok(message) = receiver.receive().await else { return };
+        let message = match next.take() {
+            Some(message) => message,
+            None => receiver.receive().await,
+        };
+        let Ok(message) = message else { return };
         let done = match (message.decode(), &pages) {
+            (Ok(Body::Fetch(first)), _) if pace.is_free() && holdings.is_small(&first) => {
+                let mut fetches = vec![first];
+                while fetches.len() < TOGETHER_MAX
+                    && next.is_none()
+                    && let Some(more) = receiver.receive().now_or_never()
+                {
+                    match more.as_ref().map(Message::decode) {
+                        Ok(Ok(Body::Fetch(fetch))) if holdings.is_small(&fetch) => fetches.push(fetch),
+                        _ => next = Some(more),
+                    }
+                }
+                answer_together(&sender, (&places, &pace), &holdings, &fetches, (&stats, who)).await
+            }
             (Ok(Body::Fetch(fetch)), _) => {
                 answer(&sender, (&places, &pace), &holdings, &fetch, (&stats, who)).await
             }
@@ -125,6 +150,42 @@ async fn list(sender: &StreamSender, pages: &Pages, ask: &ListPage<'_>) -> Resul
     let (entries, next) = (&page.entries[..], Cursor(&page.next));
     let end = page.next.is_empty();
     sender.send(ListReply { request: ask.request, end, entries, next }).await
+}
+
+/// Answers requests for small segments in their order. All are read before the first is sent, so that they share the
+/// calls to the kernel. A request that cannot be served in this way is answered alone.
+async fn answer_together(
+    sender: &StreamSender,
+    limits: (&Semaphore, &Pace),
+    holdings: &Holdings,
+    fetches: &[Fetch],
+    counted: (&TransferStats, Who),
+) -> Result<(), StreamError> {
+    sender.ready().await?;
+    let permit = limits.0.try_take();
+    let reads = fetches.iter().filter(|_| permit.is_some()).map(|fetch| holdings.read_small(fetch));
+    let (mut sent, mut last) = (0, None);
+    for content in join_all(reads).await.into_iter().map_while(|content| content) {
+        let (body, bytes) = (Chunk { request: fetches[sent].request, chunk: 0 }, content.filled().len());
+        last = Some(sender.start_payload(body, content, 0..bytes).await.map_err(|(error, _)| error)?);
+        count_served(counted, bytes);
+        sent += 1;
+    }
+    if let Some(delivery) = last {
+        delivery.await.0?;
+    }
+    drop(permit);
+    for fetch in &fetches[sent..] {
+        Box::pin(answer(sender, limits, holdings, fetch, counted)).await?;
+    }
+    Ok(())
+}
+
+fn count_served((stats, who): (&TransferStats, Who), bytes: usize) {
+    stats.bytes_served.add(bytes as u64);
+    if let Who::Node(node) = who {
+        stats.peers.count(node, |peer| peer.bytes_served.add(bytes as u64));
+    }
 }
 
 async fn answer(
@@ -178,10 +239,7 @@ async fn answer(
         };
         let (sent, loaded) = join(send, next).await;
         sent?;
-        stats.bytes_served.add(bytes as u64);
-        if let Who::Node(node) = who {
-            stats.peers.count(node, |peer| peer.bytes_served.add(bytes as u64));
-        }
+        count_served((stats, who), bytes);
         if is_relayed {
             stats.bytes_relayed.add(bytes as u64);
         }
@@ -211,6 +269,32 @@ async fn send_list(sender: &StreamSender, request: u32, chunks: &VerifiedChunks)
 }
 
 impl Holdings {
+    /// Returns whether a request is for the whole of a small segment that is here.
+    fn is_small(&self, fetch: &Fetch) -> bool {
+        let bytes = || match self {
+            Self::Store(store) => store.record(fetch.segment).map(|record| record.len),
+            Self::Directory(directory) => directory.bytes(fetch.root),
+        };
+        (fetch.first_chunk, fetch.chunk_count, fetch.want_list) == (0, 1, false)
+            && bytes().is_some_and(|bytes| (1..=PAYLOAD_PACKED_BYTES_MAX as u64).contains(&bytes))
+    }
+
+    /// Returns the content of a small segment.
+    async fn read_small(&self, fetch: &Fetch) -> Option<Buffer> {
+        let (is_read, content) = match self.open(fetch.segment, fetch.root).await.ok()? {
+            Open::Held(reader) => {
+                let (read, content) = reader.read_chunk(0, Buffer::heap(reader.span(0))).await;
+                (read.is_ok(), content)
+            }
+            Open::Plain(file) => {
+                let (read, content) = file.read(0, Buffer::heap(file.span(0))).await;
+                (read.is_ok(), content)
+            }
+            Open::Damaged(..) | Open::Partial(..) => return None,
+        };
+        is_read.then_some(content)
+    }
+
     async fn open(&self, id: SegmentId, root: Digest) -> Result<Open, Refusal> {
         match self {
             Self::Store(store) => match (store.record(id), store.partial(id, root)) {

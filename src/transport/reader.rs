@@ -6,7 +6,7 @@ use std::rc::Rc;
 
 use crate::auth::Checker;
 use crate::ids::LogIndex;
-use crate::limits::PAYLOAD_SMALL_BYTES;
+use crate::limits::{PAYLOAD_PACKED_BYTES_MAX, PAYLOAD_SMALL_BYTES};
 use crate::uring::{Buffer, Core};
 use crate::wire::{Body, FrameError, HEADER_BYTES, Header, Open, TAG_BYTES};
 
@@ -50,7 +50,7 @@ impl Reader {
             return self.own_frame(&head, &header);
         }
         let body = self.body(&head, &header).await?;
-        self.intake.expect_payload(header.payload_bytes > 0);
+        self.intake.expect_payload(header.payload_bytes > PAYLOAD_PACKED_BYTES_MAX);
         self.message(header, body).await
     }
 

@@ -1,12 +1,12 @@
 //! Sending half of a connection. The writer alone writes to the socket. It sends small waiting frames together, and
-//! each payload straight from its own buffer after its frame. The sender of a frame may go away at any time. A frame
+//! a large payload from its own buffer after its frame. The sender of a frame may go away at any time. A frame
 //! that has begun is still sent to its end, so that the order of bytes never breaks.
 
 use std::rc::Rc;
 
 use crate::auth::Tagger;
 use crate::ids::{GroupId, StreamId};
-use crate::limits::{READ_AHEAD_BYTES, ZERO_COPY_BYTES_MIN};
+use crate::limits::{PAYLOAD_PACKED_BYTES_MAX, READ_AHEAD_BYTES, ZERO_COPY_BYTES_MIN};
 use crate::stats::Sent;
 use crate::uring::{Buffer, Core, Errno, Extent, OneshotSender, Priority};
 use crate::wire::{
@@ -67,7 +67,7 @@ impl Writer {
         }
     }
 
-    /// Fills the batch with waiting frames. A frame with a payload is the last one, and its payload is returned.
+    /// Fills the batch with waiting frames and small payloads. Any other payload ends the batch, and is returned.
     fn gather(&mut self, batch: &mut Buffer) -> Option<OutgoingPayload> {
         batch.set_filled(0);
         loop {
@@ -86,8 +86,17 @@ impl Writer {
             let head = Head { kind: next.kind, group: next.group, stream: next.stream, payload_bytes };
             self.append(batch, head, &next.body);
             self.connection.outbox.recycle(next.body);
-            if next.freight.is_some() {
-                return next.freight;
+            match next.freight {
+                Some(OutgoingPayload::Memory(Loaded { buffer, span, answer }))
+                    if span.len()
+                        <= PAYLOAD_PACKED_BYTES_MAX.min(batch.capacity() - batch.filled().len()) =>
+                {
+                    self.connection.count_sent(Sent { bytes_copied: span.len() as u64, ..Sent::default() });
+                    batch.append(&buffer.memory()[span]);
+                    let _unclaimed = answer.give((Ok(()), buffer));
+                }
+                Some(payload) => return Some(payload),
+                None => {}
             }
         }
     }

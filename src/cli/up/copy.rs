@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use indicatif::ProgressBar;
+use ringway::engine::sync_together;
 use serde::{Deserialize, Serialize};
 
 use super::import::{From, Item};
@@ -20,6 +21,9 @@ use crate::cli::exit::{Exit, Failure};
 
 /// Number of parallel copies, so that their waits for the disk overlap.
 const WORKERS: usize = 4;
+/// Number of small files that share a flush, and the size up to which a file is small.
+const GROUP_FILES: usize = 128;
+const SMALL_BYTES_MAX: u64 = 256 << 10;
 
 /// File of node 1 that may not be registered yet.
 #[derive(Serialize, Deserialize, Clone, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -96,7 +100,6 @@ pub(super) fn place(
     bar.set_message("copying");
     bar.set_length(wanted.iter().map(|(item, _)| item.bytes).sum());
     let staging = plan.seats[0].dir.join("import");
-    fs::create_dir_all(&staging)?;
     copy_all(&wanted, &staging, bar, stop)?;
     sync_folders(plan, &wanted)
 }
@@ -151,19 +154,19 @@ fn copy_all(
     bar: &ProgressBar,
     stop: &AtomicBool,
 ) -> Result<(), Failure> {
+    let runs = wanted.chunk_by(|(one, _), (other, _)| one.bytes.max(other.bytes) <= SMALL_BYTES_MAX);
+    let groups = Vec::from_iter(runs.flat_map(|run| run.chunks(GROUP_FILES)));
     let next = AtomicUsize::new(0);
     let failed = AtomicBool::new(false);
     let work = |worker: usize| {
-        let new = staging.join(worker.to_string());
+        let staging = staging.join(format!("worker-{worker}"));
+        fs::create_dir_all(&staging)?;
         while !failed.load(Ordering::Relaxed) {
-            let Some((item, to)) = wanted.get(next.fetch_add(1, Ordering::Relaxed)) else { break };
-            let copied =
-                check(stop).and_then(|()| copy(item, &new, to).map_err(|error| error.at(&item.path)));
-            if copied.is_err() {
-                failed.store(true, Ordering::Relaxed);
-                return copied;
-            }
-            bar.inc(item.bytes);
+            let Some(group) = groups.get(next.fetch_add(1, Ordering::Relaxed)) else { break };
+            check(stop)
+                .and_then(|()| copy(group, &staging))
+                .inspect_err(|_| failed.store(true, Ordering::Relaxed))?;
+            bar.inc(group.iter().map(|(item, _)| item.bytes).sum());
         }
         Ok(())
     };
@@ -177,8 +180,19 @@ fn copy_all(
     })
 }
 
-/// Writes the file under a temporary name, syncs it, and renames it.
-fn copy(item: &Item, new: &Path, to: &Path) -> Result<(), Failure> {
+/// Writes files under temporary names, syncs them together, and renames them.
+fn copy(group: &[(&Item, PathBuf)], staging: &Path) -> Result<(), Failure> {
+    let named = || group.iter().enumerate().map(|(at, (item, to))| (item, staging.join(at.to_string()), to));
+    let files = named().map(|(item, new, _)| write(item, &new).map_err(|error| error.at(&item.path)));
+    sync_together(&files.collect::<Result<Vec<_>, _>>()?)
+        .map_err(|error| Failure::from(error).at(staging.display()))?;
+    named().try_for_each(|(item, new, to)| {
+        let named = fs::create_dir_all(to.parent().unwrap_or(to)).and_then(|()| fs::rename(new, to));
+        named.map_err(|error| Failure::from(error).at(&item.path))
+    })
+}
+
+fn write(item: &Item, new: &Path) -> Result<File, Failure> {
     let mut file = File::create(new)?;
     let written = match &item.from {
         From::Sample(sample) => sample.write(&mut file).map(|()| item.bytes)?,
@@ -197,9 +211,7 @@ fn copy(item: &Item, new: &Path, to: &Path) -> Result<(), Failure> {
         return Err(Failure::failed(format!("{written} bytes were read of {}", item.bytes)));
     }
     file.set_modified(item.modified)?;
-    file.sync_all()?;
-    fs::create_dir_all(to.parent().unwrap_or(to))?;
-    Ok(fs::rename(new, to)?)
+    Ok(file)
 }
 
 /// Makes the names of all files and new folders durable.
@@ -243,7 +255,7 @@ mod tests {
         fs::write(source.join("longer"), "longer than it was").expect("written");
         let imported = items.iter().filter(|item| {
             let to = dir.path().join("dest").join(&item.path);
-            copy(item, &dir.path().join("new"), &to).is_ok()
+            copy(&[(item, to)], dir.path()).is_ok()
         });
         assert_eq!(imported.map(|item| item.path.as_str()).collect::<Vec<_>>(), ["same"]);
     }

@@ -7,6 +7,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use crate::ids::{Digest, LogIndex, SegmentId};
+use crate::limits::PAGE_ENTRIES_MAX;
 use crate::segment::{DiskError, Ownership, PRIVATE_FOLDER, RelativePath, Store, StoreOptions, Want};
 use crate::uring::WriteScheduler;
 
@@ -141,11 +142,22 @@ impl Destination {
 /// Moves files from `want` to `have` whose content is right already, although no pull created them.
 async fn recognise(store: &Store, have: &mut Files, want: &mut Files) -> Result<(), PullError> {
     let mut known = Vec::new();
-    for (id, file) in &*want {
-        let Ok(path) = RelativePath::parse(&file.path) else { continue };
-        let wanted = Want { id: *id, path, len: file.bytes, root: file.root };
-        if store.recognise_wanted(&wanted).await.map_err(|error| refused(&error))? {
-            known.push(*id);
+    let mut wants = want
+        .iter()
+        .filter_map(|(id, file)| {
+            Some(Want {
+                id: *id,
+                path: RelativePath::parse(&file.path).ok()?,
+                len: file.bytes,
+                root: file.root,
+            })
+        })
+        .peekable();
+    while wants.peek().is_some() {
+        for wanted in store.occupied(&Vec::from_iter(wants.by_ref().take(PAGE_ENTRIES_MAX))).await {
+            if store.recognise_wanted(wanted).await.map_err(|error| refused(&error))? {
+                known.push(wanted.id);
+            }
         }
     }
     have.extend(known.into_iter().filter_map(|id| want.remove_entry(&id)));

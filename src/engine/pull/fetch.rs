@@ -93,6 +93,7 @@ impl Fetching {
         });
         let driver = Driver::new(fetcher, Box::new(move |_| Some(peer)), hook, Rc::clone(&self.stats));
         driver.set_sources([SOURCE]);
+        let _descriptors = driver.widen();
         let running = Core::current().spawn(Priority::Bulk, Rc::clone(&driver).run());
         let mut left = self.listed.iter().peekable();
         let done = loop {

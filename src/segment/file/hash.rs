@@ -5,7 +5,7 @@ use std::task::{Context, Poll};
 
 use futures_util::future::join;
 
-use crate::digest::{Tree, TreeAndFlat, TreeHasher, chunk_count};
+use crate::digest::{FlatHasher, Tree, TreeHasher, chunk_count};
 use crate::ids::Digest;
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT, SEGMENT_BYTES_MAX};
 use crate::uring::{Buffer, Core, Errno, File, Priority, Task, yield_now};
@@ -69,20 +69,25 @@ impl Inner {
         Ok(hasher.finish())
     }
 
-    /// Returns the digest tree and the flat digest of an open file's content. For more than one chunk this runs at bulk
+    /// Returns the digest tree of an open file, and its flat one if asked. For more than one chunk this runs at bulk
     /// priority, whatever the caller's own priority is, so that urgent work goes first.
     pub(in crate::segment) async fn tree_and_flat(
         &self,
         file: (File, bool),
         path: &str,
         len: u64,
-    ) -> Result<(Tree, Digest), DiskError> {
-        bounded(path, len)?;
-        let mut hasher = TreeAndFlat::new(self.options.kernel);
+        with_flat: bool,
+    ) -> Result<(Tree, Option<Digest>), DiskError> {
+        let mut tree = TreeHasher::with_chunks(self.options.kernel, bounded(path, len)?);
+        let mut flat = with_flat.then(FlatHasher::new);
         let name = path.to_owned();
         let digesting = async move {
-            scan(&file, &name, len, |bytes| hasher.update(bytes)).await?;
-            Ok(hasher.finish())
+            let update = |bytes: &[u8]| {
+                tree.update(bytes);
+                flat.iter_mut().for_each(|flat| flat.update(bytes));
+            };
+            scan(&file, &name, len, update).await?;
+            Ok((tree.finish(), flat.map(FlatHasher::finish)))
         };
         if len <= CHUNK_BYTES as u64 {
             return digesting.await;

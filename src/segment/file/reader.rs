@@ -8,7 +8,7 @@ use crate::limits::{CHUNK_BYTES, CLOSE_ASIDE_BYTES_MIN, PATH_BYTES_MAX};
 use crate::uring::{Buffer, Dir, Errno, Extent, File, OpenOptions};
 
 use crate::segment::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
-use crate::segment::file::chunked::{ChunkUnread, ChunkedFile, is_resident};
+use crate::segment::file::chunked::{ChunkUnread, ChunkedFile};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::absent;
@@ -144,18 +144,16 @@ impl Inner {
         len: u64,
         may_be_resident: bool,
     ) -> Result<Option<(File, bool)>, DiskError> {
-        let options = OpenOptions::default();
-        let opened = match self.open_direct(folder, name, len, options).await {
-            Ok(opened) => opened,
-            // The name does not belong to a regular file.
-            Err(Errno::INVALID) => return Ok(None),
-            Err(errno) => return absent(errno, Doing::Open, name),
+        let opened = match may_be_resident {
+            true => self.open_to_read(folder, name, len).await,
+            false => self.open_direct(folder, name, len, OpenOptions::default()).await,
         };
-        if opened.1 && may_be_resident && is_resident(&opened.0, len).await {
-            let file = folder.open(name, options).await.map_err(failed(Doing::Open, name))?;
-            return Ok(Some((file, false)));
+        match opened {
+            Ok(opened) => Ok(Some(opened)),
+            // The name does not belong to a regular file.
+            Err(Errno::INVALID) => Ok(None),
+            Err(errno) => absent(errno, Doing::Open, name),
         }
-        Ok(Some(opened))
     }
 }
 

@@ -4,11 +4,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use futures_util::stream::{self, StreamExt};
+use futures_util::future::join_all;
 
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::INLINE_UNSYNCED_MAX;
-use crate::uring::{Core, Dir, Errno, Notify, OpenOptions, Priority, timeout};
+use crate::uring::{Core, Dir, Errno, File, Notify, OpenOptions, Permit, Priority, timeout};
 
 use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::Record;
@@ -18,15 +18,15 @@ use crate::segment::landing::folder_sync::FolderSync;
 const PAUSE: Nanos = Nanos::from_millis(200);
 /// Files that end the pause. Their flushes then run beside further registrations, before these have to wait.
 const ENOUGH: usize = INLINE_UNSYNCED_MAX / 4;
-/// Files that are flushed at a time.
-const FLUSHES_MAX: usize = 12;
-/// Files that are flushed between two writes of the inventory.
-const BATCH: usize = 1024;
+/// Files that are opened for one shared flush.
+const OPENED_MAX: usize = 128;
 
 /// Pinned files that are not known to be durable.
 #[derive(Default)]
 pub(super) struct Unsynced {
     records: BTreeMap<SegmentId, Record>,
+    /// Files that have stayed open since their registration.
+    open: BTreeMap<SegmentId, (File, Permit)>,
     /// Files that the disk has failed to make durable. They are not flushed again: a second flush would report success
     /// for data that is lost.
     failed: BTreeSet<SegmentId>,
@@ -43,6 +43,7 @@ impl Unsynced {
     pub(super) fn remove(&mut self, id: SegmentId) {
         self.records.remove(&id);
         self.failed.remove(&id);
+        self.open.remove(&id);
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -56,6 +57,17 @@ impl Unsynced {
     /// Returns whether the files are flushed without a pause. A disk that refuses them gets its pause.
     fn has_enough(&self) -> bool {
         self.records.len() >= ENOUGH + self.failed.len() && !self.is_refused
+    }
+
+    /// Returns the next records to flush up to `last`, each with its file if that is open.
+    fn batch(&self, last: Option<SegmentId>) -> Vec<(Record, Option<File>)> {
+        let mut opened = 0;
+        let next = |record: &Record| {
+            let file = self.open.get(&record.id).map(|(file, _)| file.clone());
+            opened += usize::from(file.is_none());
+            (Some(record.id) <= last && opened <= OPENED_MAX).then(|| (record.clone(), file))
+        };
+        self.due().map_while(next).collect()
     }
 
     /// Returns the records that are still to be flushed.
@@ -73,10 +85,13 @@ pub(in crate::segment) struct Pins {
 
 impl Inventory {
     /// Shows the record of a pinned file at once. The file is made durable a little later, together with others.
-    pub(in crate::segment) fn append_unsynced(&self, record: Record, pins: Pins) {
+    pub(in crate::segment) fn append_unsynced(&self, record: Record, file: File, pins: Pins) {
         self.show(&record);
         let is_due = {
             let mut log = self.0.log.borrow_mut();
+            if let Some(permit) = Core::current().spare_descriptors().try_take() {
+                log.unsynced.open.insert(record.id, (file, permit));
+            }
             log.unsynced.records.insert(record.id, record);
             if log.unsynced.has_enough() {
                 log.unsynced.gathered.notify();
@@ -116,23 +131,19 @@ impl Inventory {
     pub(in crate::segment) async fn sync_files(&self, pins: &Pins) {
         let last = self.0.log.borrow().unsynced.due().next_back().map(|record| record.id);
         loop {
-            let batch: Vec<Record> = {
+            let batch = {
                 let unsynced = &mut self.0.log.borrow_mut().unsynced;
                 let is_due = unsynced.due().next().is_some();
                 unsynced.is_due = is_due;
-                unsynced.due().take_while(|record| Some(record.id) <= last).take(BATCH).cloned().collect()
+                unsynced.batch(last)
             };
             if batch.is_empty() {
                 return self.end_attempt(false);
             }
-            let flushed = stream::iter(batch).map(async |record: Record| {
-                let done = flush(pins, &record).await;
-                (record, done)
-            });
-            let flushed: Vec<_> = flushed.buffer_unordered(FLUSHES_MAX).collect().await;
+            let flushed = flush(pins, &batch).await;
             // A failed flush of the names is tried again, as it is for all pins.
             let mut is_refused = pins.sync.sync().await.is_err();
-            for (record, done) in flushed {
+            for ((record, _), done) in batch.into_iter().zip(flushed) {
                 if !self.0.log.borrow().unsynced.has(record.id) {
                     continue; // the segment was removed or replaced meanwhile
                 }
@@ -163,8 +174,12 @@ impl Inventory {
     }
 }
 
-/// Flushes a pinned file. The outer error is that of opening it.
-async fn flush(pins: &Pins, record: &Record) -> Result<Result<(), Errno>, Errno> {
-    let file = pins.folder.open(&record.stem().to_string(), OpenOptions::default()).await?;
-    Ok(file.sync_segment().await)
+/// Flushes pinned files at the same time. The outer error of each is that of opening it.
+async fn flush(pins: &Pins, batch: &[(Record, Option<File>)]) -> Vec<Result<Result<(), Errno>, Errno>> {
+    let open = async |(record, file): &(Record, Option<File>)| match file {
+        Some(file) => Ok(file.clone()),
+        None => Box::pin(pins.folder.open(&record.stem().to_string(), OpenOptions::default())).await,
+    };
+    let files = join_all(batch.iter().map(open)).await;
+    join_all(files.into_iter().map(async |file| Ok(file?.sync_segment().await))).await
 }

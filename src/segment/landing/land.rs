@@ -6,12 +6,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use futures_util::future::join;
+use futures_util::future::{join, join_all};
 use futures_util::stream::{self, StreamExt};
 
 use crate::ids::{Digest, SegmentId};
 use crate::limits::STORE_OPERATIONS_MAX;
-use crate::uring::{Core, Dir, Priority};
+use crate::uring::{Core, Dir, Priority, Stat};
 
 use crate::segment::attributes::Attributes;
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -105,6 +105,8 @@ struct Flight {
     owner: Ownership,
     attributes: Option<Attributes>,
     folder: Option<Dir>,
+    /// File that has the final name before, if the new one takes its permissions.
+    older: Option<Stat>,
     /// Identity of the file, which is known from the truncation on.
     identity: Option<Identity>,
     replaced: Option<SegmentVersion>,
@@ -133,41 +135,35 @@ impl Inner {
     /// Performs one step for all landings that have not failed.
     async fn perform(&self, step: Step, flights: &mut [Flight]) {
         match step {
-            Step::Staged | Step::Written | Step::Truncated => self.each(step, flights).await,
+            Step::Staged => going(flights).for_each(|flight| flight.failed = flight.staged().err()),
+            Step::Written => {
+                for flight in going(flights) {
+                    flight.failed = flight.written().await.err();
+                }
+            }
+            Step::Truncated => each(going(flights), Flight::truncate).await,
             Step::DataSynced => {
                 let intents = self.intents(flights);
-                let (intended, ()) = join(self.inventory.append(intents), self.each(step, flights)).await;
+                let (intended, ()) = join(
+                    self.inventory.append(intents),
+                    each(going(flights), async |flight| self.sync_data(flight).await),
+                )
+                .await;
                 fail_all(flights.iter_mut(), intended);
             }
             Step::ListDurable => {
-                self.each(step, flights).await;
+                let listed = going(flights).filter(|flight| flight.staging.chunks.chunk_count() > 1);
+                each(listed, async |flight| Ok(flight.staging.write_list().await?)).await;
                 self.sync_lists(flights).await;
             }
             Step::Renamed => {
                 self.open_folders(flights).await;
-                self.each(step, flights).await;
+                self.look_at_names(flights).await;
+                each(going(flights), async |flight| self.rename(flight).await).await;
             }
             Step::DirSynced => self.sync_folders(flights).await,
             Step::Recorded => self.record(flights).await,
         }
-    }
-
-    /// Performs a step for each landing separately, several at a time.
-    async fn each(&self, step: Step, flights: &mut [Flight]) {
-        let going = flights.iter_mut().filter(|flight| flight.failed.is_none());
-        let one = async |flight: &mut Flight| {
-            let done = match step {
-                Step::Staged => flight.staged(),
-                Step::Written => flight.written().await,
-                Step::Truncated => flight.truncate().await,
-                Step::DataSynced => self.sync_data(flight).await,
-                Step::ListDurable => flight.staging.write_list().await.map_err(LandError::from),
-                Step::Renamed => self.rename(flight).await,
-                Step::DirSynced | Step::Recorded => unreachable!("{step:?} is one act for all"),
-            };
-            flight.failed = done.err();
-        };
-        stream::iter(going).for_each_concurrent(STORE_OPERATIONS_MAX, one).await;
     }
 
     /// Fails the landings that are out of date. A landing is out of date in these cases:
@@ -211,7 +207,7 @@ impl Inner {
             None => flight.staging.file.sync_segment().await,
         };
         if let Err(errno) = synced {
-            flight.staging.throw_away().await;
+            Box::pin(flight.staging.throw_away()).await;
             return Err(LandError::SyncFailed(failed(Doing::SyncData, path)(errno)));
         }
         Ok(())
@@ -227,7 +223,7 @@ impl Inner {
         }
     }
 
-    /// Opens every final folder once, and creates it if it is absent.
+    /// Opens every final folder once, creates it if it is absent, and makes its own name durable.
     async fn open_folders(&self, flights: &mut [Flight]) {
         let mut open: BTreeMap<String, Result<Dir, DiskError>> = BTreeMap::new();
         for flight in flights.iter().filter(|flight| flight.failed.is_none() && flight.attributes.is_some()) {
@@ -235,21 +231,38 @@ impl Inner {
             if !open.contains_key(path.folder()) {
                 let make = async {
                     self.make_open_folders(path).await?;
-                    self.make_folder(path.folder()).await
+                    self.open_or_make_folder(path.folder()).await
                 };
                 open.insert(path.folder().to_owned(), Box::pin(make).await);
             }
         }
-        for flight in flights.iter_mut().filter(|flight| flight.failed.is_none()) {
+        for flight in going(flights) {
             let name = flight.staging.want.path.folder();
             if !open.contains_key(name) {
-                open.insert(name.to_owned(), self.make_folder(name).await);
+                open.insert(name.to_owned(), self.open_or_make_folder(name).await);
             }
             match &open[name] {
                 Ok(dir) => flight.folder = Some(dir.clone()),
                 Err(error) => flight.failed = Some(error.clone().into()),
             }
         }
+        let durable = by_folder(flights)
+            .map(async |(folder, flights)| fail_all(flights.into_iter(), self.sync_above(&folder).await));
+        join_all(durable).await;
+    }
+
+    /// Finds the files whose permissions the new ones take, with one request for each folder.
+    async fn look_at_names(&self, flights: &mut [Flight]) {
+        if self.umask.get().is_none() {
+            return;
+        }
+        let looks = by_folder(flights).map(async |(_, flights)| {
+            let Some(folder) = flights[0].folder.clone() else { return };
+            let names = Vec::from_iter(flights.iter().map(|flight| flight.staging.want.path.name()));
+            let found = folder.stat_names(&names).await.unwrap_or_default();
+            flights.into_iter().zip(found).for_each(|(flight, found)| flight.older = found.ok());
+        });
+        join_all(looks).await;
     }
 
     /// Gives the staged file its final name. If the engine owns the names, the file only gets a free one.
@@ -258,7 +271,7 @@ impl Inner {
         let folder = flight.folder.as_ref().expect("the folder was opened or the flight has failed");
         if let Some(before) = self.left_to_engine(&flight.engine, &flight.record(), folder).await? {
             let ours = flight.record().identity;
-            self.land_engine_file(&before, (&flight.staging.file, ours), folder).await?;
+            Box::pin(self.land_engine_file(&before, (&flight.staging.file, ours), folder)).await?;
             flight.owner = Ownership::Engine;
             return Ok(());
         }
@@ -272,10 +285,10 @@ impl Inner {
                 if self.options.keeps_replaced
                     && let Some(old) = flight.replaced.filter(|old| *old != want.stem())
                 {
-                    self.pin_replaced(old, folder, &want.path).await;
+                    Box::pin(self.pin_replaced(old, folder, &want.path)).await;
                 }
                 if flight.attributes.is_none() {
-                    self.set_mode(&flight.staging.file, folder, want.path.name()).await;
+                    self.set_mode(&flight.staging.file, flight.older, want.path.name()).await;
                 }
                 let ours = flight.record().identity;
                 self.give_name((want.stem(), &ours), folder, &want.path).await?;
@@ -299,13 +312,9 @@ impl Inner {
         if self.hooks.sabotaged(Sabotage::RenameWithoutDirSync) {
             return;
         }
-        let going = flights.iter().filter(|flight| flight.failed.is_none());
-        let folders: BTreeSet<String> =
-            going.map(|flight| flight.staging.want.path.folder().to_owned()).collect();
-        for folder in folders {
-            let synced = self.sync_folder(&folder).await;
-            fail_all(flights.iter_mut().filter(|flight| flight.staging.want.path.folder() == folder), synced);
-        }
+        let durable = by_folder(flights)
+            .map(async |(folder, flights)| fail_all(flights.into_iter(), self.sync_folder(&folder).await));
+        join_all(durable).await;
     }
 
     /// Writes the records of all landings with one durable write.
@@ -345,17 +354,39 @@ impl Inner {
         replaced: Option<SegmentVersion>,
     ) {
         let done = match self.staged.borrow().contains(&stem) || has_map {
-            true => self.unlink_staged(stem).await,
+            true => Box::pin(self.unlink_staged(stem)).await,
             false => Ok(()),
         };
         let dropped = match replaced.filter(|old| *old != stem) {
-            Some(old) => self.drop_replaced(old).await,
+            Some(old) => Box::pin(self.drop_replaced(old)).await,
             None => Ok(()),
         };
         if let Err(error) = done.and(dropped) {
             tracing::debug!(%error, "left for the next start");
         }
     }
+}
+
+/// Returns the landings that have not failed.
+fn going(flights: &mut [Flight]) -> impl Iterator<Item = &mut Flight> {
+    flights.iter_mut().filter(|flight| flight.failed.is_none())
+}
+
+/// Performs a step for landings at the same time, so that they share flushes and the wakes of a thread.
+async fn each(
+    flights: impl Iterator<Item = &mut Flight>,
+    step: impl AsyncFn(&mut Flight) -> Result<(), LandError>,
+) {
+    join_all(flights.map(async |flight| flight.failed = step(flight).await.err())).await;
+}
+
+/// Returns the landings that have not failed, by their final folders.
+fn by_folder(flights: &mut [Flight]) -> impl Iterator<Item = (String, Vec<&mut Flight>)> {
+    let mut folders = BTreeMap::<_, Vec<_>>::new();
+    for flight in going(flights) {
+        folders.entry(flight.staging.want.path.folder().to_owned()).or_default().push(flight);
+    }
+    folders.into_iter()
 }
 
 /// Fails all landings that have not failed yet, if an operation that they share has failed.
@@ -374,6 +405,7 @@ impl Flight {
             staging: landing.0,
             owner,
             folder: None,
+            older: None,
             identity: None,
             replaced: None,
             engine: EngineFile::None,

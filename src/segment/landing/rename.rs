@@ -68,15 +68,15 @@ impl Inner {
         for _ in 0..RENAME_ATTEMPTS_MAX {
             let there = match std::mem::take(&mut is_likely_free) {
                 true => There::Nothing,
-                false => self.there(folder, path).await?,
+                false => Box::pin(self.there(folder, path)).await?,
             };
             let tried = match there {
                 There::Nothing => self.name_new(stem, folder, path).await?,
                 There::Ours(older) => {
-                    self.name_instead(SwapName::new(stem, ours, &older), folder, path).await?
+                    Box::pin(self.name_instead(SwapName::new(stem, ours, &older), folder, path)).await?
                 }
                 There::Stranger(found) => {
-                    self.set_aside(folder, path, &found, &Why::Unknown(found)).await?;
+                    Box::pin(self.set_aside(folder, path, &found, &Why::Unknown(found))).await?;
                     continue;
                 }
             };

@@ -30,12 +30,17 @@ impl Store {
     ///
     /// # Errors
     /// The errors of `digest_file`, a file at `path` that is not Ringway's, or a link that cannot be made.
-    pub async fn digest_taken(&self, path: &RelativePath, from: &str) -> Result<Digested, DigestError> {
+    pub async fn digest_taken(
+        &self,
+        path: &RelativePath,
+        from: &str,
+        with_flat: bool,
+    ) -> Result<Digested, DigestError> {
         {
             let _name = self.0.names.lock(path.clone()).await;
             self.0.check_ours(path).await?;
         }
-        self.digest_kept(path, self.keep_taken(from).await?).await
+        self.digest_kept(path, self.keep_taken(from).await?, with_flat).await
     }
 
     async fn keep_taken(&self, from: &str) -> Result<Kept, DigestError> {

@@ -1,8 +1,8 @@
 //! Small files whose content travels in the log. If the engine has written such a file to the disk, its registration
 //! waits for no flush but the log's. The file and its pin are flushed later, together with others.
 
-use crate::digest::{ChunkList, TreeAndFlat};
-use crate::ids::{SegmentId, UnixNanos};
+use crate::digest::{ChunkList, FlatHasher, TreeHasher};
+use crate::ids::{Digest, SegmentId, UnixNanos};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::uring::{Buffer, Core, File, OpenOptions, Priority, Task};
 
@@ -19,8 +19,16 @@ use crate::segment::store::{Inner, Store, Want};
 pub struct SmallFile {
     /// Content of the file.
     pub content: Vec<u8>,
-    /// Task that makes the file a draft, if it is none yet. The engine gets its answer only after this task has ended.
-    pub keeping: Option<Task<()>>,
+    /// What has to happen before the engine gets its answer, and may delete the file.
+    pub keeping: Option<Keeping>,
+}
+
+/// Way in which a small file gets its second name.
+pub enum Keeping {
+    /// This task makes the file a draft while the log writes.
+    Task(Task<()>),
+    /// The pin is the file's first link, which saves a rename. `Store::finish_keeping` makes a draft if there is no pin yet.
+    Pin(RelativePath, Digest),
 }
 
 /// Small file that was read and digested.
@@ -33,41 +41,73 @@ struct Read {
 }
 
 impl Store {
-    /// Digests and keeps a file as `digest_file` does. If the file is small, its content is returned too.
+    /// Digests and keeps a file as `digest_with` does. If the file is small, its content is returned too.
+    /// `is_busy` prefers less work to an earlier answer.
     ///
     /// # Errors
     /// The errors of `digest_file`.
     pub async fn digest_small(
         &self,
         path: &RelativePath,
+        with_flat: bool,
+        is_busy: bool,
     ) -> Result<(Digested, Option<SmallFile>), DigestError> {
-        let Some(Read { file, digested, content, was_written }) = self.read_small(path).await else {
-            return Ok((self.digest_file(path).await?, None));
+        let Some(Read { file, digested, content, was_written }) = self.read_small(path, with_flat).await
+        else {
+            return Ok((Box::pin(self.digest_with(path, with_flat)).await?, None));
         };
         // Content that is only in the page cache is flushed first. After a power cut, the engine may read its file
         // before this node has restored it from the log.
         let may_go_ahead =
             was_written && !self.0.links_refused.get() && self.0.inventory.wait_for_flushes().await;
+        let Digested { root, identity, ref chunks, .. } = digested;
+        let draft = UnregisteredFile { identity, chunks: chunks.clone(), file, name: None, is_synced: false };
+        self.0.has_engine.set(true);
+        if may_go_ahead && is_busy && self.id_at(path).is_none() && !self.0.names.is_locked(path) {
+            self.0.drafts.borrow_mut().entry((path.clone(), root)).or_default().claimed.push(draft);
+            return Ok((
+                digested,
+                Some(SmallFile { content, keeping: Some(Keeping::Pin(path.clone(), root)) }),
+            ));
+        }
         let Some(name) = may_go_ahead.then(|| self.0.names.try_lock(path)).flatten() else {
-            let durable = self.digest_file(path).await?;
+            drop(draft);
+            let durable = Box::pin(self.digest_with(path, with_flat)).await?;
             let small = (durable.root == digested.root).then_some(SmallFile { content, keeping: None });
             return Ok((durable, small));
         };
-        let (store, path, theirs) = (self.clone(), path.clone(), digested.clone());
+        let (store, path) = (self.clone(), path.clone());
         // The link is made while the log writes. `pin` waits for the lock of the name, and so finds the draft.
         let keeping = Core::current().spawn(Priority::Urgent, async move {
-            if let Err(error) = store.keep_small(&path, file, theirs).await {
-                tracing::warn!(%error, %path, "a file cannot be kept; its content comes from the log");
-            }
+            store.keep_small(&path, draft).await;
             drop(name);
         });
-        Ok((digested, Some(SmallFile { content, keeping: Some(keeping) })))
+        Ok((digested, Some(SmallFile { content, keeping: Some(Keeping::Task(keeping)) })))
+    }
+
+    /// Returns when a small file has a pin or the name of a draft, if it can have one.
+    pub async fn finish_keeping(&self, keeping: Keeping) {
+        let key = match keeping {
+            Keeping::Task(task) => return task.await.unwrap_or_default(),
+            Keeping::Pin(path, root) => (path, root),
+        };
+        let _name = self.0.names.lock(key.0.clone()).await;
+        let unlinked = self.0.take_draft_by(&key, |drafts| {
+            let claimed = drafts.claimed.iter().position(UnregisteredFile::is_unlinked);
+            claimed
+                .map(|at| drafts.claimed.remove(at))
+                .or_else(|| drafts.parked.take_if(|draft| draft.is_unlinked()))
+        });
+        if let Some(draft) = unlinked {
+            Box::pin(self.keep_small(&key.0, draft)).await;
+        }
     }
 
     /// Reads and digests a small file. Returns `None` for any other file and any error, which `digest_file` names.
-    async fn read_small(&self, path: &RelativePath) -> Option<Read> {
-        let file = self.0.segments().open(path.as_str(), OpenOptions::default()).await.ok()?;
-        let identity = Identity::from(file.stat().await.ok()?);
+    async fn read_small(&self, path: &RelativePath, with_flat: bool) -> Option<Read> {
+        let (file, stat) =
+            self.0.segments().open_with_stat(path.as_str(), OpenOptions::default()).await.ok()?;
+        let identity = Identity::from(stat);
         let len = Some(identity.bytes).filter(|len| (1..=INLINE_FILE_BYTES_MAX).contains(len))?;
         let bytes = usize::try_from(len).expect("the file is small");
         // A file that was written past the page cache would look like a flushed one after the read.
@@ -77,34 +117,39 @@ impl Store {
             return None;
         }
         let content = buffer.memory()[..bytes].to_vec();
-        let mut hasher = TreeAndFlat::new(self.0.options.kernel);
+        let mut hasher = TreeHasher::new(self.0.options.kernel);
         hasher.update(&content);
-        let (tree, flat) = hasher.finish();
+        let mut flat = with_flat.then(FlatHasher::new);
+        flat.iter_mut().for_each(|flat| flat.update(&content));
+        let (tree, flat) = (hasher.finish(), flat.map(FlatHasher::finish));
         let root = tree.root;
         let chunks = ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root");
         Some(Read { file, digested: Digested { len, root, chunks, flat, identity }, content, was_written })
     }
 
-    /// Makes a file a draft that `read_small` has digested.
-    async fn keep_small(
-        &self,
-        path: &RelativePath,
-        file: File,
-        digested: Digested,
-    ) -> Result<(), DigestError> {
-        let Digested { root, chunks, identity, .. } = digested;
-        self.0.has_engine.set(true);
-        let not_found = |errno| DiskError::from_open(path, errno);
-        let folder = self.0.folder_of(path).await.map_err(not_found)?;
-        let name = self.link_draft(&folder, path, &identity).await.map_err(not_found)?;
-        // A file without a second name cannot be opened again for a later flush.
-        let is_synced = name.is_none();
-        if is_synced {
-            self.0.sync_draft(&file, path).await?;
+    /// Gives the draft of a small file its second name.
+    async fn keep_small(&self, path: &RelativePath, mut draft: UnregisteredFile) {
+        let kept = async {
+            let not_found = |errno| DiskError::from_open(path, errno);
+            let folder = self.0.folder_of(path).await.map_err(not_found)?;
+            draft.name = self.link_draft(&folder, path, &draft.identity).await.map_err(not_found)?;
+            // A file without a second name cannot be opened again for a later flush.
+            draft.is_synced = draft.name.is_none();
+            if draft.is_synced { self.0.sync_draft(&draft.file, path).await } else { Ok(()) }
+        };
+        match kept.await {
+            Ok(()) => self
+                .0
+                .drafts
+                .borrow_mut()
+                .entry((path.clone(), draft.chunks.root()))
+                .or_default()
+                .claimed
+                .push(draft),
+            Err(error) => {
+                tracing::warn!(%error, %path, "a file cannot be kept; its content comes from the log")
+            }
         }
-        let draft = UnregisteredFile { identity, chunks, file, name, is_synced };
-        self.0.drafts.borrow_mut().entry((path.clone(), root)).or_default().claimed.push(draft);
-        Ok(())
     }
 
     /// Moves a file to quarantine that a power cut has damaged before it was durable. The file was registered with this
@@ -137,6 +182,21 @@ impl Store {
 }
 
 impl Inner {
+    /// Makes the pin of a draft that has no second name yet. Returns `None` if the file has changed or takes no link.
+    pub(super) async fn pin_unlinked(
+        &self,
+        want: &Want,
+        draft: UnregisteredFile,
+    ) -> Option<UnregisteredFile> {
+        let name = want.stem().to_string();
+        if Identity::from(draft.file.stat().await.ok()?) != draft.identity {
+            return None;
+        }
+        draft.file.link(&self.folders.pins, &name).await.ok()?;
+        self.inventory.set_pin(want.stem(), true);
+        Some(UnregisteredFile { name: Some(name), ..draft })
+    }
+
     /// Checks that a name in `pins/` has the small file that was digested, and removes the name if it has another one.
     ///
     /// The check comes after the draft's rename. Before it, the look would cost the log's next flush a write

@@ -15,7 +15,7 @@ use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
 use crate::limits::DRAFTS_OF_FILE_MAX;
-use crate::uring::{Dir, Errno, File, FileKind, OpenOptions};
+use crate::uring::{Dir, Errno, File, FileKind};
 
 use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
 use crate::segment::file::hash::identity_of;
@@ -39,8 +39,8 @@ pub struct Digested {
     pub root: Digest,
     /// Chunk list.
     pub chunks: VerifiedChunks,
-    /// Flat SHA-256 digest, computed in the same pass.
-    pub flat: Digest,
+    /// Flat SHA-256 digest, computed in the same pass if it was asked for.
+    pub flat: Option<Digest>,
     /// Identity of the file, which was the same before, during and after digesting.
     pub identity: Identity,
 }
@@ -53,7 +53,15 @@ impl Store {
     /// # Errors
     /// There is no such regular file, it changed meanwhile, or a disk operation fails.
     pub async fn digest_file(&self, path: &RelativePath) -> Result<Digested, DigestError> {
-        self.digest_kept(path, self.keep(path).await?).await
+        self.digest_with(path, false).await
+    }
+
+    /// Digests a file as `digest_file` does. `with_flat` adds the flat digest, which takes as long again.
+    ///
+    /// # Errors
+    /// The errors of `digest_file`.
+    pub async fn digest_with(&self, path: &RelativePath, with_flat: bool) -> Result<Digested, DigestError> {
+        self.digest_kept(path, self.keep(path).await?, with_flat).await
     }
 
     /// Digests a kept file and makes it a draft.
@@ -61,8 +69,9 @@ impl Store {
         &self,
         path: &RelativePath,
         (file, direct, identity, name): Kept,
+        with_flat: bool,
     ) -> Result<Digested, DigestError> {
-        let hashed = self.hash_kept((&file, direct), path, identity).await;
+        let hashed = self.hash_kept((&file, direct), path, identity, with_flat).await;
         let (chunks, flat) = match hashed {
             Ok(hashed) => hashed,
             Err(error) => {
@@ -92,10 +101,14 @@ impl Store {
         let draft = match made {
             Ok(Some(made)) => made,
             missing => match self.0.take_draft(&want.path, want.root) {
+                Some(draft) if draft.is_unlinked() => match self.0.pin_unlinked(want, draft).await {
+                    Some(draft) => draft,
+                    None => Box::pin(self.digest_again(want)).await?,
+                },
                 Some(draft) => draft,
                 None => {
                     missing?;
-                    self.digest_again(want).await?
+                    Box::pin(self.digest_again(want)).await?
                 }
             },
         };
@@ -131,9 +144,11 @@ impl Store {
             return Err(PinError::Superseded { by });
         }
         match self.0.older_in_place(want).await? {
-            Some(older) if draft.name.is_some() => self.0.land_draft(want, draft, Some(&older)).await,
+            Some(older) if draft.name.is_some() => {
+                Box::pin(self.0.land_draft(want, draft, Some(&older))).await
+            }
             None if draft.is_taken() && self.0.is_name_free(want).await? => {
-                self.0.land_draft(want, draft, None).await
+                Box::pin(self.0.land_draft(want, draft, None)).await
             }
             Some(_) | None => self.0.settle_pin(want, draft).await,
         }
@@ -172,7 +187,7 @@ impl Store {
         let linked = self.link_draft(&folder, path, &identity).await.map_err(not_found)?;
         let pins = &self.0.folders.pins;
         let (within, at) = linked.as_deref().map_or((&folder, path.name()), |name| (pins, name));
-        let opened = self.0.open_direct(within, at, identity.bytes, OpenOptions::default()).await;
+        let opened = self.0.open_to_read(within, at, identity.bytes).await;
         match opened {
             Ok((file, direct)) => Ok((file, direct, identity, linked)),
             Err(errno) => {
@@ -223,13 +238,15 @@ impl Store {
         (file, direct): (&File, bool),
         path: &RelativePath,
         expected: Identity,
-    ) -> Result<(VerifiedChunks, Digest), DigestError> {
+        with_flat: bool,
+    ) -> Result<(VerifiedChunks, Option<Digest>), DigestError> {
         let unchanged = async || match identity_of(file, path.as_str()).await? {
             found if found == expected => Ok(()),
             found => Err(DigestError::Changed { expected, found }),
         };
         unchanged().await?;
-        let digesting = self.0.tree_and_flat((file.clone(), direct), path.as_str(), expected.bytes);
+        let digesting =
+            self.0.tree_and_flat((file.clone(), direct), path.as_str(), expected.bytes, with_flat);
         let (tree, flat) = digesting.await?;
         unchanged().await?;
         // A registered file has to survive a power cut here, although the engine may not have synced it.
@@ -336,7 +353,9 @@ impl Inner {
     /// Makes a draft the segment's pin and records it. Nobody has to wait for the names and the record: either the
     /// content and the draft's name are durable already, or the log has the content.
     async fn settle_pin(&self, want: &Want, mut draft: UnregisteredFile) -> Result<(), PinError> {
-        let stem = want.stem();
+        let (stem, pin) = (want.stem(), want.stem().to_string());
+        // A draft with the name of the pin was opened by that name, or linked by its descriptor.
+        let is_renamed = draft.name.as_ref() != Some(&pin);
         if let Some(name) = &draft.name
             && let Err(error) = self.rename_pin(stem, name).await
         {
@@ -363,8 +382,10 @@ impl Inner {
         if draft.is_synced {
             self.inventory.append_later(record, &self.folders.pins_sync);
         } else {
-            self.check_link(want, &stem.to_string(), draft.identity).await?;
-            self.inventory.append_unsynced(record, self.folders.pins());
+            if is_renamed {
+                self.check_link(want, &pin, draft.identity).await?;
+            }
+            self.inventory.append_unsynced(record, draft.file, self.folders.pins());
         }
         Ok(())
     }

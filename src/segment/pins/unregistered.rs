@@ -41,6 +41,11 @@ pub(in crate::segment) struct Drafts {
 }
 
 impl UnregisteredFile {
+    /// Returns whether the draft is a small file that has not been linked yet. Its first link may be its pin.
+    pub(in crate::segment) fn is_unlinked(&self) -> bool {
+        self.name.is_none() && !self.is_synced
+    }
+
     /// Returns whether the draft is a checkpoint's file. Such a file belongs to Ringway and gets the segment's name.
     pub(in crate::segment) fn is_taken(&self) -> bool {
         self.name.as_deref().is_some_and(is_taken)
@@ -48,6 +53,10 @@ impl UnregisteredFile {
 }
 
 impl Drafts {
+    fn has_unlinked(&self, file: &Identity) -> bool {
+        self.claimed.iter().chain(&self.parked).any(|draft| draft.is_unlinked() && draft.identity == *file)
+    }
+
     fn names(&self) -> impl Iterator<Item = &String> {
         self.claimed.iter().chain(&self.parked).filter_map(|draft| draft.name.as_ref())
     }
@@ -206,6 +215,9 @@ impl Inner {
     /// and not recorded yet.
     pub(in crate::segment) async fn is_proposed(&self, found: &Identity) -> Result<bool, DiskError> {
         self.list_pins().await?;
+        if self.drafts.borrow().values().any(|drafts| drafts.has_unlinked(found)) {
+            return Ok(true);
+        }
         let names: Vec<String> = {
             let (drafts, table) = (self.draft_names.borrow(), self.inventory.table());
             let drafts = drafts.keys().filter(|name| is_draft_of(name, found)).cloned();
@@ -238,6 +250,6 @@ impl Inner {
         if !self.may_be_pinned(&stem) {
             return Ok(None);
         }
-        self.open_draft(stem.to_string(), want).await
+        Box::pin(self.open_draft(stem.to_string(), want)).await
     }
 }

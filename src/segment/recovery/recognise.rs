@@ -6,6 +6,7 @@ use std::collections::BTreeSet;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 
 use crate::ids::SegmentId;
+use crate::uring::Errno;
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::hash::identity_of;
@@ -82,6 +83,24 @@ impl Store {
         let Want { id, ref path, len, root } = *want;
         let record = Record { id, root, len, path: path.clone(), identity, owner: Ownership::Engine };
         self.0.keep_adopted(&record, tree).await.map(|()| true)
+    }
+
+    /// Returns those of `wants` under whose paths something may be. Neighbours in a folder share one request.
+    pub async fn occupied<'a>(&self, wants: &'a [Want]) -> Vec<&'a Want> {
+        let mut occupied = Vec::new();
+        for wants in wants.chunk_by(|one, other| one.path.folder() == other.path.folder()) {
+            let names = Vec::from_iter(wants.iter().map(|want| want.path.name()));
+            let found = async { self.0.folder_of(&wants[0].path).await?.stat_names(&names).await }.await;
+            let found = found.unwrap_or_else(|errno| vec![Err(errno); wants.len()]);
+            occupied.extend(
+                wants
+                    .iter()
+                    .zip(found)
+                    .filter(|(_, found)| *found != Err(Errno::NOT_FOUND))
+                    .map(|(want, _)| want),
+            );
+        }
+        occupied
     }
 
     /// Returns whether a file whose content is unknown is this segment, and records it as such. The content is unknown

@@ -57,7 +57,7 @@ impl Store {
             self.0.hooks.reach(Step::Staged, Edge::Before).await;
         }
         let (opened, claim) = match is_staged {
-            true => (self.0.open_staged(&want).await.map_err(BeginError::from), claim),
+            true => (Box::pin(self.0.open_staged(&want)).await.map_err(BeginError::from), claim),
             false => self.create_staged(&want, claim).await?,
         };
         let staging = Rc::new(Staging::new(Rc::clone(&self.0), want, chunks, opened?, claim));
@@ -65,7 +65,7 @@ impl Store {
         if is_staged {
             staging.is_resumed.set(true);
             if !broken::is(Broken::ProgressForgotten) {
-                staging.resume().await?;
+                Box::pin(staging.resume()).await?;
             }
         } else {
             staging.is_exact.set(staging.will_be_exact());
@@ -147,7 +147,7 @@ impl Store {
                 is_useless = stat.map_or(true, |stat| stat.links > 1);
             }
             if is_useless {
-                self.0.unlink_staged(other).await?;
+                Box::pin(self.0.unlink_staged(other)).await?;
             }
         }
         Ok(())

@@ -9,19 +9,22 @@ use crate::ids::{Digest, UnixNanos};
 use crate::journal::{Change, NewSegment};
 use crate::limits::{INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
 use crate::manifest::{InlineFile, Label, Operation, Reason, Refusal, Registration, SafePath, Tier};
-use crate::segment::{Digested, Identity, RelativePath, SmallFile};
-use crate::uring::{Core, Task};
+use crate::segment::{Digested, Identity, Keeping, RelativePath, SmallFile};
+use crate::uring::Core;
 
 use crate::shard::context::Inner;
 use crate::shard::proposals::error::ProposalError;
+
+/// Batches in progress from which on the rate counts more than the latency of each.
+const BUSY_BATCHES: usize = 3;
 
 /// Place from which the content of a change's file is read.
 pub(in crate::shard) enum Content<'a> {
     /// The engine's file.
     File,
     /// The engine's file. If it is small, its content travels in the log, for the change at this position. The
-    /// tasks are those of `SmallFile::keeping`.
-    Inline(&'a mut Vec<InlineFile>, &'a mut Vec<Task<()>>, u32),
+    /// second list gets each `SmallFile::keeping`.
+    Inline(&'a mut Vec<InlineFile>, &'a mut Vec<Keeping>, u32),
     /// A checkpoint's file of this name.
     Captured(&'a str),
 }
@@ -40,13 +43,17 @@ pub(super) struct Prepared {
 type FileIdentity = (u64, UnixNanos);
 
 impl Inner {
+    pub(in crate::shard) fn has_many_batches(&self) -> bool {
+        self.proposals.preparing.get() >= BUSY_BATCHES
+    }
+
     /// Digests and pins the files, and returns the operations of the batch.
     pub(super) async fn prepare(
         &self,
         asked: &[Change],
         captured: &[String],
         drafts: &mut Vec<(RelativePath, Digest)>,
-        keeping: &mut Vec<Task<()>>,
+        keeping: &mut Vec<Keeping>,
     ) -> Result<Prepared, ProposalError> {
         let is_short = asked.len() <= INLINE_CHANGES_MAX;
         if !is_short && captured.is_empty() {
@@ -109,14 +116,14 @@ impl Inner {
             Change::Update(new) => (true, new),
         };
         // Boxed, to keep the future small for a change without a file.
-        let digested = Box::pin(self.digest(path, content, drafts)).await?;
+        let digested = Box::pin(self.digest(path, (content, flat.is_some()), drafts)).await?;
         let Identity { inode, bytes, modified, .. } = digested.identity;
         if facts.is_some_and(|facts| !facts.describes(bytes, inode, modified)) {
             return Err(ProposalError::Changed { path: path.clone() });
         }
-        if let Some(expected) = flat.filter(|expected| *expected != digested.flat) {
-            let (path, found) = (path.clone(), digested.flat);
-            return Err(ProposalError::FlatDiffers { path, expected, found });
+        if let Some((expected, found)) = flat.zip(digested.flat).filter(|(expected, found)| expected != found)
+        {
+            return Err(ProposalError::FlatDiffers { path: path.clone(), expected, found });
         }
         let labels = labels.iter().map(|(name, value)| Label { name: name.clone(), value: value.clone() });
         let registration = Registration {
@@ -153,17 +160,17 @@ impl Inner {
     async fn digest(
         &self,
         path: &str,
-        content: Content<'_>,
+        (content, with_flat): (Content<'_>, bool),
         drafts: &mut Vec<(RelativePath, Digest)>,
     ) -> Result<Digested, ProposalError> {
         let relative = check_path(path)?;
         let refused = |error| ProposalError::Digest { path: path.to_owned(), error };
         self.store.check_pins_have_room().map_err(refused)?;
         let digested = match content {
-            Content::File => self.store.digest_file(&relative).await,
-            Content::Captured(name) => self.store.digest_taken(&relative, name).await,
+            Content::File => Box::pin(self.store.digest_with(&relative, with_flat)).await,
+            Content::Captured(name) => Box::pin(self.store.digest_taken(&relative, name, with_flat)).await,
             Content::Inline(files, tasks, ordinal) => {
-                let digested = self.store.digest_small(&relative).await;
+                let digested = self.store.digest_small(&relative, with_flat, self.has_many_batches()).await;
                 digested.map(|(digested, small)| {
                     let Identity { inode, modified, .. } = digested.identity;
                     if let Some(SmallFile { content, keeping }) = small {

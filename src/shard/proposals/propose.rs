@@ -14,7 +14,7 @@ use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::journal::Change;
 use crate::limits::ENTRY_BYTES_MAX;
 use crate::manifest::{Batch, CommandV10, Outcome, Refusal, Ticket};
-use crate::segment::RelativePath;
+use crate::segment::{Keeping, RelativePath};
 use crate::uring::{Core, deadline, sleep};
 
 use crate::shard::context::{Inner, Shard};
@@ -92,8 +92,13 @@ impl Shard {
                 .map(|done| (done, until))
         };
         let mut proposed = proposed.await;
-        for task in keeping {
-            task.await;
+        if let Ok((Performed { index, .. }, until)) = proposed
+            && keeping.iter().any(|one| matches!(one, Keeping::Pin(..)))
+        {
+            inner.wait_applied_here(index, until).await;
+        }
+        for one in keeping {
+            inner.store.finish_keeping(one).await;
         }
         drop(preparing);
         if let (Err(ProposalError::Digest { .. }), Recognition::Token(token)) = (&proposed, &recognition) {
@@ -271,6 +276,11 @@ impl Inner {
         }
     }
 
+    async fn wait_applied_here(&self, index: LogIndex, until: Nanos) {
+        let reached = || (self.group().watermarks().applied >= index).then_some(());
+        let _in_time = deadline(until, self.changed.until(reached)).await;
+    }
+
     /// Returns the segments of a batch, after this node has applied it. The id of a new segment is the batch's log
     /// index and the segment's position in the batch. A segment that existed already is found by its path.
     async fn applied_segments(
@@ -280,8 +290,7 @@ impl Inner {
         unchanged: u32,
         until: Nanos,
     ) -> Vec<SegmentId> {
-        let reached = || (self.group().watermarks().applied >= index).then_some(());
-        let _in_time = deadline(until, self.changed.until(reached)).await;
+        self.wait_applied_here(index, until).await;
         let machine = self.group().machine();
         let state = machine.borrow();
         let sealed = (0..).zip(asked).filter_map(|(ordinal, change)| match change {

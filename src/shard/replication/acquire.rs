@@ -64,8 +64,9 @@ impl Inner {
         if self.replication.pinning.borrow_mut().insert(entry.id) {
             self.replication.stats.own.count();
             // With its content in the log, the engine gets its answer first.
-            let may_wait =
-                self.is_inline(entry) && self.replication.pinning.borrow().len() <= PINS_WAITING_MAX;
+            let may_wait = !self.has_many_batches()
+                && self.is_inline(entry)
+                && self.replication.pinning.borrow().len() <= PINS_WAITING_MAX;
             let priority = if may_wait { Priority::Bulk } else { Priority::Urgent };
             self.spawn(priority, Rc::clone(self).pin(Rc::clone(entry), want));
         }
@@ -117,9 +118,9 @@ impl Inner {
                 Err(error) if error.is_other_content() && self.is_inline(&entry) => {
                     // The power may have failed before the file was durable. The log has its content.
                     tracing::warn!(%error, shard = %self.id, segment = %id, "a file is taken from the log");
-                    if let Some(file) = self.inline_file(&entry).await
+                    if let Some(file) = Box::pin(self.inline_file(&entry)).await
                         && let Err(error) =
-                            self.store.set_torn_aside(&want, (file.inode, file.modified)).await
+                            Box::pin(self.store.set_torn_aside(&want, (file.inode, file.modified))).await
                     {
                         tracing::warn!(%error, segment = %id, "a damaged file cannot be moved aside");
                     }

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_FILE_BYTES_MAX, LANDING_BATCH_MAX};
 use crate::manifest::{CommandV7, CommandV9, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::segment::Want;
@@ -53,7 +53,7 @@ impl Inner {
         let mut rest = BACKOFF_FIRST;
         while !self.stopped.get() {
             let due = self.replication.inline_due.until(|| {
-                let ids = self.replication.inline.borrow().due(Core::current().now(), INLINE_CHANGES_MAX);
+                let ids = self.replication.inline.borrow().due(Core::current().now(), LANDING_BATCH_MAX);
                 (!ids.is_empty() || self.stopped.get()).then_some(ids)
             });
             let next_attempt = self.replication.inline.borrow().next_attempt();
@@ -64,7 +64,7 @@ impl Inner {
             let found = self.read_from_log(&ids).await;
             if self.land_found(found).await {
                 rest = BACKOFF_FIRST;
-                if (2..INLINE_CHANGES_MAX).contains(&ids.len()) {
+                if (2..LANDING_BATCH_MAX).contains(&ids.len()) {
                     sleep(GATHER).await;
                 }
                 continue;

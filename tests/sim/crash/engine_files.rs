@@ -70,11 +70,11 @@ fn a_file_is_digested_in_one_pass_and_kept_until_it_is_dropped() {
     sim.host(node).disk.plant_file(&made.file(), &made.bytes);
     let (ours, theirs) = (store.clone(), made.clone());
     sim.block_on(&core, async move {
-        let digested = ours.digest_file(&theirs.want.path).await.expect("it is sealed");
+        let digested = ours.digest_with(&theirs.want.path, true).await.expect("it is sealed");
         let mut flat = FlatHasher::new();
         flat.update(&theirs.bytes);
         assert_eq!((digested.root, digested.len), (theirs.want.root, theirs.want.len));
-        assert_eq!(digested.flat, flat.finish());
+        assert_eq!(digested.flat, Some(flat.finish()));
         assert_eq!(digested.chunks, theirs.chunks);
         ours.pin(&theirs.want).await.expect("it has not changed");
         ours.pin(&theirs.want).await.expect("asking again is no error");

@@ -54,7 +54,7 @@ fn cut_at_every_step(older: Option<&Segment>, made: &Segment) {
         let is_proposed = Rc::new(Cell::new(false));
         let (proposed, want) = (Rc::clone(&is_proposed), made.want.clone());
         let done = sim.try_block_on(&core, async move {
-            store.digest_taken(&want.path, &name).await.expect("it does not change");
+            store.digest_taken(&want.path, &name, false).await.expect("it does not change");
             proposed.set(true);
             store.pin(&want).await.expect("nobody else is there");
         });
@@ -103,7 +103,10 @@ fn s6_what_the_engine_puts_under_the_name_meanwhile_stays() {
     let made = segment(2, "a.seg", 7000);
     let name = captured(&mut sim, node, &made);
     let (ours, want) = (store.clone(), made.want.clone());
-    sim.block_on(&core, async move { drop(ours.digest_taken(&want.path, &name).await.expect("sound")) });
+    sim.block_on(
+        &core,
+        async move { drop(ours.digest_taken(&want.path, &name, false).await.expect("sound")) },
+    );
     let theirs = planted(&mut sim, node, 1, "a.seg");
     let (ours, want) = (store.clone(), made.want.clone());
     sim.block_on(&core, async move { ours.pin(&want).await.expect("it is held all the same") });
@@ -123,11 +126,11 @@ fn s6_what_is_not_ours_is_refused_before_anything_is_taken() {
     planted(&mut sim, node, 1, "a.seg");
     let want = made.want.clone();
     sim.block_on(&core, async move {
-        let refused = store.digest_taken(&want.path, &name).await.map(drop);
+        let refused = store.digest_taken(&want.path, &name, false).await.map(drop);
         assert_eq!(refused, Err(DigestError::Occupied));
         // A file that the engine has registered is protected in the same way, because its name belongs to the engine.
         store.digest_file(&want.path).await.expect("sealed");
-        assert_eq!(store.digest_taken(&want.path, &name).await.map(drop), Err(DigestError::Occupied));
+        assert_eq!(store.digest_taken(&want.path, &name, false).await.map(drop), Err(DigestError::Occupied));
     });
     assert_eq!(pins(&sim, node), 1, "the engine's own draft");
 }
@@ -141,7 +144,7 @@ fn s6_a_checkpoint_that_comes_late_does_not_take_the_newer_one_s_name() {
     let (ours, wants) = (store.clone(), [late.want.clone(), new.want.clone()]);
     sim.block_on(&core, async move {
         for (want, name) in wants.iter().zip(&names) {
-            ours.digest_taken(&want.path, name).await.expect("it does not change");
+            ours.digest_taken(&want.path, name, false).await.expect("it does not change");
         }
         ours.pin(&wants[1]).await.expect("first");
         assert_eq!(ours.pin(&wants[0]).await, Err(PinError::Superseded { by: id(3) }));
