@@ -68,6 +68,10 @@ fn run(cli: Cli) -> Result<(), Failure> {
     if !stops {
         end_on_signal()?;
     }
+    // The engine of `run` would inherit the limit, and may not expect a high one.
+    if stops && !matches!(command, Command::Run(_)) {
+        ringway::engine::raise_open_files();
+    }
     match command {
         Command::Up(asked) => up::run(&asked, output, up::Verbosity { verbose, quiet }),
         Command::Node(asked) => node::run(&asked, output),

@@ -62,24 +62,25 @@ impl CommandV7 {
         Some(command.batch.changed_paths())
     }
 
-    /// Returns the file of the registration at this position, if the command has it.
+    /// Returns all files of the command.
     #[must_use]
-    pub fn file(bytes: &[u8], ordinal: u32) -> Option<InlineFile> {
+    pub fn files(bytes: &[u8]) -> Vec<InlineFile> {
         let mut scratch = ValueBytes::new();
-        access_value::<ArchivedCommandV7>(bytes, &mut scratch).ok()?.file(ordinal)
+        access_value::<ArchivedCommandV7>(bytes, &mut scratch)
+            .map(ArchivedCommandV7::files)
+            .unwrap_or_default()
     }
 }
 
 impl ArchivedCommandV7 {
-    /// Returns the file of the registration at this position, if the command has it.
-    pub(super) fn file(&self, ordinal: u32) -> Option<InlineFile> {
-        let file = self.files.iter().find(|file| file.ordinal == ordinal)?;
-        Some(InlineFile {
-            ordinal,
+    pub(super) fn files(&self) -> Vec<InlineFile> {
+        let native = |file: &ArchivedInlineFile| InlineFile {
+            ordinal: file.ordinal.to_native(),
             inode: file.inode.to_native(),
             modified: file.modified.native(),
             content: file.content.to_vec(),
-        })
+        };
+        self.files.iter().map(native).collect()
     }
 }
 
@@ -131,11 +132,10 @@ mod tests {
     fn a_command_tells_its_files_its_paths_and_its_proposer() {
         let command = command(b"content");
         let bytes = command.encode();
-        assert_eq!(CommandV7::file(&bytes, 0).as_ref(), command.files.first());
-        assert_eq!(CommandV7::file(&bytes, 1), None);
+        assert_eq!(CommandV7::files(&bytes), command.files);
         assert_eq!(CommandV7::changed_paths(&bytes), Some(vec!["a".to_owned()]));
         assert_eq!(CommandV7::proposer(&bytes), Ok(Some(NodeId(3))));
-        assert!(CommandV7::proposer(b"no command").is_err() && CommandV7::file(b"no command", 0).is_none());
+        assert!(CommandV7::proposer(b"no command").is_err() && CommandV7::files(b"no command").is_empty());
     }
 
     #[test]

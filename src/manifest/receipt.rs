@@ -100,11 +100,13 @@ impl CommandV9 {
             .is_ok_and(|named| !named.command.files.is_empty())
     }
 
-    /// Returns the file of the registration at this position, if the command has it.
+    /// Returns all files of the command.
     #[must_use]
-    pub fn file(bytes: &[u8], ordinal: u32) -> Option<InlineFile> {
+    pub fn files(bytes: &[u8]) -> Vec<InlineFile> {
         let mut scratch = ValueBytes::new();
-        access_value::<ArchivedCommandV9>(bytes, &mut scratch).ok()?.command.file(ordinal)
+        access_value::<ArchivedCommandV9>(bytes, &mut scratch)
+            .map(|named| named.command.files())
+            .unwrap_or_default()
     }
 }
 

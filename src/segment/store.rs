@@ -155,6 +155,8 @@ pub(super) struct Inner {
     pub(super) rename_flags_refused: Cell<bool>,
     /// File mode creation mask of the files and folders that get a final name. `None` if only the process may use them.
     pub(super) umask: Cell<Option<u32>>,
+    /// Wanted segments whose paths had a file, from which they take their permissions.
+    pub(super) occupied: RefCell<BTreeSet<SegmentId>>,
     pub(super) attributes: AttributeSource,
     /// Trash for removed files, and the shard as which the store uses it.
     pub(super) trash: Option<(Trash, ShardId)>,
@@ -410,9 +412,10 @@ impl Inner {
         folder: &Dir,
         path: &str,
         len: u64,
+        may_be_resident: bool,
     ) -> Result<(File, bool), Errno> {
         let opened = self.open_direct(folder, path, len, OpenOptions::default()).await?;
-        if opened.1 && is_resident(&opened.0, len).await {
+        if opened.1 && may_be_resident && is_resident(&opened.0, len).await {
             return Ok((folder.open(path, OpenOptions::default()).await?, false));
         }
         Ok(opened)
@@ -439,7 +442,7 @@ impl Inner {
         // The caller has locked its name in the folder, so no removal begins after this one has ended.
         drop(self.folder_removal.lock(()).await);
         let mut at = match folder {
-            "" => return Ok(self.segments()),
+            "" => return self.segments().open_dir(".").await.map_err(failed(Doing::Open, folder)),
             _ => self.segments().open_dir(folder).await,
         };
         if matches!(at, Err(Errno::NOT_FOUND)) {

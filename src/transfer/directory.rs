@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use crate::digest::VerifiedChunks;
 use crate::ids::{Digest, UnixNanos};
+use crate::limits::PAYLOAD_PACKED_BYTES_MAX;
 use crate::segment::{ChunkedFile, is_resident};
 use crate::uring::{Dir, Errno, Notify, OpenOptions, Stat, unix_nanos};
 use crate::wire::Refusal;
@@ -162,7 +163,8 @@ impl Directory {
             self.note_stale();
             return Err(Refusal::Superseded);
         }
-        let mut direct = self.direct.get() && bytes > 0 && !is_resident(&file, bytes).await;
+        let mut direct =
+            self.direct.get() && bytes > PAYLOAD_PACKED_BYTES_MAX as u64 && !is_resident(&file, bytes).await;
         if direct {
             match open(true).await {
                 Ok((cold, _)) => file = cold,

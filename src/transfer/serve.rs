@@ -6,8 +6,8 @@ use std::borrow::Cow;
 use std::pin::Pin;
 use std::rc::Rc;
 
-use futures_util::FutureExt;
-use futures_util::future::{join, join_all};
+use futures_util::future::join;
+use futures_util::{FutureExt, StreamExt, stream};
 
 use crate::digest::{Kernel, VerifiedChunks};
 use crate::ids::{Digest, Nanos, SegmentId};
@@ -24,8 +24,9 @@ use crate::wire::{Body, Chunk, ChunkList, Cursor, Fetch, FetchRefused, ListPage,
 use super::directory::Directory;
 use super::pace::Pace;
 
-/// Small segments of one stream that are read at the same time, with one permit.
+/// Small segments of one stream that are sent together with one permit, and how many of them are open at a time.
 const TOGETHER_MAX: usize = 32;
+const READS_MAX: usize = 4;
 
 /// Storage that segments are served from.
 #[derive(Clone)]
@@ -165,7 +166,8 @@ async fn answer_together(
     let permit = limits.0.try_take();
     let reads = fetches.iter().filter(|_| permit.is_some()).map(|fetch| holdings.read_small(fetch));
     let (mut sent, mut last) = (0, None);
-    for content in join_all(reads).await.into_iter().map_while(|content| content) {
+    let contents: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
+    for content in contents.into_iter().map_while(|content| content) {
         let (body, bytes) = (Chunk { request: fetches[sent].request, chunk: 0 }, content.filled().len());
         last = Some(sender.start_payload(body, content, 0..bytes).await.map_err(|(error, _)| error)?);
         count_served(counted, bytes);

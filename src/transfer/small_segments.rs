@@ -12,10 +12,10 @@ use crate::broken::{self, Broken};
 use crate::config::Work;
 use crate::digest::{ChunkList, VerifiedChunks, chunk_digests};
 use crate::ids::{Digest, NodeId, SegmentId};
-use crate::limits::{CHUNK_BYTES, CHUNK_LEAVES, LEAF_BYTES};
+use crate::limits::{CHUNK_BYTES, CHUNK_LEAVES, INLINE_CHANGES_MAX, LEAF_BYTES};
 use crate::segment::{self, Landing, VerifiedChunk};
 use crate::transport::Peer;
-use crate::uring::Buffer;
+use crate::uring::{Buffer, yield_now};
 use crate::wire::Body;
 
 use super::failure::{Failure, Fetched};
@@ -212,6 +212,21 @@ impl Fetcher {
     /// Verifies and lands small segments whose contents are on this node. The error is `Failure::Corrupt` for a content
     /// that is not the segment's.
     pub async fn land_contents(&self, files: Vec<(segment::Want, Vec<u8>)>) -> Outcomes {
+        let mut files = files.into_iter();
+        let parts = std::iter::from_fn(|| {
+            Some(Vec::from_iter(files.by_ref().take(INLINE_CHANGES_MAX))).filter(|part| !part.is_empty())
+        });
+        let land = async |(turn, part)| {
+            // Each part is digested in a turn of its own, so that urgent tasks run between them.
+            for _ in 0..turn {
+                yield_now().await;
+            }
+            self.land_part(part).await
+        };
+        join_all(parts.enumerate().map(land)).await.into_iter().flatten().collect()
+    }
+
+    async fn land_part(&self, files: Vec<(segment::Want, Vec<u8>)>) -> Outcomes {
         let contents: Vec<&[u8]> = files.iter().map(|(_, content)| content.as_slice()).collect();
         let mut digests = vec![Digest::default(); contents.len()];
         chunk_digests(self.store.kernel(), &contents, &mut digests);

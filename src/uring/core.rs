@@ -32,6 +32,10 @@ use super::wake_batch::WakeBatch;
 
 /// Time between two attempts to cancel an operation, or to drop a connection, that the kernel does not give up at once.
 const AGAIN: Nanos = Nanos::from_millis(100);
+/// Operations that one poll of a task may perform without the ring. The next one makes the task wait.
+const ANSWERS_MAX: usize = 256;
+/// Urgent tasks after which their operations begin, so that the disk and the helper threads work beside the others.
+const POLLS_BETWEEN_REAPS: usize = 32;
 
 /// Executor of one thread. Clones refer to the same core.
 #[derive(Clone)]
@@ -52,6 +56,7 @@ struct Inner {
     spare_descriptors: Semaphore,
     completions: RefCell<Vec<Completion>>,
     turns_cut: Cell<u64>,
+    answers_left: Cell<usize>,
     disk_full: Rc<DiskFull>,
     outside: WakeBatch,
     span: OnceCell<tracing::Span>,
@@ -92,6 +97,7 @@ impl Core {
             flushes,
             completions: RefCell::default(),
             turns_cut: Cell::new(0),
+            answers_left: Cell::new(0),
             disk_full: Rc::default(),
             outside: WakeBatch::default(),
             span: OnceCell::new(),
@@ -160,14 +166,15 @@ impl Core {
     /// Handles completions and due timers, then polls all urgent tasks and a few bulk tasks. Returns the number of
     /// polls.
     fn round(&self, until: Option<Nanos>) -> usize {
-        let mut completions = self.0.completions.take();
-        self.0.ring.borrow_mut().reap(&mut completions);
-        let _looked_at_in_any_case = self.settle(completions);
+        self.reap();
         self.0.timers.fire(self.now());
         let mut polls = self.0.outside.gather(|| {
-            let mut polls = 0;
-            while polls < TURN_POLLS_MAX && self.0.tasks.poll_next(Priority::Urgent) {
+            let mut polls = 0_usize;
+            while polls < TURN_POLLS_MAX && self.poll_next(Priority::Urgent) {
                 polls += 1;
+                if polls.is_multiple_of(POLLS_BETWEEN_REAPS) {
+                    self.reap();
+                }
                 if self.is_past(until) {
                     break;
                 }
@@ -176,7 +183,7 @@ impl Core {
         });
         let bulk_since = self.now();
         for _ in 0..TURN_BULK_POLLS_MAX {
-            if !self.0.tasks.poll_next(Priority::Bulk) {
+            if !self.poll_next(Priority::Bulk) {
                 break;
             }
             polls += 1;
@@ -187,6 +194,17 @@ impl Core {
             }
         }
         polls
+    }
+
+    fn reap(&self) {
+        let mut completions = self.0.completions.take();
+        self.0.ring.borrow_mut().reap(&mut completions);
+        let _looked_at_in_any_case = self.settle(completions);
+    }
+
+    fn poll_next(&self, priority: Priority) -> bool {
+        self.0.answers_left.set(ANSWERS_MAX);
+        self.0.tasks.poll_next(priority)
     }
 
     fn is_past(&self, until: Option<Nanos>) -> bool {
@@ -359,8 +377,10 @@ impl Core {
         &self.0.spare_descriptors
     }
 
-    pub(super) fn answer(&self, op: &Op) -> Option<Result<Outcome, Errno>> {
-        self.0.ring.borrow().answer(op)
+    /// Performs an operation within the call, if the ring can and the task has not run for too long.
+    pub(super) fn answer(&self, op: &mut Op) -> Option<Result<Outcome, Errno>> {
+        self.0.answers_left.set(self.0.answers_left.get().checked_sub(1)?);
+        self.0.ring.borrow_mut().answer(op)
     }
 
     pub(super) fn flushes(&self) -> Rc<Flushes> {

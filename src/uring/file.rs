@@ -61,15 +61,15 @@ async fn flush_with_others(file: &Rc<Handle>, data_only: bool) -> Result<(), Err
 }
 
 async fn opened(op: Op) -> Result<Rc<Handle>, Errno> {
-    match submit(op).await.0? {
+    match ask(op).await? {
         Outcome::Opened(raw) => Ok(Rc::new(Handle::new(&Core::current(), raw))),
         other => unreachable!("an open completed with {other:?}"),
     }
 }
 
-/// Asks about an open file. The task goes on at once if the ring answers within the call.
-async fn ask(op: Op) -> Result<Outcome, Errno> {
-    let answer = Core::current().answer(&op);
+/// Performs an operation without a buffer. The task goes on at once if the ring answers within the call.
+async fn ask(mut op: Op) -> Result<Outcome, Errno> {
+    let answer = Core::current().answer(&mut op);
     match answer {
         Some(answer) => answer,
         None => submit(op).await.0,
@@ -83,8 +83,12 @@ fn stat(answer: Result<Outcome, Errno>) -> Result<Stat, Errno> {
     }
 }
 
-pub(crate) async fn counted(op: Op) -> (Result<usize, Errno>, Buffer) {
-    let (result, buffer) = submit(op).await;
+pub(crate) async fn counted(mut op: Op) -> (Result<usize, Errno>, Buffer) {
+    let answer = if matches!(op, Op::Read { .. }) { Core::current().answer(&mut op) } else { None };
+    let (result, buffer) = match answer {
+        Some(answer) => (answer, op.into_buffer()),
+        None => submit(op).await,
+    };
     let buffer = buffer.expect("the ring gives the buffer back with the last completion");
     let count = result.map(|outcome| match outcome {
         Outcome::Count(count) => count,
@@ -288,6 +292,7 @@ impl File {
     /// The kernel's error.
     pub async fn stat(&self) -> Result<Stat, Errno> {
         stat(ask(Op::Stat { file: Rc::clone(&self.0) }).await)
+            .inspect(|stat| self.0.device.set(Some(stat.device)))
     }
 
     /// Gives the file a further name.
@@ -379,7 +384,21 @@ impl Dir {
     /// `EXISTS`; `NO_SPACE` if the disk has too few blocks; `INVALID` where direct I/O is refused; or the kernel's
     /// error. After every error but `EXISTS` the name is removed again, unless the disk refuses that too.
     pub async fn create(&self, name: &str, direct: bool, room: u64) -> Result<File, Errno> {
-        let op = Op::Create { dir: Rc::clone(&self.0), name: component(name)?, direct, room };
+        self.create_with_mode(name, direct, room, 0o600).await
+    }
+
+    /// Creates a file as `create` does, with these permission bits less the umask.
+    ///
+    /// # Errors
+    /// The errors of `create`.
+    pub async fn create_with_mode(
+        &self,
+        name: &str,
+        direct: bool,
+        room: u64,
+        mode: u32,
+    ) -> Result<File, Errno> {
+        let op = Op::Create { dir: Rc::clone(&self.0), name: component(name)?, direct, room, mode };
         let handle = opened(op).await?;
         handle.is_created.set(true);
         Ok(File::new(handle, direct))

@@ -16,6 +16,8 @@ pub struct Handle {
     pub(super) direct: Cell<bool>,
     /// Whether `Op::Create` has made the file.
     pub(super) is_created: Cell<bool>,
+    /// Device of the file, once a stat has told it.
+    pub(super) device: Cell<Option<u64>>,
     core: WeakCore,
 }
 
@@ -26,6 +28,7 @@ impl Handle {
             aside: Cell::default(),
             direct: Cell::default(),
             is_created: Cell::default(),
+            device: Cell::default(),
             core: core.downgrade(),
         }
     }

@@ -8,6 +8,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::ids::UnixNanos;
+use crate::limits::SEGMENT_BYTES_DIRECT_MIN;
 
 use super::buffer::{Buffer, Span};
 use super::errno::Errno;
@@ -47,9 +48,9 @@ pub enum Op {
     OpenRoot { path: CString },
     /// Opens a path below `dir`. -> `Opened`
     Open { dir: Rc<Handle>, path: CString, options: OpenOptions },
-    /// Creates a file, mode 0600, for reading and writing, if the name is free. Where the file system preallocates, the
+    /// Creates a file with a mode, for reading and writing, if the name is free. Where the file system preallocates, the
     /// file gets blocks for `room` bytes, which become its size. A failed request leaves no name. -> `Opened`
-    Create { dir: Rc<Handle>, name: CString, direct: bool, room: u64 },
+    Create { dir: Rc<Handle>, name: CString, direct: bool, room: u64, mode: u32 },
     /// Closes a descriptor that nothing else refers to. With `aside`, a kernel thread does it, as it may take long.
     /// -> `Done`
     Close { raw: i32, aside: bool },
@@ -332,6 +333,20 @@ impl Op {
                 | Self::SendZeroCopy { .. }
                 | Self::Room { .. }
         )
+    }
+
+    /// Whether the operation is one of the short steps that each small file takes. One thread does them for many files in
+    /// a row (kernel-notes/directory-changes.md).
+    #[expect(clippy::wildcard_enum_match_arm, reason = "the short steps are few")]
+    pub(super) fn is_short_step(&self) -> bool {
+        match self {
+            Self::Create { .. } | Self::Link { .. } | Self::Rename { taken: Taken::Kept, .. } => true,
+            Self::SetMode { file, .. } | Self::SetAttributes { file, .. } => file.is_created.get(),
+            Self::Write { file, span, offset: 0, flushed: false, .. } => {
+                file.is_created.get() && !file.direct.get() && (span.len() as u64) < SEGMENT_BYTES_DIRECT_MIN
+            }
+            _ => false,
+        }
     }
 
     /// Returns the operation's buffer, if it has one, and drops the rest.

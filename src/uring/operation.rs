@@ -34,6 +34,8 @@ pub(crate) struct Operations(RefCell<Table>);
 #[derive(Default)]
 struct Table {
     in_flight: usize,
+    /// Short steps among them. They have a queue of their own, and must not keep the log or a socket waiting here.
+    short: usize,
     slots: Vec<Slot>,
     free: Vec<u32>,
     waiting: VecDeque<(u64, Op)>,
@@ -45,18 +47,30 @@ struct Slot {
     life: u32,
     /// Whether the operation may wait for a peer for ever.
     waits: bool,
+    is_short: bool,
     state: Option<State>,
 }
 
 impl Table {
-    fn insert(&mut self, state: State, waits: bool) -> u64 {
+    fn has_room(&self) -> bool {
+        self.in_flight - self.short < OPERATIONS_IN_FLIGHT_MAX
+    }
+
+    /// Notes that the ring does not have an operation any more.
+    fn leave(&mut self, token: u64) {
+        self.in_flight -= 1;
+        self.short -=
+            usize::from(std::mem::take(&mut self.slots[(token & u64::from(u32::MAX)) as usize].is_short));
+    }
+
+    fn insert(&mut self, state: State, waits: bool, is_short: bool) -> u64 {
         let index = self.free.pop().unwrap_or_else(|| {
-            self.slots.push(Slot { life: 0, waits, state: None });
+            self.slots.push(Slot { life: 0, waits, is_short, state: None });
             u32::try_from(self.slots.len() - 1).expect("fewer operations than memory has bytes")
         });
         let slot = &mut self.slots[index as usize];
         slot.life = slot.life.wrapping_add(1);
-        slot.waits = waits;
+        (slot.waits, slot.is_short) = (waits, is_short);
         slot.state = Some(state);
         u64::from(slot.life) << 32 | u64::from(index)
     }
@@ -83,8 +97,10 @@ impl Operations {
     /// Returns a token for `op`, and `op` itself if it may go to the ring now.
     pub(crate) fn start(&self, op: Op) -> (u64, Option<Op>) {
         let mut table = self.0.borrow_mut();
-        let token = table.insert(State::Pending(None), op.waits_for_a_peer());
-        if table.in_flight < OPERATIONS_IN_FLIGHT_MAX && table.waiting.is_empty() {
+        let is_short = op.is_short_step();
+        let token = table.insert(State::Pending(None), op.waits_for_a_peer(), is_short);
+        if is_short || (table.has_room() && table.waiting.is_empty()) {
+            table.short += usize::from(is_short);
             table.in_flight += 1;
             return (token, Some(op));
         }
@@ -95,14 +111,14 @@ impl Operations {
     /// Queues the operation that `start` returned, because the ring could not take it. The next round pushes it.
     pub(crate) fn defer(&self, token: u64, op: Op) {
         let mut table = self.0.borrow_mut();
-        table.in_flight -= 1;
+        table.leave(token);
         table.waiting.push_back((token, op));
     }
 
     /// Returns the next queued operation, if the number in flight allows one more.
     pub(crate) fn next_waiting(&self) -> Option<(u64, Op)> {
         let mut table = self.0.borrow_mut();
-        if table.in_flight >= OPERATIONS_IN_FLIGHT_MAX {
+        if !table.has_room() {
             return None;
         }
         let next = table.waiting.pop_front()?;
@@ -170,14 +186,14 @@ impl Operations {
             State::GivenUp | State::Ready(_) => {
                 *state = Some(State::GivenUp);
                 let _gone = table.remove(token);
-                table.in_flight -= 1;
+                table.leave(token);
                 drop(table);
                 close_unwanted(core, result);
                 return;
             }
         };
         *state = Some(State::Ready(done));
-        table.in_flight -= 1;
+        table.leave(token);
         drop(table);
         if let Some(waker) = waker {
             waker.wake();

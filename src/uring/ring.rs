@@ -22,8 +22,8 @@ pub trait Ring {
     /// Accepts an operation. The call never blocks; the core limits the number of operations in flight.
     fn push(&mut self, token: u64, op: Op);
 
-    /// Answers a question about an open file within the call, if the ring can.
-    fn answer(&self, _op: &Op) -> Option<Result<Outcome, Errno>> {
+    /// Performs a stat, an open or a small read within the call, if the kernel has all of it in memory.
+    fn answer(&mut self, _op: &mut Op) -> Option<Result<Outcome, Errno>> {
         None
     }
 

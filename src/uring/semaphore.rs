@@ -79,6 +79,12 @@ impl Semaphore {
         self.has_room().then(|| self.take())
     }
 
+    /// Returns the number of free permits of a semaphore that is no share.
+    #[must_use]
+    pub fn free(&self) -> usize {
+        self.0.most.saturating_sub(self.taken())
+    }
+
     /// Returns the number of permits taken.
     #[must_use]
     pub fn taken(&self) -> usize {

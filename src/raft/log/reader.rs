@@ -49,7 +49,7 @@ impl Log {
         let mut window = None;
         let begin = range.start.max(self.0.state.borrow().index.range().start);
         for index in begin..range.end {
-            let Some(entry) = self.read_one(index, &mut window).await? else { break };
+            let Some(entry) = self.read_one(index, index + 1 < range.end, &mut window).await? else { break };
             bytes += content_bytes(&entry) + HEADER_BYTES;
             if bytes > bytes_max && !entries.is_empty() {
                 break;
@@ -59,7 +59,12 @@ impl Log {
         Ok(entries)
     }
 
-    async fn read_one(&self, index: u64, window: &mut Option<Window>) -> Result<Option<Entry>, LogStopped> {
+    async fn read_one(
+        &self,
+        index: u64,
+        has_next: bool,
+        window: &mut Option<Window>,
+    ) -> Result<Option<Entry>, LogStopped> {
         loop {
             let entry = match self.source(index) {
                 None => return Ok(None),
@@ -83,7 +88,8 @@ impl Log {
                 }
                 Some(Source::Open(point, at, stamp, file, end)) => {
                     if !window.as_ref().is_some_and(|window| window.holds(at)) {
-                        *window = Some(Window::read(&file, at, end).await?);
+                        // A replica reads one entry at a time for its small files.
+                        *window = Some(Window::read(&file, at, if has_next { end } else { 0 }).await?);
                     }
                     let Some(window) = window.as_ref() else { unreachable!("it was just read") };
                     let record = window.bytes(at);
@@ -137,12 +143,12 @@ impl Log {
 }
 
 impl Window {
-    async fn read(file: &File, at: Written, file_end: u64) -> Result<Self, LogStopped> {
+    async fn read(file: &File, at: Written, ahead_to: u64) -> Result<Self, LogStopped> {
         let failed = |errno| LogStopped::Disk { doing: "read", file: files::name(at.file), errno };
         let start = at.offset as usize / BLOCK_BYTES * BLOCK_BYTES;
         let record_end = at.offset as usize + at.bytes as usize;
-        let file_end = usize::try_from(file_end).map_err(|_| failed(Errno::INVALID))?;
-        let end = record_end.max((start + WINDOW_BYTES).min(file_end)).next_multiple_of(BLOCK_BYTES);
+        let ahead_to = usize::try_from(ahead_to).map_err(|_| failed(Errno::INVALID))?;
+        let end = record_end.max((start + WINDOW_BYTES).min(ahead_to)).next_multiple_of(BLOCK_BYTES);
         let (count, buffer) = file.read_at(Buffer::heap(end - start), 0..end - start, start as u64).await;
         let end = start + count.map_err(failed)?;
         Ok(Self { file: at.file, start, end, buffer })

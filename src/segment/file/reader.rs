@@ -144,11 +144,7 @@ impl Inner {
         len: u64,
         may_be_resident: bool,
     ) -> Result<Option<(File, bool)>, DiskError> {
-        let opened = match may_be_resident {
-            true => self.open_to_read(folder, name, len).await,
-            false => self.open_direct(folder, name, len, OpenOptions::default()).await,
-        };
-        match opened {
+        match self.open_to_read(folder, name, len, may_be_resident).await {
             Ok(opened) => Ok(Some(opened)),
             // The name does not belong to a regular file.
             Err(Errno::INVALID) => Ok(None),

@@ -19,14 +19,17 @@ const PAUSE: Nanos = Nanos::from_millis(200);
 /// Files that end the pause. Their flushes then run beside further registrations, before these have to wait.
 const ENOUGH: usize = INLINE_UNSYNCED_MAX / 4;
 /// Files that are opened for one shared flush.
-const OPENED_MAX: usize = 128;
+const OPENED_MAX: usize = 32;
+
+/// File that has stayed open, with the permit for its descriptor.
+type Open = (File, Permit);
 
 /// Pinned files that are not known to be durable.
 #[derive(Default)]
 pub(super) struct Unsynced {
     records: BTreeMap<SegmentId, Record>,
     /// Files that have stayed open since their registration.
-    open: BTreeMap<SegmentId, (File, Permit)>,
+    open: BTreeMap<SegmentId, Open>,
     /// Files that the disk has failed to make durable. They are not flushed again: a second flush would report success
     /// for data that is lost.
     failed: BTreeSet<SegmentId>,
@@ -59,15 +62,22 @@ impl Unsynced {
         self.records.len() >= ENOUGH + self.failed.len() && !self.is_refused
     }
 
-    /// Returns the next records to flush up to `last`, each with its file if that is open.
-    fn batch(&self, last: Option<SegmentId>) -> Vec<(Record, Option<File>)> {
+    /// Returns the next records to flush up to `last`. It takes their open files out, because a descriptor reports an
+    /// error to one flush only.
+    fn batch(&mut self, last: Option<SegmentId>) -> Vec<(Record, Option<Open>)> {
         let mut opened = 0;
-        let next = |record: &Record| {
-            let file = self.open.get(&record.id).map(|(file, _)| file.clone());
-            opened += usize::from(file.is_none());
-            (Some(record.id) <= last && opened <= OPENED_MAX).then(|| (record.clone(), file))
+        let fits = |record: &&Record| {
+            opened += usize::from(!self.open.contains_key(&record.id));
+            Some(record.id) <= last && opened <= OPENED_MAX
         };
-        self.due().map_while(next).collect()
+        let records = Vec::from_iter(self.due().take_while(fits).cloned());
+        records
+            .into_iter()
+            .map(|record| {
+                let open = self.open.remove(&record.id);
+                (record, open)
+            })
+            .collect()
     }
 
     /// Returns the records that are still to be flushed.
@@ -175,9 +185,9 @@ impl Inventory {
 }
 
 /// Flushes pinned files at the same time. The outer error of each is that of opening it.
-async fn flush(pins: &Pins, batch: &[(Record, Option<File>)]) -> Vec<Result<Result<(), Errno>, Errno>> {
-    let open = async |(record, file): &(Record, Option<File>)| match file {
-        Some(file) => Ok(file.clone()),
+async fn flush(pins: &Pins, batch: &[(Record, Option<Open>)]) -> Vec<Result<Result<(), Errno>, Errno>> {
+    let open = async |(record, file): &(Record, Option<Open>)| match file {
+        Some((file, _)) => Ok(file.clone()),
         None => Box::pin(pins.folder.open(&record.stem().to_string(), OpenOptions::default())).await,
     };
     let files = join_all(batch.iter().map(open)).await;

@@ -11,7 +11,7 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::ids::{Digest, SegmentId};
 use crate::limits::STORE_OPERATIONS_MAX;
-use crate::uring::{Core, Dir, Priority, Stat};
+use crate::uring::{Core, Dir, Priority};
 
 use crate::segment::attributes::Attributes;
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -105,8 +105,8 @@ struct Flight {
     owner: Ownership,
     attributes: Option<Attributes>,
     folder: Option<Dir>,
-    /// File that has the final name before, if the new one takes its permissions.
-    older: Option<Stat>,
+    /// Permission bits of the staged file.
+    mode: u32,
     /// Identity of the file, which is known from the truncation on.
     identity: Option<Identity>,
     replaced: Option<SegmentVersion>,
@@ -158,7 +158,6 @@ impl Inner {
             }
             Step::Renamed => {
                 self.open_folders(flights).await;
-                self.look_at_names(flights).await;
                 each(going(flights), async |flight| self.rename(flight).await).await;
             }
             Step::DirSynced => self.sync_folders(flights).await,
@@ -248,21 +247,7 @@ impl Inner {
         }
         let durable = by_folder(flights)
             .map(async |(folder, flights)| fail_all(flights.into_iter(), self.sync_above(&folder).await));
-        join_all(durable).await;
-    }
-
-    /// Finds the files whose permissions the new ones take, with one request for each folder.
-    async fn look_at_names(&self, flights: &mut [Flight]) {
-        if self.umask.get().is_none() {
-            return;
-        }
-        let looks = by_folder(flights).map(async |(_, flights)| {
-            let Some(folder) = flights[0].folder.clone() else { return };
-            let names = Vec::from_iter(flights.iter().map(|flight| flight.staging.want.path.name()));
-            let found = folder.stat_names(&names).await.unwrap_or_default();
-            flights.into_iter().zip(found).for_each(|(flight, found)| flight.older = found.ok());
-        });
-        join_all(looks).await;
+        stream::iter(durable).for_each_concurrent(STORE_OPERATIONS_MAX, |one| one).await;
     }
 
     /// Gives the staged file its final name. If the engine owns the names, the file only gets a free one.
@@ -288,7 +273,7 @@ impl Inner {
                     Box::pin(self.pin_replaced(old, folder, &want.path)).await;
                 }
                 if flight.attributes.is_none() {
-                    self.set_mode(&flight.staging.file, flight.older, want.path.name()).await;
+                    self.set_mode((&flight.staging.file, flight.mode), folder, want).await;
                 }
                 let ours = flight.record().identity;
                 self.give_name((want.stem(), &ours), folder, &want.path).await?;
@@ -312,8 +297,15 @@ impl Inner {
         if self.hooks.sabotaged(Sabotage::RenameWithoutDirSync) {
             return;
         }
-        let durable = by_folder(flights)
-            .map(async |(folder, flights)| fail_all(flights.into_iter(), self.sync_folder(&folder).await));
+        let durable = by_folder(flights).map(async |(folder, flights)| {
+            // The descriptor is older than the renames, and no other flush takes its report of an error.
+            let dir = flights[0].folder.clone().expect("the folder was opened or the flight has failed");
+            let synced = match dir.sync_segments().await {
+                Ok(()) => self.sync_above(&folder).await,
+                Err(errno) => Err(failed(Doing::SyncFolder, &folder)(errno)),
+            };
+            fail_all(flights.into_iter(), synced);
+        });
         join_all(durable).await;
     }
 
@@ -405,7 +397,7 @@ impl Flight {
             staging: landing.0,
             owner,
             folder: None,
-            older: None,
+            mode: 0,
             identity: None,
             replaced: None,
             engine: EngineFile::None,
@@ -430,7 +422,9 @@ impl Flight {
     /// Cuts off the padding, if there is any, and sets the attributes.
     async fn truncate(&mut self) -> Result<(), LandError> {
         let Staging { want, file, .. } = &*self.staging;
-        let mut found = identity_of(file, want.path.as_str()).await?;
+        let stat = file.stat().await.map_err(failed(Doing::Stat, &want.path))?;
+        self.mode = stat.mode;
+        let mut found = Identity::from(stat);
         if found.bytes != want.len && !self.staging.is_exact.get() {
             file.truncate(want.len).await.map_err(failed(Doing::Truncate, &want.path))?;
             found = identity_of(file, want.path.as_str()).await?;

@@ -61,7 +61,7 @@ impl Store {
     /// # Errors
     /// The errors of `digest_file`.
     pub async fn digest_with(&self, path: &RelativePath, with_flat: bool) -> Result<Digested, DigestError> {
-        self.digest_kept(path, self.keep(path).await?, with_flat).await
+        self.digest_kept(path, self.keep(path, with_flat).await?, with_flat).await
     }
 
     /// Digests a kept file and makes it a draft.
@@ -101,10 +101,12 @@ impl Store {
         let draft = match made {
             Ok(Some(made)) => made,
             missing => match self.0.take_draft(&want.path, want.root) {
-                Some(draft) if draft.is_unlinked() => match self.0.pin_unlinked(want, draft).await {
-                    Some(draft) => draft,
-                    None => Box::pin(self.digest_again(want)).await?,
-                },
+                Some(draft) if draft.is_unlinked() && self.id_at(&want.path) <= Some(want.id) => {
+                    match self.0.pin_unlinked(want, draft).await {
+                        Some(draft) => draft,
+                        None => Box::pin(self.digest_again(want)).await?,
+                    }
+                }
                 Some(draft) => draft,
                 None => {
                     missing?;
@@ -175,7 +177,8 @@ impl Store {
     }
 
     /// Opens the engine's file, and gives it a second name if it can have one.
-    async fn keep(&self, path: &RelativePath) -> Result<Kept, DigestError> {
+    /// A digest of the engine is compared with what the disk has, so `from_disk` passes the page cache by.
+    async fn keep(&self, path: &RelativePath, from_disk: bool) -> Result<Kept, DigestError> {
         self.0.has_engine.set(true);
         let not_found = |errno| DiskError::from_open(path, errno);
         let folder = self.0.folder_of(path).await.map_err(not_found)?;
@@ -187,7 +190,7 @@ impl Store {
         let linked = self.link_draft(&folder, path, &identity).await.map_err(not_found)?;
         let pins = &self.0.folders.pins;
         let (within, at) = linked.as_deref().map_or((&folder, path.name()), |name| (pins, name));
-        let opened = self.0.open_to_read(within, at, identity.bytes).await;
+        let opened = self.0.open_to_read(within, at, identity.bytes, !from_disk).await;
         match opened {
             Ok((file, direct)) => Ok((file, direct, identity, linked)),
             Err(errno) => {

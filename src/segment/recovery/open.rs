@@ -120,6 +120,7 @@ impl LockedStore {
             staged: RefCell::default(),
             held_open: RefCell::new(BTreeMap::new()),
             draft_names: RefCell::default(),
+            occupied: RefCell::default(),
             drafts: RefCell::new(BTreeMap::new()),
             distrusted: RefCell::default(),
             unrecorded: RefCell::default(),

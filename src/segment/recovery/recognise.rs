@@ -86,6 +86,7 @@ impl Store {
     }
 
     /// Returns those of `wants` under whose paths something may be. Neighbours in a folder share one request.
+    /// These take the permissions of that file when they land.
     pub async fn occupied<'a>(&self, wants: &'a [Want]) -> Vec<&'a Want> {
         let mut occupied = Vec::new();
         for wants in wants.chunk_by(|one, other| one.path.folder() == other.path.folder()) {
@@ -100,6 +101,7 @@ impl Store {
                     .map(|(want, _)| want),
             );
         }
+        self.0.occupied.borrow_mut().extend(occupied.iter().map(|want| want.id));
         occupied
     }
 

@@ -192,13 +192,14 @@ impl Inner {
             true => self.refuse_for_space(len),
             false => failed(Doing::Create, &want.path)(errno).into(),
         };
+        let mode = self.staged_mode(want.id);
         if self.goes_direct(len) {
-            match folder.create(&name, true, room).await {
+            match folder.create_with_mode(&name, true, room, mode).await {
                 Err(Errno::INVALID) => self.note_direct_refused(),
                 created => return created.map(|file| (file, true)).map_err(refused),
             }
         }
-        folder.create(&name, false, 0).await.map(|file| (file, false)).map_err(refused)
+        folder.create_with_mode(&name, false, 0, mode).await.map(|file| (file, false)).map_err(refused)
     }
 
     /// Returns the error for a file of `needed` bytes that the disk has refused, and asks the trash for that space.

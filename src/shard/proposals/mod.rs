@@ -13,4 +13,5 @@ pub(super) mod propose;
 pub(super) mod repetition;
 pub(super) mod session;
 pub(super) mod session_numbers;
+mod shared_entry;
 pub(super) mod state;

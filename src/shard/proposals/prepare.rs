@@ -30,6 +30,7 @@ pub(in crate::shard) enum Content<'a> {
 }
 
 /// Operations of a batch, and the small files that travel with them.
+#[derive(Default)]
 pub(super) struct Prepared {
     pub(super) operations: Vec<Operation>,
     pub(super) files: Vec<InlineFile>,

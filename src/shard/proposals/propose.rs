@@ -7,7 +7,11 @@
 //! the time runs out after a proposal was sent, the answer is [`ProposalError::OutcomeUnknown`], and the caller need
 //! not guess.
 
+use std::mem::take;
+use std::pin::pin;
 use std::rc::Rc;
+
+use futures_util::future::join;
 
 use crate::cluster::Level;
 use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
@@ -26,9 +30,12 @@ use crate::shard::proposals::error::ProposalError;
 use crate::shard::proposals::prepare::Prepared;
 use crate::shard::proposals::repetition::Recognition;
 use crate::shard::proposals::session_numbers::ProposalId;
+use crate::shard::proposals::shared_entry::Shared;
 
 /// Pause between attempts while there is no leader.
 const RETRY: Nanos = Nanos::from_millis(20);
+/// Wait for a commit after which small files get a draft. Their engine may stop waiting, and delete them.
+const KEEP_AFTER: Nanos = Nanos::from_millis(100);
 
 /// Batch of changes that is to be applied.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -86,26 +93,47 @@ impl Shard {
             inner.check_right(lost_before)?;
             // The time limit begins here, because digesting files may take any time.
             let until = Core::current().now().plus(timeout);
-            inner
-                .propose_once(prepared, (&conditions, &recognition, compacts), until)
-                .await
-                .map(|done| (done, until))
+            let is_plain = conditions.is_empty() && !compacts && matches!(recognition, Recognition::Results);
+            let mut proposing = pin!(async {
+                match if is_plain {
+                    inner.share_entry(prepared, until).await
+                } else {
+                    Shared::Alone(prepared)
+                } {
+                    Shared::Decided(result) => result,
+                    Shared::Alone(mut prepared) => {
+                        inner.check_right(lost_before)?;
+                        Box::pin(inner.propose_once(
+                            &mut prepared,
+                            (&conditions, &recognition, compacts),
+                            until,
+                        ))
+                        .await
+                    }
+                }
+            });
+            let done = match has_unlinked(&keeping) {
+                false => proposing.await,
+                true => match deadline(Core::current().now().plus(KEEP_AFTER), proposing.as_mut()).await {
+                    Ok(done) => done,
+                    Err(_) => join(proposing, inner.keep_all(take(&mut keeping))).await.0,
+                },
+            };
+            done.map(|done| (done, until))
         };
         let mut proposed = proposed.await;
         if let Ok((Performed { index, .. }, until)) = proposed
-            && keeping.iter().any(|one| matches!(one, Keeping::Pin(..)))
+            && has_unlinked(&keeping)
         {
             inner.wait_applied_here(index, until).await;
         }
-        for one in keeping {
-            inner.store.finish_keeping(one).await;
-        }
+        inner.keep_all(keeping).await;
         drop(preparing);
         if let (Err(ProposalError::Digest { .. }), Recognition::Token(token)) = (&proposed, &recognition) {
             proposed =
                 Box::pin(self.applied_with(token, &asked, timeout)).await.transpose().unwrap_or(proposed);
         }
-        let (Performed { index, unchanged }, until) = match proposed {
+        let (performed, until) = match proposed {
             Ok(done) => done,
             Err(error) => {
                 error.counter(&inner.proposals.stats).count();
@@ -113,12 +141,16 @@ impl Shard {
                 return Err(error);
             }
         };
-        let segments = inner.applied_segments(&asked, index, unchanged, until).await;
+        let segments = inner.applied_segments(&asked, performed, until).await;
         if !drafts.is_empty() {
             Box::pin(inner.drop_unclaimed(&drafts)).await;
         }
-        Ok(inner.wait_landed(index, segments, durability, until).await)
+        Ok(inner.wait_landed(performed.index, segments, durability, until).await)
     }
+}
+
+fn has_unlinked(keeping: &[Keeping]) -> bool {
+    keeping.iter().any(|one| matches!(one, Keeping::Pin(..)))
 }
 
 /// Guard that is held while files are digested. Drafts are not swept meanwhile.
@@ -151,27 +183,43 @@ pub(in crate::shard) struct Answered {
 }
 
 /// Batch that was applied.
+#[derive(Clone, Copy)]
 pub(in crate::shard) struct Performed {
     pub(in crate::shard) index: LogIndex,
     /// Number of operations that changed nothing, because the manifest had their result already.
     pub(in crate::shard) unchanged: u32,
+    /// Position of the first operation in the entry, which other calls may share.
+    pub(super) first: u32,
 }
 
 impl Inner {
+    async fn keep_all(&self, keeping: Vec<Keeping>) {
+        for one in keeping {
+            self.store.finish_keeping(one).await;
+        }
+    }
+
+    pub(super) fn count_commit(&self, begun: Nanos) {
+        self.proposals.stats.committed.count();
+        self.proposals.stats.commit.count(Core::current().now().since(begun));
+    }
+
     /// Proposes a batch until its outcome is known or the time runs out. At most one of the attempts is applied.
-    async fn propose_once(
+    pub(super) async fn propose_once(
         self: &Rc<Self>,
-        prepared: Prepared,
+        prepared: &mut Prepared,
         (conditions, recognition, compacts): (&[Condition], &Recognition, bool),
         until: Nanos,
     ) -> Result<Performed, ProposalError> {
-        let (begun, mut name) = (Core::current().now(), self.name_of(recognition, conditions, &prepared));
-        let Prepared { mut operations, mut files, seal, .. } = prepared;
+        let (begun, mut name) = (Core::current().now(), self.name_of(recognition, conditions, prepared));
         loop {
             let id @ ProposalId { session, number, low_water } = self.ticket_for(compacts, until).await?;
             let proposed_at = Core::current().wall();
-            let batch = Batch { session, number, low_water, proposed_at, operations };
-            let (bytes, format, batch, kept) = encode(batch, conditions, files, name, seal);
+            let batch =
+                Batch { session, number, low_water, proposed_at, operations: take(&mut prepared.operations) };
+            let (bytes, format, batch, kept) =
+                encode(batch, conditions, take(&mut prepared.files), name, prepared.seal);
+            (prepared.operations, prepared.files) = (batch.operations, kept);
             let is_taken = |index| match recognition {
                 Recognition::Files(caller) => !self.proposals.winners.claim(index, caller),
                 Recognition::Results | Recognition::Token(_) => false,
@@ -180,13 +228,11 @@ impl Inner {
                 // Another caller has this success, so this one is no repetition.
                 Some(performed) if name.is_some() && is_taken(performed.index) => name = None,
                 Some(performed) => {
-                    self.proposals.stats.committed.count();
-                    self.proposals.stats.commit.count(Core::current().now().since(begun));
+                    self.count_commit(begun);
                     return Ok(performed);
                 }
                 None => {}
             }
-            (operations, files) = (batch.operations, kept);
         }
     }
 
@@ -224,7 +270,7 @@ impl Inner {
         }
         let Answered { outcome, index, is_first } = answered?;
         match outcome {
-            Outcome::Applied { index, unchanged, .. } => Ok(Some(Performed { index, unchanged })),
+            Outcome::Applied { index, unchanged, .. } => Ok(Some(Performed { index, unchanged, first: 0 })),
             Outcome::Refused(Refusal::SessionUnknown | Refusal::SessionRetired) => {
                 self.forget_session(session);
                 // An earlier attempt may have been applied before the session was retired.
@@ -286,14 +332,13 @@ impl Inner {
     async fn applied_segments(
         &self,
         asked: &[Change],
-        index: LogIndex,
-        unchanged: u32,
+        Performed { index, unchanged, first }: Performed,
         until: Nanos,
     ) -> Vec<SegmentId> {
         self.wait_applied_here(index, until).await;
         let machine = self.group().machine();
         let state = machine.borrow();
-        let sealed = (0..).zip(asked).filter_map(|(ordinal, change)| match change {
+        let sealed = (first..).zip(asked).filter_map(|(ordinal, change)| match change {
             Change::Register(new) | Change::Update(new) => Some((SegmentId { index, ordinal }, &new.path)),
             Change::Delete { .. } => None,
         });

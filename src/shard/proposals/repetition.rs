@@ -99,7 +99,7 @@ impl Shard {
         });
         let outcome = self.group().machine().borrow().outcome_of_token(token, &paths.collect::<Vec<_>>());
         let Some(Outcome::Applied { index, unchanged, .. }) = outcome else { return Ok(None) };
-        Ok(Some((Performed { index, unchanged }, until)))
+        Ok(Some((Performed { index, unchanged, first: 0 }, until)))
     }
 }
 

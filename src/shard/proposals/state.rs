@@ -12,6 +12,7 @@ use crate::uring::Semaphore;
 use crate::shard::proposals::forwarder::Forwarder;
 use crate::shard::proposals::repetition::Winners;
 use crate::shard::proposals::session_numbers::{Session, StoredSession};
+use crate::shard::proposals::shared_entry::Sharing;
 
 /// Owner of the session and of everything that waits for an outcome.
 pub(in crate::shard) struct Proposals {
@@ -30,6 +31,7 @@ pub(in crate::shard) struct Proposals {
     /// Whether old sessions are being retired.
     pub(in crate::shard) retiring: Cell<bool>,
     pub(super) winners: Winners,
+    pub(super) sharing: Sharing,
     /// Stream that carries proposals to a leader on another node.
     pub(in crate::shard) forwarder: RefCell<Option<Rc<Forwarder>>>,
     /// Semaphore of each peer for its proposals that are being answered.
@@ -54,6 +56,7 @@ impl Proposals {
             session_busy: Cell::default(),
             retiring: Cell::default(),
             winners: Winners::default(),
+            sharing: Sharing::default(),
             forwarder: RefCell::default(),
             answering: RefCell::default(),
             foreign: Cell::default(),

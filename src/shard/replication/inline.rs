@@ -1,17 +1,18 @@
 //! Lands small files whose content is in this node's own log. Other nodes are asked only for a file that the
 //! disk has refused several times. If they serve it, the log does not keep its entry any longer.
 
+use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_FILE_BYTES_MAX, LANDING_BATCH_MAX};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX, LANDINGS_MAX};
 use crate::manifest::{CommandV7, CommandV9, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::segment::Want;
 use crate::transfer::{Failure, Fetched};
-use crate::uring::{Core, deadline, sleep};
+use crate::uring::{Core, deadline, sleep, yield_now};
 
 use crate::shard::context::{Inner, segment_want};
 
@@ -36,7 +37,7 @@ impl Inner {
     /// Returns a segment's file from the log, if the log has it.
     pub(in crate::shard) async fn inline_file(&self, entry: &Entry) -> Option<InlineFile> {
         let command = self.group().command_with_files(entry.id.index).await?;
-        file_in(&command, entry.id.ordinal)
+        files_in(&command).remove(&entry.id.ordinal)
     }
 
     /// Lands a segment from the log a little later. Returns false if the log does not have its content.
@@ -50,10 +51,11 @@ impl Inner {
     }
 
     pub(in crate::shard) async fn land_from_log_forever(self: Rc<Self>) {
-        let mut rest = BACKOFF_FIRST;
+        let (mut rest, spare) = (BACKOFF_FIRST, Core::current().spare_descriptors().clone());
         while !self.stopped.get() {
             let due = self.replication.inline_due.until(|| {
-                let ids = self.replication.inline.borrow().due(Core::current().now(), LANDING_BATCH_MAX);
+                let most = (INLINE_CHANGES_MAX + spare.free()).min(LANDINGS_MAX / 2);
+                let ids = self.replication.inline.borrow().due(Core::current().now(), most);
                 (!ids.is_empty() || self.stopped.get()).then_some(ids)
             });
             let next_attempt = self.replication.inline.borrow().next_attempt();
@@ -61,10 +63,11 @@ impl Inner {
                 Some(at) => deadline(at, due).await.unwrap_or_default(),
                 None => due.await,
             };
+            let _descriptors = Vec::from_iter((INLINE_CHANGES_MAX..ids.len()).map(|_| spare.take()));
             let found = self.read_from_log(&ids).await;
             if self.land_found(found).await {
                 rest = BACKOFF_FIRST;
-                if (2..LANDING_BATCH_MAX).contains(&ids.len()) {
+                if (2..INLINE_CHANGES_MAX).contains(&ids.len()) {
                     sleep(GATHER).await;
                 }
                 continue;
@@ -78,8 +81,11 @@ impl Inner {
     /// Reads the contents of segments from the log. A segment whose content is not there is fetched.
     async fn read_from_log(&self, ids: &[SegmentId]) -> Vec<Found> {
         let mut found = Vec::with_capacity(ids.len());
-        let mut last: Option<(LogIndex, CommandBytes)> = None;
-        for id in ids {
+        let mut last: Option<(LogIndex, BTreeMap<u32, InlineFile>)> = None;
+        for (count, id) in (1_usize..).zip(ids) {
+            if count.is_multiple_of(INLINE_CHANGES_MAX) {
+                yield_now().await;
+            }
             let entry = self.group().machine().borrow().entry(id).cloned();
             let entry = entry.filter(|entry| !self.store.is_held(entry.id, entry.root));
             let want = entry.as_deref().and_then(segment_want);
@@ -92,9 +98,13 @@ impl Inner {
                 continue;
             }
             if last.as_ref().is_none_or(|(index, _)| *index != id.index) {
-                last = self.group().command_with_files(id.index).await.map(|command| (id.index, command));
+                last = self
+                    .group()
+                    .command_with_files(id.index)
+                    .await
+                    .map(|command| (id.index, files_in(&command)));
             }
-            let file = last.as_ref().and_then(|(_, command)| file_in(command, id.ordinal));
+            let file = last.as_mut().and_then(|(_, files)| files.remove(&id.ordinal));
             match file {
                 Some(file) => found.push((entry, want, file.content)),
                 None => {
@@ -123,19 +133,18 @@ impl Inner {
     /// Returns false if the disk is full. A segment that the disk refuses waits for another attempt.
     async fn land_found(self: &Rc<Self>, found: Vec<Found>) -> bool {
         let Some(driver) = self.replication.driver.get().filter(|_| !found.is_empty()) else { return true };
-        let mut entries = Vec::with_capacity(found.len());
+        let mut entries = BTreeMap::new();
         let mut files = Vec::with_capacity(found.len());
         for (entry, want, content) in found {
             if entry.origin == self.node {
                 self.store.expect_engine_file(entry.id);
             }
-            entries.push(entry);
+            entries.insert(entry.id, entry);
             files.push((want, content));
         }
         let mut is_written = true;
         for (id, done) in driver.fetcher().land_contents(files).await {
-            let entry = entries.iter().find(|entry| entry.id == id);
-            let Some(entry) = entry else { continue };
+            let Some(entry) = entries.get(&id) else { continue };
             self.note_disk_space(done.map(drop));
             match done {
                 Err(Failure::DiskFull) => {
@@ -186,10 +195,8 @@ impl Inner {
     }
 }
 
-/// Returns the file of the registration at this position of a command with small files.
-pub(super) fn file_in(command: &CommandBytes, ordinal: u32) -> Option<InlineFile> {
-    match command.format() == CommandFormat::V7 {
-        true => CommandV7::file(command, ordinal),
-        false => CommandV9::file(command, ordinal),
-    }
+/// Returns the small files of a command, by the positions of their registrations.
+pub(super) fn files_in(command: &CommandBytes) -> BTreeMap<u32, InlineFile> {
+    let files = if command.format() == CommandFormat::V7 { CommandV7::files } else { CommandV9::files };
+    files(command).into_iter().map(|file| (file.ordinal, file)).collect()
 }

@@ -13,7 +13,7 @@ use crate::transfer::{Failure, Fetcher};
 use crate::transport::Transport;
 use crate::uring::Dir;
 
-use super::inline::file_in;
+use super::inline::files_in;
 use crate::shard::context::{Shard, segment_want};
 
 /// Lands the files that a manifest lists and the store lacks, from the entries after `after` of a stopped log.
@@ -34,7 +34,8 @@ pub(crate) async fn land_logged_files(
     }
     let read = |index, command: &CommandBytes| {
         let has_files = matches!(command.format(), CommandFormat::V7 | CommandFormat::V9Inline);
-        let file = |want: &Want| Some((want.clone(), file_in(command, want.id.ordinal)?.content));
+        let mut contents = files_in(command);
+        let file = |want: &Want| Some((want.clone(), contents.remove(&want.id.ordinal)?.content));
         Some(wanted.get(&index).filter(|_| has_files)?.iter().filter_map(file).collect::<Vec<_>>())
     };
     let (found, _) =

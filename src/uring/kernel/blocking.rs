@@ -23,6 +23,7 @@ pub(super) enum Job {
         name: CString,
         direct: bool,
         room: u64,
+        mode: u32,
     },
     RenameNew {
         from: (i32, CString),
@@ -44,7 +45,7 @@ pub(super) enum Job {
         dir: i32,
     },
     SyncAll {
-        files: Vec<i32>,
+        files: Vec<(i32, Option<u64>)>,
         unwritten_max: u64,
     },
     Lock {
@@ -92,7 +93,9 @@ pub(super) enum Reply {
 impl Work for Job {
     fn run(self) -> Result<Reply, Errno> {
         match self {
-            Self::Create { dir, name, direct, room } => create(dir, &name, direct, room).map(Reply::Opened),
+            Self::Create { dir, name, direct, room, mode } => {
+                create(dir, &name, direct, room, mode).map(Reply::Opened)
+            }
             Self::RenameNew { from, to } => {
                 sys::rename_new((from.0, &from.1), (to.0, &to.1)).map(|()| Reply::Done)
             }
@@ -141,8 +144,8 @@ impl Reply {
 }
 
 /// Creates a file with allocated blocks. A failed call leaves no file.
-fn create(dir: i32, name: &CStr, direct: bool, room: u64) -> Result<i32, Errno> {
-    let made = match sys::create(dir, name, direct) {
+fn create(dir: i32, name: &CStr, direct: bool, room: u64, mode: u32) -> Result<i32, Errno> {
+    let made = match sys::create(dir, name, direct, mode) {
         Ok(raw) => with_room(raw, room),
         // The refused attempt may have created the name (open(2), O_DIRECT).
         Err(Errno::INVALID) => Err(Errno::INVALID),

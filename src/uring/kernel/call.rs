@@ -141,7 +141,7 @@ impl Work for Call {
                 let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
                 fs::open(path, flags, Mode::empty()).map(|fd| Reply::Opened(fd.into_raw_fd())).map_err(errno)
             }
-            Self::Open(dir, path, options) => open(dir, &path, options).map(Reply::Opened),
+            Self::Open(dir, path, options) => open(dir, &path, options, 0).map(Reply::Opened),
             Self::Close(raw) => {
                 sys::close(raw);
                 Ok(Reply::Done)
@@ -176,10 +176,11 @@ fn done(result: io::Result<()>) -> Result<Reply, Errno> {
     result.map(|()| Reply::Done).map_err(errno)
 }
 
-fn open(dir: i32, path: &CStr, options: OpenOptions) -> Result<i32, Errno> {
+/// Opens a path below a directory. `resolve` has further flags of openat2(2).
+pub(super) fn open(dir: i32, path: &CStr, options: OpenOptions, resolve: u64) -> Result<i32, Errno> {
     let flags = OFlags::from_bits_retain(open_flags(options).cast_unsigned());
     let mode = if options.create { Mode::RUSR | Mode::WUSR } else { Mode::empty() };
-    let resolve = ResolveFlags::from_bits_retain(RESOLVE);
+    let resolve = ResolveFlags::from_bits_retain(RESOLVE | resolve);
     let found = fs::openat2(borrowed(dir), path, flags, mode, resolve).map_err(errno)?;
     opened(found.into_raw_fd(), options)
 }

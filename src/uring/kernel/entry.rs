@@ -11,19 +11,20 @@ use io_uring::types::{Fd, FsyncFlags, OpenHow};
 use io_uring::{opcode, squeue};
 
 use crate::broken::{self, Broken};
-use crate::limits::SEGMENT_BYTES_DIRECT_MIN;
+
 use crate::uring::buffer::{Buffer, Span};
 use crate::uring::errno::Errno;
 use crate::uring::op::{Op, OpenOptions, Outcome, Taken};
 
 use super::address::Address;
+use super::at_once::answer;
 use super::blocking::Job;
 use super::finish::stat;
 use super::flight::{Flight, Kept};
 use super::registration::Registration;
 use super::send_file::send_file;
 use super::setup::Abilities;
-use super::{page_cache, sys};
+use super::sys;
 
 /// Place where an operation runs.
 pub(super) enum Route {
@@ -48,9 +49,13 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
             Route::Now(Err(Errno::INVALID))
         }
         // See kernel-notes/directory-changes.md.
-        Op::Create { dir, name, direct, room } => {
-            Route::Beside(Job::Create { dir: dir.raw(), name: name.clone(), direct: *direct, room: *room })
-        }
+        Op::Create { dir, name, direct, room, mode } => Route::Beside(Job::Create {
+            dir: dir.raw(),
+            name: name.clone(),
+            direct: *direct,
+            room: *room,
+            mode: *mode,
+        }),
         Op::Rename { from_dir, from, to_dir, to, taken: Taken::Kept } => {
             let (from, to) = ((from_dir.raw(), from.clone()), (to_dir.raw(), to.clone()));
             Route::Beside(Job::RenameNew { from, to })
@@ -85,7 +90,9 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         Op::Accept { .. } => Route::Ring(Kept::From(Box::new(Address::empty()))),
         Op::Open { options, .. } => Route::Ring(Kept::How(Box::new(how(*options)))),
         // The ring would hand each request to a worker thread, also for an open file or a name that is in memory.
-        Op::Stat { .. } | Op::Resident { .. } | Op::Unwritten { .. } => Route::Now(answer(op)),
+        Op::Stat { .. } | Op::Resident { .. } | Op::Unwritten { .. } => {
+            Route::Now(answer(op).expect("a question about an open file"))
+        }
         Op::StatName { dir, name } => match sys::facts_in_memory(dir.raw(), name) {
             Ok(facts) => Route::Now(Ok(Outcome::Stat(stat(&facts)))),
             Err(Errno::NOT_FOUND) => Route::Now(Err(Errno::NOT_FOUND)),
@@ -109,31 +116,6 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
     }
 }
 
-/// Answers a question about an open file.
-pub(super) fn answer(op: &Op) -> Result<Outcome, Errno> {
-    match op {
-        Op::Stat { file } => sys::facts(file.raw()).map(|facts| Outcome::Stat(stat(&facts))),
-        Op::Resident { file, offset, bytes } => {
-            page_cache::resident(file.raw(), *offset, *bytes).map(Outcome::Count)
-        }
-        Op::Unwritten { file } => page_cache::unwritten(file.raw()).map(Outcome::Count),
-        other => unreachable!("{other:?} is no question"),
-    }
-}
-
-/// Returns whether an operation is one of the short steps that each small file takes. One thread does them for many
-/// files in a row. See kernel-notes/directory-changes.md.
-pub(super) fn is_short_step(op: &Op) -> bool {
-    match op {
-        Op::Create { .. } | Op::Link { .. } | Op::Rename { taken: Taken::Kept, .. } => true,
-        Op::SetMode { file, .. } | Op::SetAttributes { file, .. } => file.is_created.get(),
-        Op::Write { file, span, offset: 0, flushed: false, .. } => {
-            file.is_created.get() && !file.direct.get() && (span.len() as u64) < SEGMENT_BYTES_DIRECT_MIN
-        }
-        _ => false,
-    }
-}
-
 /// Returns the job of an operation that io_uring does not support.
 fn job(op: &Op) -> Job {
     match op {
@@ -144,7 +126,7 @@ fn job(op: &Op) -> Job {
         Op::StatNames { dir, names } => Job::Stats { dir: dir.raw(), names: names.clone() },
         Op::List { dir, filter } => Job::List { dir: dir.raw(), filter: filter.clone() },
         Op::SyncAll { files, unwritten_max } => Job::SyncAll {
-            files: files.iter().map(|file| file.raw()).collect(),
+            files: files.iter().map(|file| (file.raw(), file.device.get())).collect(),
             unwritten_max: *unwritten_max,
         },
         Op::Space { dir } => Job::Space { dir: dir.raw() },

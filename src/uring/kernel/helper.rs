@@ -27,7 +27,7 @@ const ANSWERS_TOGETHER: usize = 32;
 /// Core's side of a group of helper threads.
 pub(super) struct Helper<J> {
     name: &'static str,
-    /// Jobs that the threads do not know yet. The core bounds the number of its operations, and so that of the jobs.
+    /// Jobs that the threads do not know yet. Each belongs to an operation of the core.
     new: Vec<(u64, J)>,
     shared: Arc<Shared<J>>,
     threads: Vec<JoinHandle<()>>,

@@ -13,6 +13,7 @@
 
 mod address;
 mod allocator;
+mod at_once;
 mod blocking;
 mod call;
 mod descriptors;

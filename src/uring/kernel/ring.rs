@@ -17,10 +17,11 @@ use crate::uring::op::{Completion, Op, Outcome};
 use crate::uring::probe::{Probe, REGISTERED_BUFFERS};
 use crate::uring::ring::{Ring, SignalReads, Unpark};
 
+use super::at_once::{answer, from_memory};
 use super::blocking::Reply;
 use super::call::Call;
 use super::descriptors::Descriptors;
-use super::entry::{Route, answer, entry, is_short_step, route};
+use super::entry::{Route, entry, route};
 use super::error::RingError;
 use super::finish;
 use super::flight::{CANCEL, Flight, Flights, Kept, WAKE};
@@ -107,7 +108,7 @@ impl KernelRing {
 
     /// Hands a call that may block to a helper thread.
     fn hand(&mut self, token: u64, op: Op, call: Call) {
-        let helper = if is_short_step(&op) { &mut self.names } else { &mut self.helper };
+        let helper = if op.is_short_step() { &mut self.names } else { &mut self.helper };
         helper.hand(self.flights.insert(Flight { token, op, kept: Kept::Nothing, in_kernel: false }), call);
     }
 
@@ -277,8 +278,8 @@ impl Ring for KernelRing {
         true
     }
 
-    fn answer(&self, op: &Op) -> Option<Result<Outcome, Errno>> {
-        Some(answer(op))
+    fn answer(&mut self, op: &mut Op) -> Option<Result<Outcome, Errno>> {
+        answer(op).or_else(|| from_memory(op)).inspect(|result| self.descriptors.opened(result))
     }
 
     fn spare_descriptors(&self) -> usize {
@@ -296,7 +297,7 @@ impl Ring for KernelRing {
                 self.ready.push(Completion { token, result, buffer: op.into_buffer(), more: false });
             }
             Route::Beside(job) => self.hand(token, op, Call::Job(job)),
-            Route::Ring(_) if is_short_step(&op) => {
+            Route::Ring(_) if op.is_short_step() => {
                 let call = Call::of(&mut op).expect("a write is a call");
                 self.hand(token, op, call);
             }

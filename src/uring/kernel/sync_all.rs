@@ -4,15 +4,18 @@ use std::collections::BTreeMap;
 use std::fs::File;
 use std::io;
 use std::os::fd::AsRawFd;
+use std::sync::LazyLock;
 
 use rustix::fs;
 
+use crate::uring::errno::Errno;
 use crate::uring::flushes::FILE_WORTH_BYTES;
 use crate::uring::op::Synced;
 
 use super::call::{borrowed, errno};
 use super::finish::stat;
 use super::mapped::{EXT4, XFS};
+use super::setup::release_of_kernel;
 use super::{page_cache, sys};
 
 /// Fewest files for which a shared flush is cheaper than their own ones.
@@ -22,12 +25,18 @@ pub(super) const FILES_MIN: usize = 8;
 const GET_ATTRIBUTES: u32 = 0x801c_581f;
 const REALTIME: u32 = 1;
 
+/// Whether syncfs(2) reports the errors of metadata, as it does from Linux 5.17 on.
+static REPORTS_ERRORS: LazyLock<bool> = LazyLock::new(|| {
+    let release = release_of_kernel();
+    release.split(['.', '-']).map_while(|number| number.parse::<u32>().ok()).ge([5, 17])
+});
+
 /// Makes files or directories durable, with one flush for all where that is cheaper. For threads without a core.
 ///
 /// # Errors
 /// The first error of a file.
 pub fn sync_together(files: &[File]) -> io::Result<()> {
-    let raw = Vec::from_iter(files.iter().map(File::as_raw_fd));
+    let raw = Vec::from_iter(files.iter().map(|file| (file.as_raw_fd(), None)));
     let results = sync_all(&raw, files.len() as u64 * FILE_WORTH_BYTES);
     files
         .iter()
@@ -36,29 +45,36 @@ pub fn sync_together(files: &[File]) -> io::Result<()> {
 }
 
 /// Makes open files and directories durable, unless the host has more than `unwritten_max` bytes to write.
-pub(super) fn sync_all(files: &[i32], unwritten_max: u64) -> Vec<Synced> {
+/// Each comes with its device, if that is known.
+pub(super) fn sync_all(files: &[(i32, Option<u64>)], unwritten_max: u64) -> Vec<Synced> {
     let mut results = vec![None; files.len()];
-    if unwritten_bytes().is_none_or(|bytes| bytes > unwritten_max) {
+    if !*REPORTS_ERRORS || unwritten_bytes().is_none_or(|bytes| bytes > unwritten_max) {
         return results;
     }
     let mut by_device = BTreeMap::<u64, Vec<(i32, &mut Synced)>>::new();
-    for (file, result) in files.iter().zip(&mut results) {
-        if let Ok(facts) = sys::facts(*file) {
-            by_device.entry(stat(&facts).device).or_default().push((*file, result));
+    for ((file, device), result) in files.iter().zip(&mut results) {
+        if let Some(device) = device.or_else(|| Some(stat(&sys::facts(*file).ok()?).device)) {
+            by_device.entry(device).or_default().push((*file, result));
         }
     }
-    by_device.into_values().for_each(sync_file_system);
+    by_device.into_iter().for_each(|(device, files)| sync_file_system(device, files));
     results
 }
 
-fn sync_file_system(mut files: Vec<(i32, &mut Synced)>) {
-    match fs::fstatfs(borrowed(files[0].0)).map(|facts| facts.f_type as u32) {
-        Ok(EXT4) => {}
-        Ok(XFS) => files.retain(|(file, _)| is_on_main_device(*file)),
-        Ok(_) | Err(_) => return,
+fn sync_file_system(device: u64, mut files: Vec<(i32, &mut Synced)>) {
+    let Ok(kind @ (EXT4 | XFS)) = fs::fstatfs(borrowed(files[0].0)).map(|facts| facts.f_type as u32) else {
+        return;
+    };
+    files.retain(|(file, _)| kind == EXT4 || is_on_main_device(*file));
+    if files.len() < FILES_MIN {
+        return;
     }
-    // An error may be that of any file. It stays with that file until its own flush reports it.
-    if files.len() < FILES_MIN || fs::syncfs(borrowed(files[0].0)).is_err() {
+    if let Err(errno) = fs::syncfs(borrowed(files[0].0)).map_err(errno) {
+        // An error of content stays with its file, and one of metadata stops a journal. So each file's own flush tells.
+        // Without a journal, this was the only report of a lost inode.
+        if kind == EXT4 && !is_filtered(errno) && !has_journal(device) {
+            files.into_iter().for_each(|(_, result)| *result = Some(Err(errno)));
+        }
         return;
     }
     files.retain(|(file, _)| !page_cache::unwritten(*file).is_ok_and(|pages| pages > 0));
@@ -71,10 +87,22 @@ fn sync_file_system(mut files: Vec<(i32, &mut Synced)>) {
         // SAFETY: the call takes no pointers. It reports the file's own failed writes, as fsync(2) does.
         let waited =
             sys::check(unsafe { libc::sync_file_range(file, 0, 0, libc::SYNC_FILE_RANGE_WAIT_BEFORE) });
-        // A filter of system calls may refuse it.
-        *result = Some(waited.map(drop))
-            .filter(|waited| !waited.is_err_and(|errno| matches!(errno.0, libc::ENOSYS | libc::EPERM)));
+        *result = Some(waited.map(drop)).filter(|waited| !waited.is_err_and(is_filtered));
     }
+}
+
+/// Returns whether a filter of system calls has refused a call.
+fn is_filtered(errno: Errno) -> bool {
+    matches!(errno.0, libc::ENOSYS | libc::EPERM)
+}
+
+/// Returns whether the ext4 on a device is known to have a journal.
+fn has_journal(device: u64) -> bool {
+    let task = || {
+        let link = std::fs::read_link(format!("/sys/dev/block/{}:{}", device >> 32, device as u32)).ok()?;
+        std::fs::read_to_string(format!("/sys/fs/ext4/{}/journal_task", link.file_name()?.display())).ok()
+    };
+    task().is_some_and(|task| task.trim().parse::<u32>().is_ok())
 }
 
 /// Returns false for a file on the realtime device of XFS, which has a cache of its own.

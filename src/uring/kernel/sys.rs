@@ -230,10 +230,9 @@ pub(super) fn lock(raw: i32) -> Result<(), Errno> {
 }
 
 /// Creates a file, mode 0600, for reading and writing, if the name is free.
-pub(super) fn create(dir: i32, name: &CStr, direct: bool) -> Result<i32, Errno> {
+pub(super) fn create(dir: i32, name: &CStr, direct: bool, mode: libc::mode_t) -> Result<i32, Errno> {
     let direct = if direct { libc::O_DIRECT } else { 0 };
     let flags = libc::O_RDWR | libc::O_CREAT | libc::O_EXCL | libc::O_CLOEXEC | direct;
-    let mode: libc::mode_t = 0o600;
     // SAFETY: the name is a C string.
     check(unsafe { libc::openat(dir, name.as_ptr(), flags, mode) })
 }

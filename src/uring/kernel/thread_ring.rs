@@ -17,7 +17,7 @@ use crate::uring::ring::{Ring, Unpark};
 
 use super::call::Call;
 use super::descriptors::Descriptors;
-use super::entry::{Route, answer, is_short_step, route};
+use super::entry::{Route, route};
 use super::error::RingError;
 use super::flight::Kept;
 use super::helper::Helper;
@@ -84,7 +84,7 @@ impl ThreadRing {
     /// Hands a call that may block to a helper thread.
     fn hand(&mut self, token: u64, op: Op, call: Call) {
         self.descriptors.closing(&op);
-        let helper = if is_short_step(&op) {
+        let helper = if op.is_short_step() {
             &mut self.names
         } else if matches!(call, Call::Read(..) | Call::Write(..)) {
             &mut self.content
@@ -125,8 +125,8 @@ impl ThreadRing {
 impl Ring for ThreadRing {
     fn register(&mut self, _slab: &Slab) {}
 
-    fn answer(&self, op: &Op) -> Option<Result<Outcome, Errno>> {
-        Some(answer(op))
+    fn answer(&mut self, op: &mut Op) -> Option<Result<Outcome, Errno>> {
+        super::at_once::answer(op)
     }
 
     fn spare_descriptors(&self) -> usize {

@@ -171,7 +171,7 @@ fn names(op: Op) -> Parts {
             let ask = Ask::Open { dir: dir.raw(), path: bytes(path), options, room: 0 };
             (OpKind::Open, ask, vec![dir], None)
         }
-        Op::Create { dir, name, direct, room } => {
+        Op::Create { dir, name, direct, room, mode: _ } => {
             let options =
                 OpenOptions { write: true, create: true, exclusive: true, direct, ..OpenOptions::default() };
             let ask = Ask::Open { dir: dir.raw(), path: bytes(name), options, room };

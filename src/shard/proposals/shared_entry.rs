@@ -1,0 +1,124 @@
+//! Registrations of small files that are ready at the same moment share one entry of the log. No call waits for others
+//! to come. The entry is an ordinary batch: if the manifest refuses one of its files, each call is proposed alone.
+
+use std::cell::RefCell;
+use std::rc::Rc;
+
+use crate::ids::Nanos;
+use crate::limits::INLINE_CHANGES_MAX;
+use crate::manifest::{Operation, Refusal};
+use crate::uring::{Core, OneshotSender, Priority, oneshot};
+
+use crate::shard::context::Inner;
+use crate::shard::proposals::error::ProposalError;
+use crate::shard::proposals::prepare::Prepared;
+use crate::shard::proposals::propose::Performed;
+use crate::shard::proposals::repetition::Recognition;
+
+const CALLS_MAX: usize = INLINE_CHANGES_MAX / 2;
+/// Time by which a call may outlast its time-out, because it shares an entry with a later one.
+const SLACK: Nanos = Nanos::from_millis(10);
+
+/// Calls that wait for their entry.
+#[derive(Default)]
+pub(super) struct Sharing(RefCell<Vec<Call>>);
+
+struct Call {
+    prepared: Prepared,
+    until: Nanos,
+    /// Value of `Inner::rights_lost` under which the call may be proposed.
+    rights_lost: u64,
+    answer: OneshotSender<Shared>,
+}
+
+/// Result of a call that has offered to share an entry.
+pub(super) enum Shared {
+    Decided(Result<Performed, ProposalError>),
+    /// Nothing of the call was applied.
+    Alone(Prepared),
+}
+
+impl Prepared {
+    /// Returns the path if the batch is one registration whose file travels in the log.
+    fn small_path(&self) -> Option<&str> {
+        match (&self.operations[..], &self.files[..]) {
+            ([Operation::Register(new)], [_]) => Some(&new.path),
+            _ => None,
+        }
+    }
+}
+
+impl Inner {
+    /// Proposes a batch without conditions together with others, if there are any.
+    pub(super) async fn share_entry(self: &Rc<Self>, prepared: Prepared, until: Nanos) -> Shared {
+        if prepared.small_path().is_none() || !self.has_many_batches() {
+            return Shared::Alone(prepared);
+        }
+        if self.proposals.sharing.0.borrow().is_empty() {
+            let shard = Rc::clone(self);
+            self.spawn(Priority::Urgent, async move { shard.form_entries() });
+        }
+        let (answer, answered) = oneshot();
+        self.proposals.sharing.0.borrow_mut().push(Call {
+            prepared,
+            until,
+            rights_lost: self.rights_lost(),
+            answer,
+        });
+        answered.await.unwrap_or(Shared::Decided(Err(ProposalError::Stopped)))
+    }
+
+    fn form_entries(self: Rc<Self>) {
+        let mut waiting = self.proposals.sharing.0.take().into_iter().peekable();
+        while let Some(first) = waiting.next() {
+            let (times, mut calls) = (first.until..=first.until.plus(SLACK), vec![first]);
+            while let Some(next) = waiting.next_if(|next| {
+                calls.len() < CALLS_MAX
+                    && times.contains(&next.until)
+                    && calls.iter().all(|call| call.prepared.small_path() != next.prepared.small_path())
+            }) {
+                calls.push(next);
+            }
+            self.spawn(Priority::Urgent, Rc::clone(&self).propose_shared(calls));
+        }
+    }
+
+    async fn propose_shared(self: Rc<Self>, mut calls: Vec<Call>) {
+        let is_due = calls.len() > 1 && calls.iter().all(|call| call.rights_lost == self.rights_lost());
+        let decided = if is_due { self.propose_together(&mut calls).await } else { None };
+        for (first, call) in (0..).zip(calls) {
+            let _gone = call.answer.give(match decided.clone() {
+                Some(result) => Shared::Decided(result.map(|performed| Performed { first, ..performed })),
+                None => Shared::Alone(call.prepared),
+            });
+        }
+    }
+
+    /// Returns the result of all calls, or `None` if the manifest has refused one of them.
+    async fn propose_together(
+        self: &Rc<Self>,
+        calls: &mut [Call],
+    ) -> Option<Result<Performed, ProposalError>> {
+        let (mut all, begun) = (Prepared::default(), Core::current().now());
+        for (ordinal, Call { prepared, .. }) in (0..).zip(&mut *calls) {
+            prepared.files[0].ordinal = ordinal;
+            all.operations.append(&mut prepared.operations);
+            all.files.append(&mut prepared.files);
+        }
+        let until = calls.iter().map(|call| call.until).max()?;
+        match self.propose_once(&mut all, (&[], &Recognition::Results, false), until).await {
+            Err(ProposalError::Refused(Refusal::Operation { .. } | Refusal::EntryTooLong { .. })) => {}
+            Ok(performed) => {
+                (1..calls.len()).for_each(|_| self.count_commit(begun));
+                return Some(Ok(performed));
+            }
+            failed => return Some(failed),
+        }
+        for (call, (operation, mut file)) in calls.iter_mut().zip(all.operations.into_iter().zip(all.files)) {
+            file.ordinal = 0;
+            call.prepared.operations.push(operation);
+            call.prepared.files.push(file);
+        }
+        None
+    }
+}
