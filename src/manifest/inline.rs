@@ -12,7 +12,7 @@ use super::conditional::Condition;
 use super::outcome::Outcome;
 use super::state::State;
 use crate::ids::{LogIndex, NodeId, UnixNanos};
-use crate::wire::{DecodeError, ValueBytes, access_value, encode_value};
+use crate::wire::{DecodeError, ValueBytes, access_value, encode_value_in};
 
 /// Batch with the content of small files. It is performed if all conditions hold.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
@@ -42,7 +42,8 @@ impl CommandV7 {
     /// Returns the bytes to propose.
     #[must_use]
     pub fn encode(&self) -> ValueBytes {
-        encode_value(self)
+        // A registration takes less than 512 bytes as a rule.
+        encode_value_in(self, self.files.iter().map(|file| file.content.len() + 512).sum())
     }
 
     /// Returns the node on whose behalf a command changes the manifest, as `Command::proposer` does.

@@ -126,7 +126,7 @@ impl Shard {
 impl Inner {
     /// Returns the members of the group, learners included.
     pub(super) fn members(&self) -> Vec<NodeId> {
-        self.group().members().into_iter().map(|member| member.node).collect()
+        self.group().member_ids()
     }
 
     pub(super) fn group(&self) -> &Group<State> {

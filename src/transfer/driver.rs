@@ -8,7 +8,7 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::config::{Spread, Work};
 use crate::ids::{Nanos, NodeId, SegmentId};
-use crate::limits::{FETCHES_MAX, LANDINGS_MAX, LINKS_MAX};
+use crate::limits::{FETCHES_MAX, LINKS_MAX};
 use crate::segment::{self, RelativePath};
 use crate::stats::{LogThrottle, TransferStats};
 use crate::transport::Peer;
@@ -97,7 +97,7 @@ impl Driver {
     #[must_use]
     pub fn widen(&self) -> Vec<Permit> {
         let spare = std::iter::from_fn(|| Core::current().spare_descriptors().try_take());
-        let permits = Vec::from_iter(spare.take(LANDINGS_MAX - FETCHES_MAX));
+        let permits = Vec::from_iter(spare.take(FETCHES_MAX));
         self.plan.borrow_mut().widen(permits.len());
         permits
     }

@@ -379,8 +379,8 @@ impl Core {
 
     /// Performs an operation within the call, if the ring can and the task has not run for too long.
     pub(super) fn answer(&self, op: &mut Op) -> Option<Result<Outcome, Errno>> {
-        self.0.answers_left.set(self.0.answers_left.get().checked_sub(1)?);
-        self.0.ring.borrow_mut().answer(op)
+        let left = self.0.answers_left.get().checked_sub(1)?;
+        self.0.ring.borrow_mut().answer(op).inspect(|_| self.0.answers_left.set(left))
     }
 
     pub(super) fn flushes(&self) -> Rc<Flushes> {

@@ -13,7 +13,7 @@ use super::core::Core;
 use super::errno::Errno;
 use super::handle::Handle;
 use super::map::Mapping;
-use super::op::{FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, Space, Stat, Taken};
+use super::op::{FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, SmallRead, Space, Stat, Taken};
 use super::operation::Operation;
 use crate::broken::{self, Broken};
 
@@ -374,6 +374,31 @@ impl Dir {
             return Err(Errno::INVALID);
         }
         Ok((file, stat))
+    }
+
+    /// Opens and reads a regular file of 1 to `most` bytes. Returns `None` for any other file, for one that changes, and
+    /// after an error. With `beside`, a helper thread does what it can, which takes longer and less of the core's time.
+    pub async fn read_small(&self, path: &str, most: u64, beside: bool) -> Option<(File, SmallRead)> {
+        if beside
+            && let Ok(Outcome::Small(raw, read)) =
+                ask(Op::ReadSmall { dir: Rc::clone(&self.0), path: c_string(path).ok()?, most }).await
+        {
+            let handle = Handle::new(&Core::current(), raw);
+            handle.device.set(Some(read.stat.device));
+            return Some((File(Rc::new(handle)), *read));
+        }
+        Box::pin(self.read_small_here(path, most)).await
+    }
+
+    async fn read_small_here(&self, path: &str, most: u64) -> Option<(File, SmallRead)> {
+        let (file, stat) = self.open_with_stat(path, OpenOptions::default()).await.ok()?;
+        let bytes = usize::try_from(stat.bytes).ok().filter(|_| (1..=most).contains(&stat.bytes))?;
+        // A file that was written past the page cache would look like a flushed one after the read.
+        let was_written = file.is_written().await;
+        let (count, buffer) = file.read_at(Buffer::heap(bytes), 0..bytes, 0).await;
+        let after = file.stat().await.ok()?;
+        (count == Ok(bytes) && (after.bytes, after.modified) == (stat.bytes, stat.modified))
+            .then(|| (file, SmallRead { stat, content: buffer.memory()[..bytes].to_vec(), was_written }))
     }
 
     /// Creates a file if its name, a single component, is free, and opens it for reading and writing. Where the file

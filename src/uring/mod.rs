@@ -68,8 +68,8 @@ pub(crate) use kernel::{flush_mappings, is_on_plain_disk};
 pub use mailbox::{MailReceiver, MailSender, SendError, mailbox};
 pub use map::Mapping;
 pub use op::{
-    Completion, Congestion, FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, SocketOptions,
-    Space, Stat, Synced, Taken, unix_nanos,
+    Completion, Congestion, FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, SmallRead,
+    SocketOptions, Space, Stat, Synced, Taken, unix_nanos,
 };
 pub use operation::{Completed, Operation};
 pub use probe::{Finding, IO_URING, Probe, REGISTERED_BUFFERS, ZERO_COPY_SEND};

@@ -48,6 +48,9 @@ pub enum Op {
     OpenRoot { path: CString },
     /// Opens a path below `dir`. -> `Opened`
     Open { dir: Rc<Handle>, path: CString, options: OpenOptions },
+    /// Opens a path below `dir`, and reads all of a regular file that has 1 to `most` bytes in the page cache. A ring may
+    /// refuse it with any error. -> `Small`
+    ReadSmall { dir: Rc<Handle>, path: CString, most: u64 },
     /// Creates a file with a mode, for reading and writing, if the name is free. Where the file system preallocates, the
     /// file gets blocks for `room` bytes, which become its size. A failed request leaves no name. -> `Opened`
     Create { dir: Rc<Handle>, name: CString, direct: bool, room: u64, mode: u32 },
@@ -192,6 +195,8 @@ pub enum Outcome {
     Count(usize),
     /// New descriptor.
     Opened(i32),
+    /// New descriptor of a small file, with its content.
+    Small(i32, Box<SmallRead>),
     /// Listening descriptor and the address that it is bound to.
     Listening(i32, SocketAddr),
     /// Accepted connection and the address of its peer.
@@ -220,6 +225,29 @@ pub enum Outcome {
         /// Whether the kernel copied the bytes after all, by its usage report.
         copied: bool,
     },
+}
+
+impl Outcome {
+    /// Returns the descriptor that the operation has opened.
+    pub(super) fn descriptor(&self) -> Option<i32> {
+        let (Self::Opened(raw) | Self::Small(raw, _) | Self::Accepted(raw, _) | Self::Listening(raw, _)) =
+            self
+        else {
+            return None;
+        };
+        Some(*raw)
+    }
+}
+
+/// Whole content of a file that did not change while it was read.
+#[derive(Debug)]
+pub struct SmallRead {
+    /// Metadata of the file.
+    pub stat: Stat,
+    /// Content of the file.
+    pub content: Vec<u8>,
+    /// Whether the page cache had written the file to the disk before the read.
+    pub was_written: bool,
 }
 
 /// Kind of a file.
@@ -340,7 +368,10 @@ impl Op {
     #[expect(clippy::wildcard_enum_match_arm, reason = "the short steps are few")]
     pub(super) fn is_short_step(&self) -> bool {
         match self {
-            Self::Create { .. } | Self::Link { .. } | Self::Rename { taken: Taken::Kept, .. } => true,
+            Self::Create { .. }
+            | Self::Link { .. }
+            | Self::ReadSmall { .. }
+            | Self::Rename { taken: Taken::Kept, .. } => true,
             Self::SetMode { file, .. } | Self::SetAttributes { file, .. } => file.is_created.get(),
             Self::Write { file, span, offset: 0, flushed: false, .. } => {
                 file.is_created.get() && !file.direct.get() && (span.len() as u64) < SEGMENT_BYTES_DIRECT_MIN
@@ -364,6 +395,7 @@ impl Op {
             | Self::Close { .. }
             | Self::Sync { .. }
             | Self::SyncAll { .. }
+            | Self::ReadSmall { .. }
             | Self::Allocate { .. }
             | Self::Truncate { .. }
             | Self::SetMode { .. }

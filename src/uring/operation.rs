@@ -263,7 +263,7 @@ impl Operations {
 
 /// Closes the descriptor of a result that no task waits for any more.
 fn close_unwanted(core: &Core, result: Result<Outcome, Errno>) {
-    if let Ok(Outcome::Opened(raw) | Outcome::Accepted(raw, _) | Outcome::Listening(raw, _)) = result {
+    if let Ok(Some(raw)) = result.as_ref().map(Outcome::descriptor) {
         core.detach(Op::Close { raw, aside: false });
     }
 }

@@ -40,5 +40,6 @@ pub use header::{
 pub use kind::{Body, BodyError, FieldForm, Kind};
 pub use value::{
     DecodeError, VALUE_ALIGNMENT, ValueBytes, access_value, aligned, decode_value, encode_value,
+    encode_value_in,
 };
 pub use word::{Class, Purpose, Refusal, Role, TailAnswer, TailStep};

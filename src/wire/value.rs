@@ -46,7 +46,15 @@ pub fn encode_value<T>(value: &T) -> ValueBytes
 where
     T: for<'a> Serialize<HighSerializer<ValueBytes, ArenaHandle<'a>, rancor::Error>>,
 {
-    rkyv::api::high::to_bytes_in(value, AlignedVec::new())
+    encode_value_in(value, 0)
+}
+
+/// Encodes a value as `encode_value` does, in memory that begins with this capacity.
+pub fn encode_value_in<T>(value: &T, capacity: usize) -> ValueBytes
+where
+    T: for<'a> Serialize<HighSerializer<ValueBytes, ArenaHandle<'a>, rancor::Error>>,
+{
+    rkyv::api::high::to_bytes_in(value, AlignedVec::with_capacity(capacity))
         .expect("serialising plain values into memory has no way to fail")
 }
 

@@ -5,6 +5,7 @@
 
 use std::fs::{self, File};
 use std::io::{ErrorKind, Read};
+use std::os::fd::AsRawFd;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 
@@ -25,6 +26,8 @@ const ATTEMPTS: u32 = 3;
 const TOKEN_LEVEL: u32 = 9;
 /// Number of registers that the clients share at a time.
 const KEYS: usize = 3;
+/// Number of small files that a client sometimes registers at once. They share entries of the log, and flushes.
+const BURST: usize = 32;
 /// Time after which the clients go on to new registers, which keeps each history short.
 const KEY_NANOS: u64 = 4_000_000_000;
 /// Time after which the next node opens the log. The earlier writer appends until it is refused.
@@ -49,6 +52,10 @@ pub fn use_registers(node: &Node) {
         // Only one client ever creates a register, so its first change needs no condition.
         let claim = || File::create_new(live(&node.dir).join(format!("claim-{key}"))).is_ok();
         let seen = match client.chance.below(100) {
+            0 if client.chance.below(6) == 0 => {
+                client.burst();
+                Some(value)
+            }
             // A file that no client deletes is a register of its own.
             0..3 => {
                 let own = node.new_id();
@@ -67,6 +74,22 @@ pub fn use_registers(node: &Node) {
 // Each call returns the value that it has learned.
 impl Client<'_> {
     fn swap(&mut self, key: u64, from: u64, to: u64) -> Option<u64> {
+        let mut swap = self.begin(key, from, to)?;
+        let wants_majority = key == to || self.chance.below(2) == 0;
+        let durability = if wants_majority { Durability::LandedQuorum } else { Durability::Committed };
+        let answer = self.propose(swap, ChangeOptions::durable(durability).within(TIMEOUT))?;
+        (swap.ended, swap.is_applied) = (now(), Some(answer.is_some()));
+        swap.is_on_majority = wants_majority && answer.as_ref().is_some_and(|done| done.reached);
+        tell(&Note::Swap(swap));
+        if answer.is_none() {
+            fs::remove_file(self.node.shard.directory().join(path(key, to)))
+                .expect("the node leaves the file of a refused change");
+        }
+        answer.map(|_| to)
+    }
+
+    /// Writes the file of a value, and tells that its swap begins.
+    fn begin(&self, key: u64, from: u64, to: u64) -> Option<Swap> {
         let own = self.node.shard.directory().join(path(key, to));
         let write = || {
             fs::create_dir_all(own.parent().expect("a folder"))?;
@@ -79,19 +102,39 @@ impl Client<'_> {
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             written => written.expect("the disk takes a file"),
         }
-        let mut swap =
-            Swap { key, from, to, began: now(), ended: 0, is_applied: None, is_on_majority: false };
+        let swap = Swap { key, from, to, began: now(), ended: 0, is_applied: None, is_on_majority: false };
         tell(&Note::Swap(swap));
-        let wants_majority = key == to || self.chance.below(2) == 0;
-        let durability = if wants_majority { Durability::LandedQuorum } else { Durability::Committed };
-        let answer = self.propose(swap, ChangeOptions::durable(durability).within(TIMEOUT))?;
-        (swap.ended, swap.is_applied) = (now(), Some(answer.is_some()));
-        swap.is_on_majority = wants_majority && answer.as_ref().is_some_and(|done| done.reached);
-        tell(&Note::Swap(swap));
-        if answer.is_none() {
-            fs::remove_file(own).expect("the node leaves the file of a refused change");
+        Some(swap)
+    }
+
+    /// Registers small files that stay, each by a call of its own. They are written back and not flushed, so that only
+    /// the log makes them durable at first.
+    #[expect(unsafe_code, reason = "the standard library cannot write a file back without a flush")]
+    fn burst(&self) {
+        let shard = &self.node.shard;
+        let small =
+            std::iter::repeat_with(|| self.node.new_id()).filter(|id| file_bytes(*id) < SMALL_BYTES_MAX);
+        let swaps = Vec::from_iter(small.take(BURST).filter_map(|id| self.begin(id, 0, id)));
+        for swap in &swaps {
+            let file = File::open(shard.directory().join(path(swap.key, swap.to))).expect("it was written");
+            let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
+            // SAFETY: the call takes no pointers.
+            assert_eq!(unsafe { libc::sync_file_range(file.as_raw_fd(), 0, 0, flags) }, 0);
         }
-        answer.map(|_| to)
+        let options = ChangeOptions::default().within(TIMEOUT);
+        let call = |swap: &Swap| shard.batch(vec![Change::register(path(swap.key, swap.to))], options);
+        for (reply, swap) in Vec::from_iter(swaps.iter().map(call)).into_iter().zip(swaps) {
+            match reply.wait() {
+                Ok(done) => {
+                    tell(&Note::Swap(Swap { ended: now(), is_applied: Some(true), ..swap }));
+                    if done.segments[0].ordinal > 0 {
+                        count("registrations in the entry of another call");
+                    }
+                }
+                Err(error) if error.is_retryable() => {}
+                Err(error) => tell(&Note::Wrong(format!("{swap:?} is refused: {error}"))),
+            }
+        }
     }
 
     /// Returns the commit, or `Some(None)` if the condition has failed, or `None` if the outcome is unknown.

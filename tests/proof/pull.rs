@@ -23,11 +23,11 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
         return;
     }
     let (source, secret) = (live(dir).join("served"), secret(dir, "secret-of-pulls"));
-    awkward_tree(&source, 200);
+    awkward_tree(&source, 1500);
     (0..30).for_each(|seed| write(&source, &format!("large/{seed}"), &content(seed, chance.below(1 << 20))));
     host::run(&mut tool("ip link set lo up"));
     let (served, (_server, address)) = (files(&source), serve(&source, &secret, &live(dir).join("digests")));
-    for format in [Format::Ext4, Format::Xfs] {
+    for format in [Format::Ext4, Format::Ext4WithoutJournal, Format::Xfs] {
         let mut disk = Disk::new(dir, &format!("pull-{format:?}"), format);
         let dest = disk.at.join("copy");
         let command = |disk: &Disk, more: &[&str]| {
@@ -81,6 +81,7 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
                 return;
             }
             fs::remove_dir_all(&dest).expect("the pull has made the folder");
+            host::run(tool("sync -f").arg(&disk.at));
         }
     }
 }

@@ -20,8 +20,14 @@ mod segments;
 /// Compiler with which the numbers were recorded. Another one makes other code.
 const COMPILER: &str = "1.95";
 /// Paths, and the instructions of the product's code in thousands.
-const RECORDED: [(&str, u64); 4] =
-    [("digest", 31_948), ("apply", 34_151), ("log_append", 23_262), ("chunks_received", 2_933)];
+const RECORDED: [(&str, u64); 6] = [
+    ("digest", 31_948),
+    ("apply", 34_151),
+    ("log_append", 23_262),
+    ("chunks_received", 2_933),
+    ("small_files_received", 1),
+    ("small_files_registered", 1),
+];
 
 #[test]
 fn digest() {
@@ -60,6 +66,19 @@ fn chunks_received() {
     let target = rig.start_target();
     rig.finish(&target);
     assert_eq!(target.stats.bytes_fetched.get(), 12 << 20);
+}
+
+#[test]
+fn small_files_received() {
+    let mut rig = Rig::lossless(3, &[4096; 200]);
+    let target = rig.start_target();
+    rig.finish(&target);
+    assert_eq!(target.stats.bytes_fetched.get(), 200 * 4096);
+}
+
+#[test]
+fn small_files_registered() {
+    assert!(crate::nodes::bursts::burst(1).is_ok());
 }
 
 /// Runs a test of this program under valgrind. Returns the instructions of the product's own functions in thousands.

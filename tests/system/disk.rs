@@ -17,8 +17,13 @@ fn succeeds(command: &mut Command) -> bool {
 impl Disk {
     /// Mounts an empty disk of `mib` MiB at `at`. Returns `None` and prints a line if this machine does not allow it.
     pub fn mount(at: &Path, mib: u64) -> Option<Self> {
+        Self::mount_from(Path::new(env!("CARGO_TARGET_TMPDIR")), at, mib)
+    }
+
+    /// Mounts a disk as `mount` does, whose sparse image is in the folder `below`.
+    pub fn mount_from(below: &Path, at: &Path, mib: u64) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
-        let Ok(image) = tempfile::NamedTempFile::new_in(env!("CARGO_TARGET_TMPDIR")) else {
+        let Ok(image) = tempfile::NamedTempFile::new_in(below) else {
             println!("skipped: the right to write to the target folder, for a small disk");
             return None;
         };

@@ -24,5 +24,6 @@ mod pull;
 mod reference;
 mod released;
 mod service;
+mod shared_flushes;
 mod tail;
 mod tree;

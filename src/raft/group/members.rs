@@ -50,6 +50,18 @@ impl<M: Machine> Group<M> {
         members.nodes().map(state).collect()
     }
 
+    /// Returns the ids of `members`.
+    pub(crate) fn member_ids(&self) -> Vec<NodeId> {
+        self.raft()
+            .server_metrics()
+            .borrow_watched()
+            .membership_config
+            .membership()
+            .nodes()
+            .map(|(id, _)| (*id).into())
+            .collect()
+    }
+
     /// Returns the committed voters and their incarnations. A change counts once this node knows that it is committed.
     /// While a change is half done, only nodes that vote both before and after it count.
     #[must_use]

@@ -9,7 +9,7 @@ use openraft_rt::WatchReceiver;
 
 use crate::ids::Nanos;
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, LOG_BYTES_KEPT};
-use crate::raft::log::Log;
+use crate::raft::log::{Log, LogFigures};
 use crate::raft::machine::Machine;
 use crate::raft::snapshot::SnapshotFault;
 use crate::raft::state_store::StateMachineStore;
@@ -21,6 +21,8 @@ use super::options::GroupConfig;
 /// Part of a large snapshot's size by which the log grows before the next snapshot. With a fixed number of bytes, the
 /// work for snapshots would grow with the square of the state's size.
 const SNAPSHOT_SHARE: u64 = 4;
+/// Divisor of the bytes of entries with small files in that growth. Their content adds nothing to the state.
+const FILES_DIVISOR: u64 = 16;
 
 /// State that the policy observes, and handles that it acts on.
 pub(super) struct Policy<M: Machine> {
@@ -44,7 +46,7 @@ impl<M: Machine> Policy<M> {
     /// Runs until the group ends this task.
     pub(super) async fn run(self) {
         // Bytes that the log wrote before this task started count, too.
-        let mut written = 0;
+        let mut written = LogFigures::default();
         let mut back_off = BACKOFF_FIRST;
         loop {
             let base = written;
@@ -52,11 +54,11 @@ impl<M: Machine> Policy<M> {
                 self.failed.last.take();
             }
             self.changed.until(|| self.is_due(base).then_some(())).await;
-            let bytes = self.log.figures().bytes;
+            let figures = self.log.figures();
             match self.snapshot().await {
                 Ok(()) => {
                     self.failed.last.take();
-                    written = bytes;
+                    written = figures;
                     back_off = BACKOFF_FIRST;
                 }
                 Err(fault) => {
@@ -69,12 +71,14 @@ impl<M: Machine> Policy<M> {
         }
     }
 
-    fn is_due(&self, base: u64) -> bool {
+    fn is_due(&self, base: LogFigures) -> bool {
         let (taken, size) = self.state_store.snapshot().map_or((0, 0), |(point, size)| (point.index.0, size));
         let entries = self.state_store.applied().index.0 - taken;
-        let bytes = self.log.figures().bytes - base;
+        let now = self.log.figures();
+        let (bytes, with_files) = (now.bytes - base.bytes, now.bytes_with_files - base.bytes_with_files);
+        let weight = bytes - with_files + with_files / FILES_DIVISOR;
         entries >= self.config.snapshot_log_entries
-            || (entries > 0 && bytes >= self.config.snapshot_log_bytes.max(size / SNAPSHOT_SHARE))
+            || (entries > 0 && bytes >= self.config.snapshot_log_bytes && weight >= size / SNAPSHOT_SHARE)
     }
 
     /// Writes a snapshot, and makes openraft purge the log entries in it.

@@ -115,6 +115,8 @@ pub struct LogFigures {
     pub records: u64,
     /// Size of the batches, padding included.
     pub bytes: u64,
+    /// Size of the entries in them that have the content of small files.
+    pub bytes_with_files: u64,
     /// Duration of the latest write and flush.
     pub flush_latest: Nanos,
     /// Longest duration of a write and flush.

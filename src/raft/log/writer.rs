@@ -276,7 +276,7 @@ impl Writer {
         let stamp = Stamp { group: self.log.group, salt: active.salt };
         let mut buffer = match self.buffer.take() {
             Some(buffer) if buffer.capacity() >= padded => buffer,
-            _ => Buffer::heap(padded),
+            _ => Buffer::heap(padded.next_multiple_of(BUFFER_BYTES)),
         };
         let spots = encode(lines, self.next_batch, stamp, &mut buffer.memory_mut()[..padded]);
         self.ahead.clear(active.offset + padded as u64).await;
@@ -289,7 +289,8 @@ impl Writer {
             false => active.file.write_durably(buffer, 0..padded, active.offset).await,
         };
         drop(permit);
-        if buffer.capacity() == BUFFER_BYTES {
+        // A larger buffer stays until the log is idle, when it writes a batch without entries.
+        if buffer.capacity() == BUFFER_BYTES || lines.iter().any(|line| !line.payload().is_empty()) {
             self.buffer = Some(buffer);
         }
         if let Err(errno) = written {
@@ -305,6 +306,9 @@ impl Writer {
             if let Some(ticket) = line.ticket {
                 let offset = u32::try_from(base).expect("a file is shorter than 4 GiB") + offset;
                 state.wrote(line.point.index.0, ticket, Written { file: active.number, offset, bytes });
+                if matches!(line.kind, Kind::CommandV7 | Kind::CommandV9Inline) {
+                    state.figures.bytes_with_files += u64::from(bytes);
+                }
             }
         }
         if let Some(file) = state.file_mut(active.number) {

@@ -7,7 +7,7 @@ use crate::ids::{Digest, SegmentId};
 use crate::limits::{CHUNK_BYTES, CLOSE_ASIDE_BYTES_MIN, PATH_BYTES_MAX};
 use crate::uring::{Buffer, Dir, Errno, Extent, File, OpenOptions};
 
-use crate::segment::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
+use crate::segment::disk_error::{DiskError, Doing, failed_at, from_disk};
 use crate::segment::file::chunked::{ChunkUnread, ChunkedFile};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::identity::Identity;

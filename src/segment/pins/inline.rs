@@ -4,7 +4,7 @@
 use crate::digest::{ChunkList, FlatHasher, TreeHasher};
 use crate::ids::{Digest, SegmentId, UnixNanos};
 use crate::limits::INLINE_FILE_BYTES_MAX;
-use crate::uring::{Buffer, Core, File, OpenOptions, Priority, Task};
+use crate::uring::{Core, File, Priority, SmallRead, Task};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::identity::Identity;
@@ -52,7 +52,8 @@ impl Store {
         with_flat: bool,
         is_busy: bool,
     ) -> Result<(Digested, Option<SmallFile>), DigestError> {
-        let Some(Read { file, digested, content, was_written }) = self.read_small(path, with_flat).await
+        let Some(Read { file, digested, content, was_written }) =
+            self.read_small(path, with_flat, is_busy).await
         else {
             return Ok((Box::pin(self.digest_with(path, with_flat)).await?, None));
         };
@@ -64,7 +65,7 @@ impl Store {
         let draft = UnregisteredFile { identity, chunks: chunks.clone(), file, name: None, is_synced: false };
         self.0.has_engine.set(true);
         if may_go_ahead && is_busy && self.id_at(path).is_none() && !self.0.names.is_locked(path) {
-            self.0.drafts.borrow_mut().entry((path.clone(), root)).or_default().claimed.push(draft);
+            self.0.claim_draft(path, draft);
             return Ok((
                 digested,
                 Some(SmallFile { content, keeping: Some(Keeping::Pin(path.clone(), root)) }),
@@ -104,20 +105,11 @@ impl Store {
     }
 
     /// Reads and digests a small file. Returns `None` for any other file and any error, which `digest_file` names.
-    async fn read_small(&self, path: &RelativePath, with_flat: bool) -> Option<Read> {
-        let (file, stat) =
-            self.0.segments().open_with_stat(path.as_str(), OpenOptions::default()).await.ok()?;
-        let identity = Identity::from(stat);
-        let len = Some(identity.bytes).filter(|len| (1..=INLINE_FILE_BYTES_MAX).contains(len))?;
-        let bytes = usize::try_from(len).expect("the file is small");
-        // A file that was written past the page cache would look like a flushed one after the read.
-        let was_written = file.is_written().await;
-        let (count, buffer) = file.read_at(Buffer::heap(bytes), 0..bytes, 0).await;
-        if count != Ok(bytes) || Identity::from(file.stat().await.ok()?) != identity {
-            return None;
-        }
-        let content = buffer.memory()[..bytes].to_vec();
-        let mut hasher = TreeHasher::new(self.0.options.kernel);
+    async fn read_small(&self, path: &RelativePath, with_flat: bool, is_busy: bool) -> Option<Read> {
+        let (file, SmallRead { stat, content, was_written }) =
+            self.0.segments().read_small(path.as_str(), INLINE_FILE_BYTES_MAX, is_busy).await?;
+        let (identity, len) = (Identity::from(stat), stat.bytes);
+        let mut hasher = TreeHasher::with_chunks(self.0.options.kernel, 1);
         hasher.update(&content);
         let mut flat = with_flat.then(FlatHasher::new);
         flat.iter_mut().for_each(|flat| flat.update(&content));
@@ -138,14 +130,7 @@ impl Store {
             if draft.is_synced { self.0.sync_draft(&draft.file, path).await } else { Ok(()) }
         };
         match kept.await {
-            Ok(()) => self
-                .0
-                .drafts
-                .borrow_mut()
-                .entry((path.clone(), draft.chunks.root()))
-                .or_default()
-                .claimed
-                .push(draft),
+            Ok(()) => self.0.claim_draft(path, draft),
             Err(error) => {
                 tracing::warn!(%error, %path, "a file cannot be kept; its content comes from the log")
             }

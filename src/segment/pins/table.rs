@@ -81,7 +81,7 @@ impl Store {
         };
         let (len, root) = (chunks.len(), chunks.root());
         let draft = UnregisteredFile { identity, chunks: chunks.clone(), file, name, is_synced: true };
-        self.0.drafts.borrow_mut().entry((path.clone(), root)).or_default().claimed.push(draft);
+        self.0.claim_draft(path, draft);
         Ok(Digested { len, root, chunks, flat, identity })
     }
 
@@ -149,7 +149,7 @@ impl Store {
             Some(older) if draft.name.is_some() => {
                 Box::pin(self.0.land_draft(want, draft, Some(&older))).await
             }
-            None if draft.is_taken() && self.0.is_name_free(want).await? => {
+            None if draft.is_taken() && Box::pin(self.0.is_name_free(want)).await? => {
                 Box::pin(self.0.land_draft(want, draft, None)).await
             }
             Some(_) | None => self.0.settle_pin(want, draft).await,
@@ -281,7 +281,7 @@ impl Inner {
         if ours.is_empty() || broken::is(Broken::NameLeft) {
             return Ok(None);
         }
-        let found = self.look_at_path(&want.path, &Folders::default()).await?;
+        let found = Box::pin(self.look_at_path(&want.path, &Folders::default())).await?;
         Ok(ours.into_iter().find(|older| found == Some(older.identity)))
     }
 
@@ -354,21 +354,24 @@ impl Inner {
     }
 
     /// Makes a draft the segment's pin and records it. Nobody has to wait for the names and the record: either the
-    /// content and the draft's name are durable already, or the log has the content.
+    /// content and the draft's name are durable already, or the log has the content. The rare steps
+    /// are boxed, because each registration has this future.
     async fn settle_pin(&self, want: &Want, mut draft: UnregisteredFile) -> Result<(), PinError> {
         let (stem, pin) = (want.stem(), want.stem().to_string());
         // A draft with the name of the pin was opened by that name, or linked by its descriptor.
         let is_renamed = draft.name.as_ref() != Some(&pin);
-        if let Some(name) = &draft.name
-            && let Err(error) = self.rename_pin(stem, name).await
+        if !is_renamed {
+            self.inventory.set_pin(stem, true);
+        } else if let Some(name) = &draft.name
+            && let Err(error) = Box::pin(self.rename_pin(stem, name)).await
         {
-            if !self.are_pins_full(error.errno).await {
+            if !Box::pin(self.are_pins_full(error.errno)).await {
                 return Err(error.into());
             }
             // The entry is committed, so the file is held open instead.
             if !draft.is_synced {
-                self.check_link(want, name, draft.identity).await?;
-                self.sync_draft(&draft.file, &want.path).await?;
+                Box::pin(self.check_link(want, name, draft.identity)).await?;
+                Box::pin(self.sync_draft(&draft.file, &want.path)).await?;
             }
             self.folders.pins.remove(name).await.map_err(failed(Doing::Unlink, name))?;
             self.draft_names.borrow_mut().remove(name);
@@ -378,7 +381,7 @@ impl Inner {
             self.held_open.borrow_mut().insert(want.id, draft.file.clone());
         }
         if draft.chunks.chunk_count() > 1 {
-            self.write_list(stem, &draft.chunks).await?;
+            Box::pin(self.write_list(stem, &draft.chunks)).await?;
         }
         let (id, root, len, path) = (want.id, want.root, want.len, want.path.clone());
         let record = Record { id, root, len, path, identity: draft.identity, owner: Ownership::Engine };
@@ -386,7 +389,7 @@ impl Inner {
             self.inventory.append_later(record, &self.folders.pins_sync);
         } else {
             if is_renamed {
-                self.check_link(want, &pin, draft.identity).await?;
+                Box::pin(self.check_link(want, &pin, draft.identity)).await?;
             }
             self.inventory.append_unsynced(record, draft.file, self.folders.pins());
         }

@@ -115,6 +115,14 @@ impl Inner {
         !names.contains_key(name) && names.insert(name.to_owned(), path.cloned()).is_none()
     }
 
+    /// Keeps a draft for the caller that has digested it.
+    pub(super) fn claim_draft(&self, path: &RelativePath, draft: UnregisteredFile) {
+        let mut drafts = self.drafts.borrow_mut();
+        let claimed = &mut drafts.entry((path.clone(), draft.chunks.root())).or_default().claimed;
+        claimed.reserve_exact(1);
+        claimed.push(draft);
+    }
+
     /// Takes one draft of a file with this content out of the store.
     pub(in crate::segment) fn take_draft(
         &self,

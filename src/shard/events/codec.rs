@@ -40,7 +40,7 @@ pub fn encode_event(event: &Event) -> Vec<u8> {
             (ROLE, u8::try_from(at).expect("there are few"), *leader, "")
         }
     };
-    let mut out = Vec::new();
+    let mut out = Vec::with_capacity(128);
     let mut writer = Writer::new(&mut out);
     writer.u8(kind);
     writer.u8(role);

@@ -411,6 +411,9 @@ impl ReadableVersions {
     /// Returns the retired segments whose files are in the way of a new path: the path is a folder for one of them, or
     /// one of them is a folder for the path.
     pub(super) fn in_the_way_of(&self, path: &str) -> Vec<SegmentId> {
+        if self.by_path.is_empty() {
+            return Vec::new();
+        }
         let inside = format!("{path}/");
         let first = (Rc::from(inside.as_str()), SegmentId::default());
         let below = self.by_path.range(first..).take_while(|(of, _)| of.starts_with(&inside));

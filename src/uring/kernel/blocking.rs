@@ -8,10 +8,11 @@ use std::thread;
 
 use crate::uring::errno::Errno;
 use crate::uring::map::Mapping;
-use crate::uring::op::{Name, NameFilter, Outcome, Owner, Space, Stat, Synced};
+use crate::uring::op::{Name, NameFilter, Outcome, Owner, SmallRead, Space, Stat, Synced};
 
 use super::finish::stat;
 use super::helper::Work;
+use super::read_small::read_small;
 use super::sync_all::sync_all;
 use super::sys;
 
@@ -43,6 +44,11 @@ pub(super) enum Job {
     },
     Space {
         dir: i32,
+    },
+    ReadSmall {
+        dir: i32,
+        path: CString,
+        most: u64,
     },
     SyncAll {
         files: Vec<(i32, Option<u64>)>,
@@ -83,6 +89,7 @@ pub(super) enum Reply {
     Count(usize),
     Stat(Stat),
     Opened(i32),
+    Small(i32, Box<SmallRead>),
     Stats(Vec<Result<Stat, Errno>>),
     Names(Vec<Name>),
     Synced(Vec<Synced>),
@@ -104,6 +111,9 @@ impl Work for Job {
             Self::List { dir, filter } => list(dir, filter.as_deref()).map(Reply::Names),
             Self::Space { dir } => sys::space(dir).map(Reply::Space),
             Self::SyncAll { files, unwritten_max } => Ok(Reply::Synced(sync_all(&files, unwritten_max))),
+            Self::ReadSmall { dir, path, most } => {
+                read_small(dir, &path, most).map(|(raw, read)| Reply::Small(raw, read))
+            }
             Self::Lock { file } => sys::lock(file).map(|()| Reply::Done),
             Self::Map { file, bytes } => map(file, bytes).map(Reply::Mapped),
             Self::Reflink { from, to } => sys::reflink(from, to).map(|()| Reply::Done),
@@ -135,6 +145,7 @@ impl Reply {
             Self::Opened(raw) => Outcome::Opened(raw),
             Self::Stats(stats) => Outcome::Stats(stats),
             Self::Synced(results) => Outcome::Synced(results),
+            Self::Small(raw, read) => Outcome::Small(raw, read),
             Self::Names(names) => Outcome::Names(names),
             Self::Space(space) => Outcome::Space(space),
             Self::Mapped(Some(map)) => Outcome::Mapped(Mapping::mapped(map)),

@@ -108,6 +108,7 @@ impl Call {
             | Op::Stat { .. }
             | Op::StatNames { .. }
             | Op::SyncAll { .. }
+            | Op::ReadSmall { .. }
             | Op::Link { .. }
             | Op::List { .. }
             | Op::Space { .. }
@@ -134,6 +135,11 @@ pub(super) fn errno(error: io::Errno) -> Errno {
 }
 
 impl Work for Call {
+    fn moves_from(&self) -> Option<i32> {
+        let Self::Job(Job::RenameNew { from, to }) = self else { return None };
+        (from.0 != to.0).then_some(from.0)
+    }
+
     fn run(self) -> Result<Reply, Errno> {
         match self {
             Self::Job(job) => job.run(),

@@ -57,8 +57,8 @@ impl Descriptors {
 
     /// Adds the descriptor of a result, if the result has one.
     pub(super) fn opened(&mut self, result: &Result<Outcome, Errno>) {
-        if let Ok(Outcome::Opened(raw) | Outcome::Accepted(raw, _) | Outcome::Listening(raw, _)) = result {
-            self.adopt(*raw);
+        if let Ok(Some(raw)) = result.as_ref().map(Outcome::descriptor) {
+            self.adopt(raw);
         }
     }
 

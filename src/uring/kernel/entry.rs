@@ -64,6 +64,7 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         Op::Link { .. }
         | Op::StatNames { .. }
         | Op::SyncAll { .. }
+        | Op::ReadSmall { .. }
         | Op::List { .. }
         | Op::Space { .. }
         | Op::Lock { .. }
@@ -129,6 +130,9 @@ fn job(op: &Op) -> Job {
             files: files.iter().map(|file| (file.raw(), file.device.get())).collect(),
             unwritten_max: *unwritten_max,
         },
+        Op::ReadSmall { dir, path, most } => {
+            Job::ReadSmall { dir: dir.raw(), path: path.clone(), most: *most }
+        }
         Op::Space { dir } => Job::Space { dir: dir.raw() },
         Op::Lock { file } => Job::Lock { file: file.raw() },
         Op::Map { file, bytes } => Job::Map { file: file.raw(), bytes: *bytes },
@@ -196,6 +200,7 @@ pub(super) fn entry(flight: &mut Flight, registered: &Registration, abilities: A
         Op::Create { .. }
         | Op::Link { .. }
         | Op::SyncAll { .. }
+        | Op::ReadSmall { .. }
         | Op::SetMode { .. }
         | Op::SetAttributes { .. }
         | Op::StatNames { .. }

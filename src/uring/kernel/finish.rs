@@ -55,6 +55,7 @@ pub(super) fn outcome(flight: &Flight, result: i32, is_notification: bool) -> Re
         | Op::SetAttributes { .. }
         | Op::StatNames { .. }
         | Op::SyncAll { .. }
+        | Op::ReadSmall { .. }
         | Op::List { .. }
         | Op::Stat { .. }
         | Op::Space { .. }

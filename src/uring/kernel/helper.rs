@@ -1,7 +1,7 @@
 //! Helper threads of a ring. They run jobs that may block, return the results through a queue, and end the core's park.
 //! See kernel-notes/directory-changes.md.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::mpsc::sync_channel;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread::{Builder, JoinHandle};
@@ -16,6 +16,11 @@ use super::wake::Wake;
 /// Job of a helper thread.
 pub(super) trait Work: Send + 'static {
     fn run(self) -> Result<Reply, Errno>;
+
+    /// Returns the directory from which the job moves a file to another one.
+    fn moves_from(&self) -> Option<i32> {
+        None
+    }
 }
 
 /// Result of a job, with the name of the job's flight.
@@ -131,6 +136,15 @@ pub(super) fn run_once(work: Box<dyn FnOnce() + Send>) {
     }
 }
 
+/// Waits until no other thread of this process moves files on the file system of a directory. The kernel admits one
+/// such rename at a time, and lets the others spin.
+fn turn_to_move(dir: i32) -> Option<MutexGuard<'static, ()>> {
+    static TURNS: Mutex<BTreeMap<u64, &'static Mutex<()>>> = Mutex::new(BTreeMap::new());
+    let device = super::finish::stat(&sys::facts(dir).ok()?).device;
+    let turn = *TURNS.lock().ok()?.entry(device).or_insert_with(|| Box::leak(Box::default()));
+    turn.lock().ok()
+}
+
 impl<J> Drop for Helper<J> {
     fn drop(&mut self) {
         self.shared.stop();
@@ -163,9 +177,13 @@ impl<J: Work> Shared<J> {
     fn work(&self) {
         sys::block_signals();
         let _stays_beside_its_core = sys::run_where_the_process_may();
+        let mut turn = None;
         while let Some((flight, job)) = self.next() {
+            let from = job.moves_from();
+            turn = turn.or_else(|| turn_to_move(from?));
             let reply = job.run();
             let mut queues = self.queues();
+            turn.take_if(|_| queues.jobs.front().is_none_or(|(_, next)| next.moves_from() != from));
             queues.answers.push((flight, reply));
             let is_due = queues.jobs.is_empty() || queues.answers.len() >= self.answers_together;
             // One wake is enough: the core takes all results when it wakes up.

@@ -25,6 +25,7 @@ mod helper;
 mod mapped;
 mod page_cache;
 mod process_group;
+mod read_small;
 mod registration;
 mod ring;
 mod send_file;

@@ -77,6 +77,8 @@ pub struct Ledger {
     pub looks: u64,
     /// Fewest bytes of a file.
     pub bytes_min: usize,
+    /// Whether an engine sometimes registers several small files at once, each by a call of its own.
+    pub has_bursts: bool,
     /// Whether a fault has destroyed files that had landed.
     pub has_lost: bool,
     /// Number of updates by an engine that had not sealed the version before.

@@ -10,6 +10,7 @@
 mod answers;
 mod asleep;
 pub mod broken;
+pub mod bursts;
 mod campaign;
 mod cases;
 mod checks;

@@ -9,7 +9,7 @@ use ringway::limits::CHUNK_BYTES;
 
 use super::cluster::Cluster;
 use super::ledger::{Known, Task, Wish, file, root_of};
-use super::secs;
+use super::{millis, secs};
 
 /// Most batches that the engine of one node has outstanding.
 pub const OUTSTANDING_MAX: usize = 2;
@@ -42,10 +42,31 @@ impl Cluster {
 
     /// Lets the engine of a node begin a batch.
     pub fn begin_task(&mut self, node: NodeId, shard: ShardId) {
+        if self.ledger.has_bursts && self.sim.draw(30) == 0 {
+            return self.begin_burst(node, shard);
+        }
         if let Some(wishes) = self.wishes(node, shard) {
             let ask = self.drawn_ask();
             self.ledger.tasks.push(Task { node, shard, wishes, ask, reply: None, attempts: 0 });
         }
+    }
+
+    fn begin_burst(&mut self, node: NodeId, shard: ShardId) {
+        let ask = self.drawn_ask();
+        for _ in 0..8 {
+            let wish = self.register(node, shard);
+            let (Wish::Put { path, .. } | Wish::Delete { path }) = &wish;
+            self.cache(node, shard, path);
+            self.ledger.tasks.push(Task { node, shard, wishes: vec![wish], ask, reply: None, attempts: 0 });
+        }
+    }
+
+    /// Puts a file into the page cache, which answers at once for a moment.
+    pub fn cache(&mut self, node: NodeId, shard: ShardId, path: &str) {
+        let until = self.sim.now().plus(millis(10));
+        let mut host = self.sim.host(node);
+        host.disk.warm(&file(shard, path));
+        host.cached_until = until;
     }
 
     fn drawn_ask(&mut self) -> ChangeOptions {

@@ -20,13 +20,16 @@ struct Run<'a> {
 
 impl World {
     pub(super) fn ask_disk(&mut self, id: u64, mut job: Job, fault: Option<Fault>) {
-        let Self { nodes, rng, .. } = self;
+        let Self { nodes, rng, now, .. } = self;
         let Some(node) = nodes.get_mut(&job.key.node) else { unreachable!("a core has a node") };
         if let Ask::Sync { file, promise } = &mut job.ask {
             *promise = node.inode(*file).ok().and_then(|inode| node.disk.promise(inode));
         }
         let options = node.disk.options();
-        let inline = rng.happens(options.inline) && !node.frozen && node.slowness == 1 && fault.is_none();
+        let inline = (rng.happens(options.inline) || *now < node.cached_until)
+            && !node.frozen
+            && node.slowness == 1
+            && fault.is_none();
         let range = match job.kind {
             OpKind::Sync => options.sync_time,
             OpKind::Read | OpKind::Write | OpKind::Map => options.data_time,

@@ -84,6 +84,8 @@ pub struct Node {
     pub frozen: bool,
     /// Factor by which the disk is slower.
     pub slowness: u64,
+    /// Time until which the page cache answers every operation but a sync within the call.
+    pub cached_until: Nanos,
     /// Operations that wait until the disk thaws.
     pub stuck: Vec<u64>,
     /// Fault plan.
@@ -114,6 +116,7 @@ impl Node {
             stopped_until: Nanos(0),
             frozen: false,
             slowness: 1,
+            cached_until: Nanos(0),
             stuck: Vec::new(),
             rules: Vec::new(),
             asked: (0, 0),

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use ringway::ids::{Nanos, UnixNanos};
-use ringway::uring::{Completion, Op, Probe, Ring, Slab, Unpark};
+use ringway::uring::{Completion, Errno, Op, Outcome, Probe, Ring, Slab, Unpark};
 
 use super::job::CoreKey;
 use super::shared_flush::SharedFlush;
@@ -74,6 +74,11 @@ impl Ring for SimRing {
         for (token, file) in tokens.into_iter().zip(files).filter_map(|(token, file)| Some((token?, file))) {
             self.push(token, Op::Sync { file, data_only: false });
         }
+    }
+
+    /// A small file is read in single steps, each of which can fail.
+    fn answer(&mut self, op: &mut Op) -> Option<Result<Outcome, Errno>> {
+        matches!(op, Op::ReadSmall { .. }).then_some(Err(Errno::NOT_SUPPORTED))
     }
 
     fn spare_descriptors(&self) -> usize {

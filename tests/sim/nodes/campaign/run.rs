@@ -105,6 +105,7 @@ impl Run {
         let mut cluster = Cluster::new(seed, SimOptions::default(), plan.shape());
         let is_upgraded = !plan.has(Item::Upgrade);
         cluster.working = false;
+        cluster.ledger.has_bursts = plan.has(Item::SmallFiles);
         cluster.ledger.bytes_min =
             if plan.has(Item::SmallFiles) { 0 } else { INLINE_FILE_BYTES_MAX as usize + 1 };
         for host in &mut cluster.hosts {
