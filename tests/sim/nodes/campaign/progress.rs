@@ -150,7 +150,13 @@ impl Run {
     fn short_of_copies(&self, shard: ShardId) -> Option<Found> {
         // A growing file that counts on one copy moves only while all of its voters answer.
         let needs_all = shard == SHARD && self.plan.has(Item::Growing) && self.plan.files.contains(&Some(1));
-        let is_troubled = needs_all || self.spans.iter().any(|span| span.shard == Some(shard));
+        // An unconfirmed cut takes the writer's copy. A voter that is down may then be the only one with some appends.
+        let waits_for_voter = shard == SHARD
+            && self.unconfirmed_cuts > 0
+            && self.cluster.nodes().into_iter().any(|node| !self.is_able(node))
+            && self.problems().iter().any(|(_, one)| one.kind == ProblemKind::GrowingFileBehind);
+        let is_troubled =
+            needs_all || waits_for_voter || self.spans.iter().any(|span| span.shard == Some(shard));
         let state = self.cluster.state().filter(|_| !is_troubled && self.is_writable(shard))?;
         let state = state.borrow();
         let (copies, nodes) = (state.placements().rules().0.copies as usize, self.cluster.nodes());

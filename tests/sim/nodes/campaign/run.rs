@@ -80,6 +80,8 @@ pub struct Run {
     pub abandoned: BTreeMap<&'static str, Nanos>,
     /// Whether engines delete the growing files that they have sealed.
     pub deletes: bool,
+    /// Cuts of growing files that their engines have made and their nodes have not confirmed.
+    pub unconfirmed_cuts: usize,
     /// Nodes that have lost records. They report the copies that they have set aside.
     pub without_records: Vec<NodeId>,
     pub is_upgraded: bool,
@@ -149,6 +151,7 @@ impl Run {
             logs: Logs::new(),
             abandoned: BTreeMap::new(),
             deletes: true,
+            unconfirmed_cuts: 0,
             without_records: Vec::new(),
         }
     }

@@ -207,7 +207,10 @@ impl Run {
         };
         match answer {
             None => {}
-            Some(Ok(true)) => writer.stage = Stage::Appending,
+            Some(Ok(true)) => {
+                writer.stage = Stage::Appending;
+                self.unconfirmed_cuts -= 1;
+            }
             Some(Ok(false)) if self.ledger.borrow().sealed_by(writer.id.file) != Some(writer.id.node) => {
                 return Err(found("seals", format!("the log lacks the seal of {:?}", writer.id)));
             }
@@ -241,6 +244,7 @@ impl Run {
         content.truncate(writer.len);
         // After a power cut, a file could otherwise have its former size, with zeros in the block of the cut.
         content.synced(content.sync_point());
+        self.unconfirmed_cuts += 1;
         writer.stage = Stage::Cutting(writer.tail.cut(writer.len));
     }
 
