@@ -53,7 +53,7 @@ fn main() -> Result<(), Failure> {
     machine::print();
     let engines = led::open(&dir, nodes)?;
     let origin = engines[0].shard(ShardId(0))?;
-    write(&origin.directory(), files, kib << 10)?;
+    write(origin.directory(), files, kib << 10)?;
     let limit = copy(&origin.directory().join("0"), &dir)? / files.min(COPIED) as f64;
     origin.delete("wakes the shard", "", ChangeOptions::default()).wait()?;
 

@@ -53,8 +53,8 @@ pub(crate) fn main() -> ExitCode {
     }
 }
 
-fn run(cli: Cli) -> Result<(), Failure> {
-    let Cli { command, output, verbose, quiet } = cli;
+/// Sets the handling of signals and the limit of open files.
+fn prepare_process(command: &Command) -> Result<(), Failure> {
     // These commands handle signals themselves, so that they can stop cleanly.
     let stops = matches!(
         command,
@@ -72,6 +72,12 @@ fn run(cli: Cli) -> Result<(), Failure> {
     if stops && !matches!(command, Command::Run(_)) {
         ringway::engine::raise_open_files();
     }
+    Ok(())
+}
+
+fn run(cli: Cli) -> Result<(), Failure> {
+    let Cli { command, output, verbose, quiet } = cli;
+    prepare_process(&command)?;
     match command {
         Command::Up(asked) => up::run(&asked, output, up::Verbosity { verbose, quiet }),
         Command::Node(asked) => node::run(&asked, output),

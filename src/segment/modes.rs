@@ -10,7 +10,11 @@ use super::store::{Inner, Store, Want};
 
 impl Store {
     /// Makes new files and folders get their permissions by this file mode creation mask from now on.
-    pub fn follow_umask(&self, umask: u32) {
+    pub async fn follow_umask(&self, umask: u32) {
+        // Staged files have their final mode, and somebody may have opened the whole destination with `chmod -R`.
+        if let Err(errno) = self.0.folders.staging.set_mode(0o700).await {
+            tracing::debug!(%errno, "the file system takes no mode");
+        }
         self.0.umask.set(Some(umask));
     }
 }

@@ -92,8 +92,8 @@ impl Driver {
         }
     }
 
-    /// Fetches more segments at a time, if the core can keep their files open. The next files then arrive while others are
-    /// flushed. The caller keeps the permits.
+    /// Fetches more segments at a time, if the core can keep their files open. The next files then arrive while others
+    /// are flushed. The caller keeps the permits.
     #[must_use]
     pub fn widen(&self) -> Vec<Permit> {
         let spare = std::iter::from_fn(|| Core::current().spare_descriptors().try_take());

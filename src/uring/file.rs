@@ -376,7 +376,7 @@ impl Dir {
         Ok((file, stat))
     }
 
-    /// Opens and reads a regular file of 1 to `most` bytes. Returns `None` for any other file, for one that changes, and
+    /// Opens and reads a regular file of 1 to `most` bytes. Returns `None` for any other file, for a changing one, and
     /// after an error. With `beside`, a helper thread does what it can, which takes longer and less of the core's time.
     pub async fn read_small(&self, path: &str, most: u64, beside: bool) -> Option<(File, SmallRead)> {
         if beside

@@ -48,10 +48,10 @@ pub enum Op {
     OpenRoot { path: CString },
     /// Opens a path below `dir`. -> `Opened`
     Open { dir: Rc<Handle>, path: CString, options: OpenOptions },
-    /// Opens a path below `dir`, and reads all of a regular file that has 1 to `most` bytes in the page cache. A ring may
-    /// refuse it with any error. -> `Small`
+    /// Opens a path below `dir`, and reads all of a regular file that has 1 to `most` bytes in the page cache. A ring
+    /// may refuse it with any error. -> `Small`
     ReadSmall { dir: Rc<Handle>, path: CString, most: u64 },
-    /// Creates a file with a mode, for reading and writing, if the name is free. Where the file system preallocates, the
+    /// Creates a file with a mode, to read and write, if the name is free. Where the file system preallocates, the
     /// file gets blocks for `room` bytes, which become its size. A failed request leaves no name. -> `Opened`
     Create { dir: Rc<Handle>, name: CString, direct: bool, room: u64, mode: u32 },
     /// Closes a descriptor that nothing else refers to. With `aside`, a kernel thread does it, as it may take long.
@@ -363,8 +363,8 @@ impl Op {
         )
     }
 
-    /// Whether the operation is one of the short steps that each small file takes. One thread does them for many files in
-    /// a row (kernel-notes/directory-changes.md).
+    /// Whether the operation is one of the short steps that each small file takes. One thread does them for many files
+    /// in a row (kernel-notes/directory-changes.md).
     #[expect(clippy::wildcard_enum_match_arm, reason = "the short steps are few")]
     pub(super) fn is_short_step(&self) -> bool {
         match self {

@@ -202,7 +202,7 @@ pub(in crate::engine) async fn open_store(place: &Place, boot: [u8; 16]) -> Resu
     if let Some(cut) = &recovery.inventory_cut {
         tracing::warn!(%cut, "the destination's inventory is damaged; what it lost is hashed again");
     }
-    store.follow_umask(umask());
+    store.follow_umask(umask()).await;
     if !place.prefix.is_empty() {
         let part = root.join(PRIVATE_FOLDER).join(PART);
         fs::write(part, "").map_err(|error| bad(&error))?;

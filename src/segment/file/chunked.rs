@@ -6,8 +6,8 @@ use crate::uring::{Buffer, Errno, Extent, File};
 
 /// Divisor of a file's length. A file is read from the page cache if at least this part of it is there.
 const RESIDENT_PART: u64 = 2;
-/// Beginning of a file that stands for all of it. The kernel looks at each page, and evicts the oldest ones first.
-const SAMPLE_BYTES: u64 = 8 << 20;
+/// Size of the beginning and of the middle of a file, which stand for all of it. The kernel looks at each page.
+const SAMPLE_BYTES: u64 = 4 << 20;
 
 /// File of at most `SEGMENT_BYTES_MAX` bytes, open for reading.
 #[derive(Debug)]
@@ -36,8 +36,11 @@ pub enum ChunkUnread {
 
 /// Returns whether enough of a file of `len` bytes is in the page cache to read the file from there.
 pub async fn is_resident(file: &File, len: u64) -> bool {
-    let len = len.min(SAMPLE_BYTES);
-    file.resident(0, len).await.unwrap_or(0) >= len / RESIDENT_PART
+    let has = async |at, len| file.resident(at, len).await.unwrap_or(0) >= len / RESIDENT_PART;
+    if len <= 2 * SAMPLE_BYTES {
+        return has(0, len).await;
+    }
+    has(0, SAMPLE_BYTES).await && has(len / 2 / SAMPLE_BYTES * SAMPLE_BYTES, SAMPLE_BYTES).await
 }
 
 impl ChunkedFile {

@@ -13,6 +13,7 @@ use crate::uring::{Core, Dir, Errno, File, Notify, OpenOptions, Permit, Priority
 use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::Record;
 use crate::segment::landing::folder_sync::FolderSync;
+use crate::segment::locks::Locks;
 
 /// Time for which such files are gathered. Files that are flushed together share the flushes of the disk.
 const PAUSE: Nanos = Nanos::from_millis(200);
@@ -33,6 +34,8 @@ pub(super) struct Unsynced {
     /// Files that the disk has failed to make durable. They are not flushed again: a second flush would report success
     /// for data that is lost.
     failed: BTreeSet<SegmentId>,
+    /// Lock of `sync_files`. Of two flushes of one file, only the first would learn of an error.
+    flushing: Rc<Locks<()>>,
     is_due: bool,
     /// Whether the disk has refused the last attempt.
     is_refused: bool,
@@ -139,6 +142,8 @@ impl Inventory {
 
     /// Makes the files durable that are pinned by now, and then their records.
     pub(in crate::segment) async fn sync_files(&self, pins: &Pins) {
+        let flushing = Rc::clone(&self.0.log.borrow().unsynced.flushing);
+        let _flushing = flushing.lock(()).await;
         let last = self.0.log.borrow().unsynced.due().next_back().map(|record| record.id);
         loop {
             let batch = {

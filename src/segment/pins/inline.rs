@@ -19,7 +19,7 @@ use crate::segment::store::{Inner, Store, Want};
 pub struct SmallFile {
     /// Content of the file.
     pub content: Vec<u8>,
-    /// What has to happen before the engine gets its answer, and may delete the file.
+    /// Work that has to end before the engine gets its answer, and may delete the file.
     pub keeping: Option<Keeping>,
 }
 
@@ -27,7 +27,7 @@ pub struct SmallFile {
 pub enum Keeping {
     /// This task makes the file a draft while the log writes.
     Task(Task<()>),
-    /// The pin is the file's first link, which saves a rename. `Store::finish_keeping` makes a draft if there is no pin yet.
+    /// The pin is the file's first link, which saves a rename. Without a pin, `Store::finish_keeping` makes a draft.
     Pin(RelativePath, Digest),
 }
 
@@ -59,8 +59,11 @@ impl Store {
         };
         // Content that is only in the page cache is flushed first. After a power cut, the engine may read its file
         // before this node has restored it from the log.
-        let may_go_ahead =
-            was_written && !self.0.links_refused.get() && self.0.inventory.wait_for_flushes().await;
+        let may_link = (was_written || is_busy) && !self.0.links_refused.get();
+        if may_link && !was_written {
+            Box::pin(file.sync_segment()).await.map_err(failed(Doing::SyncData, path))?;
+        }
+        let may_go_ahead = may_link && self.0.inventory.wait_for_flushes().await;
         let Digested { root, identity, ref chunks, .. } = digested;
         let draft = UnregisteredFile { identity, chunks: chunks.clone(), file, name: None, is_synced: false };
         self.0.has_engine.set(true);

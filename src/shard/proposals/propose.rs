@@ -7,8 +7,10 @@
 //! the time runs out after a proposal was sent, the answer is [`ProposalError::OutcomeUnknown`], and the caller need
 //! not guess.
 
+use std::cell::LazyCell;
+use std::collections::BTreeSet;
 use std::mem::take;
-use std::pin::pin;
+use std::pin::{Pin, pin};
 use std::rc::Rc;
 
 use futures_util::future::join;
@@ -94,31 +96,18 @@ impl Shard {
             // The time limit begins here, because digesting files may take any time.
             let until = Core::current().now().plus(timeout);
             let is_plain = conditions.is_empty() && !compacts && matches!(recognition, Recognition::Results);
-            let mut proposing = pin!(async {
-                match if is_plain {
-                    inner.share_entry(prepared, until).await
-                } else {
-                    Shared::Alone(prepared)
-                } {
-                    Shared::Decided(result) => result,
-                    Shared::Alone(mut prepared) => {
-                        inner.check_right(lost_before)?;
-                        Box::pin(inner.propose_once(
-                            &mut prepared,
-                            (&conditions, &recognition, compacts),
-                            until,
-                        ))
-                        .await
-                    }
-                }
+            let proposing = pin!(async {
+                let shared =
+                    if is_plain { inner.share_entry(prepared, until).await } else { Shared::Alone(prepared) };
+                let mut prepared = match shared {
+                    Shared::Decided(result) => return result,
+                    Shared::Alone(prepared) => prepared,
+                };
+                inner.check_right(lost_before)?;
+                let terms = (&conditions[..], &recognition, compacts);
+                Box::pin(inner.propose_once(&mut prepared, terms, until)).await
             });
-            let done = match has_unlinked(&keeping) {
-                false => proposing.await,
-                true => match deadline(Core::current().now().plus(KEEP_AFTER), proposing.as_mut()).await {
-                    Ok(done) => done,
-                    Err(_) => join(proposing, inner.keep_all(take(&mut keeping))).await.0,
-                },
-            };
+            let done = inner.keep_if_slow(proposing, &mut keeping).await;
             done.map(|done| (done, until))
         };
         let mut proposed = proposed.await;
@@ -141,7 +130,7 @@ impl Shard {
                 return Err(error);
             }
         };
-        let segments = inner.applied_segments(&asked, performed, until).await;
+        let segments = inner.applied_segments((&asked, &drafts), performed, until).await;
         if !drafts.is_empty() {
             Box::pin(inner.drop_unclaimed(&drafts)).await;
         }
@@ -193,6 +182,21 @@ pub(in crate::shard) struct Performed {
 }
 
 impl Inner {
+    /// Waits for a proposal. Its files that have no second name get one after `KEEP_AFTER`.
+    async fn keep_if_slow<F: Future>(
+        &self,
+        mut proposing: Pin<&mut F>,
+        keeping: &mut Vec<Keeping>,
+    ) -> F::Output {
+        if !has_unlinked(keeping) {
+            return proposing.await;
+        }
+        match deadline(Core::current().now().plus(KEEP_AFTER), proposing.as_mut()).await {
+            Ok(done) => done,
+            Err(_) => join(proposing, self.keep_all(take(keeping))).await.0,
+        }
+    }
+
     async fn keep_all(&self, keeping: Vec<Keeping>) {
         for one in keeping {
             self.store.finish_keeping(one).await;
@@ -331,7 +335,7 @@ impl Inner {
     /// index and the segment's position in the batch. A segment that existed already is found by its path.
     async fn applied_segments(
         &self,
-        asked: &[Change],
+        (asked, drafts): (&[Change], &[(RelativePath, Digest)]),
         Performed { index, unchanged, first }: Performed,
         until: Nanos,
     ) -> Vec<SegmentId> {
@@ -342,11 +346,14 @@ impl Inner {
             Change::Register(new) | Change::Update(new) => Some((SegmentId { index, ordinal }, &new.path)),
             Change::Delete { .. } => None,
         });
+        let roots = LazyCell::new(|| BTreeSet::from_iter(drafts.iter().map(|(_, root)| *root)));
         let known = |(id, path): (SegmentId, &String)| {
             if unchanged == 0 || state.entry(&id).is_some() {
                 return id;
             }
-            state.by_path(path).map_or(id, |entry| entry.id)
+            // The unchanged operation may be another call's, and a later entry may have replaced this segment.
+            let is_meant = |id: SegmentId, root| id.index <= index || roots.contains(&root);
+            state.by_path(path).filter(|entry| is_meant(entry.id, entry.root)).map_or(id, |entry| entry.id)
         };
         sealed.map(known).collect()
     }

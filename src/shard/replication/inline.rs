@@ -63,9 +63,11 @@ impl Inner {
                 Some(at) => deadline(at, due).await.unwrap_or_default(),
                 None => due.await,
             };
-            let _descriptors = Vec::from_iter((INLINE_CHANGES_MAX..ids.len()).map(|_| spare.take()));
+            let descriptors = Vec::from_iter((INLINE_CHANGES_MAX..ids.len()).map(|_| spare.take()));
             let found = self.read_from_log(&ids).await;
-            if self.land_found(found).await {
+            let is_written = self.land_found(found).await;
+            drop(descriptors);
+            if is_written {
                 rest = BACKOFF_FIRST;
                 if (2..INLINE_CHANGES_MAX).contains(&ids.len()) {
                     sleep(GATHER).await;

@@ -49,13 +49,7 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
             Route::Now(Err(Errno::INVALID))
         }
         // See kernel-notes/directory-changes.md.
-        Op::Create { dir, name, direct, room, mode } => Route::Beside(Job::Create {
-            dir: dir.raw(),
-            name: name.clone(),
-            direct: *direct,
-            room: *room,
-            mode: *mode,
-        }),
+        Op::Create { .. } => Route::Beside(job(op)),
         Op::Rename { from_dir, from, to_dir, to, taken: Taken::Kept } => {
             let (from, to) = ((from_dir.raw(), from.clone()), (to_dir.raw(), to.clone()));
             Route::Beside(Job::RenameNew { from, to })
@@ -123,6 +117,9 @@ fn job(op: &Op) -> Job {
         Op::Link { from_dir, from, to_dir, to } => {
             let (from, to) = ((from_dir.raw(), from.clone()), (to_dir.raw(), to.clone()));
             Job::Link { from, to }
+        }
+        Op::Create { dir, name, direct, room, mode } => {
+            Job::Create { dir: dir.raw(), name: name.clone(), direct: *direct, room: *room, mode: *mode }
         }
         Op::StatNames { dir, names } => Job::Stats { dir: dir.raw(), names: names.clone() },
         Op::List { dir, filter } => Job::List { dir: dir.raw(), filter: filter.clone() },

@@ -258,8 +258,8 @@ pub(super) fn rename_new(from: (i32, &CStr), to: (i32, &CStr)) -> Result<(), Err
 
 /// Creates a second name for a file. A symbolic link is not followed.
 pub(super) fn link(from: (i32, &CStr), to: (i32, &CStr)) -> Result<(), Errno> {
-    // SAFETY: both names are C strings.
     let link = |name: &CStr, flags| {
+        // SAFETY: both names are C strings.
         check(unsafe { libc::linkat(from.0, name.as_ptr(), to.0, to.1.as_ptr(), flags) }).map(drop)
     };
     if !from.1.is_empty() {

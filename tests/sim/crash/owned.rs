@@ -9,8 +9,8 @@ use ringway::uring::Errno;
 
 use super::held::bytes;
 use super::stray::land_to;
-use crate::crash::rig::{PRIVATE, ROOT, fill, id, land, open, open_as, options, replica, segment};
-use crate::simulator::{Fault, Loss, OpKind, Rule};
+use crate::crash::rig::{PRIVATE, ROOT, fill, id, land, open, open_as, options, replica, segment, store_on};
+use crate::simulator::{Chance, Fault, Loss, OpKind, Rule, SimOptions};
 
 /// Regression test: a node stopped between the commit of its engine's update and the record of the pin. The store then
 /// took the file for its own, did not pin it, and lost it when the engine deleted the name.
@@ -78,7 +78,9 @@ fn what_took_its_name_back_from_a_late_version_outlasts_the_engine_s_delete() {
 #[test]
 fn a_removal_leaves_what_has_landed_over_it_and_has_no_record() {
     for is_restarted in [false, true] {
-        let (mut sim, node, core, store) = replica(3);
+        let mut world = SimOptions::default();
+        world.disk.short = Chance::NEVER; // the rule counts writes
+        let (mut sim, node, core, store) = store_on(3, world, Ownership::Ours);
         let (old, new) = (segment(1, "x/a.seg", 900), segment(2, "x/a.seg", 800));
         let (ours, before) = (store.clone(), old.clone());
         sim.block_on(&core, async move { land(&ours, &before).await });

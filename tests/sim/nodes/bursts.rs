@@ -116,3 +116,31 @@ fn files_that_their_engine_deletes_stay_segments_and_get_no_name_again() {
         until_held(cluster, &paths)
     });
 }
+
+/// After a power cut, an engine may read its files before its node has restored anything from the log.
+#[test]
+fn files_that_their_engine_has_not_flushed_are_durable_with_their_answers() {
+    seeds::campaign(Seeds::two_of(1..=6), |seed| {
+        let ((mut placed, node), paths) = (found(seed)?, paths(20));
+        let cluster = &mut placed.cluster;
+        let replies = begin(cluster, node, &paths);
+        for path in &paths {
+            cluster.sim.host(node).disk.plant_unsynced_file(
+                &file(SHARD, path),
+                path.as_bytes(),
+                seed % 2 == 0,
+            );
+        }
+        for reply in replies {
+            cluster.answer_of(reply)?.expect("it is committed");
+        }
+        cluster.power_cut_with(node, Loss::All, secs(1));
+        for path in &paths {
+            assert_eq!(
+                cluster.sim.host(node).disk.file(&file(SHARD, path)).as_deref(),
+                Some(path.as_bytes())
+            );
+        }
+        until_held(cluster, &paths)
+    });
+}

@@ -121,6 +121,7 @@ impl Node {
         let below = |dir: &i32, name: &[u8]| format!("{}/{}", base(dir), String::from_utf8_lossy(name));
         match &job.ask {
             Ask::OpenRoot { path } => String::from_utf8_lossy(path).into_owned(),
+            Ask::Open { dir, path, .. } if path == b"." => base(dir).to_owned(),
             Ask::Open { dir, path, .. } => below(dir, path),
             Ask::StatName { dir, name }
             | Ask::Unlink { dir, name }

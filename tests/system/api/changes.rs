@@ -4,7 +4,7 @@ use std::fs;
 use std::time::Duration;
 
 use ringway::engine::{Change, ChangeOptions, Durability, NewSegment};
-use ringway::ids::{LogIndex, SegmentId, ShardId};
+use ringway::ids::{SegmentId, ShardId};
 
 use crate::nodes::{Nodes, patient, register, seal};
 use support::wait::{PATIENCE, with_enough_time};
@@ -119,12 +119,11 @@ fn m4_many_proposals_at_once_from_every_node_happen_once_each() {
             waiting.push(shard.register(NewSegment::at(path), patient(Durability::Committed)));
         }
     }
-    let mut indexes: Vec<LogIndex> =
-        waiting.into_iter().map(|reply| reply.wait().expect("committed").index).collect();
-    indexes.sort_unstable();
-    indexes.dedup();
-    assert_eq!(indexes.len(), 120, "one entry each");
-    let last = *indexes.last().expect("some");
+    let ids = std::collections::BTreeSet::from_iter(
+        waiting.into_iter().flat_map(|reply| reply.wait().expect("committed").segments),
+    );
+    assert_eq!(ids.len(), 120, "one segment each");
+    let last = ids.last().expect("some").index;
     for node in 1..=3 {
         nodes.shard(node).wait_installed(last, PATIENCE).wait().expect("everything lands");
         assert_eq!(nodes.shard(node).segments(None, 1000).wait().expect("a page").segments.len(), 120);
