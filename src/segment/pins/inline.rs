@@ -59,7 +59,9 @@ impl Store {
         };
         // Content that is only in the page cache is flushed first. After a power cut, the engine may read its file
         // before this node has restored it from the log.
-        let may_link = (was_written || is_busy) && !self.0.links_refused.get();
+        // A known path needs its draft before that wait, because a removal of the older segment looks for drafts.
+        let is_new = || is_busy && self.id_at(path).is_none() && !self.0.names.is_locked(path);
+        let may_link = (was_written || is_new()) && !self.0.links_refused.get();
         if may_link && !was_written {
             Box::pin(file.sync_segment()).await.map_err(failed(Doing::SyncData, path))?;
         }
@@ -67,7 +69,7 @@ impl Store {
         let Digested { root, identity, ref chunks, .. } = digested;
         let draft = UnregisteredFile { identity, chunks: chunks.clone(), file, name: None, is_synced: false };
         self.0.has_engine.set(true);
-        if may_go_ahead && is_busy && self.id_at(path).is_none() && !self.0.names.is_locked(path) {
+        if may_go_ahead && is_new() {
             self.0.claim_draft(path, draft);
             return Ok((
                 digested,
