@@ -1,15 +1,17 @@
 //! Measures a whole cluster: from the engine's first call until every node has every file on its disk.
 //!
 //! `cargo bench -p ringway-benches --bench landed [-- --nodes 3] [--files 20000] [--kib 4] [--seconds 60]
-//! [--in-flight 256] [--batch 1] [--dir DIR]`
+//! [--in-flight 256] [--batch 1] [--wave 20000] [--dir DIR]`
 //!
-//! The files differ from each other, and are written and flushed before the time starts. The calls end with the files
-//! or after `--seconds`, so a sustained rate needs enough files. The time ends after a syncfs(2), so that work counts
-//! which a node delays. The limit is `cp -r` with one syncfs(2), for the first 20,000 files.
+//! The files come in waves. The clock stands while the files of a wave are written and flushed. It then runs until all
+//! nodes have them and a syncfs(2) has returned, so that work counts which a node delays. The calls end with the files
+//! or after `--seconds` on that clock. The files of a large wave may have left the page cache before their calls.
+//! The limit is `cp -r` with one syncfs(2), for the first 20,000 files.
 
 use std::cell::Cell;
 use std::error::Error;
 use std::fs;
+use std::ops::Range;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -35,6 +37,7 @@ fn main() -> Result<(), Failure> {
     let temporary = tempfile::tempdir()?;
     let mut dir = temporary.path().to_owned();
     let (mut nodes, mut files, mut kib, mut seconds, mut in_flight, mut batch) = (3, COPIED, 4, 60, 256, 1);
+    let mut wave = COPIED;
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         let mut value = || arguments.next().ok_or(format!("{argument} wants a value"));
@@ -46,6 +49,7 @@ fn main() -> Result<(), Failure> {
             "--seconds" => seconds = value()?.parse()?,
             "--in-flight" => in_flight = value()?.parse()?,
             "--batch" => batch = value()?.parse()?,
+            "--wave" => wave = value()?.parse()?,
             "--bench" => {}
             other => return Err(format!("unknown argument {other}").into()),
         }
@@ -53,36 +57,40 @@ fn main() -> Result<(), Failure> {
     machine::print();
     let engines = led::open(&dir, nodes)?;
     let origin = engines[0].shard(ShardId(0))?;
-    write(origin.directory(), files, kib << 10)?;
-    let limit = copy(&origin.directory().join("0"), &dir)? / files.min(COPIED) as f64;
+    write(origin.directory(), 0..files.min(wave), kib << 10)?;
+    let limit = copy(&origin.directory().join("0"), &dir)? / files.min(wave).min(COPIED) as f64;
     origin.delete("wakes the shard", "", ChangeOptions::default()).wait()?;
 
-    let (meter, begun) = (taken::Meter::begin(&dir)?, Instant::now());
-    let (done, step) = (Cell::new(0), Cell::new(begun));
-    let register = async |first: usize| {
-        let numbers = first..files.min(first + batch);
-        let changes = numbers.clone().map(|number| Change::register(path(number))).collect();
-        origin.batch(changes, ChangeOptions::default().within(Nanos::from_secs(120))).await?;
-        if done.replace(done.get() + numbers.len()) / STEP < done.get() / STEP {
-            let rate = STEP as f64 / step.replace(Instant::now()).elapsed().as_secs_f64();
-            println!("{} files: {rate:.0} a second, {} MiB of memory", done.get(), memory_mib()?);
+    let (mut meter, mut each) = (taken::Meter::begin(&dir)?, Vec::new());
+    let (time, done, step) = (Duration::from_secs(seconds), Cell::new(0), Cell::new(Duration::ZERO));
+    loop {
+        let end = files.min(done.get() + wave);
+        let register = async |first: usize| {
+            let numbers = first..end.min(first + batch);
+            let changes = numbers.clone().map(|number| Change::register(path(number))).collect();
+            origin.batch(changes, ChangeOptions::default().within(Nanos::from_secs(120))).await?;
+            if done.replace(done.get() + numbers.len()) / STEP < done.get() / STEP {
+                let rate =
+                    STEP as f64 / meter.time().saturating_sub(step.replace(meter.time())).as_secs_f64();
+                println!("{} files: {rate:.0} a second, {} MiB of memory", done.get(), memory_mib()?);
+            }
+            Ok::<(), Failure>(())
+        };
+        let (firsts, left) = ((done.get()..end).step_by(batch), time.saturating_sub(meter.time()));
+        each.extend(block_on(taken::each(firsts, in_flight, left, register))?);
+        engines.iter().try_for_each(|engine| wait_for(engine, done.get() as u64))?;
+        flush(&dir)?;
+        if end == files || meter.time() >= time {
+            break;
         }
-        Ok::<(), Failure>(())
-    };
-    let each =
-        block_on(taken::each((0..files).step_by(batch), in_flight, Duration::from_secs(seconds), register))?;
-    let (committed, done) = (begun.elapsed().as_secs_f64(), done.get());
-    engines.iter().try_for_each(|engine| wait_for(engine, done as u64))?;
-    flush(&dir)?;
-    let landed = begun.elapsed().as_secs_f64();
+        meter.without(|| write(origin.directory(), end..files.min(end + wave), kib << 10))?;
+    }
+    let (landed, done) = (meter.time().as_secs_f64(), done.get());
     println!("# calls, calls a second, p50 ms, p99 ms, CPU s for 10,000 calls, flushes for 100 calls");
     meter.end(each);
-    println!(
-        "{nodes} nodes, {done} files of {kib} KiB: committed after {committed:.2} s, on all disks after {landed:.2} s; \
-         for each node {:.2} times the time of cp ({:.0} files a second)",
-        landed / (done * nodes) as f64 / limit,
-        1.0 / limit
-    );
+    let (times, rate) = (landed / (done * nodes) as f64 / limit, 1.0 / limit);
+    println!("{nodes} nodes, {done} files of {kib} KiB: on all disks after {landed:.2} s");
+    println!("for each node {times:.2} times the time of cp ({rate:.0} files a second)");
     engines.into_iter().for_each(Engine::shut_down);
     Ok(())
 }
@@ -92,9 +100,9 @@ fn path(number: usize) -> String {
 }
 
 /// Writes the files and flushes them, as an engine seals them.
-fn write(dir: &Path, files: usize, bytes: usize) -> Result<(), Failure> {
+fn write(dir: &Path, numbers: Range<usize>, bytes: usize) -> Result<(), Failure> {
     let mut content = cluster::noise(1, bytes);
-    for number in 0..files {
+    for number in numbers {
         let file = dir.join(path(number));
         if let Some(folder) = file.parent().filter(|_| number.is_multiple_of(FOLDER_FILES)) {
             fs::create_dir_all(folder)?;

@@ -44,13 +44,29 @@ impl Meter {
         Ok(Self { begun: Instant::now(), busy_ticks: busy_ticks(), flushes: flushes(&disk), disk })
     }
 
+    /// Returns the time that has been measured.
+    pub fn time(&self) -> Duration {
+        self.begun.elapsed()
+    }
+
+    /// Does work that is not measured.
+    #[allow(dead_code, reason = "not every benchmark has such work")]
+    pub fn without<T>(&mut self, work: impl FnOnce() -> T) -> T {
+        let before = (Instant::now(), busy_ticks(), flushes(&self.disk));
+        let result = work();
+        self.begun += before.0.elapsed();
+        self.busy_ticks += busy_ticks() - before.1;
+        self.flushes += flushes(&self.disk) - before.2;
+        result
+    }
+
     /// Stops measuring and prints a line of figures, in this order:
     /// - requests, and requests per second
     /// - p50 and p99 in milliseconds
     /// - CPU seconds of the whole machine per 10,000 requests
     /// - flushes of the disk per 100 requests
     pub fn end(self, mut each: Vec<Duration>) {
-        let seconds = self.begun.elapsed().as_secs_f64();
+        let seconds = self.time().as_secs_f64();
         let cpu = (busy_ticks() - self.busy_ticks) as f64 / 100.0;
         let flushes = (flushes(&self.disk) - self.flushes) as f64;
         each.sort_unstable();
