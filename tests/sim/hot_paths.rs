@@ -25,8 +25,8 @@ const RECORDED: [(&str, u64); 6] = [
     ("apply", 34_151),
     ("log_append", 23_262),
     ("chunks_received", 2_933),
-    ("small_files_received", 1),
-    ("small_files_registered", 1),
+    ("small_files_received", 11_781),
+    ("small_files_registered", 21_809),
 ];
 
 #[test]

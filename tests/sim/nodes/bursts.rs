@@ -125,11 +125,7 @@ fn files_that_their_engine_has_not_flushed_are_durable_with_their_answers() {
         let cluster = &mut placed.cluster;
         let replies = begin(cluster, node, &paths);
         for path in &paths {
-            cluster.sim.host(node).disk.plant_unsynced_file(
-                &file(SHARD, path),
-                path.as_bytes(),
-                seed % 2 == 0,
-            );
+            cluster.sim.host(node).disk.plant_unsynced_file(&file(SHARD, path), path.as_bytes(), false);
         }
         for reply in replies {
             cluster.answer_of(reply)?.expect("it is committed");

@@ -138,6 +138,6 @@ fn p10_a_node_that_goes_while_it_links_comes_to_hold_the_right_bytes() {
 #[test]
 fn p10_a_copy_that_is_named_before_it_is_durable_is_found() {
     let attempt = |seed| going(seed, true, Sabotage::RenameWithoutDataSync).err();
-    let (_, found) = search("RenameWithoutDataSync", 15, 1..=100, attempt);
+    let (_, found) = search("RenameWithoutDataSync", 39, 1..=100, attempt);
     eprintln!("{}: {}", found.checker, found.what);
 }

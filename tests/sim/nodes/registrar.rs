@@ -54,7 +54,7 @@ fn drained(seed: u64) -> Result<(), Found> {
 #[test]
 fn m5_after_a_drain_the_node_lists_what_it_had_queued() {
     seeds::campaign(Seeds::all_of(1..=4), drained);
-    found_by("drained", Broken::DrainEarly, 37, drained);
+    found_by("drained", Broken::DrainEarly, 57, drained);
 }
 
 /// Ends a node after its queued change is registered and before the node has recorded this. Another node deletes the

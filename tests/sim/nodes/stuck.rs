@@ -236,11 +236,15 @@ fn a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
 #[test]
 fn more_lost_files_than_an_announcement_names_delay_no_durability_of_another_file() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
-        let (cluster, count) = (&mut found(seed)?, ANNOUNCE_EXCEPTIONS_MAX as u64 + 5);
-        lose(cluster, &(0..count).map(|number| vec![format!("lost-{number}")]).collect::<Vec<_>>())?;
-        assert!(
-            cluster.until(secs(90), |cluster| problems(cluster, OTHER, ProblemKind::FileLost).1 == count)?
-        );
+        let cluster = &mut found(seed)?;
+        let batches =
+            Vec::from_iter((0..ANNOUNCE_EXCEPTIONS_MAX + 20).map(|number| vec![format!("lost-{number}")]));
+        lose(cluster, &batches)?;
+        // A few files may have been in another node's memory, and land after all.
+        let lost = |cluster: &Cluster| batches.iter().filter(|paths| !has(cluster, OTHER, &paths[0])).count();
+        assert!(cluster.until(secs(90), |cluster| problems(cluster, OTHER, ProblemKind::FileLost).1
+            == lost(cluster) as u64)?);
+        assert!(lost(cluster) > ANNOUNCE_EXCEPTIONS_MAX);
         let later = seal(cluster, THIRD, "later", LARGE);
         assert!(change(cluster, THIRD, vec![later], Durability::Landed(3))?.reached);
         Ok(())

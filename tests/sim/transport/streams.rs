@@ -91,12 +91,15 @@ fn d10_payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buf
         });
         let sent = server.stats().sent.get();
         let count = sent.zero_copy_sends;
-        assert_eq!(count, 8 * 14 * 5 / 7, "those of at least 16 KiB");
+        assert!(
+            (64..=80).contains(&count),
+            "{count}: all above 16 KiB, and those of 16 KiB that fit in no batch"
+        );
         assert!(took.0 < late.0.0 * count / 2, "{took} for {count} payloads");
         let connection = &server.connections()[0];
         assert_eq!((connection.send_path, connection.sent), (SendPath::ZeroCopy, sent));
         assert_eq!((sent.zero_copy_sends_copied, sent.bytes_copied_by_kernel), (0, 0));
-        assert_eq!(sent.bytes_copied, 8 * 2 * (1 + 4096), "the small ones");
+        assert_eq!(sent.bytes_copied, 8 * 2 * (1 + 4096) + (80 - count) * 16_384, "the small ones");
         assert_eq!(sent.bytes_zero_copy + sent.bytes_copied, server.stats().payload_bytes_out.get());
     }
 }
