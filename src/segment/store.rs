@@ -492,16 +492,20 @@ impl Inner {
     /// Makes a folder's own name and the names above it durable, from the bottom up, unless they are known to be
     /// durable. A folder that an earlier attempt created and did not sync is not known to be durable.
     pub(super) async fn sync_above(&self, folder: &str) -> Result<(), DiskError> {
-        let mut at = folder;
-        while !at.is_empty() && !self.durable_folders.borrow().contains(at) {
-            at = above(at);
-            self.sync_one(at).await?;
+        for above in self.unsynced_above(folder) {
+            self.sync_one(above).await?;
         }
         self.note_durable(folder);
         Ok(())
     }
 
-    async fn sync_one(&self, folder: &str) -> Result<(), DiskError> {
+    /// Returns the folders whose syncs make the name of a folder durable, from the bottom up.
+    pub(super) fn unsynced_above<'a>(&self, folder: &'a str) -> impl Iterator<Item = &'a str> {
+        let upwards = std::iter::successors(Some(folder), |at| Some(above(at)));
+        upwards.take_while(|at| !at.is_empty() && !self.durable_folders.borrow().contains(*at)).map(above)
+    }
+
+    pub(super) async fn sync_one(&self, folder: &str) -> Result<(), DiskError> {
         let dir = match folder {
             "" => self.segments(),
             _ => self.segments().open_dir(folder).await.map_err(failed(Doing::Open, folder))?,
@@ -509,7 +513,7 @@ impl Inner {
         dir.sync_segments().await.map_err(failed(Doing::SyncFolder, folder))
     }
 
-    fn note_durable(&self, folder: &str) {
+    pub(super) fn note_durable(&self, folder: &str) {
         let mut durable = self.durable_folders.borrow_mut();
         if durable.len() >= PAGE_ENTRIES_MAX {
             durable.clear(); // a forgotten folder is only synced once more

@@ -245,9 +245,20 @@ impl Inner {
                 Err(error) => flight.failed = Some(error.clone().into()),
             }
         }
-        let durable = by_folder(flights)
-            .map(async |(folder, flights)| fail_all(flights.into_iter(), self.sync_above(&folder).await));
-        stream::iter(durable).for_each_concurrent(STORE_OPERATIONS_MAX, |one| one).await;
+        self.sync_folder_names(flights).await;
+    }
+
+    /// Makes the names of the final folders durable. Each folder above them is synced once, and all at the same time.
+    async fn sync_folder_names(&self, flights: &mut [Flight]) {
+        let (folders, groups): (Vec<_>, Vec<_>) = by_folder(flights).unzip();
+        let chains = Vec::from_iter(folders.iter().map(|folder| Vec::from_iter(self.unsynced_above(folder))));
+        let due = stream::iter(BTreeSet::from_iter(chains.iter().flatten().copied()));
+        let syncs = due.map(async |folder| (folder, self.sync_one(folder).await));
+        let synced: BTreeMap<_, _> = syncs.buffer_unordered(STORE_OPERATIONS_MAX).collect().await;
+        for ((folder, chain), group) in folders.iter().zip(&chains).zip(groups) {
+            let done = chain.iter().try_for_each(|above| synced[above].clone());
+            fail_all(group.into_iter(), done.inspect(|()| self.note_durable(folder)));
+        }
     }
 
     /// Gives the staged file its final name. If the engine owns the names, the file only gets a free one.

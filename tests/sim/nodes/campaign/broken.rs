@@ -14,7 +14,7 @@ use super::verdict::{play, reduce};
 /// Number of seeds among which a search looks for plans.
 const SEEDS: u64 = 1_000_000;
 /// Most runs of one search.
-const RUNS_MAX: u64 = 200;
+const RUNS_MAX: u64 = 1000;
 
 /// Returns the plan of a seed with only these items, if it has them all and some events are left.
 fn plan_with(seed: u64, items: &[Item]) -> Option<Plan> {
