@@ -4,8 +4,8 @@
  * and end with a zero byte. Free every handle with its own function. After a failure, ringway_last_error() has the
  * reason.
  *
- * A description, a batch or a view is for one thread at a time. A null callback, and a null place for a handle, a text
- * or a descriptor, give RINGWAY_RESULT_INVALID. Later versions add results: take an unknown one for a failure. */
+ * Threads may share a handle until one of them frees it. A null callback, and a null place for a handle, a text or a
+ * descriptor, give RINGWAY_RESULT_INVALID. Later versions add results: take an unknown one for a failure. */
 
 #ifndef RINGWAY_H
 #define RINGWAY_H
@@ -15,41 +15,52 @@
 #include <stdint.h>
 #include <stdlib.h>
 
+// Number of the interface that this header describes. Each interface has everything of the earlier ones.
+#define RINGWAY_INTERFACE 2
+
 // Result of a call.
 typedef enum RingwayResult {
   // The call has done what it is for.
-  RINGWAY_RESULT_OK,
+  RINGWAY_RESULT_OK = 0,
   // There is nothing more: no further segment, or no event within the time.
-  RINGWAY_RESULT_END,
+  RINGWAY_RESULT_END = 1,
   // An argument is not valid.
-  RINGWAY_RESULT_INVALID,
+  RINGWAY_RESULT_INVALID = 2,
   // The request was refused, and would be refused again.
-  RINGWAY_RESULT_REFUSED,
+  RINGWAY_RESULT_REFUSED = 3,
   // The request failed for a passing reason. It is safe to repeat it.
-  RINGWAY_RESULT_RETRY,
+  RINGWAY_RESULT_RETRY = 4,
   // There is no such segment.
-  RINGWAY_RESULT_NOT_FOUND,
+  RINGWAY_RESULT_NOT_FOUND = 5,
   // The node has stopped.
-  RINGWAY_RESULT_STOPPED,
+  RINGWAY_RESULT_STOPPED = 6,
   // The call failed for another reason.
-  RINGWAY_RESULT_FAILED,
+  RINGWAY_RESULT_FAILED = 7,
   // Ringway has a fault. The call may have done a part of its work.
-  RINGWAY_RESULT_PANICKED,
+  RINGWAY_RESULT_PANICKED = 8,
   // The shard is not open on this node. The reason says why, and names its holders.
-  RINGWAY_RESULT_ELSEWHERE,
+  RINGWAY_RESULT_ELSEWHERE = 9,
   // The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
-  RINGWAY_RESULT_NOT_REACHED,
+  RINGWAY_RESULT_NOT_REACHED = 10,
 } RingwayResult;
 
 // Copies of a file's content that a registration waits for.
 typedef enum RingwayDurability {
   // A majority has the entry in its log. The content may still be on this node only.
-  RINGWAY_DURABILITY_COMMITTED,
+  RINGWAY_DURABILITY_COMMITTED = 0,
   // A majority also stores the content.
-  RINGWAY_DURABILITY_QUORUM,
+  RINGWAY_DURABILITY_QUORUM = 1,
   // Every node stores the content.
-  RINGWAY_DURABILITY_ALL,
+  RINGWAY_DURABILITY_ALL = 2,
 } RingwayDurability;
+
+// Rule for connections without TLS.
+typedef enum RingwayTls {
+  // The node also works with peers that have no certificate yet.
+  RINGWAY_TLS_ACCEPT = 1,
+  // The node has no connection without TLS.
+  RINGWAY_TLS_REQUIRE = 2,
+} RingwayTls;
 
 // Changes that happen together or not at all.
 typedef struct RingwayBatch RingwayBatch;
@@ -63,9 +74,9 @@ typedef struct RingwayEngine RingwayEngine;
 // Complete version of a shard, whose files stay while the view exists.
 typedef struct RingwayView RingwayView;
 
-// Segment of a view.
+// Segment of a view. The caller allocates this structure, so it never gets more fields.
 typedef struct RingwaySegment {
-  // Path in the shard's directory. The text is valid until the next call with the same view.
+  // Path in the shard's directory. The text is valid until any thread asks the view for its next segment.
   const char *path;
   // Size in bytes.
   uint64_t bytes;
@@ -73,7 +84,17 @@ typedef struct RingwaySegment {
   uint8_t root[32];
 } RingwaySegment;
 
-// Event of a shard. Its texts are valid until the callback returns.
+// Segment of a view with further facts. The library allocates it, and later versions add fields at the end.
+typedef struct RingwaySegmentInfo {
+  // Path, size and digest.
+  struct RingwaySegment segment;
+  // Node that registered the segment.
+  uint64_t origin;
+  // Number of contents that the path has had, this one included.
+  uint64_t version;
+} RingwaySegmentInfo;
+
+// Event of a shard. Its texts are valid until the callback returns. Later versions add fields at the end.
 typedef struct RingwayEvent {
   // Position after this event. Store it, and pass it to `ringway_events` to go on here.
   const char *cursor;
@@ -84,6 +105,8 @@ typedef struct RingwayEvent {
   const char *path;
   // Log index that the node had applied.
   uint64_t index;
+  // Reason of an event of the kind `deleted` or `unavailable`, and otherwise null. Since interface 2.
+  const char *reason;
 } RingwayEvent;
 
 // Function that gets events, with the pointer that was passed to `ringway_events`.
@@ -93,12 +116,20 @@ typedef void (*RingwayEventFunction)(const struct RingwayEvent *event, void *con
 extern "C" {
 #endif // __cplusplus
 
-// Returns the reason of the last failure on this thread. The text is valid until the next failure there.
+// Returns the reason of the last result on this thread that was not `RINGWAY_RESULT_OK`. The text is valid until the
+// next such result there.
 const char *ringway_last_error(void);
+
+// Returns the number of the library's interface. A program needs at least the `RINGWAY_INTERFACE` of its header.
+// A library of interface 1 lacks this function.
+uint32_t ringway_interface(void);
+
+// Returns the version of the library, such as `1.2.3`. The text stays valid, and is not freed. Since interface 2.
+const char *ringway_version(void);
 
 // Begins the description of a node, and stores it in `*config`. `cluster` has 32 hexadecimal digits, which are the
 // same on all nodes. `secret` has at least 32 random bytes as text, the same on all nodes. `root` is the directory of
-// the node's own files. Free an unused description with `ringway_config_free`.
+// the node's own files, as an absolute path. Free an unused description with `ringway_config_free`.
 enum RingwayResult ringway_config_new(const char *cluster,
                                       const char *secret,
                                       const char *root,
@@ -136,12 +167,39 @@ enum RingwayResult ringway_bootstrap(const struct RingwayEngine *engine);
 // Stores the status of the node in `*status`, as a JSON document. Free it with `ringway_text_free`.
 enum RingwayResult ringway_status(const struct RingwayEngine *engine, char **status);
 
+// Stores the problems of the node in `*problems`, as a JSON list. A certificate that ends soon is one of them. Free
+// the text with `ringway_text_free`. Since interface 2.
+enum RingwayResult ringway_problems(const struct RingwayEngine *engine,
+                                    char **problems);
+
 // Frees a text.
 void ringway_text_free(char *text);
 
+// Stops the node, waits until it has stopped, and keeps its handle valid. Calls that wait in other threads return.
+// A change that ends with `RINGWAY_RESULT_STOPPED` then may still be committed. Later requests get that result too.
+// This call may be repeated, and may come from a callback, but not from a signal handler. Since interface 2.
+enum RingwayResult ringway_stop(const struct RingwayEngine *engine);
+
 // Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first. No
-// other thread may be in a call with this node.
+// other thread may be in a call with this node: end such calls with `ringway_stop`, and join their threads.
 void ringway_shut_down(struct RingwayEngine *engine);
+
+// Encrypts the connections with other nodes. `mode` is a `RingwayTls`. The other arguments are the contents of PEM
+// files, and are copied. `key` is null if `certificate` has the key too, as the files of `ringway certs` do.
+// `ringway_open` refuses the certificate of another node. Since interface 2.
+enum RingwayResult ringway_config_tls(struct RingwayConfig *config,
+                                      int32_t mode,
+                                      const char *authority,
+                                      const char *certificate,
+                                      const char *key);
+
+// Gives a running node its first certificates, renewed ones, or another mode. The arguments are those of
+// `ringway_config_tls`. After `RINGWAY_RESULT_INVALID`, the node keeps its settings. Since interface 2.
+enum RingwayResult ringway_set_tls(const struct RingwayEngine *engine,
+                                   int32_t mode,
+                                   const char *authority,
+                                   const char *certificate,
+                                   const char *key);
 
 // Stores a new batch without changes in `*batch`.
 enum RingwayResult ringway_batch_new(struct RingwayBatch **batch);
@@ -203,6 +261,11 @@ enum RingwayResult ringway_view(const struct RingwayEngine *engine,
 // segment.
 enum RingwayResult ringway_view_next(struct RingwayView *view,
                                      struct RingwaySegment *segment);
+
+// Continues the same listing as `ringway_view_next`, and stores the address of the segment's facts in `*info`. They
+// belong to the view, and are valid until any thread asks it for its next segment. Since interface 2.
+enum RingwayResult ringway_view_next_info(struct RingwayView *view,
+                                          const struct RingwaySegmentInfo **info);
 
 // Opens the verified file of a segment for reading, and stores its descriptor in `*descriptor`. The caller closes it.
 enum RingwayResult ringway_view_open(const struct RingwayView *view,

@@ -24,6 +24,10 @@ int main(int count, char **arguments) {
         fprintf(stderr, "usage: %s DIRECTORY\n", arguments[0]);
         return 2;
     }
+    if (ringway_interface() < RINGWAY_INTERFACE) {
+        fprintf(stderr, "the library of Ringway %s is older than this program\n", ringway_version());
+        return 1;
+    }
     RingwayConfig *config = NULL;
     RingwayEngine *engine = NULL;
     const char *cluster = "5d2fc2f1b0e44a3c9a5e6b7081c2d3e4";

@@ -1,8 +1,9 @@
 //! Changes of a shard's manifest.
 
 use std::ffi::c_char;
+use std::sync::Mutex;
 
-use super::pointers::{borrowed, changed, freed, handle, required, store, text};
+use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, call};
 use crate::engine::{Change, ChangeError, ChangeOptions, Durability};
 use crate::ids::Nanos;
@@ -12,22 +13,22 @@ use crate::ids::Nanos;
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RingwayDurability {
     /// A majority has the entry in its log. The content may still be on this node only.
-    Committed,
+    Committed = 0,
     /// A majority also stores the content.
-    Quorum,
+    Quorum = 1,
     /// Every node stores the content.
-    All,
+    All = 2,
 }
 
 /// Changes that happen together or not at all.
-pub struct RingwayBatch(Vec<Change>);
+pub struct RingwayBatch(Mutex<Vec<Change>>);
 
 /// Stores a new batch without changes in `*batch`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_batch_new(batch: *mut *mut RingwayBatch) -> RingwayResult {
     call(|| {
         required("batch", batch)?;
-        store(batch, handle(RingwayBatch(Vec::new())));
+        store(batch, handle(RingwayBatch(Mutex::default())));
         Ok(())
     })
 }
@@ -62,7 +63,7 @@ pub unsafe extern "C" fn ringway_batch_delete(
 
 fn add(batch: *mut RingwayBatch, change: impl FnOnce() -> Result<Change, Fault>) -> RingwayResult {
     call(|| {
-        changed("batch", batch)?.0.push(change()?);
+        locked(&borrowed("batch", batch)?.0).push(change()?);
         Ok(())
     })
 }
@@ -93,7 +94,7 @@ pub unsafe extern "C" fn ringway_apply(
     index: *mut u64,
 ) -> RingwayResult {
     call(|| {
-        let changes = borrowed("batch", batch)?.0.clone();
+        let changes = locked(&borrowed("batch", batch)?.0).clone();
         commit(borrowed("engine", engine)?, shard, changes, (durability, timeout_millis), index)
     })
 }
@@ -156,7 +157,7 @@ fn commit(
         } else {
             RingwayResult::Refused
         };
-        Fault::new(result, error)
+        engine.or_stopped(Fault::new(result, error))
     })?;
     store(index, done.index.0);
     if done.reached {

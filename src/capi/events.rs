@@ -8,7 +8,7 @@ use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
 use crate::engine::{EventCursor, EventKind, EventsError};
 use crate::ids::Nanos;
 
-/// Event of a shard. Its texts are valid until the callback returns.
+/// Event of a shard. Its texts are valid until the callback returns. Later versions add fields at the end.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct RingwayEvent {
@@ -21,6 +21,8 @@ pub struct RingwayEvent {
     pub path: *const c_char,
     /// Log index that the node had applied.
     pub index: u64,
+    /// Reason of an event of the kind `deleted` or `unavailable`, and otherwise null. Since interface 2.
+    pub reason: *const c_char,
 }
 
 /// Function that gets events, with the pointer that was passed to `ringway_events`.
@@ -70,7 +72,8 @@ pub unsafe extern "C" fn ringway_events(
     context: *mut c_void,
 ) -> RingwayResult {
     call(|| {
-        let shard = borrowed("engine", engine)?.shard(shard)?;
+        let engine = borrowed("engine", engine)?;
+        let shard = engine.shard(shard)?;
         let after: EventCursor = text("cursor", cursor)?.parse().map_err(Fault::invalid)?;
         let function = function.ok_or_else(|| Fault::invalid("function is null"))?;
         let events = shard.events_within(after, Nanos::from_millis(timeout_millis)).wait();
@@ -81,7 +84,7 @@ pub unsafe extern "C" fn ringway_events(
                 EventsError::Busy => RingwayResult::Retry,
                 EventsError::Elsewhere(_) => RingwayResult::Elsewhere,
             };
-            Fault::new(result, error)
+            engine.or_stopped(Fault::new(result, error))
         })?;
         if events.is_empty() {
             return Err(Fault::new(RingwayResult::End, "there was no event"));
@@ -89,11 +92,18 @@ pub unsafe extern "C" fn ringway_events(
         for event in events {
             let (cursor, kind) = (c_text(&event.cursor.to_string()), c_text(name(&event.what)));
             let path = event.segment.map(|segment| c_text(&segment.path));
+            let reason =
+                if let EventKind::Deleted { reason } | EventKind::Unavailable { why: reason } = &event.what {
+                    Some(c_text(reason))
+                } else {
+                    None
+                };
             let told = RingwayEvent {
                 cursor: cursor.as_ptr(),
                 kind: kind.as_ptr(),
                 path: path.as_ref().map_or(ptr::null(), |path| path.as_ptr()),
                 index: event.applied.0,
+                reason: reason.as_ref().map_or(ptr::null(), |reason| reason.as_ptr()),
             };
             // SAFETY: by the rules of the interface, the function takes an event and the caller's own pointer.
             unsafe { function(&raw const told, context) };

@@ -1,9 +1,11 @@
 //! C interface of the engine. `include/ringway.h` is made from this module, and its comments are the manual of the
 //! functions.
 //!
-//! Every function may be called from any thread. A description, a batch or a view is for one thread at a time.
-//! Callbacks run on the thread of the call that gets them, before it returns. A panic never leaves this module: the
-//! call returns `RINGWAY_RESULT_PANICKED`.
+//! Every function may be called from any thread. Callbacks run on the thread of the call that gets them, before it
+//! returns. A panic never leaves this module: the call returns `RINGWAY_RESULT_PANICKED`.
+//!
+//! The interface only grows: by functions, by values of enums, and by fields at the end of the structures that the
+//! library allocates. A release with any of these raises [`RINGWAY_INTERFACE`].
 //!
 //! # Safety
 //! A pointer that a caller passes is null, or points to a value that the comment of the function allows. A text ends
@@ -17,6 +19,8 @@ mod events;
 mod open;
 mod pointers;
 mod read;
+mod tls;
+mod version;
 
 use std::any::Any;
 use std::cell::RefCell;
@@ -28,33 +32,35 @@ pub use change::*;
 pub use events::*;
 pub use open::*;
 pub use read::*;
+pub use tls::*;
+pub use version::*;
 
 /// Result of a call.
 #[repr(C)]
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RingwayResult {
     /// The call has done what it is for.
-    Ok,
+    Ok = 0,
     /// There is nothing more: no further segment, or no event within the time.
-    End,
+    End = 1,
     /// An argument is not valid.
-    Invalid,
+    Invalid = 2,
     /// The request was refused, and would be refused again.
-    Refused,
+    Refused = 3,
     /// The request failed for a passing reason. It is safe to repeat it.
-    Retry,
+    Retry = 4,
     /// There is no such segment.
-    NotFound,
+    NotFound = 5,
     /// The node has stopped.
-    Stopped,
+    Stopped = 6,
     /// The call failed for another reason.
-    Failed,
+    Failed = 7,
     /// Ringway has a fault. The call may have done a part of its work.
-    Panicked,
+    Panicked = 8,
     /// The shard is not open on this node. The reason says why, and names its holders.
-    Elsewhere,
+    Elsewhere = 9,
     /// The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
-    NotReached,
+    NotReached = 10,
 }
 
 /// Reason why a call has failed.
@@ -89,7 +95,8 @@ fn call(work: impl FnOnce() -> Result<(), Fault>) -> RingwayResult {
         Ok(Err(fault)) => fault,
         Err(panic) => Fault::new(RingwayResult::Panicked, text_of(panic.as_ref())),
     };
-    LAST_ERROR.with(|last| last.replace(c_text(&fault.why)));
+    // exit(3) destroys the thread's variables before it runs the program's handlers, which may still make calls.
+    let _thread_ends = LAST_ERROR.try_with(|last| last.replace(c_text(&fault.why)));
     fault.result
 }
 
@@ -98,8 +105,11 @@ fn text_of(panic: &(dyn Any + Send)) -> String {
     text.or_else(|| panic.downcast_ref::<&str>().copied()).unwrap_or("a panic").to_owned()
 }
 
-/// Returns the reason of the last failure on this thread. The text is valid until the next failure there.
+/// Returns the reason of the last result on this thread that was not `RINGWAY_RESULT_OK`. The text is valid until the
+/// next such result there.
 #[unsafe(no_mangle)]
 pub extern "C" fn ringway_last_error() -> *const c_char {
-    LAST_ERROR.with(|last| last.borrow().as_ptr())
+    LAST_ERROR
+        .try_with(|last| last.borrow().as_ptr())
+        .unwrap_or(c"the thread ends, and keeps no reason".as_ptr())
 }

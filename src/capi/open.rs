@@ -2,21 +2,41 @@
 
 use std::ffi::{CString, c_char};
 use std::net::SocketAddr;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, Once};
 
-use super::pointers::{borrowed, changed, freed, handle, required, store, text};
+use serde::Serialize;
+use zeroize::Zeroizing;
+
+use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayResult, c_text, call};
-use crate::engine::{BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard, ShardError};
+use crate::engine::{Access, BootstrapError, Builder, Engine, NoAnswer, OpenError, Shard, ShardError};
 use crate::ids::{ClusterId, NodeId, ShardId};
 
 /// Description of a node that is not open yet.
-pub struct RingwayConfig(Option<Builder>);
+pub struct RingwayConfig {
+    builder: Mutex<Option<Builder>>,
+    secret: Zeroizing<String>,
+}
 
 /// Running node.
-pub struct RingwayEngine(pub(super) Engine);
+pub struct RingwayEngine {
+    pub(super) node: Engine,
+    /// Secret without certificates. Its lock keeps two renewals from reaching the cores in different orders.
+    pub(super) access: Mutex<Access>,
+    /// Stop of the node, whose end every caller waits for.
+    stop: Once,
+    is_stopping: AtomicBool,
+}
 
 impl RingwayEngine {
     pub(super) fn shard(&self, shard: u32) -> Result<Shard, Fault> {
-        self.0.shard(ShardId(shard)).map_err(Fault::invalid)
+        self.node.shard(ShardId(shard)).map_err(Fault::invalid)
+    }
+
+    /// Returns the reason why a wait has failed. A stop ends some waits in the same way as their time limit does.
+    pub(super) fn or_stopped(&self, fault: impl Into<Fault>) -> Fault {
+        if self.is_stopping.load(Ordering::Acquire) { NoAnswer::Stopped.into() } else { fault.into() }
     }
 }
 
@@ -43,7 +63,7 @@ impl From<ShardError> for Fault {
 
 /// Begins the description of a node, and stores it in `*config`. `cluster` has 32 hexadecimal digits, which are the
 /// same on all nodes. `secret` has at least 32 random bytes as text, the same on all nodes. `root` is the directory of
-/// the node's own files. Free an unused description with `ringway_config_free`.
+/// the node's own files, as an absolute path. Free an unused description with `ringway_config_free`.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_config_new(
     cluster: *const c_char,
@@ -55,16 +75,20 @@ pub unsafe extern "C" fn ringway_config_new(
         required("config", config)?;
         let cluster = ClusterId::from_hex(text("cluster", cluster)?);
         let cluster = cluster.ok_or_else(|| Fault::invalid("cluster does not have 32 hexadecimal digits"))?;
-        let builder = Engine::builder().cluster(cluster).secret(text("secret", secret)?);
-        store(config, handle(RingwayConfig(Some(builder.root(text("root", root)?)))));
+        let secret = Zeroizing::new(text("secret", secret)?.to_owned());
+        let builder = Engine::builder().cluster(cluster).secret(&secret).root(text("root", root)?);
+        store(config, handle(RingwayConfig { builder: Mutex::new(Some(builder)), secret }));
         Ok(())
     })
 }
 
-fn change(config: *mut RingwayConfig, change: impl FnOnce(Builder) -> Builder) -> Result<(), Fault> {
-    let config = changed("config", config)?;
-    let builder = config.0.take().ok_or_else(|| Fault::invalid("the configuration was used before"))?;
-    config.0 = Some(change(builder));
+pub(super) fn change(
+    config: *mut RingwayConfig,
+    change: impl FnOnce(Builder) -> Builder,
+) -> Result<(), Fault> {
+    let mut place = locked(&borrowed("config", config)?.builder);
+    let builder = place.take().ok_or_else(|| Fault::invalid("the configuration was used before"))?;
+    *place = Some(change(builder));
     Ok(())
 }
 
@@ -135,13 +159,18 @@ pub unsafe extern "C" fn ringway_open(
 ) -> RingwayResult {
     call(|| {
         required("engine", engine)?;
-        let builder = changed("config", config)?.0.take();
+        let config = borrowed("config", config)?;
+        let builder = locked(&config.builder).take();
         let builder = builder.ok_or_else(|| Fault::invalid("the configuration was used before"))?;
-        let opened = builder.open().map_err(|error| {
-            let is_invalid = matches!(error, OpenError::Config(_) | OpenError::Secret { .. });
+        let access = Mutex::new(Access::new(&config.secret, None).map_err(Fault::invalid)?);
+        let node = builder.open().map_err(|error| {
+            let is_invalid = matches!(error, OpenError::Config(_) | OpenError::Certificate { .. });
             Fault::new(if is_invalid { RingwayResult::Invalid } else { RingwayResult::Failed }, error)
         })?;
-        store(engine, handle(RingwayEngine(opened)));
+        store(
+            engine,
+            handle(RingwayEngine { node, access, stop: Once::new(), is_stopping: AtomicBool::new(false) }),
+        );
         Ok(())
     })
 }
@@ -150,12 +179,16 @@ pub unsafe extern "C" fn ringway_open(
 /// may call this at each start.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_bootstrap(engine: *const RingwayEngine) -> RingwayResult {
-    call(|| match borrowed("engine", engine)?.0.bootstrap().wait() {
-        Ok(()) | Err(BootstrapError::AlreadyFounded) => Ok(()),
-        Err(error) => {
-            let is_later = matches!(error, BootstrapError::Unreachable { .. } | BootstrapError::Busy);
-            Err(Fault::new(if is_later { RingwayResult::Retry } else { RingwayResult::Failed }, error))
-        }
+    call(|| {
+        let engine = borrowed("engine", engine)?;
+        let Err(error) = engine.node.bootstrap().wait() else { return Ok(()) };
+        let result = match error {
+            BootstrapError::AlreadyFounded => return Ok(()),
+            BootstrapError::Unreachable { .. } | BootstrapError::Busy => RingwayResult::Retry,
+            BootstrapError::Stopped => RingwayResult::Stopped,
+            BootstrapError::Refused { .. } => RingwayResult::Failed,
+        };
+        Err(engine.or_stopped(Fault::new(result, error)))
     })
 }
 
@@ -167,11 +200,31 @@ pub unsafe extern "C" fn ringway_status(
 ) -> RingwayResult {
     call(|| {
         required("status", status)?;
-        let now = borrowed("engine", engine)?.0.status().wait()?;
-        let json = serde_json::to_string(&now).map_err(|error| Fault::new(RingwayResult::Failed, error))?;
-        store(status, c_text(&json).into_raw());
-        Ok(())
+        store_json(status, &borrowed("engine", engine)?.node.status().wait()?)
     })
+}
+
+/// Stores the problems of the node in `*problems`, as a JSON list. A certificate that ends soon is one of them. Free
+/// the text with `ringway_text_free`. Since interface 2.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ringway_problems(
+    engine: *const RingwayEngine,
+    problems: *mut *mut c_char,
+) -> RingwayResult {
+    call(|| {
+        required("problems", problems)?;
+        let engine = borrowed("engine", engine)?;
+        if engine.stop.is_completed() {
+            return Err(NoAnswer::Stopped.into());
+        }
+        store_json(problems, &engine.node.problems())
+    })
+}
+
+fn store_json(place: *mut *mut c_char, value: &impl Serialize) -> Result<(), Fault> {
+    let json = serde_json::to_string(value).map_err(|error| Fault::new(RingwayResult::Failed, error))?;
+    store(place, c_text(&json).into_raw());
+    Ok(())
 }
 
 /// Frees a text.
@@ -183,13 +236,26 @@ pub unsafe extern "C" fn ringway_text_free(text: *mut c_char) {
     }
 }
 
+/// Stops the node, waits until it has stopped, and keeps its handle valid. Calls that wait in other threads return.
+/// A change that ends with `RINGWAY_RESULT_STOPPED` then may still be committed. Later requests get that result too.
+/// This call may be repeated, and may come from a callback, but not from a signal handler. Since interface 2.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ringway_stop(engine: *const RingwayEngine) -> RingwayResult {
+    call(|| {
+        let engine = borrowed("engine", engine)?;
+        engine.is_stopping.store(true, Ordering::Release);
+        engine.stop.call_once(|| engine.node.clone().shut_down());
+        Ok(())
+    })
+}
+
 /// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first. No
-/// other thread may be in a call with this node.
+/// other thread may be in a call with this node: end such calls with `ringway_stop`, and join their threads.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_shut_down(engine: *mut RingwayEngine) {
     call(|| {
         if let Some(engine) = freed(engine) {
-            engine.0.shut_down();
+            engine.node.shut_down();
         }
         Ok(())
     });

@@ -1,6 +1,7 @@
 //! Conversion of the pointers that callers pass. All unsafe operations of the interface are here.
 
 use std::ffi::{CStr, c_char};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Fault;
 
@@ -15,15 +16,14 @@ pub(super) fn text<'a>(name: &str, pointer: *const c_char) -> Result<&'a str, Fa
 }
 
 /// Returns the value behind a handle, for the time of the call.
-pub(super) fn borrowed<'a, T>(name: &str, handle: *const T) -> Result<&'a T, Fault> {
+pub(super) fn borrowed<'a, T: Sync>(name: &str, handle: *const T) -> Result<&'a T, Fault> {
     // SAFETY: by the rules of the interface, it is null or a handle that nobody has freed.
     unsafe { handle.as_ref() }.ok_or_else(|| Fault::invalid(format!("{name} is null")))
 }
 
-/// Returns the value behind a handle to change it. No other thread may use the handle meanwhile.
-pub(super) fn changed<'a, T>(name: &str, handle: *mut T) -> Result<&'a mut T, Fault> {
-    // SAFETY: by the rules of the interface, it is null or a handle that nobody else uses now.
-    unsafe { handle.as_mut() }.ok_or_else(|| Fault::invalid(format!("{name} is null")))
+/// Locks the part of a handle that calls change. A handle stays usable after a call that has panicked.
+pub(super) fn locked<T>(part: &Mutex<T>) -> MutexGuard<'_, T> {
+    part.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 /// Makes a handle of a value.

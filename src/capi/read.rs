@@ -3,9 +3,10 @@
 use std::ffi::{CString, c_char, c_int};
 use std::os::fd::IntoRawFd;
 use std::ptr;
+use std::sync::Mutex;
 use std::vec;
 
-use super::pointers::{borrowed, changed, freed, handle, required, store, text};
+use super::pointers::{borrowed, freed, handle, locked, required, store, text};
 use super::{Fault, RingwayEngine, RingwayResult, c_text, call};
 use crate::engine::{FindCursor, LocateError, SegmentFilter, SegmentInfo, View, ViewError};
 use crate::ids::{LogIndex, Nanos};
@@ -13,17 +14,52 @@ use crate::ids::{LogIndex, Nanos};
 /// Complete version of a shard, whose files stay while the view exists.
 pub struct RingwayView {
     view: View,
+    listing: Mutex<Listing>,
+}
+
+/// Position in the segments of a view, and the memory of the segment that the caller has got last.
+#[derive(Default)]
+struct Listing {
     page: vec::IntoIter<SegmentInfo>,
     next: Option<FindCursor>,
     has_begun: bool,
     path: CString,
+    info: Option<RingwaySegmentInfo>,
 }
 
-/// Segment of a view.
+// SAFETY: the only pointer is that of `info` to the heap memory of `path`, which belongs to the same value.
+unsafe impl Send for Listing {}
+
+impl Listing {
+    fn advance(&mut self, view: &View) -> Result<&RingwaySegmentInfo, Fault> {
+        loop {
+            if let Some(found) = self.page.next() {
+                self.path = c_text(&found.path);
+                return Ok(self.info.insert(RingwaySegmentInfo {
+                    segment: RingwaySegment {
+                        path: self.path.as_ptr(),
+                        bytes: found.bytes,
+                        root: found.root.0,
+                    },
+                    origin: found.origin.0,
+                    version: found.version.into(),
+                }));
+            }
+            if self.has_begun && self.next.is_none() {
+                self.has_begun = false;
+                return Err(Fault::new(RingwayResult::End, "the view has no more segments"));
+            }
+            let found = view.find(SegmentFilter::All, self.next.clone()).wait()?;
+            (self.page, self.next, self.has_begun) = (found.segments.into_iter(), found.next, true);
+        }
+    }
+}
+
+/// Segment of a view. The caller allocates this structure, so it never gets more fields.
 #[repr(C)]
 #[derive(Clone, Copy, Debug)]
 pub struct RingwaySegment {
-    /// Path in the shard's directory. The text is valid until the next call with the same view.
+    /// Path in the shard's directory. The text is valid until any thread asks the view for its next segment.
     pub path: *const c_char,
     /// Size in bytes.
     pub bytes: u64,
@@ -35,6 +71,19 @@ impl Default for RingwaySegment {
     fn default() -> Self {
         Self { path: ptr::null(), bytes: 0, root: [0; 32] }
     }
+}
+
+/// Segment of a view with further facts. The library allocates it, and later versions add fields at the end.
+#[repr(C)]
+#[derive(Clone, Copy, Debug)]
+#[non_exhaustive]
+pub struct RingwaySegmentInfo {
+    /// Path, size and digest.
+    pub segment: RingwaySegment,
+    /// Node that registered the segment.
+    pub origin: u64,
+    /// Number of contents that the path has had, this one included.
+    pub version: u64,
 }
 
 impl From<ViewError> for Fault {
@@ -61,10 +110,11 @@ pub unsafe extern "C" fn ringway_view(
 ) -> RingwayResult {
     call(|| {
         required("view", view)?;
-        let shard = borrowed("engine", engine)?.shard(shard)?;
-        let found = shard.view_from(LogIndex(index), Nanos::from_millis(timeout_millis)).wait()?;
-        let (page, path) = (Vec::new().into_iter(), CString::default());
-        store(view, handle(RingwayView { view: found, page, next: None, has_begun: false, path }));
+        let engine = borrowed("engine", engine)?;
+        let shard = engine.shard(shard)?;
+        let found = shard.view_from(LogIndex(index), Nanos::from_millis(timeout_millis)).wait();
+        let found = found.map_err(|error| engine.or_stopped(error))?;
+        store(view, handle(RingwayView { view: found, listing: Mutex::default() }));
         Ok(())
     })
 }
@@ -78,23 +128,24 @@ pub unsafe extern "C" fn ringway_view_next(
     segment: *mut RingwaySegment,
 ) -> RingwayResult {
     call(|| {
-        let view = changed("view", view)?;
-        loop {
-            if let Some(found) = view.page.next() {
-                view.path = c_text(&found.path);
-                store(
-                    segment,
-                    RingwaySegment { path: view.path.as_ptr(), bytes: found.bytes, root: found.root.0 },
-                );
-                return Ok(());
-            }
-            if view.has_begun && view.next.is_none() {
-                view.has_begun = false;
-                return Err(Fault::new(RingwayResult::End, "the view has no more segments"));
-            }
-            let found = view.view.find(SegmentFilter::All, view.next.clone()).wait()?;
-            (view.page, view.next, view.has_begun) = (found.segments.into_iter(), found.next, true);
-        }
+        let view = borrowed("view", view)?;
+        store(segment, locked(&view.listing).advance(&view.view)?.segment);
+        Ok(())
+    })
+}
+
+/// Continues the same listing as `ringway_view_next`, and stores the address of the segment's facts in `*info`. They
+/// belong to the view, and are valid until any thread asks it for its next segment. Since interface 2.
+#[unsafe(no_mangle)]
+pub unsafe extern "C" fn ringway_view_next_info(
+    view: *mut RingwayView,
+    info: *mut *const RingwaySegmentInfo,
+) -> RingwayResult {
+    call(|| {
+        required("info", info)?;
+        let view = borrowed("view", view)?;
+        store(info, ptr::from_ref(locked(&view.listing).advance(&view.view)?));
+        Ok(())
     })
 }
 

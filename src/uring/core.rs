@@ -116,7 +116,8 @@ impl Core {
     /// Returns the core whose turn runs on this thread, if there is one.
     #[must_use]
     pub fn try_current() -> Option<Self> {
-        CURRENT.with_borrow(Clone::clone)
+        // The exit handlers of a C program call the engine after the thread's variables are destroyed.
+        CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()
     }
 
     /// Runs `f` with this core as the thread's current core. Callers use it to create what the core's tasks will own.

@@ -14,7 +14,6 @@ mod access;
 mod api;
 mod bad_input;
 mod capi;
-mod capi_calls;
 mod cluster;
 mod doctor;
 mod examples;

@@ -1,11 +1,5 @@
 //! Tests the results of the C interface, by calls from Rust.
 
-#![expect(unsafe_code, reason = "the interface takes pointers")]
-#![expect(
-    clippy::undocumented_unsafe_blocks,
-    reason = "all pointers are null or live, as the interface asks"
-)]
-
 use std::ffi::{CStr, CString, c_char, c_void};
 use std::ptr::{null, null_mut};
 
@@ -16,15 +10,19 @@ use ringway::limits::PAGE_ENTRIES_MAX;
 use crate::nodes::{CLUSTER, FETCHED_BYTES, Nodes, SECRET, seal_in};
 use support::wait::{PATIENCE, until};
 
-const MILLIS: u64 = PATIENCE.as_millis() as u64;
-const ALL: i32 = RingwayDurability::All as i32;
+pub const MILLIS: u64 = PATIENCE.as_millis() as u64;
+pub const ALL: i32 = RingwayDurability::All as i32;
 
-fn text(text: impl ToString) -> CString {
+pub fn text(text: impl ToString) -> CString {
     CString::new(text.to_string()).expect("no zero byte")
 }
 
+pub fn last_error() -> String {
+    unsafe { CStr::from_ptr(ringway_last_error()) }.to_string_lossy().into_owned()
+}
+
 /// Describes node 1 of `count` nodes.
-fn described(nodes: &Nodes, count: usize) -> *mut RingwayConfig {
+pub fn described(nodes: &Nodes, count: usize) -> *mut RingwayConfig {
     let (cluster, secret, root) = (text(CLUSTER), text(SECRET), text(nodes.root(1).display()));
     let mut config = null_mut();
     assert_eq!(
@@ -42,7 +40,7 @@ fn described(nodes: &Nodes, count: usize) -> *mut RingwayConfig {
 }
 
 /// Opens a node, frees its description, and founds the cluster.
-fn opened(config: *mut RingwayConfig) -> *mut RingwayEngine {
+pub fn opened(config: *mut RingwayConfig) -> *mut RingwayEngine {
     let mut engine = null_mut();
     assert_eq!(unsafe { ringway_open(config, &mut engine) }, Done);
     unsafe { ringway_config_free(config) };
@@ -50,7 +48,7 @@ fn opened(config: *mut RingwayConfig) -> *mut RingwayEngine {
     engine
 }
 
-fn seal(nodes: &Nodes, path: &str, bytes: usize) -> CString {
+pub fn seal(nodes: &Nodes, path: &str, bytes: usize) -> CString {
     seal_in(&nodes.root(1).join("shard-0000/segments"), path, &vec![7; bytes]);
     text(path)
 }
@@ -74,7 +72,7 @@ fn a_durability_that_is_not_reached_has_a_result_of_its_own() {
         last.0 != RingwayResult::Retry
     });
     assert!(last.0 == NotReached && last.1 > 0, "{last:?}");
-    let why = unsafe { CStr::from_ptr(ringway_last_error()) }.to_string_lossy().into_owned();
+    let why = last_error();
     assert!(why.contains("committed") && why.contains("of 3 nodes"), "{why}");
     nodes.open(3);
     assert_eq!(register(&path, MILLIS).0, Done);
@@ -161,6 +159,50 @@ fn a_null_function_and_a_null_place_for_a_result_are_refused() {
     ];
     assert_eq!(results, [Invalid; 8]);
     unsafe { ringway_text_free(cursor) };
+    unsafe { ringway_view_free(view) };
+    unsafe { ringway_shut_down(engine) };
+}
+
+unsafe extern "C" fn keep_reason(event: *const RingwayEvent, reasons: *mut c_void) {
+    let (event, reasons) = (unsafe { &*event }, unsafe { &mut *reasons.cast::<Vec<CString>>() });
+    if !event.reason.is_null() {
+        reasons.push(unsafe { CStr::from_ptr(event.reason) }.to_owned());
+    }
+}
+
+/// Regression test: the header promised the reason of a deletion in events, which had no field for it.
+#[test]
+fn segments_and_events_have_the_fields_of_interface_2() {
+    let nodes = Nodes::unfounded(1, 1);
+    let engine = opened(described(&nodes, 1));
+    let (mut batch, mut view, mut cursor, mut info, mut index) =
+        (null_mut(), null_mut(), null_mut(), null(), 0);
+    assert_eq!(unsafe { ringway_events_now(engine, 0, &mut cursor) }, Done);
+    for path in ["kept", "gone"].map(|path| seal(&nodes, path, 10)) {
+        assert_eq!(unsafe { ringway_register(engine, 0, path.as_ptr(), ALL, MILLIS, null_mut()) }, Done);
+    }
+    assert_eq!(unsafe { ringway_batch_new(&mut batch) }, Done);
+    assert_eq!(unsafe { ringway_batch_update(batch, seal(&nodes, "kept", 20).as_ptr()) }, Done);
+    assert_eq!(unsafe { ringway_batch_delete(batch, c"gone".as_ptr(), c"merged".as_ptr()) }, Done);
+    assert_eq!(unsafe { ringway_apply(engine, 0, batch, ALL, MILLIS, &mut index) }, Done);
+    assert_eq!(unsafe { ringway_view(engine, 0, index, MILLIS, &mut view) }, Done);
+    assert_eq!(unsafe { ringway_view_next_info(view, null_mut()) }, Invalid);
+    assert_eq!(unsafe { ringway_view_next_info(view, &mut info) }, Done);
+    let RingwaySegmentInfo { segment, origin, version, .. } = unsafe { *info };
+    assert_eq!(
+        (unsafe { CStr::from_ptr(segment.path) }, segment.bytes, origin, version),
+        (c"kept", 20, 1, 2)
+    );
+    assert_eq!(unsafe { ringway_view_next_info(view, &mut info) }, End);
+    let mut reasons = Vec::<CString>::new();
+    until("the deletion is told", || {
+        let context = (&raw mut reasons).cast();
+        assert_eq!(unsafe { ringway_events(engine, 0, cursor, MILLIS, Some(keep_reason), context) }, Done);
+        !reasons.is_empty()
+    });
+    assert_eq!(reasons, [text("merged")]);
+    unsafe { ringway_text_free(cursor) };
+    unsafe { ringway_batch_free(batch) };
     unsafe { ringway_view_free(view) };
     unsafe { ringway_shut_down(engine) };
 }

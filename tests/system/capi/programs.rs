@@ -1,0 +1,110 @@
+//! Runs programs in C and Python with the shared library of `examples/c/library.rs`.
+
+use std::fs;
+use std::path::Path;
+use std::process::{Command, Output};
+
+use support::binary::built;
+use support::ports;
+
+const ROOT: &str = env!("CARGO_MANIFEST_DIR");
+const LIBRARY: &str = "examples/libringway_c.so";
+const RELEASED: &str = "tests/system/capi/released";
+
+fn told(output: &Output) -> String {
+    let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
+    assert!(output.status.success(), "{}: {}{}", output.status, text(&output.stdout), text(&output.stderr));
+    text(&output.stdout)
+}
+
+/// Returns whether a program exists on this machine.
+fn has(program: &str) -> bool {
+    let found = Command::new(program).arg("--version").output().is_ok_and(|done| done.status.success());
+    if !found {
+        println!("skipped: {program} is missing");
+    }
+    found
+}
+
+/// Compiles a program with the header of this folder, runs it in an empty directory, and returns its output.
+fn run_c(source: impl AsRef<Path>, include: &str, args: &[String]) -> String {
+    let dir = tempfile::tempdir().expect("made");
+    let (program, mut cc) = (dir.path().join("program"), Command::new("cc"));
+    cc.current_dir(ROOT).args(["-std=c11", "-pthread", "-Wall", "-Wextra", "-Werror", "-I", include, "-o"]);
+    told(&cc.arg(&program).arg(source.as_ref()).arg(built(LIBRARY)).output().expect("cc runs"));
+    told(&Command::new(program).args(args).current_dir(dir.path()).output().expect("it runs"))
+}
+
+fn replicates(folder: &str, include: &str) {
+    let dir = tempfile::tempdir().expect("made");
+    let told =
+        run_c(format!("{folder}/replicate.c"), include, &[dir.path().join("root").display().to_string()]);
+    for line in [
+        "event: registered 000017.seg",
+        "segment: 000017.seg, 22 bytes",
+        "content: content of the segment",
+        "ready: yes",
+    ] {
+        assert!(told.contains(line), "{line} is missing in {told}");
+    }
+}
+
+#[test]
+fn x5_the_examples_in_c_and_python_register_a_file_and_read_it() {
+    let (library, dir) = (built(LIBRARY), tempfile::tempdir().expect("made"));
+    if has("cc") {
+        replicates("examples/c", "include");
+    }
+    if has("python3") {
+        let script = Path::new(ROOT).join("examples/python/replicate.py");
+        let done = Command::new("python3").arg(script).arg(library).arg(dir.path().join("python")).output();
+        let told = told(&done.expect("python3 runs"));
+        assert!(told.contains("segment: points, 5 bytes") && told.contains("node 1"), "{told}");
+    }
+}
+
+#[test]
+fn x5_a_program_with_the_released_header_works_with_this_library() {
+    if has("cc") {
+        replicates(RELEASED, RELEASED);
+    }
+}
+
+/// The compiler refuses a function that is declared again with other types, and the linker one that is missing.
+#[test]
+fn x5_the_header_keeps_the_released_functions_values_and_offsets() {
+    if !has("cc") {
+        return;
+    }
+    let header = fs::read_to_string(format!("{ROOT}/{RELEASED}/ringway.h")).expect("there");
+    let functions =
+        &header[header.find("#ifdef __cplusplus").expect("there")..header.rfind("#endif").expect("there")];
+    let words = || header.split(|other: char| !other.is_ascii_alphanumeric() && other != '_');
+    let values = words().filter(|word| word.starts_with("RINGWAY_") && *word != "RINGWAY_H");
+    let mut facts: Vec<_> = values.chain(["sizeof(RingwaySegment)"]).map(str::to_owned).collect();
+    facts.extend(["path", "bytes", "root"].map(|field| format!("offsetof(RingwaySegment, {field})")));
+    facts.extend(["cursor", "kind", "path", "index"].map(|field| format!("offsetof(RingwayEvent, {field})")));
+    let prints: String =
+        facts.iter().map(|fact| format!("printf(\"{fact} %d\\n\", (int){fact});\n")).collect();
+    let names = words().filter(|word| word.starts_with("ringway_")).collect::<Vec<_>>().join(", ");
+    let source = tempfile::NamedTempFile::with_suffix(".c").expect("made");
+    let text = format!(
+        "#include <ringway.h>\n#include <stddef.h>\n#include <stdio.h>\nvoid *used[] = {{{names}}};\n\
+         {functions}int main(void) {{ {prints} }}\n"
+    );
+    fs::write(&source, text).expect("written");
+    let released = run_c(&source, RELEASED, &[]);
+    assert!(released.contains("RINGWAY_RESULT_PANICKED 8\n"), "{released}");
+    assert_eq!(run_c(&source, "include", &[]), released);
+}
+
+/// Regression test: threads that shared a view or a batch raced, and no call could end the waits of other threads.
+/// A call in a handler of `atexit` found the thread's variables destroyed.
+#[test]
+fn threads_share_handles_and_a_stop_ends_their_calls() {
+    if has("cc") {
+        let addresses: Vec<_> = ports::addresses(2).iter().map(ToString::to_string).collect();
+        let told = run_c("tests/system/capi/threads.c", "include", &addresses);
+        assert_eq!(told, format!("version {} has stopped\n", env!("CARGO_PKG_VERSION")));
+    }
+}

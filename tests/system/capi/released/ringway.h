@@ -1,0 +1,224 @@
+/* C interface of Ringway. docs/embedding.md explains its use.
+ *
+ * Every function may be called from any thread. Callbacks run on the thread of the call that gets them. Texts are UTF-8
+ * and end with a zero byte. Free every handle with its own function. After a failure, ringway_last_error() has the
+ * reason. */
+
+#ifndef RINGWAY_H
+#define RINGWAY_H
+
+#include <stdarg.h>
+#include <stdbool.h>
+#include <stdint.h>
+#include <stdlib.h>
+
+// Result of a call.
+typedef enum RingwayResult {
+  // The call has done what it is for.
+  RINGWAY_RESULT_OK,
+  // There is nothing more: no further segment, or no event within the time.
+  RINGWAY_RESULT_END,
+  // An argument is not valid.
+  RINGWAY_RESULT_INVALID,
+  // The request was refused, and would be refused again.
+  RINGWAY_RESULT_REFUSED,
+  // The request failed for a passing reason. It is safe to repeat it.
+  RINGWAY_RESULT_RETRY,
+  // There is no such segment.
+  RINGWAY_RESULT_NOT_FOUND,
+  // The node has stopped.
+  RINGWAY_RESULT_STOPPED,
+  // The call failed for another reason.
+  RINGWAY_RESULT_FAILED,
+  // Ringway has a fault. The call may have done a part of its work.
+  RINGWAY_RESULT_PANICKED,
+  // Other nodes hold the shard. The reason names them.
+  RINGWAY_RESULT_ELSEWHERE,
+} RingwayResult;
+
+// Copies of a file's content that a registration waits for.
+typedef enum RingwayDurability {
+  // A majority has the entry in its log. The content may still be on this node only.
+  RINGWAY_DURABILITY_COMMITTED,
+  // A majority also stores the content.
+  RINGWAY_DURABILITY_QUORUM,
+  // Every node stores the content.
+  RINGWAY_DURABILITY_ALL,
+} RingwayDurability;
+
+// Changes that happen together or not at all.
+typedef struct RingwayBatch RingwayBatch;
+
+// Description of a node that is not open yet.
+typedef struct RingwayConfig RingwayConfig;
+
+// Running node.
+typedef struct RingwayEngine RingwayEngine;
+
+// Complete version of a shard, whose files stay while the view exists.
+typedef struct RingwayView RingwayView;
+
+// Segment of a view.
+typedef struct RingwaySegment {
+  // Path in the shard's directory. The text is valid until the next call with the same view.
+  const char *path;
+  // Size in bytes.
+  uint64_t bytes;
+  // Root of the digest tree, by which equal content is recognised.
+  uint8_t root[32];
+} RingwaySegment;
+
+// Event of a shard. Its texts are valid until the callback returns.
+typedef struct RingwayEvent {
+  // Position after this event. Store it, and pass it to `ringway_events` to go on here.
+  const char *cursor;
+  // Kind of the event, such as `registered`, `updated`, `deleted` or `installed`. Later versions may have more
+  // kinds.
+  const char *kind;
+  // Path of the segment; null if the event is not about a segment.
+  const char *path;
+  // Log index that the node had applied.
+  uint64_t index;
+} RingwayEvent;
+
+// Function that gets events, with the pointer that was passed to `ringway_events`.
+typedef void (*RingwayEventFunction)(const struct RingwayEvent *event, void *context);
+
+#ifdef __cplusplus
+extern "C" {
+#endif // __cplusplus
+
+// Returns the reason of the last failure on this thread. The text is valid until the next failure there.
+const char *ringway_last_error(void);
+
+// Begins the description of a node, and stores it in `*config`. `cluster` has 32 hexadecimal digits, which are the
+// same on all nodes. `secret` has at least 32 random bytes as text, the same on all nodes. `root` is the directory of
+// the node's own files. Free an unused description with `ringway_config_free`.
+enum RingwayResult ringway_config_new(const char *cluster,
+                                      const char *secret,
+                                      const char *root,
+                                      struct RingwayConfig **config);
+
+// Sets the number of this node, from 1, and the address at which it listens.
+enum RingwayResult ringway_config_node(struct RingwayConfig *config,
+                                       uint64_t node,
+                                       const char *listen);
+
+// Names another member of the cluster.
+enum RingwayResult ringway_config_member(struct RingwayConfig *config,
+                                         uint64_t node,
+                                         const char *at);
+
+// Sets the number of shards, which is the same on all nodes. Without this call, it is 1.
+enum RingwayResult ringway_config_shards(struct RingwayConfig *config, uint32_t shards);
+
+// Sets the directory of a shard's segments. Without this call, it is in the root.
+enum RingwayResult ringway_config_segments(struct RingwayConfig *config,
+                                           uint32_t shard,
+                                           const char *directory);
+
+// Frees a description.
+void ringway_config_free(struct RingwayConfig *config);
+
+// Opens the node of a description, and stores it in `*engine`. The description is used up, but not freed.
+enum RingwayResult ringway_open(struct RingwayConfig *config,
+                                struct RingwayEngine **engine);
+
+// Founds the cluster, and waits until all first members have answered. Later calls change nothing, so that every node
+// may call this at each start.
+enum RingwayResult ringway_bootstrap(const struct RingwayEngine *engine);
+
+// Stores the status of the node in `*status`, as a JSON document. Free it with `ringway_text_free`.
+enum RingwayResult ringway_status(const struct RingwayEngine *engine, char **status);
+
+// Frees a text.
+void ringway_text_free(char *text);
+
+// Stops the node and frees it. Acknowledged changes are durable before. Free the views of the node first.
+void ringway_shut_down(struct RingwayEngine *engine);
+
+// Stores a new batch without changes in `*batch`.
+enum RingwayResult ringway_batch_new(struct RingwayBatch **batch);
+
+// Adds the registration of a sealed file. `path` is relative to the shard's directory.
+enum RingwayResult ringway_batch_register(struct RingwayBatch *batch, const char *path);
+
+// Adds the new content of a path that is registered.
+enum RingwayResult ringway_batch_update(struct RingwayBatch *batch, const char *path);
+
+// Adds the deletion of a path. `reason` is told in events.
+enum RingwayResult ringway_batch_delete(struct RingwayBatch *batch,
+                                        const char *path,
+                                        const char *reason);
+
+// Frees a batch.
+void ringway_batch_free(struct RingwayBatch *batch);
+
+// Commits a batch. `durability` is a `RingwayDurability`. `*index` gets the log index of the change, for
+// `ringway_view`; null if it is not needed. After
+// `RINGWAY_RESULT_RETRY`, the same batch can be applied again. The batch is not freed.
+enum RingwayResult ringway_apply(const struct RingwayEngine *engine,
+                                 uint32_t shard,
+                                 const struct RingwayBatch *batch,
+                                 int32_t durability,
+                                 uint64_t timeout_millis,
+                                 uint64_t *index);
+
+// Registers one sealed file, as a batch with one registration does.
+enum RingwayResult ringway_register(const struct RingwayEngine *engine,
+                                    uint32_t shard,
+                                    const char *path,
+                                    int32_t durability,
+                                    uint64_t timeout_millis,
+                                    uint64_t *index);
+
+// Deletes one path, as a batch with one deletion does.
+enum RingwayResult ringway_delete(const struct RingwayEngine *engine,
+                                  uint32_t shard,
+                                  const char *path,
+                                  const char *reason,
+                                  uint64_t timeout_millis,
+                                  uint64_t *index);
+
+// Stores the newest version of a shard of which this node has every file in `*view`. `index` is the log index of a
+// change that the version must have, or 0. The call waits for it up to `timeout_millis`.
+enum RingwayResult ringway_view(const struct RingwayEngine *engine,
+                                uint32_t shard,
+                                uint64_t index,
+                                uint64_t timeout_millis,
+                                struct RingwayView **view);
+
+// Stores the next segment of a view in `*segment`, in the order of paths. Returns `RINGWAY_RESULT_END` after the last
+// one, and then begins anew.
+enum RingwayResult ringway_view_next(struct RingwayView *view,
+                                     struct RingwaySegment *segment);
+
+// Opens the verified file of a segment for reading, and stores its descriptor in `*descriptor`. The caller closes it.
+enum RingwayResult ringway_view_open(const struct RingwayView *view,
+                                     const char *path,
+                                     int *descriptor);
+
+// Frees a view. Its files may be removed from then on.
+void ringway_view_free(struct RingwayView *view);
+
+// Stores the position after the last event of a shard in `*cursor`. Free it with `ringway_text_free`. A new reader
+// calls this first, then reads a view, and then asks for the events after the cursor.
+enum RingwayResult ringway_events_now(const struct RingwayEngine *engine,
+                                      uint32_t shard,
+                                      char **cursor);
+
+// Calls `function` for each event after `cursor`, in order, on the calling thread. Waits up to `timeout_millis` for
+// the first one, and returns `RINGWAY_RESULT_END` if there is none. A reader that is too far behind gets
+// `RINGWAY_RESULT_REFUSED`, and has to read a view instead.
+enum RingwayResult ringway_events(const struct RingwayEngine *engine,
+                                  uint32_t shard,
+                                  const char *cursor,
+                                  uint64_t timeout_millis,
+                                  RingwayEventFunction function,
+                                  void *context);
+
+#ifdef __cplusplus
+}  // extern "C"
+#endif  // __cplusplus
+
+#endif  /* RINGWAY_H */
