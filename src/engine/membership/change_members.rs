@@ -97,7 +97,7 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
             PlannedChange::Known(record) => Command::SetNode { record, seen },
             PlannedChange::New(id, address, role) => {
                 node.admission.expect(id, address);
-                let life = life_of(node, id, address, until).await;
+                let life = life_of(node, id, || address, until).await;
                 let checked = match life {
                     Ok(incarnation) => {
                         let member = Member { address: address.to_string(), incarnation };

@@ -49,7 +49,7 @@ pub(in crate::engine) async fn bootstrap(node: Rc<CoreNode>, within: Nanos) -> R
     }
     let mut lives: BTreeMap<NodeId, Incarnation> = BTreeMap::from([(config.node, node.identity.incarnation)]);
     for (member, address) in config.members.iter().filter(|(member, _)| **member != config.node) {
-        let life = life_of(&node, *member, *address, until).await;
+        let life = life_of_first(&node, *member, *address, until).await;
         lives.insert(*member, life.map_err(|why| not_reached(*member, why))?);
     }
     let refused = |why: &dyn fmt::Display| BootstrapError::Refused { why: why.to_string() };
@@ -126,17 +126,37 @@ fn not_reached(node: NodeId, why: NoLife) -> BootstrapError {
     }
 }
 
-/// Returns the incarnation of a node's data root, as proven by the handshake.
+/// Returns the incarnation of a first member, and keeps the address at which it has answered. The attempts alternate
+/// between the configured address and a suggested one, because a host name may get its address after this node's start.
+async fn life_of_first(
+    node: &CoreNode,
+    member: NodeId,
+    configured: SocketAddr,
+    until: Nanos,
+) -> Result<Incarnation, NoLife> {
+    let mut tried = None;
+    let next = || {
+        let suggested = node.told.borrow().get(&member).copied().filter(|_| tried == Some(configured));
+        *tried.insert(suggested.unwrap_or(configured))
+    };
+    let life = life_of(node, member, next, until).await?;
+    if let Some(found) = tried.filter(|found| *found != configured) {
+        node.addresses.borrow_mut().insert(member, found);
+    }
+    Ok(life)
+}
+
+/// Returns the incarnation of a node's data root, as proven by the handshake. Each attempt calls `address`.
 pub(in crate::engine) async fn life_of(
     node: &CoreNode,
     member: NodeId,
-    address: SocketAddr,
+    mut address: impl FnMut() -> SocketAddr,
     until: Nanos,
 ) -> Result<Incarnation, NoLife> {
-    let peer = Peer { node: Some(member), address };
     let is_member =
         || node.admission.placement().is_some_and(|placement| placement.nodes.contains_key(&member));
     loop {
+        let peer = Peer { node: Some(member), address: address() };
         let why = match deadline(until, node.transport.identify(peer)).await {
             Ok(Ok(found)) => return Ok(found.incarnation),
             // Another node has become the member with this number meanwhile.

@@ -11,6 +11,7 @@ mod conditions;
 mod errors;
 mod events;
 mod file_calls;
+mod founding;
 mod healing;
 mod leaving;
 mod lend;
