@@ -91,8 +91,19 @@ pub(crate) struct Token {
 /// `ringway reload`.
 #[derive(Args, Debug)]
 pub(crate) struct Reload {
-    #[command(flatten)]
-    pub(crate) node: Steered,
+    /// Configuration of a node on this host. Its admin address and its secret replace the other options.
+    #[arg(long)]
+    pub(crate) config: Option<PathBuf>,
+    /// Admin address of the node to ask.
+    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_parser = admin_address)]
+    #[arg(required_unless_present = "config")]
+    pub(crate) endpoint: Option<Address>,
+    /// File with the authority of the node's certificate, for an admin address with TLS.
+    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
+    pub(crate) authority_file: Option<PathBuf>,
+    /// File with the cluster's secret, or with a token that permits changes.
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true, required_unless_present = "config")]
+    pub(crate) secret_file: Option<PathBuf>,
 }
 
 /// A running node that is only read.

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use ringway::engine::{Engine, Problem, ProblemKind, ProblemReporter, block_on};
 
 use super::access::{self, ReadAccess};
-use super::args::Output;
+use super::args::{self, Output};
 use super::args_access::Reload;
-use super::ask::{steered, token};
-use super::exit::Failure;
+use super::ask::{Done, Endpoint, asked_of, token};
+use super::exit::{Exit, Failure};
 use super::log;
 use super::output::print;
 use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, TlsFiles, Values};
@@ -195,8 +195,16 @@ impl Running {
 
 /// Runs `ringway reload`.
 pub(crate) fn run(asked: &Reload, output: Output) -> Result<(), Failure> {
-    let token = token(&asked.node.secret_file)?;
-    let report: ReloadReport = steered(&asked.node)?.post("/v1/reload", &token, &super::ask::Done {})?;
+    let report = match &asked.config {
+        Some(config) => ask_node_of(config)?,
+        None => {
+            let given = asked.endpoint.clone().zip(asked.secret_file.as_ref());
+            let (endpoint, secret_file) = given.expect("clap requires both without --config");
+            let token = token(secret_file)?;
+            let node = args::Endpoint { endpoint, authority_file: asked.authority_file.clone() };
+            asked_of(&node)?.post("/v1/reload", &token, &Done {})?
+        }
+    };
     print(output, &report, |out| {
         for (what, keys) in [("taken up", &report.changed), ("needs a restart", &report.needs_restart)] {
             keys.iter().try_for_each(|key| writeln!(out, "{what}: {key}"))?;
@@ -206,4 +214,16 @@ pub(crate) fn run(asked: &Reload, output: Output) -> Result<(), Failure> {
         }
         Ok(())
     })
+}
+
+/// Lets the node with this configuration read it again.
+fn ask_node_of(config: &Path) -> Result<ReloadReport, Failure> {
+    let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let node = Endpoint::of_node(&loaded)?;
+    let ask = |token: String| node.post("/v1/reload", &token, &Done {});
+    match (ask(token(&loaded.secret_file)?), &loaded.previous_secret_file) {
+        // The node learns a new secret only by this reload.
+        (Err(trouble), Some(previous)) if trouble.is_unauthorized() => Ok(ask(token(previous)?)?),
+        (answer, _) => Ok(answer?),
+    }
 }

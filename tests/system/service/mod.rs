@@ -3,4 +3,5 @@
 mod log;
 mod other_user;
 mod pair;
+mod reload;
 mod seccomp;
