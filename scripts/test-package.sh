@@ -11,6 +11,7 @@ suite=${1:-bookworm}
 . scripts/debian-root.sh
 inside sh -c 'dpkg --install /tmp/*.deb'
 inside ringway --version
+inside dpkg --status ringway | grep '^Maintainer: .* <.*@.*>$'
 inside test -s /usr/share/man/man1/ringway-members-add.1.gz
 inside test -s /usr/share/bash-completion/completions/ringway
 inside ringway secret new /etc/ringway/secret
@@ -32,6 +33,12 @@ wait %1
 SH
 alone /tmp/node.sh
 inside dpkg --purge ringway
+inside test -s /var/lib/ringway/node/shard-0000/segments/file
+if [ ! -e target/package/ringway ]; then
+    echo "skipped: the static program, as scripts/package.sh has not built it"
+    echo "$0: all checks of the package passed"
+    exit
+fi
 # An empty directory with the program, /proc and /dev is like a container.
 mkdir -p "$root"/empty/{dev,proc}
 cp target/package/ringway "$root/empty/"
