@@ -5,9 +5,12 @@
 #   kubectl apply -f kubernetes.yaml
 #
 # Change `cluster` before (openssl rand -hex 16), the image (see Containerfile), and the size and class of the volumes.
-# io_uring needs the profile `seccomp.json` on every host, as /var/lib/kubelet/seccomp/ringway.json. Without it, remove
-# `seccompProfile`: the nodes then use threads, which takes more processor time. The runtime of the hosts sets the limit of
-# locked memory; `ringway doctor` says whether it is high enough.
+# Change the namespaces too: `default` in `admin_names` is that of these pods, and `monitoring` that of Prometheus.
+# scripts/observe/README.md has the configuration of Prometheus.
+#
+# io_uring needs the profile `seccomp.json` on every host, as /var/lib/kubelet/seccomp/ringway.json. Without it, set
+# `seccompProfile: {type: RuntimeDefault}`: the nodes then use threads, which takes more processor time. The runtime of
+# the hosts sets the limit of locked memory; `ringway doctor` says whether it is high enough.
 apiVersion: v1
 kind: Service
 metadata:
@@ -19,6 +22,23 @@ spec:
   selector: {app: ringway}
   ports:
     - {name: nodes, port: 7400}
+    - {name: admin, port: 7500}
+---
+# The admin port shows metrics, status, paths and the log without a token. Changes and content need one.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: ringway
+spec:
+  podSelector:
+    matchLabels: {app: ringway}
+  policyTypes: [Ingress]
+  ingress:
+    - ports: [{port: 7400}]
+    - ports: [{port: 7500}]
+      from:
+        - namespaceSelector:
+            matchLabels: {kubernetes.io/metadata.name: monitoring}
 ---
 apiVersion: v1
 kind: ConfigMap
@@ -30,7 +50,9 @@ data:
     cluster = "00000000000000000000000000000001"
     node = 1
     listen = "0.0.0.0:7400"
-    admin = "127.0.0.1:7500"
+    admin = "0.0.0.0:7500"
+    admin_beyond_loopback = true
+    admin_names = ["ringway-1.ringway.default.svc", "ringway-2.ringway.default.svc", "ringway-3.ringway.default.svc"]
     root = "/data/node"
     secret_file = "/secret/secret"
     shards = 1
@@ -56,10 +78,13 @@ spec:
       labels: {app: ringway}
     spec:
       terminationGracePeriodSeconds: 60
+      automountServiceAccountToken: false
       securityContext:
         runAsUser: 10001
         runAsGroup: 10001
         fsGroup: 10001
+        # By default, each start of a pod would change the group and the mode of every file.
+        fsGroupChangePolicy: OnRootMismatch
         runAsNonRoot: true
         seccompProfile: {type: Localhost, localhostProfile: ringway.json}
       affinity:
@@ -80,11 +105,17 @@ spec:
             - {name: RINGWAY_SECRET_FILE, value: /secret/secret}
           ports:
             - {name: nodes, containerPort: 7400}
+            - {name: admin, containerPort: 7500}
+          # One processor for each of `cores.count`, and memory for about a million files. There are no limits: a
+          # throttled leader misses its heartbeats, and the memory grows with the files.
+          resources:
+            requests: {cpu: "1", memory: 1Gi}
           startupProbe:
             exec: {command: [/ringway, status, -q]}
-            # A node looks at its files before it answers.
-            failureThreshold: 600
-            periodSeconds: 1
+            # A node looks at its files before it answers. A restart would begin anew, so the time has no real limit.
+            failureThreshold: 1000000
+            periodSeconds: 2
+            timeoutSeconds: 10
           livenessProbe:
             exec: {command: [/ringway, status, -q]}
             periodSeconds: 20
