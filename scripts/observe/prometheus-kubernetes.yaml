@@ -1,7 +1,7 @@
 # Configuration of Prometheus for the pods of scripts/package/kubernetes.yaml in the namespace `default`.
+global: {scrape_interval: 15s, evaluation_interval: 15s}
 scrape_configs:
   - job_name: ringway
-    scrape_interval: 15s
     static_configs:
       - targets:
           - ringway-1.ringway.default.svc:7500
