@@ -30,6 +30,7 @@
 
 mod certificates;
 mod handshake;
+mod late_messages;
 mod record;
 mod refusal;
 mod secret;

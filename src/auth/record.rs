@@ -5,6 +5,7 @@
 
 use std::fmt;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use ring::aead::{
@@ -13,6 +14,7 @@ use ring::aead::{
 use rustls::kernel::KernelConnection;
 use rustls::{ConnectionTrafficSecrets, Error};
 
+use super::late_messages::{self, LateMessages};
 use super::tls::TlsError;
 
 /// Bytes of a record's header: type, version and length.
@@ -31,7 +33,7 @@ const ALERT: u8 = 21;
 const HANDSHAKE: u8 = 22;
 const TEXT: u8 = 23;
 /// Handshake message that announces the sender's next key, and does not ask for the peer's.
-const KEY_UPDATE: [u8; 5] = [24, 0, 0, 1, 0];
+const KEY_UPDATE: [u8; 5] = [late_messages::KEY_UPDATE, 0, 0, 1, 0];
 
 /// Secret of one direction, and the number of its next record.
 type Secrets = (u64, ConnectionTrafficSecrets);
@@ -91,11 +93,18 @@ pub struct RecordSealer {
     key: RecordKey,
     keys: SharedKeys,
     records_per_key: u64,
+    /// Whether the peer has asked for a change of keys, which then precedes the next text.
+    owes_update: Arc<AtomicBool>,
 }
 
 impl RecordSealer {
     pub(super) fn new(secrets: Secrets, keys: SharedKeys) -> Result<Self, TlsError> {
-        Ok(Self { key: RecordKey::new(secrets)?, keys, records_per_key: RECORDS_PER_KEY })
+        Ok(Self {
+            key: RecordKey::new(secrets)?,
+            keys,
+            records_per_key: RECORDS_PER_KEY,
+            owes_update: Arc::default(),
+        })
     }
 
     /// Encrypts the beginning of `text` into `out`, in as many records as fit. Returns the number of bytes that were
@@ -110,10 +119,11 @@ impl RecordSealer {
         assert!(out.len() >= 2 * RECORD_BYTES_MAX, "{} bytes for records", out.len());
         let (mut taken, mut written) = (0, 0);
         for part in text.chunks(RECORD_TEXT_BYTES_MAX) {
-            if self.key.next >= self.records_per_key {
+            if self.key.next >= self.records_per_key || self.owes_update.load(Ordering::Relaxed) {
                 if out.len() - written < RECORD_AROUND_BYTES + KEY_UPDATE.len() {
                     break;
                 }
+                self.owes_update.store(false, Ordering::Relaxed);
                 written += self.record(HANDSHAKE, &KEY_UPDATE, &mut out[written..]);
                 let next = self.keys.lock().unwrap_or_else(PoisonError::into_inner).send()?;
                 self.key = RecordKey::new(next)?;
@@ -150,11 +160,15 @@ impl RecordSealer {
 pub struct RecordOpener {
     key: RecordKey,
     keys: SharedKeys,
+    owes_update: Arc<AtomicBool>,
+    messages: LateMessages,
 }
 
 impl RecordOpener {
-    pub(super) fn new(secrets: Secrets, keys: SharedKeys) -> Result<Self, TlsError> {
-        Ok(Self { key: RecordKey::new(secrets)?, keys })
+    /// Returns the other direction of the session of `sealer`.
+    pub(super) fn new(secrets: Secrets, sealer: &RecordSealer) -> Result<Self, TlsError> {
+        let (keys, owes_update) = (Arc::clone(&sealer.keys), Arc::clone(&sealer.owes_update));
+        Ok(Self { key: RecordKey::new(secrets)?, keys, owes_update, messages: LateMessages::default() })
     }
 
     /// Returns the length of the record that `received` begins with, or `None` if its header is not complete.
@@ -167,7 +181,7 @@ impl RecordOpener {
         if *kind != TEXT || length > RECORD_BYTES_MAX { Err(TlsError::Unreadable) } else { Ok(Some(length)) }
     }
 
-    /// Decrypts one whole record in place. Returns the range of its text, which is empty for a change of keys.
+    /// Decrypts one whole record in place. Returns the range of its text, which is empty for handshake messages.
     ///
     /// # Errors
     /// The record is not the peer's next one, or ends the session.
@@ -178,14 +192,17 @@ impl RecordOpener {
         let inner = opened.map_err(|_| TlsError::Unreadable)?;
         let end = inner.iter().rposition(|byte| *byte != 0).ok_or(TlsError::Unreadable)?;
         match (inner[end], &inner[..end]) {
-            (TEXT, _) => Ok(HEAD_BYTES..HEAD_BYTES + end),
-            (HANDSHAKE, message) if *message == KEY_UPDATE => {
-                let next = self.keys.lock().unwrap_or_else(PoisonError::into_inner).receive()?;
-                self.key = RecordKey::new(next)?;
+            (TEXT, _) if self.messages.is_between() => Ok(HEAD_BYTES..HEAD_BYTES + end),
+            (HANDSHAKE, content @ [_, ..]) => {
+                if let Some(update) = self.messages.read(content)? {
+                    let next = self.keys.lock().unwrap_or_else(PoisonError::into_inner).receive()?;
+                    self.key = RecordKey::new(next)?;
+                    self.owes_update.fetch_or(update.is_requested, Ordering::Relaxed);
+                }
                 Ok(HEAD_BYTES..HEAD_BYTES)
             }
             (ALERT, [_, code]) => Err(TlsError::alert(*code)),
-            _ => Err(TlsError::Unreadable),
+            _ => Err(late_messages::unexpected()),
         }
     }
 }
@@ -234,9 +251,9 @@ mod tests {
     }
 
     fn pair(records_per_key: u64) -> (RecordSealer, RecordOpener) {
-        let keys = || Arc::new(Mutex::new(Counted(0, 0)));
-        let sealer = RecordSealer::new(secrets(0), keys()).expect("a known suite");
-        let opener = RecordOpener::new(secrets(0), keys()).expect("a known suite");
+        let keys = Arc::new(Mutex::new(Counted(0, 0)));
+        let sealer = RecordSealer::new(secrets(0), keys).expect("a known suite");
+        let opener = RecordOpener::new(secrets(0), &sealer).expect("a known suite");
         (RecordSealer { records_per_key, ..sealer }, opener)
     }
 

@@ -110,13 +110,9 @@ impl TlsHandshake {
                 (certificate, secrets, Arc::new(Mutex::new(keys)))
             }
         };
-        let session = TlsSession {
-            sealer: RecordSealer::new(secrets.tx, Arc::clone(&keys))?,
-            opener: RecordOpener::new(secrets.rx, keys)?,
-            received: self.received,
-            certificate,
-        };
-        Ok((session, self.text))
+        let sealer = RecordSealer::new(secrets.tx, keys)?;
+        let opener = RecordOpener::new(secrets.rx, &sealer)?;
+        Ok((TlsSession { sealer, opener, received: self.received, certificate }, self.text))
     }
 }
 
