@@ -164,6 +164,9 @@ async fn syncs(file: &File) -> Result<HostCheck, Errno> {
 async fn residency(file: &File) -> HostCheck {
     let name = "residency of a file";
     match file.resident(0, 4096).await {
+        // The page was just written. Stacked file systems keep it with another inode.
+        Ok(0) => HostCheck::new(name, CheckStatus::Slower, "cachestat sees no pages on this file system")
+            .change("use a volume instead of overlayfs: segments that are in the page cache are sent without a read"),
         Ok(_) => HostCheck::good(name, "told by cachestat: what is cached is sent out of the page cache"),
         Err(errno) => HostCheck::new(name, CheckStatus::Slower, errno.to_string()).change(
             "Linux 6.5 and later tell it: segments that are in the page cache are sent without a read",
