@@ -90,7 +90,10 @@ impl AdminAccess {
                 "a change needs a token, which `ringway` derives from the cluster's secret"
             });
         };
-        let given = given.strip_prefix("Bearer ").unwrap_or_default();
+        let given = match given.split_once(' ') {
+            Some((scheme, token)) if scheme.eq_ignore_ascii_case("Bearer") => token.trim_start(),
+            _ => return refused("the header must have the form `Authorization: Bearer TOKEN`"),
+        };
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
         let mut found = Err(TokenError::Unknown);
         for token in &self.rules().tokens {

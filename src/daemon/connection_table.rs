@@ -1,17 +1,25 @@
 //! Table of the admin endpoint's connections. Their number is limited. If the table is full, a new connection replaces
-//! the oldest one that still sends its request.
+//! the oldest one that still sends its request, or else the oldest one that reads its answer slowly.
 
 use std::collections::BTreeMap;
 use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
+use std::time::{Duration, Instant};
+
+/// Time for which an answer is sent although its seat is needed, or the server stops.
+const SENDING_GRACE: Duration = Duration::from_secs(5);
+/// Interval at which a stopping server looks for answers whose grace is over.
+const STOP_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Phase of a connection.
 #[derive(Clone, Copy, PartialEq)]
 pub(super) enum Phase {
     /// The client still sends its request. The connection may be closed in favour of another.
     Reading,
-    /// The request is complete. The connection is allowed to finish.
+    /// The request is complete. The connection stays while its answer is made.
     Answering,
+    /// The answer is being sent since this time. After `SENDING_GRACE`, the connection may be closed.
+    Sending(Instant),
     /// The socket was shut down. The thread ends at its next access to the socket.
     Shut,
 }
@@ -19,6 +27,16 @@ pub(super) enum Phase {
 struct Place {
     stream: Arc<TcpStream>,
     phase: Phase,
+}
+
+impl Place {
+    fn is_closable(&self) -> bool {
+        match self.phase {
+            Phase::Reading => true,
+            Phase::Sending(since) => since.elapsed() >= SENDING_GRACE,
+            Phase::Answering | Phase::Shut => false,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -46,13 +64,14 @@ impl Table {
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a seat for a new connection. If none is free, the oldest connection that still sends its request is
-    /// closed. Returns `None` if all connections are being answered.
+    /// Returns a seat for a new connection. If none is free, another connection is closed. Returns `None` if no
+    /// connection may be closed.
     pub(super) fn seat(&self, stream: &Arc<TcpStream>) -> Option<Seat<'_>> {
         let mut places = self.lock();
         while places.taken.len() >= self.seats {
             if places.taken.values().all(|place| place.phase != Phase::Shut) {
-                shut(places.taken.values_mut().find(|place| place.phase == Phase::Reading)?);
+                let closable = places.taken.values_mut().filter(|place| place.is_closable());
+                shut(closable.min_by_key(|place| place.phase != Phase::Reading)?);
             }
             places = self.freed.wait(places).unwrap_or_else(PoisonError::into_inner);
         }
@@ -62,11 +81,14 @@ impl Table {
         Some(Seat { table: self, id, stream: Arc::clone(stream) })
     }
 
-    /// Closes all connections that still send their request, now and later.
+    /// Closes each connection as soon as its phase allows that, and waits until all have ended.
     pub(super) fn stop(&self) {
         let mut places = self.lock();
         places.is_stopping = true;
-        places.taken.values_mut().filter(|place| place.phase == Phase::Reading).for_each(shut);
+        while !places.taken.is_empty() {
+            places.taken.values_mut().filter(|place| place.is_closable()).for_each(shut);
+            places = self.freed.wait_timeout(places, STOP_INTERVAL).unwrap_or_else(PoisonError::into_inner).0;
+        }
     }
 }
 
@@ -88,7 +110,7 @@ impl Seat<'_> {
     /// Enters a phase. Returns false if the connection must end at once.
     pub(super) fn enter(&self, phase: Phase) -> bool {
         let mut places = self.table.lock();
-        let is_let = phase == Phase::Answering || !places.is_stopping;
+        let is_let = phase != Phase::Reading || !places.is_stopping;
         let place = places.taken.get_mut(&self.id).expect("a seat has its place until it is dropped");
         if !is_let || place.phase == Phase::Shut {
             return false;

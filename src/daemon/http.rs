@@ -14,7 +14,7 @@ use std::os::fd::OwnedFd;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, Builder, JoinHandle};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, SystemTime};
 
 use rustls::ServerConfig;
 
@@ -32,11 +32,15 @@ const BODY_BYTES_MAX: usize = 4 << 20;
 /// Content security policy of the status page.
 const PAGE_POLICY: &str = "default-src 'none'; style-src 'unsafe-inline'; script-src 'unsafe-inline'; \
                            connect-src 'self'; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
-/// Time from the start of a connection to the last byte of its request.
+/// Time from the start of a connection to the end of its request's head. The bytes of a body earn more time.
 const REQUEST_TIME: Duration = Duration::from_secs(5);
-/// Time to send a complete answer.
-const ANSWER_TIME: Duration = Duration::from_secs(5);
-/// Time for which the rest of a refused request is read and dropped. If the socket were closed earlier, the client
+/// Lowest average rate of a request's body and of an answer.
+const BYTES_PER_SECOND_MIN: u64 = 4 << 10;
+/// Most time that a client can have in hand, and so the longest pause within a body or an answer.
+const STALL_TIME: Duration = Duration::from_secs(60);
+/// Bytes of an answer after which its deadline moves.
+const PART_BYTES: usize = 64 << 10;
+/// Time for which further bytes of a client are read and dropped. If the socket were closed earlier, the client
 /// would lose the answer.
 const LINGER_TIME: Duration = Duration::from_secs(1);
 /// Pause after a failed `accept`. The likely reason is a lack of file descriptors.
@@ -159,8 +163,8 @@ fn accept_all(
                 tracing::debug!(%error, "a connection gets no thread");
             }
         }
-        table.stop();
         refused.stop();
+        table.stop();
     });
 }
 
@@ -173,7 +177,7 @@ fn turn_away_with_tls(seat: &Seat<'_>, tls: Arc<ServerConfig>, deadline: Instant
     }
 }
 
-/// Reads and drops the rest of a refused request.
+/// Reads and drops what the client still sends, such as a refused body or a second request (RFC 9112, section 9.6).
 fn linger(stream: &Stream<'_>) {
     let (until, mut sink) = (Instant::now() + LINGER_TIME, Vec::new());
     while stream.receive(&mut sink, until, "").is_ok_and(|count| count > 0) {
@@ -198,37 +202,44 @@ fn converse(
     (deadline, names): (Instant, &[String]),
     serve: &impl Serve,
 ) {
-    let mut is_head = false;
+    let mut received = Vec::new();
     let (stream, begun) = Stream::begin(&seat.stream, tls, deadline);
-    let (answer, is_whole) = match begun.and_then(|()| read_head((seat, &stream), deadline, names)) {
+    let answer = match begun.and_then(|()| read_head((seat, &stream), &mut received, deadline, names)) {
         Ok(Some(mut request)) => {
             if request.is_whole && !seat.enter(Phase::Answering) {
                 return;
             }
-            is_head = request.head.method == "HEAD";
-            let answer = serve(Ok(&mut request));
-            (answer, request.is_whole)
+            serve(Ok(&mut request))
         }
         Ok(None) => return,
         // An answer would wait for the handshake, in a phase in which no other connection can take the seat.
         Err(_) if stream.is_handshaking() => return,
-        Err(refusal) => (serve(Err(refusal)), false),
+        Err(refusal) => serve(Err(refusal)),
     };
-    if !seat.enter(Phase::Answering) {
+    if !seat.enter(Phase::Sending(Instant::now())) {
         return;
     }
     let mut bytes = response(&answer);
-    if is_head {
+    if received.trim_ascii_start().starts_with(b"HEAD ") {
         bytes.truncate(bytes.len() - answer.text.len() - answer.bytes.len());
     }
-    let until = Instant::now() + ANSWER_TIME;
-    if let Err(error) = stream.send(&bytes, until) {
-        tracing::debug!(%error, "an asker has gone away");
-        return;
+    let mut until = Instant::now() + STALL_TIME;
+    for part in bytes.chunks(PART_BYTES) {
+        if let Err(error) = stream.send(part, until) {
+            tracing::debug!(%error, "an asker has gone away, or reads too slowly");
+            return;
+        }
+        until = extended(until, part.len());
     }
-    if stream.end(until).is_ok() && !is_whole && seat.enter(Phase::Reading) {
+    if stream.end(until).is_ok() && seat.enter(Phase::Reading) {
         linger(&stream);
     }
+}
+
+/// Returns a deadline with the time added that these transferred bytes have earned.
+fn extended(deadline: Instant, bytes: usize) -> Instant {
+    let earned = Duration::from_micros(bytes as u64 * 1_000_000 / BYTES_PER_SECOND_MIN);
+    (deadline + earned).min(Instant::now() + STALL_TIME)
 }
 
 /// Request whose head was received.
@@ -266,11 +277,11 @@ impl Request<'_> {
                 .map_err(|error| (400, error.to_string()))?;
         }
         while self.body.len() < self.head.length {
-            if self.stream.receive(&mut self.body, self.deadline, &late())? == 0 {
-                return Err((400, "the body is shorter than its length".to_owned()));
+            match self.stream.receive(&mut self.body, self.deadline, &late())? {
+                0 => return Err((400, "the body is shorter than its length".to_owned())),
+                count => self.deadline = extended(self.deadline, count),
             }
         }
-        self.is_whole = true;
         if !self.seat.enter(Phase::Answering) {
             return Err((503, "the connection was ended for another".to_owned()));
         }
@@ -282,16 +293,16 @@ impl Request<'_> {
 /// Reads the head of a request. Returns `None` if the client closed the connection without sending anything.
 fn read_head<'a>(
     (seat, stream): (&'a Seat<'a>, &'a Stream<'a>),
+    bytes: &mut Vec<u8>,
     deadline: Instant,
     names: &[String],
 ) -> Result<Option<Request<'a>>, Refusal> {
-    let mut bytes = Vec::new();
     loop {
-        if stream.receive(&mut bytes, deadline, &late())? == 0 {
+        if stream.receive(bytes, deadline, &late())? == 0 {
             let broken = (400, "the request ends within its head".to_owned());
             return if bytes.is_empty() { Ok(None) } else { Err(broken) };
         }
-        if let Some((head, count)) = parse(&bytes, names)? {
+        if let Some((head, count)) = parse(bytes, names)? {
             let body = bytes.split_off(count);
             let is_whole = head.length <= body.len() || head.method != "POST";
             return Ok(Some(Request { head, body, is_whole, seat, stream, deadline }));
@@ -301,7 +312,10 @@ fn read_head<'a>(
 
 /// Returns the reason for ending a request that takes too long.
 fn late() -> String {
-    format!("a request has {} seconds", REQUEST_TIME.as_secs())
+    format!(
+        "a request has {} seconds, and one more for every {BYTES_PER_SECOND_MIN} bytes of its body",
+        REQUEST_TIME.as_secs()
+    )
 }
 
 /// Fields of a request's head that the server uses.
@@ -367,19 +381,24 @@ fn parse(bytes: &[u8], names: &[String]) -> Result<Option<(Head, usize)>, Refusa
     }
     let head = Head {
         method,
-        target: target.to_owned(),
+        target,
         authorization: all("Authorization").into_iter().next(),
         length,
-        is_asking_to_go_on: all("Expect").iter().any(|what| what.eq_ignore_ascii_case("100-continue")),
+        // HTTP/1.0 has no interim answers.
+        is_asking_to_go_on: parsed.version != Some(0)
+            && all("Expect").iter().any(|what| what.eq_ignore_ascii_case("100-continue")),
     };
     Ok(Some((head, count)))
 }
 
 /// Splits the host off a target such as `http://10.0.0.1:7500/livez`, which proxies send.
-fn split_target(target: &str) -> (Option<&str>, &str) {
-    let Some(rest) = target.strip_prefix("http://") else { return (None, target) };
-    let (authority, path) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
-    (Some(authority), if path.is_empty() { "/" } else { path })
+fn split_target(target: &str) -> (Option<&str>, String) {
+    let is_http = |scheme: &str| scheme.eq_ignore_ascii_case("http") || scheme.eq_ignore_ascii_case("https");
+    let Some((_, rest)) = target.split_once("://").filter(|(scheme, _)| is_http(scheme)) else {
+        return (None, target.to_owned());
+    };
+    let (authority, path) = rest.split_at(rest.find(['/', '?']).unwrap_or(rest.len()));
+    (Some(authority), format!("/{}", path.strip_prefix('/').unwrap_or(path)))
 }
 
 /// Whether a request may name this host: an address, `localhost`, or a name that the operator allows.
@@ -428,9 +447,11 @@ fn response(Answer { code, content_type, text, bytes, allow }: &Answer) -> Vec<u
         _ => String::new(),
     };
     let length = text.len() + bytes.len();
+    // The library panics at a time before 1970.
+    let date = httpdate::fmt_http_date(SystemTime::now().max(SystemTime::UNIX_EPOCH));
     let head = format!(
         "HTTP/1.1 {code} {reason}\r\nContent-Type: {content_type}\r\nContent-Length: {length}\r\n\
-         {more}Connection: close\r\n\r\n{text}"
+         Date: {date}\r\n{more}Connection: close\r\n\r\n{text}"
     );
     [head.as_bytes(), bytes].concat()
 }
