@@ -11,9 +11,9 @@ use rustls::crypto::ring::cipher_suite::{
     TLS13_AES_128_GCM_SHA256, TLS13_AES_256_GCM_SHA384, TLS13_CHACHA20_POLY1305_SHA256,
 };
 use rustls::crypto::{CryptoProvider, ring};
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
+use rustls::pki_types::CertificateDer;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::version::TLS13;
 use rustls::{ClientConfig, RootCertStore, ServerConfig};
 use x509_parser::extensions::GeneralName;
@@ -21,8 +21,12 @@ use x509_parser::parse_x509_certificate;
 
 use crate::ids::NodeId;
 
+use super::chain::{Chain, Link, Path};
+use super::pem;
+
 /// Name in every certificate.
 pub const NETWORK_NAME: &str = "ringway.internal";
+const DAMAGED: &str = "a certificate is damaged; copy it again";
 
 /// Certificates with which a node proves itself, and by which it checks its peers.
 #[derive(Clone)]
@@ -31,8 +35,25 @@ pub struct Certificates(Arc<Parts>);
 struct Parts {
     authorities: Vec<CertificateDer<'static>>,
     own: CertificateFacts,
+    signer: Arc<CertifiedKey>,
+    /// Verdict of a peer that dials this side.
+    as_server: Result<Path, String>,
+    /// Verdict of a peer that this side dials.
+    as_client: Result<Path, String>,
     client: Arc<ClientConfig>,
     server: Arc<ServerConfig>,
+}
+
+/// Holder of a certificate. The role decides which names and usages the certificate needs.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum CertificateRole {
+    /// Node of a cluster, which dials and is dialled.
+    Node(NodeId),
+    /// `serve`, which is only dialled.
+    Serve,
+    /// `pull`, which only dials.
+    Pull,
 }
 
 /// Facts of a certificate that Ringway uses.
@@ -63,30 +84,36 @@ impl std::error::Error for CertificatesError {}
 
 impl Certificates {
     /// Reads certificates from PEM texts. `authority` may contain several authorities, so that one can replace another.
+    /// `certificate` may contain intermediate certificates, in any order. [`Self::check`] tells what peers will say.
     ///
     /// # Errors
     /// A text is not PEM, or the key does not belong to the certificate.
     pub fn from_pem(authority: &[u8], certificate: &[u8], key: &[u8]) -> Result<Self, CertificatesError> {
-        let authorities = chain("authority", authority)?;
-        let own = chain("certificate", certificate)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| refused("key", error))?;
-        let facts = CertificateFacts::read(&own[0]).map_err(|why| refused("certificate", why))?;
+        let authorities = pem::certificates(authority).map_err(|why| refused("authority", why))?;
+        let signer = Arc::new(signer(certificate, key)?);
+        let own = CertificateFacts::read(&signer.cert[0]).map_err(|why| refused("certificate", why))?;
         let mut roots = RootCertStore::empty();
         for authority in &authorities {
-            roots.add(authority.clone()).map_err(|error| refused("authority", error))?;
+            roots.add(authority.clone()).map_err(|_| refused("authority", DAMAGED))?;
         }
+        let chain = Chain { own: &signer.cert, authorities: &authorities, anchors: &roots.roots };
+        chain.leaf().map_err(|why| refused("certificate", why))?;
+        let (as_server, as_client) = (chain.as_server(), chain.as_client());
+        let resolver = || Arc::new(SingleCertAndKey::from(Arc::clone(&signer)));
         let (roots, provider) = (Arc::new(roots), Arc::new(provider()));
         let unusable = |error: rustls::Error| refused("certificate", error);
         let verifier = WebPkiClientVerifier::builder_with_provider(Arc::clone(&roots), Arc::clone(&provider));
-        let verifier = verifier.build().map_err(|error| refused("authority", error))?;
+        // A peer has only one certificate to offer, and the names of a large bundle would not fit into a handshake.
+        let verifier =
+            verifier.clear_root_hint_subjects().build().map_err(|error| refused("authority", error))?;
         let server = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let server = server.with_protocol_versions(&[&TLS13]).map_err(unusable)?;
         let server = server.with_client_cert_verifier(verifier);
-        let mut server = server.with_single_cert(own.clone(), key.clone_key()).map_err(unusable)?;
+        let mut server = server.with_cert_resolver(resolver());
         let client = ClientConfig::builder_with_provider(provider);
         let client = client.with_protocol_versions(&[&TLS13]).map_err(unusable)?;
         let client = client.with_root_certificates(roots);
-        let mut client = client.with_client_auth_cert(own, key).map_err(unusable)?;
+        let mut client = client.with_client_cert_resolver(resolver());
         // Each connection checks the certificates anew, so no session is resumed.
         server.session_storage = Arc::new(NoServerSessionStorage {});
         server.send_tls13_tickets = 0;
@@ -96,7 +123,59 @@ impl Certificates {
         server.enable_secret_extraction = true;
         client.enable_secret_extraction = true;
         let (client, server) = (Arc::new(client), Arc::new(server));
-        Ok(Self(Arc::new(Parts { authorities, own: facts, client, server })))
+        Ok(Self(Arc::new(Parts { authorities, own, signer, as_server, as_client, client, server })))
+    }
+
+    /// Checks the own certificate as a peer with the same authorities would at the time `now`, in seconds since 1970.
+    ///
+    /// # Errors
+    /// Reason why the peer would refuse the certificate.
+    pub fn check(&self, role: CertificateRole, now: u64) -> Result<(), CertificatesError> {
+        let Parts { own, as_server, as_client, .. } = &*self.0;
+        let verdicts: &[_] = match role {
+            CertificateRole::Node(node) if own.node != Some(node) => {
+                let found =
+                    own.node.map_or("names no node".to_owned(), |found| format!("belongs to node {found}"));
+                let names = Self::names(Some(node)).join(",DNS:");
+                let why =
+                    format!("the certificate {found}; node {node} needs the subjectAltName DNS:{names}");
+                return Err(refused("certificate", why));
+            }
+            CertificateRole::Node(_) => &[as_server, as_client],
+            CertificateRole::Serve => &[as_server],
+            CertificateRole::Pull => &[as_client],
+        };
+        for verdict in verdicts {
+            let path = verdict.as_ref().map_err(|why| refused("certificate", why))?;
+            path.links
+                .iter()
+                .try_for_each(|link| link.check(now))
+                .map_err(|why| refused("certificate", why))?;
+        }
+        Ok(())
+    }
+
+    /// Returns the certificates of a PEM text in DER. The program reads all its files as `from_pem` does.
+    #[doc(hidden)]
+    pub fn decode(text: &[u8]) -> Result<Vec<CertificateDer<'static>>, &'static str> {
+        pem::certificates(text)
+    }
+
+    /// Returns the TLS settings of the program's admin endpoint. Clients need no certificate, because they have tokens.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn https(&self) -> Arc<ServerConfig> {
+        let config =
+            ServerConfig::builder_with_provider(Arc::new(provider())).with_protocol_versions(&[&TLS13]);
+        let config = config.expect("the provider has TLS 1.3").with_no_client_auth();
+        Arc::new(config.with_cert_resolver(Arc::new(SingleCertAndKey::from(Arc::clone(&self.0.signer)))))
+    }
+
+    /// Returns the certificate that ends first, of the own one, the intermediate ones and their authority. Returns
+    /// `None` if no path leads to an authority.
+    pub(crate) fn first_to_end(&self) -> Option<&Link> {
+        let path = self.0.as_server.as_ref().or(self.0.as_client.as_ref()).ok()?;
+        path.links.iter().chain(&path.authority).min_by_key(|link| link.ends_at)
     }
 
     /// Returns the facts of the node's own certificate.
@@ -126,6 +205,14 @@ impl Certificates {
         Arc::clone(&self.0.server)
     }
 }
+
+impl PartialEq for Certificates {
+    fn eq(&self, other: &Self) -> bool {
+        self.0.signer.cert == other.0.signer.cert && self.0.authorities == other.0.authorities
+    }
+}
+
+impl Eq for Certificates {}
 
 impl fmt::Debug for Certificates {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -161,8 +248,20 @@ fn refused(part: &'static str, why: impl fmt::Display) -> CertificatesError {
     CertificatesError { part, why: why.to_string() }
 }
 
-fn chain(part: &'static str, pem: &[u8]) -> Result<Vec<CertificateDer<'static>>, CertificatesError> {
-    let found = CertificateDer::pem_slice_iter(pem).collect::<Result<Vec<_>, _>>();
-    let found = found.map_err(|error| refused(part, error))?;
-    if found.is_empty() { Err(refused(part, "there is no certificate in the text")) } else { Ok(found) }
+/// Returns the key with its chain, which begins with the key's own certificate.
+fn signer(certificate: &[u8], key: &[u8]) -> Result<CertifiedKey, CertificatesError> {
+    let mut chain = pem::certificates(certificate).map_err(|why| refused("certificate", why))?;
+    let key = pem::key(key).map_err(|why| refused("key", why))?;
+    let kinds = "the key is damaged or of another kind than RSA of 2048 to 4096 bits, Ed25519, or the named curves \
+                 P-256 and P-384";
+    let key = provider().key_provider.load_private_key(key).map_err(|_| refused("key", kinds))?;
+    for index in 0..chain.len() {
+        let (_, parsed) =
+            parse_x509_certificate(&chain[index]).map_err(|_| refused("certificate", DAMAGED))?;
+        if key.public_key().is_some_and(|public| public.as_ref() == parsed.public_key().raw) {
+            chain[..=index].rotate_right(1);
+            return Ok(CertifiedKey::new(chain, key));
+        }
+    }
+    Err(refused("key", "the key does not belong to the certificate; replace both together"))
 }

@@ -24,13 +24,16 @@
 //! The module reads no file, clock or socket. The module also decides no policy: the caller gets [`Session::peer`] and
 //! decides whether the peer is a member, and what the peer may do.
 //!
-//! With certificates, TLS 1.3 runs below this handshake and encrypts everything. `certificates` reads them,
-//! `tls_handshake` runs both sides of the TLS handshake, and `record` protects the bytes after it. The secret is still
-//! proven. The configuration chooses TLS (`tls`), and nothing is negotiated down.
+//! With certificates, TLS 1.3 runs below this handshake and encrypts everything. `certificates` reads them with `pem`,
+//! and verifies them with `chain`. `tls_handshake` runs both sides of the TLS handshake. `record` protects the bytes
+//! after it, and `late_messages` reads the handshake messages among them. The secret is still proven. The configuration
+//! chooses TLS (`tls`), and nothing is negotiated down.
 
 mod certificates;
+mod chain;
 mod handshake;
 mod late_messages;
+mod pem;
 mod record;
 mod refusal;
 mod secret;
@@ -39,7 +42,7 @@ mod tls;
 mod tls_handshake;
 mod transcript;
 
-pub use certificates::{CertificateFacts, Certificates, CertificatesError};
+pub use certificates::{CertificateFacts, CertificateRole, Certificates, CertificatesError};
 pub use handshake::{Expected, Hello, Initiator, Responder, Session, Welcome};
 pub use record::{RECORD_AROUND_BYTES, RECORD_BYTES_MAX, RECORD_TEXT_BYTES_MAX, RecordOpener, RecordSealer};
 pub use refusal::{HandshakeError, Role};

@@ -174,7 +174,8 @@ impl fmt::Display for TlsError {
                 f.write_str("the peer has no certificate: make one with `ringway certs`, and configure it")
             }
             Self::OtherPurpose => f.write_str(
-                "the peer's certificate is not one for Ringway: make it with `ringway certs`",
+                "the peer's certificate is not one for Ringway: it needs the name ringway.internal, and the usages \
+                 serverAuth and clientAuth",
             ),
             Self::OtherNode { claimed, certified: Some(certified) } => write!(
                 f,

@@ -1,51 +1,50 @@
 //! Secrets, certificates and tokens, read from their files.
 
 use std::path::Path;
-use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use ringway::config::TlsMode;
-use ringway::engine::{Access, Certificates, TokenRight, limited_token};
-use rustls::ServerConfig;
+use ringway::engine::{Access, CertificateRole, Certificates, Problem, TokenRight, limited_token};
 
 use super::args::Output;
 use super::args_access::{Tls, TlsOfPeer, Token};
 use super::exit::{Exit, Failure};
 use super::output::print;
 use super::secret;
-use crate::daemon::{AdminRules, Loaded, TlsFiles, https};
+use crate::daemon::{AdminRules, Loaded, TlsFiles};
 
 /// Secrets, certificates and tokens of a node, from the files that its configuration names.
 pub(super) struct ReadAccess {
     pub(super) secret: String,
     pub(super) previous: Option<String>,
-    pub(super) tls: Option<(TlsMode, Certificates)>,
+    pub(super) tls: Option<OwnTls>,
     pub(super) admin: AdminRules,
 }
 
-/// Reads all files of a node.
+/// Certificates of this process, and their files.
+pub(super) struct OwnTls {
+    pub(super) files: TlsFiles,
+    pub(super) role: CertificateRole,
+    pub(super) certificates: Certificates,
+}
+
+/// Reads all files of a node. The certificate must have the node's number. Its other flaws do not prevent a start,
+/// because the node can still be read, and takes up a better file by itself.
 pub(super) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
     let (secret, token) = secret::read_with_token(&loaded.secret_file)?;
     let previous = loaded.previous_secret_file.as_deref().map(secret::read_with_token).transpose()?;
     let (previous, earlier) = previous.unzip();
-    let files = loaded.changeable.tls.as_ref();
-    let tls = files.map(|files| Ok::<_, Failure>((files.mode, certificates(files)?))).transpose()?;
-    if let Some((_, certificates)) = &tls
-        && certificates.own().node != Some(loaded.node.node)
+    let role = CertificateRole::Node(loaded.node.node);
+    let tls = loaded.changeable.tls.clone().map(|files| OwnTls::read(files, role)).transpose()?;
+    if let Some(tls) = &tls
+        && tls.certificates.own().node != Some(loaded.node.node)
     {
-        let why = match certificates.own().node {
-            Some(found) => {
-                format!("the certificate belongs to node {found}, and this is {}", loaded.node.node)
-            }
-            None => "the certificate names no node".to_owned(),
-        };
-        return Err(Failure::new(Exit::Config, why));
+        tls.check()?;
     }
-    let https = files.filter(|_| loaded.changeable.admin_tls).map(https_of);
     let admin = AdminRules {
         tokens: std::iter::once(token).chain(earlier).collect(),
         reads_need_token: loaded.changeable.admin_read_token,
-        tls: https.transpose()?,
+        tls: tls.as_ref().filter(|_| loaded.changeable.admin_tls).map(|tls| tls.certificates.https()),
     };
     Ok(ReadAccess { secret, previous, tls, admin })
 }
@@ -53,49 +52,82 @@ pub(super) fn read(loaded: &Loaded) -> Result<ReadAccess, Failure> {
 impl ReadAccess {
     /// Returns the access with which the node proves itself.
     pub(super) fn access(&self) -> Result<Access, Failure> {
-        let access = Access::new(&self.secret, self.previous.as_deref());
-        let access = access.map_err(|error| Failure::new(Exit::Config, error))?;
-        Ok(match &self.tls {
-            Some((mode, certificates)) => access.with_tls(*mode, certificates.clone()),
-            None => access,
-        })
+        access(&self.secret, self.previous.as_deref(), self.tls.as_ref())
     }
 }
 
-/// Returns the TLS settings of the admin endpoint.
-pub(super) fn https_of(files: &TlsFiles) -> Result<Arc<ServerConfig>, Failure> {
-    let (certificate, key) = (read_public(&files.certificate)?, secret::read_private("key", &files.key)?);
-    https(&certificate, &key).map_err(|why| Failure::new(Exit::Config, why).at(files.certificate.display()))
-}
+impl OwnTls {
+    /// Reads the files. A private key that other users can read is refused.
+    pub(super) fn read(files: TlsFiles, role: CertificateRole) -> Result<Self, Failure> {
+        let (authority, own) = (read_public(&files.authority)?, read_public(&files.certificate)?);
+        let key =
+            (files.key != files.certificate).then(|| secret::read_private("key", &files.key)).transpose()?;
+        let certificates =
+            Certificates::from_pem(&authority, &own, key.as_ref().unwrap_or(&own)).map_err(|error| {
+                let file = match error.part {
+                    "authority" => &files.authority,
+                    "key" => &files.key,
+                    _ => &files.certificate,
+                };
+                Failure::new(Exit::Config, error.why).at(file.display())
+            })?;
+        // The mode is checked last, because a certificate without a key may be public. The cause is then the lack.
+        if key.is_none() {
+            secret::read_private("key", &files.key)?;
+        }
+        Ok(Self { files, role, certificates })
+    }
 
-fn read_public(path: &Path) -> Result<Vec<u8>, Failure> {
-    std::fs::read(path).map_err(|error| Failure::new(Exit::Config, error).at(path.display()))
-}
+    /// Checks that peers would accept the certificate now.
+    pub(super) fn check(&self) -> Result<(), Failure> {
+        let checked = self.certificates.check(self.role, now());
+        checked.map_err(|error| Failure::new(Exit::Config, error.why).at(self.files.certificate.display()))
+    }
 
-/// Reads certificates. A private key that other users can read is refused.
-pub(super) fn certificates(files: &TlsFiles) -> Result<Certificates, Failure> {
-    let (authority, own) = (read_public(&files.authority)?, read_public(&files.certificate)?);
-    let key = secret::read_private("key", &files.key)?;
-    Certificates::from_pem(&authority, &own, &key).map_err(|error| {
-        let file = if error.part == "authority" { &files.authority } else { &files.certificate };
-        Failure::new(Exit::Config, error).at(file.display())
-    })
+    /// Returns a problem if peers would refuse the certificate, now or soon.
+    pub(super) fn problem(&self) -> Option<Problem> {
+        Some(
+            self.certificates
+                .problem(self.role, now())?
+                .at_path(self.files.certificate.display().to_string()),
+        )
+    }
 }
 
 /// Reads the secret and the certificates of an end of `serve` and `pull`.
-pub(super) fn of_peer(secret_file: &Path, tls: &TlsOfPeer) -> Result<Access, Failure> {
-    let access = Access::new(&secret::read(secret_file)?, None);
-    let access = access.map_err(|error| Failure::new(Exit::Config, error))?;
-    let (Some(authority), Some(certificate)) = (&tls.authority_file, &tls.certificate_file) else {
-        return Ok(access);
-    };
+pub(super) fn of_peer(
+    secret_file: &Path,
+    tls: &TlsOfPeer,
+    role: CertificateRole,
+) -> Result<(Access, Option<OwnTls>), Failure> {
+    let secret = secret::read(secret_file)?;
     let mode = match tls.tls {
         Tls::Accept => TlsMode::Accept,
         Tls::Require => TlsMode::Require,
     };
-    let (authority, certificate) = (authority.clone(), certificate.clone());
-    let files = TlsFiles { mode, authority, key: certificate.clone(), certificate };
-    Ok(access.with_tls(mode, certificates(&files)?))
+    let own = tls.authority_file.clone().zip(tls.certificate_file.clone()).map(|(authority, certificate)| {
+        let key = tls.key_file.clone().unwrap_or_else(|| certificate.clone());
+        OwnTls::read(TlsFiles { mode, authority, certificate, key }, role)
+    });
+    let own = own.transpose()?;
+    Ok((access(&secret, None, own.as_ref())?, own))
+}
+
+/// Reads a file with certificates.
+pub(super) fn read_public(path: &Path) -> Result<Vec<u8>, Failure> {
+    std::fs::read(path).map_err(|error| Failure::new(Exit::Config, error).at(path.display()))
+}
+
+fn access(secret: &str, previous: Option<&str>, tls: Option<&OwnTls>) -> Result<Access, Failure> {
+    let access = Access::new(secret, previous).map_err(|error| Failure::new(Exit::Config, error))?;
+    Ok(match tls {
+        Some(tls) => access.with_tls(tls.files.mode, tls.certificates.clone()),
+        None => access,
+    })
+}
+
+fn now() -> u64 {
+    SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs()
 }
 
 #[derive(serde::Serialize)]
@@ -107,8 +139,7 @@ struct Made {
 pub(crate) fn make_token(asked: &Token, output: Output) -> Result<(), Failure> {
     let (_, token) = secret::read_with_token(&asked.secret_file)?;
     let right = if asked.read_only { TokenRight::Read } else { TokenRight::Change };
-    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-    let ends_at = asked.days.map(|days| now + u64::from(days) * 24 * 3600);
+    let ends_at = asked.days.map(|days| now() + u64::from(days) * 24 * 3600);
     let made = Made { token: limited_token(&token, right, ends_at) };
     print(output, &made, |out| writeln!(out, "{}", made.token))
 }

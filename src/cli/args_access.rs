@@ -122,9 +122,12 @@ pub(crate) struct TlsOfPeer {
     /// File with the authority of both certificates. Connections are then encrypted.
     #[arg(long, requires = "certificate_file")]
     pub(crate) authority_file: Option<PathBuf>,
-    /// File with this side's certificate and its private key.
+    /// File with this side's certificate, and with its private key unless --key-file has it.
     #[arg(long, requires = "authority_file")]
     pub(crate) certificate_file: Option<PathBuf>,
+    /// File with the private key of this side's certificate.
+    #[arg(long, requires = "certificate_file")]
+    pub(crate) key_file: Option<PathBuf>,
     /// Whether the other side may be without TLS.
     #[arg(long, value_enum, default_value_t, requires = "authority_file")]
     pub(crate) tls: Tls,

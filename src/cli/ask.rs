@@ -157,6 +157,8 @@ impl Endpoint {
             let refused = io::ErrorKind::ConnectionRefused;
             let hint = if matches!(&error, ureq::Error::Io(error) if error.kind() == refused) {
                 "; does the node run?"
+            } else if error.to_string().contains("invalid peer certificate") {
+                "; the node's certificate must be valid, name this host, and come from the given authority"
             } else if matches!(error, ureq::Error::Io(_) | ureq::Error::Protocol(_)) {
                 "; is this the address `admin` of its configuration? With TLS, give --authority-file"
             } else {
@@ -496,14 +498,16 @@ pub(crate) fn segments(asked: &Segments, output: Output) -> Result<(), Failure> 
         }
     }
     print(output, &all, |out| {
+        let width =
+            all.segments.iter().map(|row| row.segment.segment.len()).fold("segment".len(), usize::max);
         if !all.segments.is_empty() {
-            writeln!(out, "{:<8}  {:>12}  {:<7}  {:<64}  path", "segment", "bytes", "file", "root")?;
+            writeln!(out, "{:<width$}  {:>12}  {:<7}  {:<64}  path", "segment", "bytes", "file", "root")?;
         }
         all.segments.iter().map(|row| &row.segment).try_for_each(|segment| {
             let here = if segment.here { "here" } else { "missing" };
             writeln!(
                 out,
-                "{}  {:>12}  {here:<7}  {}  {}",
+                "{:<width$}  {:>12}  {here:<7}  {}  {}",
                 segment.segment, segment.bytes, segment.root, segment.path
             )
         })?;

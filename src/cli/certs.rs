@@ -3,6 +3,7 @@
 //! Each certificate is in one file with its private key, so that a node never reads half of a renewal.
 
 use std::collections::BTreeMap;
+use std::fmt;
 use std::fs::{self, DirBuilder, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
@@ -13,15 +14,15 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose,
 };
-use ringway::engine::Certificates;
+use ringway::engine::{CertificateRole, Certificates};
 use ringway::ids::NodeId;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use serde::Serialize;
 use time::OffsetDateTime;
 use x509_parser::extensions::GeneralName;
+use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
 use x509_parser::parse_x509_certificate;
 
+use super::access::read_public;
 use super::args::Output;
 use super::args_access::Certs;
 use super::exit::{Exit, Failure};
@@ -29,6 +30,11 @@ use super::output::print;
 
 const AUTHORITY: &str = "authority.pem";
 const AUTHORITY_KEY: &str = "authority.key";
+/// Beginning of the name of every authority that this command makes.
+const AUTHORITY_TITLE: &str = "Ringway authority of";
+/// Modes of a file with a key, and of one without.
+const PRIVATE: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
 /// Days for which an authority is valid.
 const AUTHORITY_DAYS: i64 = 3650;
 const DAY_SECONDS: i64 = 24 * 3600;
@@ -47,15 +53,27 @@ struct Report {
 struct Present {
     names: Vec<String>,
     ends_at: i64,
+    /// Whether an earlier version made the certificate without the authority key identifier.
+    is_outdated: bool,
 }
 
-type Signer = Issuer<'static, KeyPair>;
+/// Authority of the directory.
+struct Signer {
+    issuer: Issuer<'static, KeyPair>,
+    pem: Vec<u8>,
+    ends_at: i64,
+}
 
 pub(crate) fn run(asked: &Certs, output: Output) -> Result<(), Failure> {
     let made = DirBuilder::new().recursive(true).mode(0o700).create(&asked.dir);
     made.map_err(|error| Failure::from(error).at(asked.dir.display()))?;
     let authority = authority(&asked.dir)?;
     let (now, mut wished) = (now(), wished(asked));
+    let days = (authority.ends_at - now).max(0) / DAY_SECONDS;
+    if days < i64::from(asked.renew_within) {
+        let file = asked.dir.join(AUTHORITY);
+        tracing::warn!(?file, "the authority has {days} days left; make its successor in another directory");
+    }
     let mut report = Report {
         authority: asked.dir.join(AUTHORITY).display().to_string(),
         made: Vec::new(),
@@ -66,7 +84,7 @@ pub(crate) fn run(asked: &Certs, output: Output) -> Result<(), Failure> {
         let names = wished.remove(&file).unwrap_or_default();
         let is_covered = names.iter().all(|name| present.names.contains(name));
         let left = present.ends_at - now;
-        if is_covered && left > i64::from(asked.renew_within) * DAY_SECONDS {
+        if is_covered && !present.is_outdated && left > i64::from(asked.renew_within) * DAY_SECONDS {
             report.kept.push(file);
             continue;
         }
@@ -108,25 +126,37 @@ fn wished(asked: &Certs) -> BTreeMap<String, Vec<String>> {
 /// Returns the authority of the directory, which is made if there is none.
 fn authority(dir: &Path) -> Result<Signer, Failure> {
     let (certificate, key) = (dir.join(AUTHORITY), dir.join(AUTHORITY_KEY));
-    if certificate.exists() || key.exists() {
-        let read = |path: &Path| {
-            fs::read_to_string(path).map_err(|error| Failure::new(Exit::Config, error).at(path.display()))
-        };
-        let unusable = |error: rcgen::Error| Failure::new(Exit::Config, error).at(key.display());
-        let pair = KeyPair::from_pem(&read(&key)?).map_err(unusable)?;
-        return Signer::from_ca_cert_pem(&read(&certificate)?, pair).map_err(unusable);
+    if !certificate.exists() && !key.exists() {
+        make_authority(&certificate, &key)?;
     }
+    let unusable = |why: &dyn fmt::Display| Failure::new(Exit::Config, why).at(certificate.display());
+    let pair = KeyPair::from_pem(&String::from_utf8_lossy(&read_public(&key)?)).map_err(|_| {
+        let why = "this is no supported key in PKCS #8 without a passphrase; convert it with `openssl pkey`";
+        Failure::new(Exit::Config, why).at(key.display())
+    })?;
+    let pem = read_public(&certificate)?;
+    // The file has several authorities while one replaces another.
+    for der in Certificates::decode(&pem).map_err(|why| unusable(&why))? {
+        let (_, parsed) = parse_x509_certificate(&der).map_err(|error| unusable(&error))?;
+        if *parsed.public_key().subject_public_key.data == *pair.public_key_raw() {
+            let issuer = Issuer::from_ca_cert_der(&der, pair).map_err(|error| unusable(&error))?;
+            return Ok(Signer { issuer, pem, ends_at: parsed.validity().not_after.timestamp() });
+        }
+    }
+    Err(unusable(&format!("the authority does not belong to {AUTHORITY_KEY}")))
+}
+
+fn make_authority(certificate: &Path, key: &Path) -> Result<(), Failure> {
     // Peers recognise an authority by its name, so each one has its own.
-    let title = format!("Ringway authority of {}", now());
+    let title = format!("{AUTHORITY_TITLE} {}", now());
     let mut params = params(Vec::new(), &title, now(), AUTHORITY_DAYS)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let pair = KeyPair::generate().map_err(Failure::failed)?;
     let signed = params.self_signed(&pair).map_err(Failure::failed)?;
     // Without its key, the authority would be of no use. So the key is durable first.
-    replace(&key, &pair.serialize_pem())?;
-    replace(&certificate, &signed.pem())?;
-    Ok(Signer::new(params, pair))
+    replace(key, &pair.serialize_pem(), PRIVATE)?;
+    replace(certificate, &signed.pem(), PUBLIC)
 }
 
 fn params(names: Vec<String>, title: &str, now: i64, days: i64) -> Result<CertificateParams, Failure> {
@@ -144,19 +174,29 @@ fn params(names: Vec<String>, title: &str, now: i64, days: i64) -> Result<Certif
 fn sign(path: &Path, names: Vec<String>, authority: &Signer, now: i64, days: u32) -> Result<(), Failure> {
     let title = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
     let mut params = params(names, &title, now, days.into())?;
+    // RFC 5280 asks for both key identifiers. rcgen writes the subject's only beside basic constraints.
+    params.use_authority_key_identifier_extension = true;
+    params.is_ca = IsCa::ExplicitNoCa;
     params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
     params.extended_key_usages =
         vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
     let pair = KeyPair::generate().map_err(Failure::failed)?;
-    let signed = params.signed_by(&pair, authority).map_err(Failure::failed)?;
-    replace(path, &(signed.pem() + &pair.serialize_pem()))
+    let signed = params.signed_by(&pair, &authority.issuer).map_err(Failure::failed)?;
+    let text = signed.pem() + &pair.serialize_pem();
+    // An authority of another tool may have constraints.
+    Certificates::from_pem(&authority.pem, text.as_bytes(), text.as_bytes())
+        .and_then(|made| made.check(CertificateRole::Pull, now.cast_unsigned()))
+        .map_err(|error| Failure::new(Exit::Config, error.why).at(path.display()))?;
+    replace(path, &text, PRIVATE)
 }
 
-/// Writes a file that only its owner can read. After a power cut, it has the old content or the new one.
-fn replace(path: &Path, text: &str) -> Result<(), Failure> {
+/// Writes a file. After a power cut, it has the old content or the new one.
+fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
     let new = path.with_extension("new");
     let write = || -> io::Result<()> {
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        // A file that an interrupted run has left would keep its mode.
+        let _mostly_missing = fs::remove_file(&new);
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
         file.write_all(text.as_bytes())?;
         file.sync_all()?;
         fs::rename(&new, path)?;
@@ -183,7 +223,7 @@ fn present(dir: &Path) -> Result<BTreeMap<String, Present>, Failure> {
 
 #[expect(clippy::wildcard_enum_match_arm, reason = "Ringway makes only names and addresses")]
 fn read(pem: &[u8]) -> Option<Present> {
-    let der = CertificateDer::from_pem_slice(pem).ok()?;
+    let der = Certificates::decode(pem).ok()?.swap_remove(0);
     let (_, certificate) = parse_x509_certificate(&der).ok()?;
     let names = certificate.subject_alternative_name().ok()??;
     let names = names.value.general_names.iter().filter_map(|name| match name {
@@ -194,5 +234,13 @@ fn read(pem: &[u8]) -> Option<Present> {
         },
         _ => None,
     });
-    Some(Present { names: names.collect(), ends_at: certificate.validity().not_after.timestamp() })
+    let is_outdated = certificate.issuer().to_string().contains(AUTHORITY_TITLE)
+        && certificate
+            .iter_extensions()
+            .all(|extension| extension.oid != OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER);
+    Some(Present {
+        names: names.collect(),
+        is_outdated,
+        ends_at: certificate.validity().not_after.timestamp(),
+    })
 }

@@ -4,27 +4,36 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use ringway::engine::Certificates;
 use rustls::crypto::ring;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject;
 use ureq::Agent;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 
+use super::access::read_public;
 use super::exit::{Exit, Failure};
 
-/// Returns a client that waits for each answer up to `timeout`. With an authority, it speaks TLS.
+/// Longest time for a body that keeps moving.
+const BODY_TIME: Duration = Duration::from_secs(3600);
+
+/// Returns a client that waits up to `timeout` for each answer to begin, and then for each further part of it. With an
+/// authority, it speaks TLS.
 pub(super) fn agent(timeout: Duration, authority: Option<&Path>) -> Result<Agent, Failure> {
     // The node itself answers, so no proxy is needed. A proxy from the environment could read the token.
     let config = Agent::config_builder()
-        .timeout_global(Some(timeout))
+        .timeout_resolve(Some(timeout))
+        .timeout_connect(Some(timeout))
+        .timeout_recv_response(Some(timeout))
+        .timeout_per_read(Some(timeout))
+        .timeout_per_write(Some(timeout))
+        .timeout_send_body(Some(BODY_TIME))
+        .timeout_recv_body(Some(BODY_TIME))
         .http_status_as_error(false)
         .proxy(None)
         .https_only(authority.is_some())
         .max_redirects(0);
     let Some(path) = authority else { return Ok(config.build().into()) };
-    let unusable = |error: &dyn std::fmt::Display| Failure::new(Exit::Config, error).at(path.display());
-    let found = CertificateDer::pem_file_iter(path).map_err(|error| unusable(&error))?;
-    let found = found.collect::<Result<Vec<_>, _>>().map_err(|error| unusable(&error))?;
+    let found = Certificates::decode(&read_public(path)?);
+    let found = found.map_err(|why| Failure::new(Exit::Config, why).at(path.display()))?;
     let roots: Vec<Certificate<'static>> =
         found.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
     #[expect(

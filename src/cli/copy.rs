@@ -12,7 +12,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ringway::engine::{
-    self, PullError, PullOptions, PullOutcome, PullProgress, PullRequest, ServeError, ServeOptions,
+    self, CertificateRole, PullError, PullOptions, PullOutcome, PullProgress, PullRequest, ServeError,
+    ServeOptions,
 };
 use serde::Serialize;
 
@@ -22,6 +23,7 @@ use super::cache::digests_of;
 use super::exit::{Exit, Failure};
 use super::output::{announce, bytes, count, print};
 use super::progress_bar::bar;
+use super::renewal;
 use super::stop::stop_signal;
 use crate::daemon::home;
 
@@ -46,7 +48,8 @@ fn expanded(path: &Path) -> Result<PathBuf, Failure> {
 pub(crate) fn serve(mut asked: Serve, output: Output, quiet: bool) -> Result<(), Failure> {
     asked.dir = expanded(&asked.dir)?;
     asked.cache = asked.cache.as_deref().map(expanded).transpose()?;
-    let access = access::of_peer(&asked.secret.secret_file, &asked.tls)?;
+    let (access, tls) = access::of_peer(&asked.secret.secret_file, &asked.tls, CertificateRole::Serve)?;
+    let renewals = renewal::watch(access.clone(), tls)?;
     let stop = stop_signal()?;
     let listen = asked.listen.resolve().map_err(Failure::failed)?;
     // The address is checked now, because the digests may take an hour. The server listens after they are done.
@@ -72,7 +75,7 @@ pub(crate) fn serve(mut asked: Serve, output: Output, quiet: bool) -> Result<(),
         end.fetch_or(printed.is_err(), Ordering::Relaxed);
         *telling.borrow_mut() = Some(printed);
     };
-    engine::serve_secured(&options, access, &stop, &tell, ready).map_err(|error| {
+    engine::serve_renewing(&options, access, renewals, &stop, &tell, ready).map_err(|error| {
         let exit = if matches!(error, ServeError::Secret { .. }) { Exit::Config } else { Exit::Failed };
         Failure::new(exit, error)
     })?;
@@ -95,7 +98,10 @@ fn check_address(listen: SocketAddr) -> io::Result<()> {
 }
 
 pub(crate) fn pull(asked: Pull, output: Output, quiet: bool) -> Result<(), Failure> {
-    let access = access::of_peer(&asked.secret.secret_file, &asked.tls)?;
+    let (access, tls) = access::of_peer(&asked.secret.secret_file, &asked.tls, CertificateRole::Pull)?;
+    if let Some(problem) = tls.and_then(|tls| tls.problem()) {
+        tracing::warn!("{problem}");
+    }
     let stop = stop_signal()?;
     let options = PullOptions {
         address: asked.address.reach().map_err(|error| Failure::new(Exit::Unreachable, error))?,

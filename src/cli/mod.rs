@@ -64,6 +64,7 @@ mod recover_shard;
 mod reference_tests;
 mod rejoin;
 mod reload;
+mod renewal;
 mod run;
 mod runner;
 mod seal;

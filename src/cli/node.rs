@@ -155,7 +155,7 @@ fn builder(loaded: &Loaded, read: &ReadAccess) -> Builder {
         None => builder,
     };
     match &read.tls {
-        Some((mode, certificates)) => builder.tls(*mode, certificates.clone()),
+        Some(tls) => builder.tls(tls.files.mode, tls.certificates.clone()),
         None => builder,
     }
 }

@@ -58,11 +58,39 @@ fn render<T: Serialize>(
     text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
 ) -> io::Result<()> {
     match output {
-        Output::Text => text(out),
+        Output::Text => text(&mut InOrder(out)),
         Output::Json => serde_json::to_writer(&mut *out, &Document { version: JSON_VERSION, body })
             .map_err(io::Error::from)
             .and_then(|()| writeln!(out)),
     }
+}
+
+/// Writer that passes texts through `in_order`. `write!` never splits a character between two calls.
+struct InOrder<'a>(&'a mut dyn Write);
+
+impl Write for InOrder<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        match str::from_utf8(bytes) {
+            Ok(text) if !text.is_ascii() => self.0.write_all(in_order(text).as_bytes()).map(|()| bytes.len()),
+            Ok(_) | Err(_) => self.0.write(bytes),
+        }
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        self.0.flush()
+    }
+}
+
+/// Escapes the characters with which a path could reorder or break the line that shows it.
+pub(crate) fn in_order(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    for letter in text.chars() {
+        match letter {
+            '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}' => shown.extend(letter.escape_unicode()),
+            _ => shown.push(letter),
+        }
+    }
+    shown
 }
 
 /// Writes to standard output. A closed pipe is not a failure, but a full disk is.

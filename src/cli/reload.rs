@@ -1,12 +1,9 @@
 //! Takes up a changed configuration while the node runs: `ringway reload`, SIGHUP, and renewed certificates.
 
-use std::fs;
-use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
-use std::time::{Duration, Instant};
 
-use ringway::engine::{Engine, Problem, ProblemKind, ProblemReporter, block_on};
+use ringway::engine::{Access, Engine, Problem, ProblemKind, ProblemReporter, block_on};
 
 use super::access::{self, ReadAccess};
 use super::args::{self, Output};
@@ -15,10 +12,8 @@ use super::ask::{Done, Endpoint, asked_of, token};
 use super::exit::{Exit, Failure};
 use super::log;
 use super::output::print;
-use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, TlsFiles, Values};
-
-/// Interval between two looks at the files of the certificates.
-const LOOK_INTERVAL: Duration = Duration::from_secs(5);
+use super::renewal::Renewal;
+use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, Values};
 
 /// Running node that takes up changes.
 pub(super) struct Running {
@@ -40,21 +35,7 @@ struct State {
     /// Configuration that was taken up last.
     values: Values,
     read: ReadAccess,
-    files: Option<TlsFiles>,
-    stamp: Stamp,
-    looked: Instant,
-}
-
-/// Inode, size and modification time of each file of the certificates.
-type Stamp = Vec<Option<(u64, u64, i64, i64)>>;
-
-fn stamp(files: Option<&TlsFiles>) -> Stamp {
-    let stamp = |path: &PathBuf| {
-        let facts = fs::metadata(path).ok()?;
-        Some((facts.ino(), facts.size(), facts.mtime(), facts.mtime_nsec()))
-    };
-    files
-        .map_or_else(Vec::new, |files| [&files.authority, &files.certificate, &files.key].map(stamp).to_vec())
+    renewal: Renewal,
 }
 
 impl Running {
@@ -65,11 +46,10 @@ impl Running {
         changeable: Changeable,
         read: ReadAccess,
     ) -> Self {
-        let Changeable { values, tls: files, tls_unused, .. } = changeable;
+        let Changeable { values, tls_unused, .. } = changeable;
         let problems = engine.problem_reporter();
         problems.set(tls_unused);
-        let (stamp, looked) = (stamp(files.as_ref()), Instant::now());
-        let state = Mutex::new(State { values: values.clone(), read, files, stamp, looked });
+        let state = Mutex::new(State { values: values.clone(), read, renewal: Renewal::new() });
         let (refused, refused_certificate) = (engine.problem_reporter(), engine.problem_reporter());
         Self {
             config: config.to_owned(),
@@ -115,8 +95,14 @@ impl Running {
         let loaded = daemon::load(&self.config).map_err(|error| error.to_string())?;
         let read = access::read(&loaded).map_err(|failure| failure.message)?;
         let access = read.access().map_err(|failure| failure.message)?;
-        log::set(loaded.changeable.log.as_deref())?;
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        // A flaw of the certificates in force does not hold up other changes, such as that of a leaked secret.
+        if let Some(new) = &read.tls
+            && state.read.tls.as_ref().is_none_or(|old| old.certificates != new.certificates)
+        {
+            new.check().map_err(|failure| failure.message)?;
+        }
+        log::set(loaded.changeable.log.as_deref())?;
         let report = self.report(&loaded, &read, &state);
         let Loaded { node, changeable, .. } = loaded;
         let set = self.engine.set_rates(node.transfer.rates).wait();
@@ -126,8 +112,7 @@ impl Running {
         block_on(self.engine.set_access(access)).map_err(|error| error.to_string())?;
         self.admin.set(read.admin.clone());
         self.problems.set(changeable.tls_unused);
-        let (stamp, looked) = (stamp(changeable.tls.as_ref()), Instant::now());
-        *state = State { values: changeable.values, read, files: changeable.tls, stamp, looked };
+        *state = State { values: changeable.values, read, renewal: Renewal::new() };
         tracing::info!(
             changed = report.changed.join(", "),
             needs_restart = report.needs_restart.join(", "),
@@ -139,7 +124,7 @@ impl Running {
     fn report(&self, loaded: &Loaded, read: &ReadAccess, state: &State) -> ReloadReport {
         let (mut changed, _) = loaded.changeable.changed_since(&state.values);
         let (_, needs_restart) = loaded.changeable.changed_since(&self.opened);
-        let ends = |read: &ReadAccess| read.tls.as_ref().map(|(_, certificates)| certificates.own());
+        let ends = |read: &ReadAccess| read.tls.as_ref().map(|tls| tls.certificates.own());
         // The file of a key may have another content under the same name.
         let contents = [
             ("secret_file", read.secret != state.read.secret),
@@ -152,44 +137,23 @@ impl Running {
         ReloadReport { changed, needs_restart }
     }
 
-    /// Takes up renewed certificates. They are looked at every few seconds.
+    /// Takes up renewed certificates. Other changes of the configuration wait for a reload.
     pub(super) fn look_at_certificates(&self) {
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        if state.looked.elapsed() < LOOK_INTERVAL {
+        let State { read: ReadAccess { secret, previous, tls: Some(tls), admin }, renewal, .. } = &mut *state
+        else {
             return;
-        }
-        state.looked = Instant::now();
-        let now = stamp(state.files.as_ref());
-        if now == state.stamp {
-            return;
-        }
-        state.stamp = now;
-        drop(state);
-        let renewed =
-            self.reload_certificates().inspect(|()| tracing::info!("the node uses its new certificate"));
-        self.refused_certificate.set(renewed.err().map(|why| {
-            let what = format!("the new certificate cannot be used, and the old one stays: {why}");
-            Problem::new(ProblemKind::ConfigNotInForce, what, "replace its files")
-        }));
-    }
-
-    /// Reads only the certificates again. Other changes of the configuration wait for a reload.
-    fn reload_certificates(&self) -> Result<(), String> {
-        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        let Some(files) = state.files.clone() else { return Ok(()) };
-        let tls = access::certificates(&files).map_err(|failure| failure.message)?;
-        if tls.own().node != Some(self.engine.config().node) {
-            return Err("it belongs to another node".to_owned());
-        }
-        if state.read.admin.tls.is_some() {
-            let https = access::https_of(&files).map_err(|failure| failure.message)?;
-            state.read.admin.tls = Some(https);
-        }
-        state.read.tls = Some((files.mode, tls));
-        let access = state.read.access().map_err(|failure| failure.message)?;
-        block_on(self.engine.set_access(access)).map_err(|error| error.to_string())?;
-        self.admin.set(state.read.admin.clone());
-        Ok(())
+        };
+        let mode = tls.files.mode;
+        renewal.look(tls, |new| {
+            let access = Access::new(secret, previous.as_deref()).map_err(Failure::failed)?;
+            block_on(self.engine.set_access(access.with_tls(mode, new.clone()))).map_err(Failure::failed)?;
+            admin.tls = admin.tls.is_some().then(|| new.https());
+            self.admin.set(admin.clone());
+            Ok(())
+        });
+        let problem = |what| Problem::new(ProblemKind::ConfigNotInForce, what, "replace its files");
+        self.refused_certificate.set(renewal.refusal().map(problem));
     }
 }
 

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::args::{Cli, Command, ConfigCommand, CutsCommand, Output, SecretCommand};
 use super::exit::{Exit, Failure};
-use super::output::{count, print, write};
+use super::output::{count, in_order, print, write};
 use super::stop::end_on_signal;
 use super::{
     access, adopt, ask, backup, certs, change, cluster, copy, cuts, deletions, digest, doctor, drain, fetch,
@@ -47,7 +47,7 @@ pub(crate) fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(Failure { exit, message }) => {
-            log::finish(Some(&format!("ringway: {message}")));
+            log::finish(Some(&format!("ringway: {}", in_order(&message))));
             exit.into()
         }
     }
@@ -138,12 +138,14 @@ fn write_manual(dir: &Path, output: Output) -> Result<(), Failure> {
     print(output, &ask::Done {}, |out| writeln!(out, "created manual pages: {}", dir.display()))
 }
 
-/// Checks that a node could start with the configuration.
+/// Checks that a node could start with the configuration, and that peers would accept its certificate.
 fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
-    access::read(&loaded)?;
+    let tls = access::read(&loaded)?.tls;
+    tls.iter().try_for_each(access::OwnTls::check)?;
     let (node, members, shards) = (loaded.node.node.0, loaded.node.members.len(), loaded.node.shards);
-    let problems = loaded.changeable.tls_unused.into_iter().collect();
+    let problems =
+        loaded.changeable.tls_unused.into_iter().chain(tls.and_then(|tls| tls.problem())).collect();
     let checked = Checked { config: config.display().to_string(), node, members, shards, problems };
     print(output, &checked, |out| {
         let (members, shards) = (count(members as u64, "member"), count(shards, "shard"));

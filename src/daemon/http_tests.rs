@@ -2,11 +2,11 @@
 
 use std::sync::Mutex;
 
+use ringway::engine::Certificates;
 use rustls::{ClientConfig, ClientConnection, RootCertStore, StreamOwned};
 use support::wait::until;
 
 use super::*;
-use crate::daemon::https;
 
 const TOKEN: &str = "POST /v1/change HTTP/1.1\r\nHost: 127.0.0.1:80\r\nAuthorization: Bearer x\r\n";
 
@@ -204,8 +204,9 @@ fn where_all_are_being_answered_the_next_is_turned_away_and_stopping_lets_them_e
 /// Returns the settings of a server with a certificate for `localhost`, and those of a client that trusts it.
 fn both_ends() -> (Arc<ServerConfig>, Arc<ClientConfig>) {
     let made = rcgen::generate_simple_self_signed(["localhost".to_owned()]).expect("made");
+    let (own, key) = (made.cert.pem(), made.signing_key.serialize_pem());
     let server =
-        https(made.cert.pem().as_bytes(), made.signing_key.serialize_pem().as_bytes()).expect("sound");
+        Certificates::from_pem(own.as_bytes(), own.as_bytes(), key.as_bytes()).expect("sound").https();
     let mut roots = RootCertStore::empty();
     roots.add(made.cert.der().clone()).expect("sound");
     let client = ClientConfig::builder_with_provider(Arc::clone(server.crypto_provider()));
@@ -269,4 +270,58 @@ fn with_tls_a_client_that_is_turned_away_can_read_why() {
         let answer = asked_with_tls(server.address(), &client);
         assert!(answer.starts_with("HTTP/1.1 503 "), "{answer}");
     });
+}
+
+#[test]
+fn bytes_earn_time_but_no_more_than_one_stall() {
+    let begun = Instant::now();
+    assert_eq!(extended(begun, 8 << 10), begun + Duration::from_secs(2));
+    assert!(extended(begun, 4 << 20) <= Instant::now() + STALL_TIME);
+}
+
+/// Size of an answer that does not fit into the buffers of a connection.
+const LARGE_BYTES: usize = 8 << 20;
+
+fn serving_much() -> Server {
+    let serve = |request: Result<&mut Request<'_>, Refusal>| {
+        let answer = echo(request);
+        Answer { bytes: vec![b'x'; if answer.code == 200 { LARGE_BYTES } else { 0 }], ..answer }
+    };
+    Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), || None, serve).expect("a port is free")
+}
+
+/// Regression test: a body and an answer had five seconds each, so `fetch` never got a chunk at 1 Mbit/s.
+#[test]
+#[ignore = "long tier"]
+fn long_a_slow_but_steady_client_sends_its_body_and_gets_its_answer() {
+    let server = serving_much();
+    let (mut stream, mut part) = (TcpStream::connect(server.address()).expect("it listens"), [b'y'; 8 << 10]);
+    write!(stream, "{TOKEN}Content-Length: {}\r\n\r\n", 14 * part.len()).expect("sent");
+    for _ in 0..14 {
+        thread::sleep(Duration::from_millis(500));
+        stream.write_all(&part).expect("sent");
+    }
+    for _ in 0..14 {
+        thread::sleep(Duration::from_millis(500));
+        stream.read_exact(&mut part).expect("it answers");
+    }
+    // Closing a socket with these bytes unread would discard the end of the answer.
+    stream.write_all(b"\r\n").expect("sent");
+    assert!(stream.read_to_end(&mut Vec::new()).expect("it answers") > LARGE_BYTES);
+}
+
+#[test]
+#[ignore = "long tier"]
+fn long_clients_that_do_not_read_keep_neither_the_seats_nor_the_server() {
+    let (server, request, begun) = (serving_much(), get("Host: localhost\r\n"), Instant::now());
+    let stalled = |_| {
+        let mut stream = TcpStream::connect(server.address()).expect("it listens");
+        stream.write_all(request.as_bytes()).and_then(|()| stream.read_exact(&mut [0])).expect("it answers");
+        stream
+    };
+    let _stalled: Vec<_> = (0..CONNECTIONS_MAX).map(stalled).collect();
+    thread::sleep(Duration::from_secs(5));
+    assert!(asked(server.address(), &request).starts_with("HTTP/1.1 200 "));
+    drop(server);
+    assert!(begun.elapsed() < STALL_TIME, "the server waited for the deadlines");
 }

@@ -69,7 +69,6 @@ pub(crate) use health::{RestoreBody, RestoreReport, ScrubBody, SegmentRow, Segme
 pub(crate) use host::{Executors, Host};
 pub(crate) use placement::{PinBody, PlacementBody};
 pub(crate) use recovery::RecoveryBody;
-pub(crate) use stream::https;
 pub(crate) use tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
 pub(crate) use trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 pub(crate) use views::{ViewBody, ViewPage, ViewRow};

@@ -6,31 +6,15 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use rustls::crypto::ring;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{CertificateDer, PrivateKeyDer};
-use rustls::version::TLS13;
 use rustls::{ServerConfig, ServerConnection};
 
 use super::http::Refusal;
 
 /// First byte of a client that speaks TLS.
 const TLS_FIRST_BYTE: u8 = 22;
-
-/// Returns the TLS settings of the endpoint. Clients need no certificate, because they have tokens.
-pub(crate) fn https(certificate: &[u8], key: &[u8]) -> Result<Arc<ServerConfig>, String> {
-    let chain = CertificateDer::pem_slice_iter(certificate).collect::<Result<Vec<_>, _>>();
-    let chain = chain.map_err(|error| error.to_string())?;
-    let key = PrivateKeyDer::from_pem_slice(key).map_err(|error| error.to_string())?;
-    #[expect(
-        deprecated,
-        reason = "`ring` lacks post-quantum algorithms, and is the provider that we build with"
-    )]
-    let provider = Arc::new(ring::default_provider());
-    let config = ServerConfig::builder_with_provider(provider).with_protocol_versions(&[&TLS13]);
-    let config = config.and_then(|config| config.with_no_client_auth().with_single_cert(chain, key));
-    config.map(Arc::new).map_err(|error| error.to_string())
-}
+/// Longest wait of one write. The kernel wakes a writer only when a third of the socket's buffer is free, but a new
+/// write takes any free space. So the progress of a slow reader shows in time.
+const WRITE_WAIT: Duration = Duration::from_secs(1);
 
 /// Connection of a client.
 pub(super) struct Stream<'a> {
@@ -143,7 +127,7 @@ impl Write for Timed<'_> {
 
     fn write_vectored(&mut self, parts: &[IoSlice<'_>]) -> io::Result<usize> {
         self.call(|mut socket, left| {
-            socket.set_write_timeout(Some(left)).and_then(|()| socket.write_vectored(parts))
+            socket.set_write_timeout(Some(left.min(WRITE_WAIT))).and_then(|()| socket.write_vectored(parts))
         })
     }
 

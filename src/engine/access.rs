@@ -1,8 +1,12 @@
 //! Access between nodes: the secrets and certificates with which a node proves itself, and the time limits of its
 //! connections. All of them can change while the node runs.
 
-use crate::auth::{Certificates, Secret, SecretSet, Tls};
+use crate::auth::{CertificateRole, Certificates, Secret, SecretSet, Tls};
 use crate::config::{ConnectionTimeouts, TlsMode};
+use crate::ids::Nanos;
+use crate::limits::CERTIFICATE_WARNING;
+use crate::problems::{Problem, ProblemKind};
+use crate::transport::Transport;
 
 use super::handle::Engine;
 use super::types::error::OpenError;
@@ -20,7 +24,7 @@ pub struct Access(SecretSet);
 pub struct AccessStatus {
     /// Rule for plain connections, `accept` or `require`. `None` if the node has no certificate.
     pub tls: Option<String>,
-    /// Time in seconds since 1970 at which the node's certificate ends.
+    /// Time in seconds since 1970 at which the node's certificate ends, or one of its issuers if that is earlier.
     pub certificate_ends: Option<u64>,
     /// Connections without TLS, while the node accepts both.
     pub plain: Vec<PlainConnection>,
@@ -79,6 +83,34 @@ impl Access {
     }
 }
 
+impl Certificates {
+    /// Returns a problem if peers would refuse the certificate at the time `now`, in seconds since 1970. The end of
+    /// the certificate or of one of its issuers within 30 days is a problem too.
+    #[must_use]
+    pub fn problem(&self, role: CertificateRole, now: u64) -> Option<Problem> {
+        let first = self.first_to_end();
+        let renew = "renew it with `ringway certs`, or with the tool that made it";
+        if let Err(error) = self.check(role, now) {
+            let what = format!("peers refuse new connections: {}", error.why);
+            return Some(match first.is_some_and(|first| first.ends_at < now) {
+                true => Problem::new(ProblemKind::CertificateEnds, what, renew),
+                false => Problem::new(ProblemKind::CertificateRefused, what, "replace the certificate"),
+            });
+        }
+        let first = first?;
+        let what = match first.ends_at.checked_sub(now) {
+            None => format!("{} has ended", first.title),
+            Some(left) if left < CERTIFICATE_WARNING.0 / Nanos::SECOND.0 => {
+                format!("{} ends in {} days", first.title, left / (24 * 3600))
+            }
+            Some(_) => return None,
+        };
+        let is_own = first.ends_at == self.own().ends_at;
+        let remedy = if is_own { renew } else { "replace it, and the certificates that it has signed" };
+        Some(Problem::new(ProblemKind::CertificateEnds, what, remedy))
+    }
+}
+
 impl Engine {
     /// Replaces the node's secrets and certificates. Connections that rely on a removed secret or authority end, and so
     /// do plain connections if TLS is required from now on. They are dialled again at once.
@@ -128,4 +160,13 @@ impl Engine {
         all.plain.sort();
         Ok(all)
     }
+}
+
+/// Gives a transport new secrets and certificates, and ends the connections that rely on a removed secret or authority.
+pub(super) fn replace_secrets(transport: &Transport, secrets: &SecretSet) {
+    let both = transport.tls().zip(secrets.tls());
+    let is_distrusted =
+        both.is_some_and(|(before, now)| now.certificates.distrusts_any_of(&before.certificates));
+    transport.set_secrets(secrets.clone());
+    transport.cut_unless(|info| secrets.holds(info.key) && !(is_distrusted && info.is_encrypted));
 }

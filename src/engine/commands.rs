@@ -78,13 +78,30 @@ pub fn serve_secured(
     tell: &(dyn Fn(DigestProgress) + Sync),
     ready: impl FnOnce(SocketAddr) + 'static,
 ) -> Result<(), ServeError> {
-    serve_boxed(options, access, stop, tell, Box::new(ready))
+    serve_renewing(options, access, mpsc::channel().1, stop, tell, ready)
+}
+
+/// Serves a directory as [`serve_secured`] does. Each access from `renewals` replaces the earlier one within a second.
+/// Connections that rely on a removed secret or authority end.
+///
+/// # Errors
+/// Reason why nothing is served.
+pub fn serve_renewing(
+    options: &ServeOptions,
+    access: Access,
+    renewals: mpsc::Receiver<Access>,
+    stop: &AtomicBool,
+    tell: &(dyn Fn(DigestProgress) + Sync),
+    ready: impl FnOnce(SocketAddr) + 'static,
+) -> Result<(), ServeError> {
+    serve_boxed(options, access, renewals, stop, tell, Box::new(ready))
 }
 
 /// Serves without a generic parameter, which would make each caller's crate compile the whole server again.
 fn serve_boxed(
     options: &ServeOptions,
     access: Access,
+    renewals: mpsc::Receiver<Access>,
     stop: &AtomicBool,
     tell: &(dyn Fn(DigestProgress) + Sync),
     ready: Box<dyn FnOnce(SocketAddr)>,
@@ -103,7 +120,7 @@ fn serve_boxed(
     thread::scope(|scope| {
         let is_over = &is_over;
         scope.spawn(move || scan_when_asked(scanner, &asked, &results, (&theirs, is_over)));
-        let done = drive(&core, serve::run(serving, options.listen, secrets, ready), stop);
+        let done = drive(&core, serve::run(serving, options.listen, secrets, renewals, ready), stop);
         over.store(true, Ordering::Relaxed);
         done.unwrap_or(Ok(()))
     })

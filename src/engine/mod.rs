@@ -75,7 +75,7 @@ pub use self::{
     node::sim::{Opening, Seat, recover_here, rejoin_here, seal_here},
     node::test_hooks::Watch,
 };
-pub use crate::auth::{CertificateFacts, Certificates, CertificatesError};
+pub use crate::auth::{CertificateFacts, CertificateRole, Certificates, CertificatesError};
 pub use crate::cluster::{
     Capability, Duty, HealthRules, LeaseKind, LeaseMode, LeaseRule, MoveReason, ReplicaState,
 };
@@ -117,7 +117,7 @@ pub use checkpoint::{
 };
 pub use commands::{
     ServeOptions, adopt, doctor, pull, pull_secured, pull_with, recover, recover_secured, rejoin, seal,
-    serve, serve_secured, take,
+    serve, serve_renewing, serve_secured, take,
 };
 pub use digests::{flat_digest, tree_digest};
 pub use doctor::{CheckStatus, DoctorError, HostCheck};

@@ -133,6 +133,8 @@ kinds! {
     TrashFailing = "trash_failing" after 0,
     /// Traffic is plain although certificates are configured.
     TlsUnused = "tls_unused" after 0,
+    /// Peers refuse the node's certificate for another reason than its end.
+    CertificateRefused = "certificate_refused" after 0,
     /// Lines of the log are dropped, because its reader does not take them.
     LogStalled = "log_stalled" after 0,
     /// A problem of the embedding program, or one of a kind that only a later version knows.

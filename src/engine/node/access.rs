@@ -2,14 +2,14 @@
 
 use std::collections::BTreeSet;
 
+use crate::auth::CertificateRole;
 use crate::config::TlsMode;
 use crate::ids::{Nanos, NodeId};
-use crate::limits::CERTIFICATE_WARNING;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::transport::Transport;
 use crate::uring::{Core, Dir, Priority};
 
-use crate::engine::access::{AccessRequest, AccessStatus, PlainConnection};
+use crate::engine::access::{AccessRequest, AccessStatus, PlainConnection, replace_secrets};
 use crate::engine::node::core_node::CoreNode;
 use crate::engine::root::tls_peers;
 
@@ -18,13 +18,7 @@ pub(super) fn answer_access(node: &CoreNode, request: AccessRequest) {
     match request {
         AccessRequest::Set(secrets, replier) => {
             let before = node.transport.tls();
-            let is_distrusted = match (&before, secrets.tls()) {
-                (Some(before), Some(now)) => now.certificates.distrusts_any_of(&before.certificates),
-                _ => false,
-            };
-            node.transport.set_secrets(secrets.clone());
-            node.transport
-                .cut_unless(|info| secrets.holds(info.key) && !(is_distrusted && info.is_encrypted));
+            replace_secrets(&node.transport, &secrets);
             if before.is_none() && node.cluster.is_some() {
                 let (root, transport) = (node.generation.root.clone(), node.transport.clone());
                 let remember = async move { remember_tls_peers(&root, &transport).await };
@@ -52,27 +46,18 @@ fn status(node: &CoreNode) -> AccessStatus {
         TlsMode::Accept => "accept",
         TlsMode::Require => "require",
     };
+    let first = tls.certificates.first_to_end();
     AccessStatus {
         tls: Some(mode.to_owned()),
-        certificate_ends: Some(tls.certificates.own().ends_at),
+        certificate_ends: Some(first.map_or(tls.certificates.own().ends_at, |first| first.ends_at)),
         plain: plain.collect(),
     }
 }
 
-/// Returns a problem if the node's certificate ends soon.
+/// Returns a problem if the node's certificate ends soon, or if peers refuse it.
 pub(super) fn certificate_problem(node: &CoreNode) -> Option<Problem> {
-    let ends_at = node.transport.tls()?.certificates.own().ends_at;
-    let now = Core::current().wall().0 / Nanos::SECOND.0;
-    let left = ends_at.saturating_sub(now);
-    let days = left / (24 * 3600);
-    let what = match left {
-        0 => "the certificate of this node has ended, and peers refuse it".to_owned(),
-        _ if left < CERTIFICATE_WARNING.0 / Nanos::SECOND.0 => {
-            format!("the certificate of this node ends in {days} days")
-        }
-        _ => return None,
-    };
-    Some(Problem::new(ProblemKind::CertificateEnds, what, "run `ringway certs`"))
+    let role = CertificateRole::Node(node.parts.config.node);
+    node.transport.tls()?.certificates.problem(role, Core::current().wall().0 / Nanos::SECOND.0)
 }
 
 /// Remembers the peers that had used TLS before this start, so that the node never dials them without it.

@@ -10,7 +10,7 @@ use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
-use std::sync::mpsc::Sender;
+use std::sync::mpsc::{Receiver, Sender, TryRecvError};
 
 use crate::auth::SecretSet;
 use crate::config::Work;
@@ -21,6 +21,7 @@ use crate::transport::Transport;
 use crate::uring::{Core, Dir, Errno, MailReceiver, Priority, sleep};
 use crate::wire::Purpose;
 
+use crate::engine::access::{Access, replace_secrets};
 use crate::engine::pull::digest_directory::Scan;
 use crate::engine::pull::endpoint::{self, SOURCE};
 use crate::engine::pull::live_listing::{Live, Scanned};
@@ -44,6 +45,8 @@ pub(in crate::engine) struct Serving {
 const LISTEN_WAIT: Nanos = Nanos::SECOND;
 /// Pause between two attempts.
 const LISTEN_PAUSE: Nanos = Nanos::from_millis(20);
+/// Interval between two looks for a renewed access.
+const RENEWAL_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// Reason why a directory is not served.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -90,6 +93,7 @@ pub(in crate::engine) async fn run(
     serving: Serving,
     listen: SocketAddr,
     secrets: SecretSet,
+    renewals: Receiver<Access>,
     ready: impl FnOnce(SocketAddr),
 ) -> Result<(), ServeError> {
     let Serving { root: path, first, requests, scans, bytes_done } = serving;
@@ -104,6 +108,7 @@ pub(in crate::engine) async fn run(
     let holdings = Holdings::Directory(directory);
     let stats = Rc::new(TransferStats::default());
     let transport = endpoint::transport(secrets, Some(SOURCE));
+    drop(Core::current().spawn(Priority::Bulk, renew(transport.clone(), renewals)));
     let mut incoming = transport.incoming();
     let address = listen_soon(&transport, listen)
         .await
@@ -122,6 +127,17 @@ pub(in crate::engine) async fn run(
         drop(core.spawn(Priority::Bulk, serving));
     }
     Ok(())
+}
+
+/// Takes up each renewed access, until the sender is dropped.
+async fn renew(transport: Transport, renewals: Receiver<Access>) {
+    loop {
+        match renewals.try_recv() {
+            Ok(access) => replace_secrets(&transport, &access.secrets_without_numbers()),
+            Err(TryRecvError::Empty) => sleep(RENEWAL_INTERVAL).await,
+            Err(TryRecvError::Disconnected) => return,
+        }
+    }
 }
 
 /// Listens on an address. An address in use is tried again for `LISTEN_WAIT`.
