@@ -52,6 +52,7 @@ run_part() {
             ;;
         large)
             each cargo test --test kernel --test system -- --ignored ::long_ --skip without_io_uring --skip parquet::
+            each cargo test --bin ringway -- --ignored ::long_
             ;;
         proof)
             each scripts/prove.sh

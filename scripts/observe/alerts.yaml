@@ -170,7 +170,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The certificate of {{ $labels.instance }} ends in {{ $value | humanizeDuration }}"
-          description: Peers refuse the node after that. Renew it with `ringway certs` and copy the file; no restart is needed.
+          description: Run `ringway status` to see whether the certificate or an issuer ends. Renew it and copy the file; no restart is needed.
       - alert: RingwayStrangers
         expr: increase(ringway_transport_events_total{event="refused"}[15m]) > 0
         labels: {severity: warning}

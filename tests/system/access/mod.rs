@@ -1,10 +1,13 @@
 //! Tests of encrypted connections and of access that changes while nodes run. The nodes are processes, and relays
 //! record what passes between them.
 
+mod certificates;
 mod changes;
 mod fleet;
+mod issued;
 mod joins;
 mod markers;
 mod one_way;
+mod protocols;
 mod relay;
 mod unused;
