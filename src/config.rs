@@ -249,7 +249,7 @@ impl NodeConfig {
         bounded("slab_buffers", u64::from(self.cores.slab_buffers), u64::from(SLAB_BUFFERS_MIN), 4096)?;
         bounded("snapshot_entries", self.raft.snapshot_entries, 16, 1 << 32)?;
         let raft = self.raft;
-        if raft.election_min.0 < raft.heartbeat.0 * 2
+        if raft.election_min.0 < raft.heartbeat.0.saturating_mul(2)
             || raft.election_max <= raft.election_min
             || raft.heartbeat.0 == 0
         {

@@ -6,6 +6,7 @@ use clap::builder::{PossibleValuesParser, RangedU64ValueParser};
 use clap::{Args, Parser, Subcommand, ValueEnum};
 
 use crate::daemon::cuts::presets;
+use crate::daemon::units::Unit;
 use crate::daemon::{Address, Host};
 
 pub(crate) use super::args_access::{Certs, Endpoint, Reading, Reload, Steered, TlsOfPeer, Token};
@@ -37,7 +38,7 @@ pub(crate) struct Cli {
     /// Log more (-v information, -vv debugging).
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     pub(crate) verbose: u8,
-    /// Log warnings and errors only, without progress.
+    /// Log errors only, without progress.
     #[arg(short, long, global = true, conflicts_with = "verbose")]
     pub(crate) quiet: bool,
 }
@@ -72,7 +73,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: CutsCommand,
     },
-    /// Check a configuration file.
+    /// Write the configuration files of a new cluster, or check one.
     Config {
         /// Command to run.
         #[command(subcommand)]
@@ -312,8 +313,9 @@ pub(crate) struct Digest {
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Within {
     /// Seconds to wait for a leader and for the durability.
+    /// Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]
     pub(crate) timeout: u32,
 }
 
@@ -413,7 +415,9 @@ pub(crate) struct MemberChange {
     #[arg(long)]
     pub(crate) node: u64,
     /// Seconds to wait until the change is complete; with 0 the command returns when it is committed.
+    /// Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(value_parser = Unit::Seconds.flag(0..=u64::MAX))]
     pub(crate) within: u64,
 }
 
@@ -458,7 +462,9 @@ pub(crate) struct Fetch {
     /// Path of the segment.
     pub(crate) path: String,
     /// Number of bytes to leave out at the beginning.
+    /// Also with a unit, as in 10MiB.
     #[arg(long, value_name = "BYTES", default_value_t = 0)]
+    #[arg(value_parser = Unit::Bytes.flag(0..=u64::MAX))]
     pub(crate) from: u64,
     /// File to write. With `--from`, the rest is appended to it. Without this option, the content goes to standard
     /// output.

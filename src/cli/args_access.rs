@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
+use crate::daemon::units::Unit;
 use crate::daemon::{Address, AddressError};
 
 /// A running node to ask.
@@ -46,10 +47,14 @@ pub(crate) struct Certs {
     #[arg(long, value_name = "NAME", value_parser = peer_name)]
     pub(crate) peer: Vec<String>,
     /// Days for which new certificates are valid.
-    #[arg(long, default_value_t = 365, value_parser = clap::value_parser!(u32).range(1..=3650))]
+    /// Also with a unit, as in 2w.
+    #[arg(long, default_value_t = 365)]
+    #[arg(value_parser = Unit::Days.flag(1..=3650_u32))]
     pub(crate) days: u32,
     /// Renew the certificates of the directory that end within this number of days.
+    /// Also with a unit, as in 2w.
     #[arg(long, value_name = "DAYS", default_value_t = 60)]
+    #[arg(value_parser = Unit::Days.flag(0..=u32::MAX))]
     pub(crate) renew_within: u32,
 }
 
@@ -84,7 +89,9 @@ pub(crate) struct Token {
     #[arg(long)]
     pub(crate) read_only: bool,
     /// Days after which the token ends; without this option, it ends with the secret.
+    /// Also with a unit, as in 2w.
     #[arg(long)]
+    #[arg(value_parser = Unit::Days.flag(0..=u32::MAX))]
     pub(crate) days: Option<u32>,
 }
 

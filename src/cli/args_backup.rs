@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Args, Subcommand};
 
 use super::args::Steered;
+use crate::daemon::units::Unit;
 
 /// `ringway backup`.
 #[derive(Args, Debug)]
@@ -54,7 +55,9 @@ pub(crate) struct CreateBackup {
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     pub(crate) keep: Option<u32>,
     /// Keep the backups of this number of days, and remove older ones. The newest backup of each shard stays.
-    #[arg(long, value_name = "DAYS", value_parser = clap::value_parser!(u32).range(1..=36_500))]
+    /// Also with a unit, as in 2w.
+    #[arg(long, value_name = "DAYS")]
+    #[arg(value_parser = Unit::Days.flag(1..=36_500_u32))]
     pub(crate) keep_days: Option<u32>,
     /// Take the node's own state of a shard that has no leader. It may lack acknowledged changes.
     #[arg(long)]

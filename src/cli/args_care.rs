@@ -6,6 +6,7 @@ use clap::Args;
 
 use super::args::{Reading, Steered};
 use crate::daemon::Address;
+use crate::daemon::units::Unit;
 
 /// `ringway config init`.
 #[derive(Args, Debug)]
@@ -38,7 +39,9 @@ pub(crate) struct Drain {
     #[arg(long)]
     pub(crate) accept_loss: bool,
     /// Seconds to wait until the node leads nothing.
-    #[arg(long, value_name = "SECONDS", default_value_t = 30, value_parser = clap::value_parser!(u32).range(1..=3600))]
+    /// Also with a unit, as in 10m.
+    #[arg(long, value_name = "SECONDS", default_value_t = 30)]
+    #[arg(value_parser = Unit::Seconds.flag(1..=3600_u32))]
     pub(crate) within: u32,
 }
 

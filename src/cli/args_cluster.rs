@@ -8,6 +8,7 @@ use clap::{Args, Subcommand, ValueEnum};
 use super::args::{OfShard, Reading, Steered, Within};
 use super::args_placement::{Pin, Replicas};
 use crate::daemon::Address;
+use crate::daemon::units::Unit;
 
 /// `ringway cluster`.
 #[derive(Args, Debug)]
@@ -122,13 +123,19 @@ pub(crate) struct Lease {
     #[arg(long)]
     pub(crate) shard: Option<u32>,
     /// Silence in milliseconds after which the holder has lost the lease.
+    /// Also with a unit, as in 1.5s.
     #[arg(long, value_name = "MILLIS")]
+    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
     pub(crate) silence: Option<u32>,
     /// Time in milliseconds for which a node that lost the lease is avoided.
+    /// Also with a unit, as in 1.5s.
     #[arg(long, value_name = "MILLIS")]
+    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
     pub(crate) cool_down: Option<u32>,
     /// Longest time in milliseconds for which the holder completes its work before it hands the lease over.
+    /// Also with a unit, as in 1.5s.
     #[arg(long, value_name = "MILLIS")]
+    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
     pub(crate) hand_over: Option<u32>,
 }
 
@@ -155,8 +162,9 @@ pub(crate) struct Token {
     #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
     pub(crate) secret_file: PathBuf,
     /// Seconds for which the token is valid.
+    /// Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=2_592_000))]
+    #[arg(value_parser = Unit::Seconds.flag(1..=2_592_000_u32))]
     pub(crate) valid: u32,
 }
 

@@ -3,6 +3,7 @@
 use clap::{Args, Subcommand};
 
 use super::args::{OfShard, Steered, Within};
+use crate::daemon::units::Unit;
 
 /// `ringway scrub`.
 #[derive(Args, Debug)]
@@ -13,8 +14,9 @@ pub(crate) struct Scrub {
     #[arg(long)]
     pub(crate) shard: Option<u32>,
     /// Seconds to wait. The scrub goes on after that.
+    /// Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=2_592_000))]
+    #[arg(value_parser = Unit::Seconds.flag(1..=2_592_000_u32))]
     pub(crate) within: u32,
     /// Paths relative to the shard's directory; all segments without any.
     pub(crate) paths: Vec<String>,
@@ -87,8 +89,9 @@ pub(crate) struct Sync {
     #[arg(long, value_name = "NODE")]
     pub(crate) to: Option<u64>,
     /// Seconds for each attempt.
+    /// Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
-    #[arg(value_parser = clap::value_parser!(u32).range(1..=86_400))]
+    #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]
     pub(crate) within: u32,
     /// Attempts for each shard.
     #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]

@@ -5,6 +5,7 @@ use std::str::FromStr;
 use clap::Args;
 
 use super::args::Steered;
+use crate::daemon::units::Unit;
 
 /// `ringway cluster replicas`.
 #[derive(Args, Debug)]
@@ -22,7 +23,9 @@ pub(crate) struct Replicas {
     #[arg(long, group = "rule")]
     pub(crate) hold: Option<bool>,
     /// Silence of a node in seconds after which its shards get copies elsewhere; 0 means never.
+    /// Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", group = "rule")]
+    #[arg(value_parser = Unit::Seconds.flag(0..=u32::MAX))]
     pub(crate) replace_after: Option<u32>,
     /// Change nothing, and show which shards would move.
     #[arg(long)]

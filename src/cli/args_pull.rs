@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::args::{SecretFile, TlsOfPeer};
 use crate::daemon::Address;
+use crate::daemon::units::Unit;
 
 /// `ringway pull`.
 #[derive(Args, Debug)]
@@ -39,8 +40,8 @@ pub(crate) struct Pull {
     /// Change nothing, and list what would be fetched and deleted.
     #[arg(long)]
     pub(crate) dry_run: bool,
-    /// Largest number of bytes to receive in a second, such as 500K, 20M or 1G.
-    #[arg(long, value_name = "RATE", value_parser = rate)]
+    /// Largest number of bytes to receive in a second, such as 500K, 10MiB or 1.5G.
+    #[arg(long, value_name = "RATE", value_parser = Unit::BytesPerSecond.flag(1..=u64::MAX))]
     pub(crate) limit: Option<u64>,
     /// Wait on a full disk instead of failing.
     #[arg(long)]
@@ -49,16 +50,4 @@ pub(crate) struct Pull {
     /// most 4.
     #[arg(long)]
     pub(crate) cores: Option<NonZeroU16>,
-}
-
-/// Reads a number of bytes with a decimal unit.
-fn rate(text: &str) -> Result<u64, String> {
-    let (digits, unit) = match text.to_ascii_uppercase().chars().last() {
-        Some('K') => (&text[..text.len() - 1], 1_000),
-        Some('M') => (&text[..text.len() - 1], 1_000_000),
-        Some('G') => (&text[..text.len() - 1], 1_000_000_000),
-        _ => (text, 1),
-    };
-    let rate = digits.parse::<u64>().ok().and_then(|number| number.checked_mul(unit));
-    rate.filter(|rate| *rate > 0).ok_or_else(|| "not a rate such as 500K, 20M or 1G".to_owned())
 }

@@ -8,6 +8,7 @@ use ringway::ids::SegmentId;
 use time::{Date, Month, Time, UtcDateTime};
 
 use super::args::Steered;
+use crate::daemon::units;
 
 /// `ringway trash`.
 #[derive(Args, Debug)]
@@ -85,10 +86,7 @@ fn since(text: &str) -> Result<u64, &'static str> {
 }
 
 fn age(text: &str) -> Option<u64> {
-    let units = [('s', 1), ('m', 60), ('h', 3600), ('d', 24 * 3600)];
-    units
-        .into_iter()
-        .find_map(|(unit, seconds)| text.strip_suffix(unit)?.parse::<u64>().ok()?.checked_mul(seconds))
+    units::duration(text).map(|age| age.as_secs())
 }
 
 fn utc(text: &str) -> Option<u64> {
@@ -119,16 +117,9 @@ mod tests {
             assert_eq!(utc(&utc_text(seconds)), Some(seconds));
         }
         assert_eq!(["90s", "15m", "2h", "1d"].map(age), [90, 900, 7200, 86_400].map(Some));
-        for text in [
-            "",
-            "5",
-            "h",
-            "-1h",
-            "1.5h",
-            "999999999999999999d",
-            "2026-12-24T18:00:00",
-            "2026-02-30T00:00:00Z",
-        ] {
+        for text in
+            ["", "5", "h", "-1h", "10M", "999999999999999999d", "2026-12-24T18:00:00", "2026-02-30T00:00:00Z"]
+        {
             assert!(since(text).is_err(), "{text}");
         }
     }

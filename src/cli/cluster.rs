@@ -201,6 +201,12 @@ fn plan(asked: Plan, output: Output) -> Result<(), Failure> {
 
 fn lease(asked: &Lease, output: Output) -> Result<(), Failure> {
     let (lease, mode) = (name(asked.lease), name(asked.mode));
+    if asked.shard.is_some()
+        && mode == "off"
+        && asked.silence.or(asked.cool_down).or(asked.hand_over).is_some()
+    {
+        tracing::warn!("the times have no effect: with `--mode off`, the shard has those of the cluster");
+    }
     let body = DutyBody::Lease {
         lease: lease.clone(),
         mode: mode.clone(),

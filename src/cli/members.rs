@@ -117,7 +117,7 @@ fn perform_and_tell(
 /// Waits until all groups have applied a committed change.
 fn wait_for_groups(change: &MemberChange, wished: Wished) -> Result<(), Failure> {
     let endpoint = steered(&change.asked)?;
-    let until = Instant::now() + Duration::from_secs(change.within);
+    let until = Instant::now() + Duration::from_secs(change.within.min(u32::MAX.into()));
     while let Some(left) = left_to_do(&endpoint, change.node, wished).filter(|_| change.within > 0) {
         if Instant::now() >= until {
             let why =

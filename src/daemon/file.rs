@@ -29,6 +29,7 @@ use super::file_trash::TrashPart;
 use super::home;
 use super::host::{Host, NotBuilt};
 use super::text;
+use super::units;
 use super::watch::Watched;
 
 /// Content of the file. Unknown keys are refused, because a misspelt key would otherwise be ignored silently.
@@ -121,6 +122,7 @@ pub(crate) struct Registering {
     pub(crate) markers: Vec<String>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) appended: Vec<String>,
+    #[serde(default, deserialize_with = "units::seconds")]
     pub(crate) quiet_seconds: Option<u64>,
     pub(crate) hold_deletions: Option<bool>,
     #[serde(default)]
@@ -164,8 +166,11 @@ pub(crate) struct Cores {
 #[derive(Deserialize, Serialize, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Raft {
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) heartbeat_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) election_min_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) election_max_millis: Option<u64>,
     pub(crate) snapshot_entries: Option<u64>,
 }
@@ -176,14 +181,20 @@ pub(crate) struct Transfer {
     pub(crate) direct: Option<bool>,
     pub(crate) congestion: Option<String>,
     pub(crate) spread: Option<String>,
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) delete_grace_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::rate")]
     pub(crate) receive_bytes_per_second: Option<u64>,
+    #[serde(default, deserialize_with = "units::rate")]
     pub(crate) serve_bytes_per_second: Option<u64>,
+    #[serde(default, deserialize_with = "units::rate")]
     pub(crate) shard_receive_bytes_per_second: Option<u64>,
+    #[serde(default, deserialize_with = "units::rate")]
     pub(crate) shard_serve_bytes_per_second: Option<u64>,
     pub(crate) live_share: Option<u8>,
     pub(crate) catch_up_share: Option<u8>,
     pub(crate) scrub_share: Option<u8>,
+    #[serde(default, deserialize_with = "units::days")]
     pub(crate) scrub_days: Option<u16>,
 }
 
@@ -276,6 +287,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     if file.copies == Some(0) || copies as usize > NODES_MAX {
         return Err(wrong("copies", copies.to_string(), "a number of nodes from 1"));
     }
+    let unused = file.unused();
     let (root_must_exist, admin_names) = (file.root_must_exist, std::mem::take(&mut file.admin_names));
     let host = match file.cores.host.as_deref() {
         None => Host::default(),
@@ -291,6 +303,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         return Err(wrong("admin", admin.to_string(), "another address than `listen` is"));
     }
     node.check().map_err(|error| FileError::Config { path: path.to_owned(), error })?;
+    unused.iter().for_each(|key| tracing::warn!("{}: {key}", path.display()));
     Ok(Loaded {
         node,
         names,

@@ -10,6 +10,7 @@ use ringway::ids::Nanos;
 use serde::{Deserialize, Serialize};
 
 use super::file::{FileError, NodeFile};
+use super::units;
 
 /// Keys that a running node takes up when its configuration is read again.
 const TAKEN_UP: [&str; 19] = [
@@ -38,8 +39,11 @@ const TAKEN_UP: [&str; 19] = [
 #[derive(Deserialize, Serialize, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Connections {
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) connect_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) handshake_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) idle_millis: Option<u64>,
 }
 
@@ -126,7 +130,10 @@ impl Changeable {
         let table = toml::from_str(text.trim_start_matches('\u{feff}'));
         let table =
             table.map_err(|error| FileError::Parse { path: path.to_owned(), error: Box::new(error) })?;
-        flatten("", &toml::Value::Table(table), &mut values);
+        let parsed = serde_json::to_value(file).unwrap_or_default();
+        flatten("", &toml::Value::Table(table), &parsed, &mut values);
+        // Such a section has an effect also without keys.
+        values.extend(file.register.keys().map(|shard| (format!("register.{shard}"), String::new())));
         Ok(Self {
             tls,
             tls_unused: tls_unused(file),
@@ -142,8 +149,15 @@ impl Changeable {
     pub(crate) fn changed_since(&self, Values(earlier): &Values) -> (Vec<String>, Vec<String>) {
         let Values(now) = &self.values;
         let keys = now.keys().chain(earlier.keys().filter(|key| !now.contains_key(*key)));
-        let changed = keys.filter(|key| now.get(*key) != earlier.get(*key)).cloned();
-        changed.partition(|key| TAKEN_UP.contains(&key.as_str()))
+        let changed: Vec<_> = keys.filter(|key| now.get(*key) != earlier.get(*key)).collect();
+        let has_changed_key =
+            |section: &str| changed.iter().any(|key| key.starts_with(&format!("{section}.")));
+        changed
+            .iter()
+            .copied()
+            .filter(|key| !has_changed_key(key))
+            .cloned()
+            .partition(|key| TAKEN_UP.contains(&key.as_str()))
     }
 }
 
@@ -164,13 +178,20 @@ fn tls_unused(file: &NodeFile) -> Option<Problem> {
     })
 }
 
-fn flatten(key: &str, value: &toml::Value, values: &mut BTreeMap<String, String>) {
+/// Collects the keys. Numbers come from the parsed file, so that another spelling of a value is no change.
+fn flatten(
+    key: &str,
+    value: &toml::Value,
+    parsed: &serde_json::Value,
+    values: &mut BTreeMap<String, String>,
+) {
     let toml::Value::Table(table) = value else {
-        values.insert(key.to_owned(), value.to_string());
+        values
+            .insert(key.to_owned(), if parsed.is_number() { parsed.to_string() } else { value.to_string() });
         return;
     };
     for (name, value) in table {
         let key = if key.is_empty() { name.clone() } else { format!("{key}.{name}") };
-        flatten(&key, value, values);
+        flatten(&key, value, &parsed[name.as_str()], values);
     }
 }

@@ -26,9 +26,6 @@ impl Registering {
             let alone = || wrong("`appended` needs `engine` or `markers`".to_owned());
             return if self.appended.is_empty() { Ok(None) } else { Err(alone()) };
         }
-        if self.quiet_seconds.is_some() {
-            tracing::warn!("register.{shard}: `quiet_seconds` has no effect beside `engine` or `markers`");
-        }
         let rules = Rules::new(patterns).map_err(|error| wrong(error.to_string()))?;
         Ok(Some(Section { rules, holds_deletions: self.hold_deletions.unwrap_or(true) }))
     }

@@ -7,11 +7,14 @@ use ringway::ids::Nanos;
 use serde::{Deserialize, Serialize};
 
 use super::file::FileError;
+use super::units;
 
 #[derive(Deserialize, Serialize, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct HealthPart {
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) unhealthy_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
     pub(crate) dead_millis: Option<u64>,
 }
 

@@ -8,6 +8,7 @@ use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
 use super::file::FileError;
+use super::units;
 use super::watch::Watched;
 
 /// Longest time for which a trash may keep a file: ten years.
@@ -16,11 +17,13 @@ const KEEP_SECONDS_MAX: u64 = 3650 * 24 * 3600;
 #[derive(Deserialize, Serialize, Debug, Default, PartialEq, Eq)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct TrashPart {
-    keep_seconds: Option<u64>,
-    max_percent: Option<u8>,
-    free_percent: Option<u8>,
-    max_bytes: Option<u64>,
-    max_files: Option<usize>,
+    #[serde(default, deserialize_with = "units::seconds")]
+    pub(super) keep_seconds: Option<u64>,
+    pub(super) max_percent: Option<u8>,
+    pub(super) free_percent: Option<u8>,
+    #[serde(default, deserialize_with = "units::bytes")]
+    pub(super) max_bytes: Option<u64>,
+    pub(super) max_files: Option<usize>,
 }
 
 impl TrashPart {

@@ -4,6 +4,7 @@
 //! - `admin` answers HTTP requests, with the server in `http` and the connection table in `connection_table`.
 //! - `admin_access` checks tokens, and `stream` encrypts the endpoint's connections.
 //! - `file_access` has the keys that a running node takes up again.
+//! - `file_unused` finds keys without effect, and `units` reads sizes and times.
 //! - `content` serves the content of segments to tools.
 //! - `duties` changes duties and leases, and registers compactions.
 //! - `health` scrubs and repairs segments.
@@ -30,6 +31,7 @@ mod file_health;
 mod file_members;
 mod file_owner;
 mod file_trash;
+mod file_unused;
 mod health;
 pub(crate) mod home;
 mod host;
@@ -48,6 +50,7 @@ mod stream;
 mod tails;
 pub(crate) mod text;
 mod trash;
+pub(crate) mod units;
 mod views;
 pub(crate) mod watch;
 
@@ -61,7 +64,7 @@ pub(crate) use change::{ChangeBody, ChangeReport, FileFacts};
 pub(crate) use content::{ChunksBody, ChunksReport, ContentBody};
 pub(crate) use copies::{CopiesBody, RemovalReport};
 pub(crate) use duties::{CompactBody, DutyBody, InviteBody, InviteReport};
-pub(crate) use file::{Cores, DigestPart, Loaded, NodeFile, Raft, Registering, Transfer, load};
+pub(crate) use file::{Cores, DigestPart, FileError, Loaded, NodeFile, Raft, Registering, Transfer, load};
 pub(crate) use file_access::{Changeable, Connections, TlsFiles, Values};
 pub(crate) use file_health::HealthPart;
 pub(crate) use file_trash::TrashPart;
