@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::fs::{self, OpenOptions};
 use std::io::Write;
+use std::net::IpAddr;
 use std::path::{self, Path};
 
 use ringway::engine::new_cluster_id;
@@ -11,7 +12,7 @@ use serde::Serialize;
 use super::args::{Init, Output};
 use super::exit::{Exit, Failure};
 use super::output::print;
-use super::secret;
+use super::{placement, secret};
 use crate::daemon::Address;
 
 #[derive(Serialize)]
@@ -21,18 +22,23 @@ struct Made {
 }
 
 pub(crate) fn run(asked: &Init, output: Output) -> Result<(), Failure> {
+    let admin_ports = admin_ports(&asked.member)?;
+    placement::warn_of_few_nodes(asked.copies.map(u32::from), asked.member.len());
     fs::create_dir_all(&asked.dir).map_err(|error| Failure::from(error).at(asked.dir.display()))?;
     let mut made = Made { cluster: new_cluster_id().to_string(), files: Vec::new() };
     let secret_file = asked.dir.join("secret");
     secret::new(&secret_file)?;
     made.files.push(secret_file.display().to_string());
-    for node in 1..=asked.member.len() {
+    for (node, port) in (1..).zip(&admin_ports) {
         let path = asked.dir.join(format!("node-{node}.toml"));
-        write_new(&path, &text(asked, &made.cluster, node)?)?;
+        write_new(&path, &text(asked, &made.cluster, node, *port)?)?;
         made.files.push(path.display().to_string());
     }
     print(output, &made, |out| {
         made.files.iter().try_for_each(|file| writeln!(out, "created {file}"))?;
+        (1..)
+            .zip(&admin_ports)
+            .try_for_each(|(node, port)| writeln!(out, "node {node}: admin on 127.0.0.1:{port}"))?;
         writeln!(
             out,
             "Copy node-N.toml to host N as /etc/ringway/node.toml, and the secret beside it. Then start `ringway \
@@ -41,17 +47,41 @@ pub(crate) fn run(asked: &Init, output: Output) -> Result<(), Failure> {
     })
 }
 
-/// Returns whether several nodes have the same host, as on a machine for trials.
-fn share_a_host(members: &[Address]) -> bool {
-    let hosts = members.iter().filter_map(|address| Some(address.given().rsplit_once(':')?.0));
-    let hosts: BTreeSet<&str> = hosts.collect();
-    hosts.len() < members.len()
+/// Returns the host and the port of a member. All loopback addresses are one host.
+fn host_and_port(member: &Address) -> (String, u16) {
+    let (host, port) = member.given().rsplit_once(':').expect("an address has a port");
+    let host = match host.trim_matches(['[', ']']).parse::<IpAddr>().map(|ip| ip.to_canonical()) {
+        Ok(ip) if ip.is_loopback() => "localhost".to_owned(),
+        Ok(ip) => ip.to_string(),
+        Err(_) => host.to_lowercase(),
+    };
+    (host, port.parse().expect("an address has a port"))
 }
 
-fn text(asked: &Init, cluster: &str, node: usize) -> Result<String, Failure> {
+/// Returns the admin port of each member: the first one after its own that no node of its host uses.
+fn admin_ports(members: &[Address]) -> Result<Vec<u16>, Failure> {
+    let mut taken: BTreeSet<_> = members.iter().map(host_and_port).collect();
+    let choose = |(index, member): (usize, &Address)| {
+        let wrong = |why| Failure::new(Exit::Usage, why).at(member.given());
+        if members[..index].contains(member) {
+            return Err(wrong("two members have this address"));
+        }
+        let (host, own) = host_and_port(member);
+        let free = (own..=u16::MAX).find(|port| taken.insert((host.clone(), *port))).filter(|_| own > 0);
+        free.ok_or_else(|| {
+            wrong("a port from 1 to 65534 is needed, and a free one after it for the admin endpoint")
+        })
+    };
+    members.iter().enumerate().map(choose).collect()
+}
+
+/// Returns whether several nodes have the same host, as on a machine for trials.
+fn share_a_host(members: &[Address]) -> bool {
+    members.iter().map(|member| host_and_port(member).0).collect::<BTreeSet<_>>().len() < members.len()
+}
+
+fn text(asked: &Init, cluster: &str, node: usize, port: u16) -> Result<String, Failure> {
     let own = asked.member[node - 1].given();
-    let port = own.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok()?.checked_add(1));
-    let port = port.ok_or_else(|| Failure::new(Exit::Usage, "a port from 1 to 65534 is needed").at(own))?;
     let root = match share_a_host(&asked.member) {
         true => format!("{}-{node}", asked.root.display()),
         false => asked.root.display().to_string(),

@@ -39,6 +39,9 @@ pub(super) fn replicas(asked: &Replicas, output: Output) -> Result<(), Failure> 
         }
     }
     let report: PlacementReport = endpoint.post("/v1/placement", &token(&asked.asked.secret_file)?, &body)?;
+    if let Ok(status) = endpoint.status() {
+        warn_of_few_nodes(body.copies, status.members.len());
+    }
     print(output, &report, |out| {
         write_rules(out, &report)?;
         if !asked.dry_run {
@@ -110,5 +113,14 @@ fn write_move(out: &mut dyn Write, planned: &PlannedMove) -> io::Result<()> {
     match planned.from.is_empty() {
         true => writeln!(out),
         false => writeln!(out, " deleted from {}", list(&planned.from)),
+    }
+}
+
+/// Warns of a number of copies that the cluster is too small for.
+pub(super) fn warn_of_few_nodes(copies: Option<u32>, nodes: usize) {
+    if let Some(copies) = copies.filter(|copies| *copies as usize > nodes) {
+        tracing::warn!(
+            "{copies} copies need as many nodes; each shard has at most {nodes} until more nodes join"
+        );
     }
 }

@@ -16,6 +16,7 @@ use super::root::write_durably;
 use crate::cli::args::Up;
 use crate::cli::exit::{Exit, Failure};
 use crate::cli::secret::{self, read_random};
+use crate::cli::{log, placement};
 use crate::daemon::{self, NodeFile};
 
 /// Name of a node's configuration file in the node's root.
@@ -38,6 +39,8 @@ pub(super) struct Plan {
     pub(super) seats: Vec<Seat>,
     /// Number of shards.
     pub(super) shards: u32,
+    /// Number of copies in the configuration, or 0.
+    copies: u32,
     /// Whether this start created the cluster.
     pub(super) is_new: bool,
     /// Whether node 1 replicates shard 0 as cuts.
@@ -93,11 +96,15 @@ impl Plan {
         let first = plan.seats[0].listen.port();
         if asked.port != 0 && asked.port != first {
             // The first release accepted the option and ignored it.
-            eprintln!(
-                "ringway: --port is not used: the cluster in {} has the ports from {first}",
-                root.display()
-            );
+            let root = root.display();
+            log::say(&format!(
+                "ringway: --port is not used: the cluster in {root} has the ports from {first}"
+            ));
         }
+        if asked.copies.is_some_and(|copies| u32::from(copies) != plan.copies) {
+            tracing::warn!("--copies has no effect on an existing cluster; use `ringway cluster replicas`");
+        }
+        placement::warn_of_few_nodes(asked.copies.map(u32::from), plan.seats.len());
         Ok(plan)
     }
 
@@ -136,7 +143,15 @@ fn read(root: &Path, secret_file: PathBuf, live: Option<&Live>) -> Result<Plan, 
     for node in 2..=count as u64 {
         seats.push(load(node)?.0);
     }
-    Ok(Plan { root: root.to_owned(), secret_file, seats, shards, is_new: false, is_live })
+    Ok(Plan {
+        root: root.to_owned(),
+        secret_file,
+        seats,
+        shards,
+        copies: loaded.copies,
+        is_new: false,
+        is_live,
+    })
 }
 
 /// Writes the files of the nodes. The file of node 1 is written last and marks the cluster as complete. Without it, the
