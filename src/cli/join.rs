@@ -7,6 +7,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io::{self, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::{self, Path, PathBuf};
+use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
@@ -20,7 +21,7 @@ use super::join_add::{Applicant, soon};
 use super::output::shell_word;
 use super::stop::stop_signal;
 use super::{access, node};
-use crate::daemon::{self, Address, InviteBody, InviteReport};
+use crate::daemon::{self, Address, InviteBody, InviteReport, Loaded};
 
 /// Time to wait for the answer of a seed.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -32,13 +33,14 @@ const PREVIOUS_SECRET: &str = "previous-secret";
 /// Runs the node. Its configuration is made first if there is none.
 pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
     let (config, undecided) = (asked.root.join("node.toml"), asked.root.join(UNDECIDED));
-    let mut stop = None;
+    let stop = stop_signal()?;
     loop {
         let is_new = !config.exists();
         if is_new {
             configure(asked, &config)?;
         }
         let loaded = daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
+        warn_of_unused(asked, &loaded, &config);
         let mut applicant = Some(Applicant {
             seeds: seeds(asked),
             admin_tokens: access::read(&loaded)?.admin.tokens,
@@ -58,14 +60,10 @@ pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
             }
             Ok(adding.take_if(|adding| adding.is_finished()).is_some_and(|done| done.join().unwrap_or(false)))
         };
-        let stop = match &stop {
-            Some(stop) => stop,
-            None => &*stop.insert(stop_signal()?),
-        };
         let config = config.clone();
         let args =
             args::Node { config, host: None, bootstrap: false, bootstrap_node: None, stop_with_stdin: false };
-        if !node::run_until(&args, output, stop, &mut has_lost)? {
+        if !node::run_until(&args, output, &stop, &mut has_lost)? {
             return Ok(());
         }
         // A start without a configuration finishes the job, if this process is killed.
@@ -73,6 +71,22 @@ pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
         fs::remove_file(&args.config)
             .and_then(|()| File::open(&asked.root)?.sync_all())
             .map_err(at(&args.config))?;
+    }
+}
+
+/// Warns of the flags that differ from the configuration of an earlier start.
+fn warn_of_unused(asked: &Join, loaded: &Loaded, config: &Path) {
+    let flags = [
+        ("--listen", asked.listen != loaded.node.listen),
+        ("--admin", asked.admin.is_some() && asked.admin != loaded.admin),
+        ("--node", asked.node.is_some_and(|node| node != loaded.node.node.0)),
+        ("--certs", asked.certs.is_some() && loaded.changeable.tls.is_none()),
+    ];
+    for (flag, _) in flags.iter().filter(|(_, differs)| *differs) {
+        tracing::warn!(
+            "{flag} has no effect on the configuration after the first start; edit {}",
+            config.display()
+        );
     }
 }
 
@@ -152,6 +166,9 @@ fn invited(seeds: &[args::Endpoint], tokens: &[JoinToken]) -> Result<(Invitation
         });
         match answer {
             Ok(invitation) => return Ok(invitation),
+            Err(_) if stop_signal()?.load(Ordering::Relaxed) => {
+                return Err(Failure::new(Exit::Interrupted, "interrupted before a seed answered"));
+            }
             Err(error) => last = error,
         }
     }

@@ -15,11 +15,12 @@ use ringway::engine::Problem;
 use tracing::Level;
 use tracing::level_filters::LevelFilter;
 use tracing_subscriber::Layer;
-use tracing_subscriber::filter::{ParseError, Targets};
+use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::reload;
 use tracing_subscriber::util::SubscriberInitExt;
 
+use super::log_levels::Levels;
 use super::log_queue::LogQueue;
 use crate::daemon::recent;
 
@@ -73,17 +74,20 @@ fn writer() -> Box<dyn Write> {
 /// # Errors
 /// The text is no list of modules and levels.
 pub(super) fn set(levels: Option<&str>) -> Result<(), String> {
-    let parse = |text: &str| {
-        targets_of(text).map_err(|error| format!("log: {text:?} is no list of modules and levels: {error}"))
-    };
-    let targets = levels.map(parse).transpose()?;
-    SETTER.get().iter().for_each(|set| set(targets.clone()));
+    let targets = levels.map(|text| targets_of("log", text)).transpose()?.flatten();
+    match SETTER.get() {
+        Some(set) => set(targets),
+        None if targets.is_some() => say("ringway: the key `log` has no effect while RUST_LOG is set"),
+        None => {}
+    }
     Ok(())
 }
 
-/// Parses a list of modules and levels. The consensus library logs each of its steps, so it is off unless it is named.
-fn targets_of(text: &str) -> Result<Targets, ParseError> {
-    if text.contains("openraft") { text.parse() } else { format!("openraft=off,{text}").parse() }
+/// Parses the levels of a setting. Warnings about levels bypass the filter, which might hide them.
+pub(super) fn targets_of(setting: &str, text: &str) -> Result<Option<Targets>, String> {
+    let Levels { targets, warnings } = Levels::parse(text).map_err(|why| format!("{setting}: {why}"))?;
+    warnings.iter().for_each(|warning| say(&format!("ringway: {setting}: {warning}")));
+    Ok(targets)
 }
 
 /// Sends the events of the library to standard error. The default level is `warn`, and the flags change it.
@@ -98,28 +102,27 @@ pub(crate) fn start(verbose: u8, quiet: bool) {
     // openraft logs each step of its workers, which is thousands of lines per second on an idle node.
     let consensus = if verbose >= 3 { level.into() } else { LevelFilter::OFF };
     let by_flags = Targets::new().with_default(level).with_target("openraft", consensus);
-    let given = std::env::var("RUST_LOG").ok().filter(|given| !given.is_empty());
-    let given = given.map(|given| targets_of(&given).map_err(|error| (given, error)));
-    let (targets, refused) = match given {
-        None => (by_flags, None),
-        Some(Ok(targets)) => (targets, None),
-        Some(Err(refused)) => (by_flags, Some(refused)),
+    let given = std::env::var_os("RUST_LOG").unwrap_or_default();
+    let given = targets_of("RUST_LOG", &given.to_string_lossy());
+    let given = given.inspect_err(|why| say(&format!("ringway: {why}"))).unwrap_or_default();
+    let is_fixed = given.is_some();
+    let choose = move |setting: &str, given: Option<Targets>| {
+        if given.is_some() && verbose > 0 {
+            say(&format!("ringway: --verbose has no effect on the log while {setting} is set"));
+        }
+        given.unwrap_or_else(|| by_flags.clone())
     };
     let is_colourful = io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none();
     let lines =
         tracing_subscriber::fmt::layer().with_writer(writer).with_ansi(is_colourful).with_target(false);
-    let (filter, handle) = reload::Layer::new(targets.clone());
+    let (filter, handle) = reload::Layer::new(choose("RUST_LOG", given));
     tracing_subscriber::registry().with(recent::layer()).with(lines.with_filter(filter)).init();
-    let is_fixed = std::env::var_os("RUST_LOG").is_some_and(|given| !given.is_empty());
     let set = move |new: Option<Targets>| {
         // Without a subscriber, there is no log to change.
-        let _ended = handle.reload(new.unwrap_or_else(|| targets.clone()));
+        let _ended = handle.reload(choose("the key `log`", new));
     };
     if !is_fixed {
         let _only_once = SETTER.set(Box::new(set));
-    }
-    if let Some((given, error)) = refused {
-        tracing::warn!(%error, "RUST_LOG={given:?} is no list of modules and levels, such as info,ringway::raft=debug");
     }
 }
 
@@ -134,7 +137,9 @@ mod tests {
 
     #[test]
     fn the_consensus_library_logs_only_if_it_is_named() {
-        let logs = |text, module| targets_of(text).expect("a list").would_enable(module, &Level::INFO);
+        let logs = |text, module| {
+            targets_of("log", text).ok().flatten().expect("a list").would_enable(module, &Level::INFO)
+        };
         assert!(logs("info", "ringway::raft") && !logs("info", "openraft::core"));
         assert!(logs("warn,openraft=info", "openraft::core"));
     }

@@ -8,7 +8,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use ringway::engine::{BootstrapError, Builder, Engine, OpenError, block_on};
-use ringway::ids::ShardId;
+use ringway::ids::{NodeId, ShardId};
 use serde::Serialize;
 
 use super::access::{self, ReadAccess};
@@ -18,9 +18,9 @@ use super::log;
 use super::output::announce;
 use super::reload::Running;
 use super::stop::{pause, reload_signal, stop_signal};
-use super::systemd;
+use super::{node_config, open_files, systemd};
 use crate::daemon::cuts::{self, presets, runners};
-use crate::daemon::{self, Admin, AdminAccess, Executors, Host, Loaded, elsewhere, names, watch};
+use crate::daemon::{Admin, AdminAccess, Executors, Loaded, elsewhere, names, watch};
 
 /// Longest interval between two checks whether the node has to stop. A signal ends it early.
 const STOP_INTERVAL: Duration = Duration::from_millis(250);
@@ -64,7 +64,11 @@ pub(super) fn run_until(
 ) -> Result<bool, Failure> {
     let mut is_first = true;
     loop {
-        match run_once(asked, output, (stop, is_replaced), is_first)? {
+        let Some(loaded) = node_config::load(&asked.config, stop)? else {
+            systemd::stopping();
+            return Ok(false);
+        };
+        match run_once(asked, loaded, output, (stop, is_replaced), is_first)? {
             End::LeftBehind => is_first = false,
             ended @ (End::Stopped | End::Replaced) => return Ok(ended == End::Replaced),
         }
@@ -73,18 +77,17 @@ pub(super) fn run_until(
 
 fn run_once(
     asked: &args::Node,
+    loaded: Loaded,
     output: Output,
     ends: (&AtomicBool, IsReplaced<'_>),
     is_first: bool,
 ) -> Result<End, Failure> {
-    let loaded = daemon::load(&asked.config).map_err(|error| Failure::new(Exit::Config, error))?;
-    let host = asked.host.unwrap_or(loaded.host);
-    host.check().map_err(|error| Failure::new(Exit::Usage, error))?;
-    if host != Host::Pinned && loaded.node.cores.pin {
-        return Err(Failure::new(
-            Exit::Usage,
-            "cores.pin binds threads of the host `pinned`, and no other's",
-        ));
+    let host = node_config::host(asked.host, &loaded)?;
+    open_files::check(loaded.node.shards);
+    if let Some(founder) =
+        asked.bootstrap_node.filter(|node| !loaded.node.members.contains_key(&NodeId(*node)))
+    {
+        tracing::warn!("--bootstrap-node has no effect: node {founder} is not among the members");
     }
     log::set(loaded.changeable.log.as_deref()).map_err(|why| Failure::new(Exit::Config, why))?;
     let read = access::read(&loaded)?;
@@ -100,6 +103,7 @@ fn run_once(
         Box::new(move || running.upgrade().ok_or("the node is stopping")?.reload())
     });
     names::follow(engine.clone(), loaded.names)?;
+    node_config::compare_copies(engine.clone(), loaded.copies)?;
     let plain = loaded.register.iter().filter_map(|watched| engine.shard(ShardId(watched.shard)).ok());
     plain.for_each(|shard| presets::suggest(&shard));
     watch::start(&engine, loaded.register)?;
@@ -113,17 +117,13 @@ fn run_once(
         listening: engine.address().to_string(),
         admin: admin.as_ref().map(|admin| admin.address().to_string()),
     };
-    let tell = || {
-        announce(output, &ready, |out| {
-            let admin = ready.admin.as_ref().map(|admin| format!(", admin on {admin}")).unwrap_or_default();
-            writeln!(out, "node {node} listens on {}{admin}", ready.listening)
-        })
-    };
-    let told = if is_first { tell() } else { Ok(()) };
-    systemd::started(&engine)?;
+    if is_first {
+        tell(&ready, output);
+    }
+    systemd::opened(&engine)?;
     let founds = asked.bootstrap || asked.bootstrap_node == Some(node);
-    let ended = told.and_then(|()| work(&running, &executors, founds && is_first, ends));
-    if !matches!(ended, Ok(End::Replaced)) {
+    let ended = work(&running, &executors, founds && is_first, ends);
+    if matches!(ended, Ok(End::Stopped) | Err(_)) {
         systemd::stopping();
     }
     runners::finish();
@@ -133,8 +133,18 @@ fn run_once(
     engine.shut_down();
     let hosted = executors.join().map_err(Failure::failed);
     drop(admin);
+    systemd::closed();
     let ended = ended?;
     hosted.map(|()| ended)
+}
+
+/// Prints the addresses of the node. Standard output is often a part of the log, so its failure does not stop the node.
+fn tell(ready: &Ready, output: Output) {
+    let admin = ready.admin.as_ref().map(|admin| format!(", admin on {admin}")).unwrap_or_default();
+    let line = format!("node {} listens on {}{admin}", ready.node, ready.listening);
+    if let Err(failure) = announce(output, ready, |out| writeln!(out, "{line}")) {
+        tracing::warn!("{line}, and cannot print that: {}", failure.message);
+    }
 }
 
 /// Returns the description of the node.

@@ -5,17 +5,17 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
-use ringway::engine::Problem;
+use ringway::engine::{IdentityError, Problem, shards_of};
 use serde::Serialize;
 
 use super::args::{Cli, Command, ConfigCommand, CutsCommand, Output, SecretCommand};
 use super::exit::{Exit, Failure};
 use super::output::{count, in_order, print, write};
-use super::stop::end_on_signal;
+use super::stop::{end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_stray_signals};
 use super::{
     access, adopt, ask, backup, certs, change, cluster, copy, cuts, deletions, digest, doctor, drain, fetch,
-    follow, health, init, join, log, members, node, recover, rejoin, reload, runner, seal, secret, support,
-    sync, trash, up, verify,
+    follow, health, init, join, log, members, node, node_config, open_files, recover, rejoin, reload, runner,
+    seal, secret, support, sync, trash, up, verify,
 };
 use crate::daemon;
 
@@ -35,41 +35,37 @@ struct Checked {
 
 pub(crate) fn main() -> ExitCode {
     let cli = Cli::parse();
-    let serves = matches!(
-        cli.command,
-        Command::Up(_) | Command::Node(_) | Command::Join(_) | Command::Serve(_) | Command::Run(_)
-    );
-    let detached = if serves { log::detach() } else { Ok(()) };
+    let prepared = prepare_process(&cli.command);
     log::start(cli.verbose, cli.quiet);
-    match detached.map_err(Failure::from).and_then(|()| run(cli)) {
+    match prepared.and_then(|()| run(cli)) {
         Ok(()) => {
             log::finish(None);
             ExitCode::SUCCESS
         }
         Err(Failure { exit, message }) => {
-            log::finish(Some(&format!("ringway: {}", in_order(&message))));
+            log::finish(Some(&format!("ringway: {}", in_order(&open_files::explain(message)))));
             exit.into()
         }
     }
 }
 
-/// Sets the handling of signals and the limit of open files.
+/// Sets the handling of signals, the way of the log, and the limit of open files.
 fn prepare_process(command: &Command) -> Result<(), Failure> {
-    // These commands handle signals themselves, so that they can stop cleanly.
-    let stops = matches!(
-        command,
-        Command::Up(_)
-            | Command::Node(_)
-            | Command::Join(_)
-            | Command::Serve(_)
-            | Command::Pull(_)
-            | Command::Run(_)
-    );
-    if !stops {
+    let reloads = matches!(command, Command::Node(_) | Command::Join(_));
+    let serves = reloads || matches!(command, Command::Up(_) | Command::Serve(_) | Command::Run(_));
+    // These commands look at the flag themselves, so that they can stop cleanly.
+    if serves || matches!(command, Command::Pull(_)) {
+        stop_signal()?;
+        if reloads { reload_signal().map(drop) } else { stop_on_hang_up() }?;
+    } else {
         end_on_signal()?;
     }
+    if serves {
+        survive_stray_signals()?;
+        log::detach()?;
+    }
     // The engine of `run` would inherit the limit, and may not expect a high one.
-    if stops && !matches!(command, Command::Run(_)) {
+    if !matches!(command, Command::Run(_)) {
         ringway::engine::raise_open_files();
     }
     Ok(())
@@ -77,7 +73,13 @@ fn prepare_process(command: &Command) -> Result<(), Failure> {
 
 fn run(cli: Cli) -> Result<(), Failure> {
     let Cli { command, output, verbose, quiet } = cli;
-    prepare_process(&command)?;
+    let is_raw = matches!(
+        command,
+        Command::Fetch(_) | Command::Follow(_) | Command::Run(_) | Command::Completions { .. }
+    );
+    if is_raw && output == Output::Json {
+        tracing::warn!("--output has no effect on this command");
+    }
     match command {
         Command::Up(asked) => up::run(&asked, output, up::Verbosity { verbose, quiet }),
         Command::Node(asked) => node::run(&asked, output),
@@ -143,6 +145,15 @@ fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
     let tls = access::read(&loaded)?.tls;
     tls.iter().try_for_each(access::OwnTls::check)?;
+    node_config::host(None, &loaded)?;
+    let levels = loaded.changeable.log.as_deref().unwrap_or_default();
+    log::targets_of("log", levels).map_err(|why| Failure::new(Exit::Config, why).at(config.display()))?;
+    let (root, expected) = (&loaded.node.root, loaded.node.shards);
+    if let Some(found) = shards_of(root).ok().filter(|found| *found != expected) {
+        return Err(
+            Failure::new(Exit::Config, IdentityError::OtherShards { expected, found }).at(root.display())
+        );
+    }
     let (node, members, shards) = (loaded.node.node.0, loaded.node.members.len(), loaded.node.shards);
     let problems =
         loaded.changeable.tls_unused.into_iter().chain(tls.and_then(|tls| tls.problem())).collect();

@@ -1,30 +1,36 @@
 //! Messages to the service manager: the node is ready, its cores run, it stops. Without `NOTIFY_SOCKET` in the
 //! environment, nobody is told.
+//!
+//! A process may close its node and open it again. systemd sees one start and one stop all the same.
 
-use std::io;
-use std::thread;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::{io, thread};
 
-use ringway::engine::{Engine, NoAnswer};
+use ringway::engine::Engine;
 use sd_notify::NotifyState;
 
-fn tell(state: NotifyState<'_>) {
-    if let Err(error) = sd_notify::notify(&[state]) {
-        tracing::warn!("the service manager was not told about the node's state: {error}");
-    }
+/// Tells why the node is not open. `systemctl status` shows the line.
+pub(super) fn waiting(why: &str) {
+    tell(NotifyState::Status(why));
 }
 
 /// Tells that the node is open. With `WatchdogSec=` in its unit, the node then tells regularly that every core answers.
 /// A core that hangs ends these messages, and systemd starts the node again.
-pub(crate) fn started(engine: &Engine) -> io::Result<()> {
+pub(super) fn opened(engine: &Engine) -> io::Result<()> {
+    static HAS_STARTED: AtomicBool = AtomicBool::new(false);
+    *open_node() = Some(engine.clone());
+    tell(NotifyState::Status(""));
+    if HAS_STARTED.swap(true, Ordering::Relaxed) {
+        return Ok(());
+    }
     tell(NotifyState::Ready);
     let Some(limit) = sd_notify::watchdog_enabled() else { return Ok(()) };
-    let engine = engine.clone();
     let watch = move || {
         loop {
-            match engine.status().wait() {
-                Ok(_) => tell(NotifyState::Watchdog),
-                Err(NoAnswer::Busy) => {}
-                Err(NoAnswer::Stopped) => return,
+            let engine = open_node().clone();
+            if engine.is_none_or(|engine| engine.status().wait().is_ok()) {
+                tell(NotifyState::Watchdog);
             }
             thread::sleep(limit / 3);
         }
@@ -32,7 +38,23 @@ pub(crate) fn started(engine: &Engine) -> io::Result<()> {
     thread::Builder::new().name("ringway-watchdog".to_owned()).spawn(watch).map(drop)
 }
 
-/// Tells that the node stops.
-pub(crate) fn stopping() {
+/// Feeds the watchdog until the node is open again, which may take as long as a start.
+pub(super) fn closed() {
+    *open_node() = None;
+}
+
+/// Tells that the process ends. No message takes this back: systemd kills the process after `TimeoutStopSec=`.
+pub(super) fn stopping() {
     tell(NotifyState::Stopping);
+}
+
+fn open_node() -> MutexGuard<'static, Option<Engine>> {
+    static NODE: Mutex<Option<Engine>> = Mutex::new(None);
+    NODE.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+fn tell(state: NotifyState<'_>) {
+    if let Err(error) = sd_notify::notify(&[state]) {
+        tracing::warn!("the service manager was not told about the node's state: {error}");
+    }
 }

@@ -8,7 +8,7 @@ use std::thread;
 use rustix::fs::{OFlags, fcntl_setfl};
 
 use super::pair::{Pair, silent};
-use support::binary::ringway;
+use support::binary::{program, ringway};
 use support::wait::until;
 
 fn full_pipe() -> (PipeReader, PipeWriter) {
@@ -58,6 +58,21 @@ fn a_node_whose_output_is_never_read_stops() {
     pair.start(2, &mut silent());
     pair.until_ready();
     pair.stop(1);
+}
+
+/// Regression test: a full disk under the log ended the node at its first line, and `ulimit -f` killed it.
+#[test]
+fn a_node_whose_log_has_no_room_works() {
+    let mut pair = Pair::new();
+    let full = || fs::File::options().write(true).open("/dev/full").expect("Linux");
+    let long = fs::File::options().create(true).append(true).open(pair.dir.path().join("log")).expect("made");
+    long.set_len(1 << 30).expect("a hole");
+    let limited = ["-c", r#"ulimit -f 1000000 && exec "$0" -v "$@""#];
+    pair.start(1, Command::new("sh").args(limited).arg(program()).stdout(full()).stderr(long));
+    pair.start(2, ringway().arg("-v").stdout(full()).stderr(full()));
+    pair.until_ready();
+    until("the log is a problem", || is_stalled(&pair));
+    (1..=2).for_each(|node| pair.stop(node));
 }
 
 #[test]

@@ -5,3 +5,4 @@ mod other_user;
 mod pair;
 mod reload;
 mod seccomp;
+mod surroundings;

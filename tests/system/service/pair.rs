@@ -41,9 +41,7 @@ impl Pair {
     /// Starts a node. `command` is the program, or a launcher with the program as its last argument.
     pub fn start(&mut self, node: usize, command: &mut Command) {
         ports::until_free(self.addresses[node - 1]);
-        command
-            .args(["node", "--bootstrap-node", "1", "--config"])
-            .arg(self.dir.path().join(format!("{node}.toml")));
+        command.args(["node", "--bootstrap-node", "1", "--config"]).arg(self.config(node));
         self.children[node - 1] = Some(command.stdin(Stdio::null()).spawn().expect("it starts"));
     }
 
@@ -52,6 +50,24 @@ impl Pair {
         let child = self.children[node - 1].as_mut().expect("it runs");
         send_signal(child.id(), libc::SIGTERM);
         assert!(until_some("the node stops", || child.try_wait().expect("a child")).success());
+    }
+
+    pub fn signal(&self, node: usize, signal: i32) {
+        send_signal(self.children[node - 1].as_ref().expect("it runs").id(), signal);
+    }
+
+    pub fn config(&self, node: usize) -> PathBuf {
+        self.dir.path().join(format!("{node}.toml"))
+    }
+
+    /// Replaces a text in a node's configuration, in one step.
+    pub fn edit(&self, node: usize, from: &str, to: &str) {
+        let (text, new) =
+            (fs::read_to_string(self.config(node)).expect("there"), self.dir.path().join("new"));
+        assert!(text.contains(from), "{text}");
+        fs::write(&new, text.replace(from, to))
+            .and_then(|()| fs::rename(&new, self.config(node)))
+            .expect("written");
     }
 
     pub fn until_ready(&self) {

@@ -1,0 +1,159 @@
+//! Tests a process under signals, a service manager, a missing name and a limit of open files.
+
+use std::fs::{self, File};
+use std::net::TcpListener;
+use std::os::unix::net::UnixDatagram;
+use std::process::{Command, Stdio};
+use std::sync::mpsc::{self, Receiver};
+use std::thread;
+
+use serde_json::json;
+
+use super::pair::{Pair, silent};
+use support::binary::{Running, program, refused, ringway};
+use support::wait::{PATIENCE, until, until_some};
+
+fn logging(pair: &Pair) -> Command {
+    let mut command = silent();
+    command.stderr(File::create(pair.dir.path().join("log")).expect("made"));
+    command
+}
+
+#[track_caller]
+fn until_logged(pair: &Pair, words: &str) {
+    until(words, || fs::read_to_string(pair.dir.path().join("log")).expect("there").contains(words));
+}
+
+/// Returns the program after a line of the shell.
+fn after(line: &str) -> Command {
+    let mut command = Command::new("sh");
+    command.args(["-c", &format!(r#"{line} && exec "$0" "$@""#)]).arg(program()).stdout(Stdio::null());
+    command
+}
+
+/// Returns the start of a `listen` line that does not resolve. The name is too long for DNS, so no query is sent.
+fn nameless() -> String {
+    format!("listen = '{}:1' #", "x".repeat(64))
+}
+
+/// Regression test: the node ended with 3, after which systemd does not start it. An early SIGHUP killed it.
+#[test]
+fn a_node_waits_for_its_name_and_obeys_signals_meanwhile() {
+    let mut pair = Pair::new();
+    pair.edit(1, "listen =", &nameless());
+    pair.start(1, logging(&pair).arg("-q"));
+    until_logged(&pair, "the node waits for its own name");
+    pair.stop(1);
+    pair.start(1, &mut logging(&pair));
+    until_logged(&pair, "the node waits for its own name");
+    pair.signal(1, libc::SIGUSR1);
+    until_logged(&pair, "SIGUSR1 has no effect");
+    pair.edit(1, &nameless(), "listen =");
+    pair.signal(1, libc::SIGHUP);
+    until("the node answers", || pair.ask(1, &["status"]).status.success());
+}
+
+/// Starts node 2 under a service manager, and returns the messages up to `STOPPING=1`.
+fn start_managed(pair: &mut Pair) -> Receiver<String> {
+    let path = pair.dir.path().join("notify");
+    let (socket, (sender, messages)) = (UnixDatagram::bind(&path).expect("bound"), mpsc::channel());
+    thread::spawn(move || {
+        let mut bytes = [0; 999];
+        while let Ok(count) = socket.recv(&mut bytes) {
+            let message = String::from_utf8_lossy(&bytes[..count]).trim().to_owned();
+            if sender.send(message.clone()).is_err() || message == "STOPPING=1" {
+                return;
+            }
+        }
+    });
+    pair.start(
+        2,
+        silent().env("NOTIFY_SOCKET", path).env("WATCHDOG_USEC", "90000").env_remove("WATCHDOG_PID"),
+    );
+    messages
+}
+
+/// Regression test: a node that was left behind sent STOPPING=1 and went on, so systemd killed it 90 seconds later.
+#[test]
+fn a_node_that_opens_again_feeds_the_watchdog_and_reports_one_start_and_one_stop() {
+    let mut pair = Pair::new();
+    (1..=2).for_each(|node| pair.start(node, &mut silent()));
+    pair.until_ready();
+    (1..=2).for_each(|node| pair.stop(node));
+    let recovered = ringway().args(["recover", "--yes", "--config"]).arg(pair.config(1)).output();
+    refused(&recovered.expect("it runs"), 0, "");
+    let messages = start_managed(&mut pair);
+    let expect = |wanted: &str| {
+        until(wanted, || {
+            let message = messages.recv_timeout(PATIENCE).expect(wanted);
+            assert!(message == wanted || !["READY=1", "STOPPING=1"].contains(&message.as_str()), "{message}");
+            message.starts_with(wanted)
+        });
+    };
+    expect("READY=1");
+    // The missing name holds node 2 between its two runs.
+    pair.edit(2, "listen =", &nameless());
+    pair.start(1, &mut silent());
+    ["STATUS=waiting", "WATCHDOG=1", "WATCHDOG=1"].into_iter().for_each(expect);
+    pair.edit(2, &nameless(), "listen =");
+    pair.signal(2, libc::SIGHUP);
+    until("node 2 is open again", || pair.ask(2, &["status"]).status.success());
+    pair.stop(2);
+    expect("STOPPING=1");
+}
+
+#[test]
+fn a_low_hard_limit_of_open_files_is_explained_and_a_low_soft_one_is_raised() {
+    let mut pair = Pair::new();
+    pair.edit(1, "shards = 1", "shards = 4");
+    let ended =
+        after("ulimit -n 40").args(["node", "--config"]).arg(pair.config(1)).output().expect("it runs");
+    refused(&ended, 1, "4 shards needs about 304 open files, and the limit is 40");
+    refused(&ended, 1, "for each shard; raise the hard limit");
+    pair.start(1, after("ulimit -Sn 40").stderr(Stdio::null()));
+    until("the node answers", || pair.ask(1, &["status"]).status.success());
+}
+
+/// Regression test: the handler panicked at its line, and the command went on. SIGHUP gave a pull no clean end.
+#[test]
+fn a_command_whose_standard_error_is_full_ends_cleanly_at_a_signal() {
+    for (args, signal) in [(&["status", "--endpoint"][..], libc::SIGTERM), (&["pull"], libc::SIGHUP)] {
+        let (pair, mute) = (Pair::new(), TcpListener::bind("127.0.0.1:0").expect("a port"));
+        // The tests themselves may run under nohup.
+        let mut command = Command::new("env");
+        command.arg("--default-signal=HUP").arg(program()).current_dir(pair.dir.path());
+        command.args(args).arg(mute.local_addr().expect("bound").to_string());
+        command.args((args == ["pull"]).then_some("dest")).args(["--secret-file", "secret"]);
+        command.stderr(File::options().write(true).open("/dev/full").expect("Linux"));
+        let mut running = Running::start(command);
+        mute.set_nonblocking(true).expect("ours");
+        let _connection = until_some("the command connects", || mute.accept().ok());
+        running.signal(signal);
+        assert_eq!(running.wait().code(), Some(130), "{args:?}");
+    }
+}
+
+#[test]
+fn settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
+    let mut pair = Pair::new();
+    pair.edit(2, "shards", "log = 'warning'\nhealth.dead_millis = 60000\nshards");
+    (1..=2).for_each(|node| pair.start(node, &mut silent()));
+    pair.until_ready();
+    pair.edit(2, "dead_millis = 60000", "dead_millis = '1m'\nregister.0 = {}");
+    assert_eq!(pair.told(2, &["reload"])["needs_restart"], json!(["register.0"]));
+    let replicas = ["cluster", "replicas", "7", "--yes", "--replace-after", "1.5h"];
+    let set = until_some("the level permits it", || {
+        Some(pair.ask(2, &replicas)).filter(|set| set.status.success())
+    });
+    refused(&set, 0, "each shard has at most 2 until more nodes join");
+    assert_eq!(pair.told(2, &["cluster", "shards"])["replace_after_seconds"], 5400);
+    pair.stop(2);
+    pair.edit(2, "register.0 = {}", "copies = 2");
+    pair.start(2, &mut logging(&pair));
+    // The unknown word in `log` once switched all warnings off.
+    until_logged(&pair, "`copies = 2` has no effect: the cluster has 7");
+    pair.edit(2, "shards = 1", "shards = 4");
+    let checked =
+        ringway().args(["config", "check", "--config"]).arg(pair.config(2)).output().expect("it runs");
+    refused(&checked, 3, "and 4 are configured");
+}
