@@ -15,3 +15,4 @@ mod joining;
 mod rejoin;
 mod silent;
 mod tools;
+mod values;
