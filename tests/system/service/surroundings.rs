@@ -75,7 +75,8 @@ fn start_managed(pair: &mut Pair) -> Receiver<String> {
 
 /// Regression test: a node that was left behind sent STOPPING=1 and went on, so systemd killed it 90 seconds later.
 #[test]
-fn a_node_that_opens_again_feeds_the_watchdog_and_reports_one_start_and_one_stop() {
+#[ignore = "long tier"]
+fn long_a_node_that_opens_again_feeds_the_watchdog_and_reports_one_start_and_one_stop() {
     let mut pair = Pair::new();
     (1..=2).for_each(|node| pair.start(node, &mut silent()));
     pair.until_ready();
@@ -134,7 +135,8 @@ fn a_command_whose_standard_error_is_full_ends_cleanly_at_a_signal() {
 }
 
 #[test]
-fn settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
+#[ignore = "long tier"]
+fn long_settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
     let mut pair = Pair::new();
     pair.edit(2, "shards", "log = 'warning'\nhealth.dead_millis = 60000\nshards");
     (1..=2).for_each(|node| pair.start(node, &mut silent()));
