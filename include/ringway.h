@@ -186,7 +186,7 @@ void ringway_shut_down(struct RingwayEngine *engine);
 
 // Encrypts the connections with other nodes. `mode` is a `RingwayTls`. The other arguments are the contents of PEM
 // files, and are copied. `key` is null if `certificate` has the key too, as the files of `ringway certs` do.
-// `ringway_open` refuses the certificate of another node. Since interface 2.
+// `ringway_open` refuses the certificate of another node, and `ringway_problems` names other flaws. Since interface 2.
 enum RingwayResult ringway_config_tls(struct RingwayConfig *config,
                                       int32_t mode,
                                       const char *authority,
@@ -194,7 +194,8 @@ enum RingwayResult ringway_config_tls(struct RingwayConfig *config,
                                       const char *key);
 
 // Gives a running node its first certificates, renewed ones, or another mode. The arguments are those of
-// `ringway_config_tls`. After `RINGWAY_RESULT_INVALID`, the node keeps its settings. Since interface 2.
+// `ringway_config_tls`. A certificate that peers would refuse gives `RINGWAY_RESULT_INVALID`, and the node keeps its
+// settings. Since interface 2.
 enum RingwayResult ringway_set_tls(const struct RingwayEngine *engine,
                                    int32_t mode,
                                    const char *authority,

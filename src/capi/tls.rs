@@ -1,12 +1,13 @@
 //! Certificates of a node.
 
 use std::ffi::c_char;
+use std::time::{SystemTime, UNIX_EPOCH};
 
 use super::open::change;
 use super::pointers::{borrowed, locked, text};
 use super::{Fault, RingwayConfig, RingwayEngine, RingwayResult, call};
 use crate::config::TlsMode;
-use crate::engine::{Certificates, OpenError, block_on};
+use crate::engine::{CertificateRole, Certificates, block_on};
 
 /// Rule for connections without TLS.
 #[repr(C)]
@@ -20,7 +21,7 @@ pub enum RingwayTls {
 
 /// Encrypts the connections with other nodes. `mode` is a `RingwayTls`. The other arguments are the contents of PEM
 /// files, and are copied. `key` is null if `certificate` has the key too, as the files of `ringway certs` do.
-/// `ringway_open` refuses the certificate of another node. Since interface 2.
+/// `ringway_open` refuses the certificate of another node, and `ringway_problems` names other flaws. Since interface 2.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_config_tls(
     config: *mut RingwayConfig,
@@ -36,7 +37,8 @@ pub unsafe extern "C" fn ringway_config_tls(
 }
 
 /// Gives a running node its first certificates, renewed ones, or another mode. The arguments are those of
-/// `ringway_config_tls`. After `RINGWAY_RESULT_INVALID`, the node keeps its settings. Since interface 2.
+/// `ringway_config_tls`. A certificate that peers would refuse gives `RINGWAY_RESULT_INVALID`, and the node keeps its
+/// settings. Since interface 2.
 #[unsafe(no_mangle)]
 pub unsafe extern "C" fn ringway_set_tls(
     engine: *const RingwayEngine,
@@ -48,10 +50,8 @@ pub unsafe extern "C" fn ringway_set_tls(
     call(|| {
         let engine = borrowed("engine", engine)?;
         let (mode, certificates) = (mode_of(mode)?, certificates(authority, certificate, key)?);
-        let (node, found) = (engine.node.config().node, certificates.own().node);
-        if found != Some(node) {
-            return Err(Fault::invalid(OpenError::Certificate { node, found }));
-        }
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        certificates.check(CertificateRole::Node(engine.node.config().node), now).map_err(Fault::invalid)?;
         let access = locked(&engine.access);
         Ok(block_on(engine.node.set_access(access.clone().with_tls(mode, certificates)))?)
     })

@@ -55,6 +55,8 @@ fn a_node_works_with_a_peer_that_requires_tls_and_renews_its_certificate() {
     assert_eq!(set(&certify(&dir, "365")[1]), Done);
     assert_eq!(set(&two), Invalid);
     assert!(last_error().contains("node 2"), "{}", last_error());
+    let [_, of_another_authority, _] = certify(&tempfile::tempdir().expect("made"), "365");
+    assert_eq!(set(&of_another_authority), Invalid);
     // The peer's restart forces new handshakes.
     nodes.stop(2);
     nodes.open_as(2, |builder| builder.tls(TlsMode::Require, peer));
