@@ -52,7 +52,8 @@ def make_pod(node):
         f"-n pod{node} link set lo up",
     )
     root = WORK / str(node)
-    libraries = re.findall(r"/\S+", subprocess.run(["ldd", PROGRAM], capture_output=True, text=True, check=False).stdout)
+    linked = subprocess.run(["ldd", PROGRAM], capture_output=True, text=True, check=False)
+    libraries = re.findall(r"/\S+", linked.stdout)
     mounts = {path: path for path in [*libraries, "/etc/hosts", "/dev/null", "/dev/urandom"]} | {"/ringway": PROGRAM}
     for path, source in mounts.items():
         (root / path[1:]).parent.mkdir(parents=True, exist_ok=True)
