@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::ExitCode;
 
 use clap::{CommandFactory, Parser};
-use ringway::engine::{IdentityError, Problem, shards_of};
+use ringway::engine::Problem;
 use serde::Serialize;
 
 use super::args::{Cli, Command, ConfigCommand, CutsCommand, Output, SecretCommand};
@@ -133,6 +133,18 @@ fn run(cli: Cli) -> Result<(), Failure> {
     }
 }
 
+/// Checks that the data root fits the configuration. Only the node's user may be able to read the root.
+fn check_root(loaded: &daemon::Loaded) -> Result<(), Failure> {
+    let root = loaded.node.root.display();
+    match ringway::engine::check_root(&loaded.node) {
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+            eprintln!("warning: the data root {root} was not checked: {error}");
+            Ok(())
+        }
+        checked => checked.map_err(|error| Failure::new(Exit::Config, error).at(root)),
+    }
+}
+
 fn write_manual(dir: &Path, output: Output) -> Result<(), Failure> {
     fs::create_dir_all(dir)
         .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
@@ -148,12 +160,7 @@ fn check(config: &Path, output: Output) -> Result<(), Failure> {
     node_config::host(None, &loaded)?;
     let levels = loaded.changeable.log.as_deref().unwrap_or_default();
     log::targets_of("log", levels).map_err(|why| Failure::new(Exit::Config, why).at(config.display()))?;
-    let (root, expected) = (&loaded.node.root, loaded.node.shards);
-    if let Some(found) = shards_of(root).ok().filter(|found| *found != expected) {
-        return Err(
-            Failure::new(Exit::Config, IdentityError::OtherShards { expected, found }).at(root.display())
-        );
-    }
+    check_root(&loaded)?;
     let (node, members, shards) = (loaded.node.node.0, loaded.node.members.len(), loaded.node.shards);
     let problems =
         loaded.changeable.tls_unused.into_iter().chain(tls.and_then(|tls| tls.problem())).collect();

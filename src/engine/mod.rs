@@ -151,6 +151,8 @@ pub use pull::report::{
 pub use pull::serve::ServeError;
 pub use replica_data::{DataError, DataStatus, FetchedData, ReplicaData, SyncManager, SyncedData};
 pub use root::identity::IdentityError;
+#[doc(hidden)]
+pub use root::identity::check_root;
 pub use segment_chunks::SegmentChunks;
 pub use tail::{Follower, Tail};
 pub use token::{

@@ -8,8 +8,12 @@
 //! The layout is fixed and little-endian, and ends with a checksum.
 
 use std::fmt;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
 
 use crate::cluster::Level;
+use crate::config::NodeConfig;
 use crate::ids::{ClusterId, Incarnation, NodeId};
 use crate::journal::replace;
 use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions};
@@ -225,6 +229,24 @@ impl Identity {
         }
         Ok(self)
     }
+}
+
+/// Checks the identity of a data root against a configuration, and changes nothing. A root that was never used passes.
+///
+/// # Errors
+/// `InvalidData` with the reason if a node would refuse the root, or the error of reading the identity.
+pub fn check_root(config: &NodeConfig) -> io::Result<()> {
+    let mut file = match File::open(config.root.join(NAME)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
+    let (inode, mut bytes) = (file.metadata()?.ino(), Vec::new());
+    file.read_to_end(&mut bytes)?;
+    let checked = decode(&bytes).and_then(|(identity, own_inode)| {
+        let found = Found { identity, is_copy: own_inode != inode, without_birth: None };
+        found.original()?.expect(config.cluster, config.node, config.shards)
+    });
+    checked.map(drop).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
 }
 
 /// Identity as it was found in a root.
