@@ -403,8 +403,15 @@ fn write_shard(out: &mut dyn Write, status: &NodeStatus, shard: &ShardStatus, al
     if let Some(why) = &shard.paused {
         writeln!(out, "  paused: {why}")?;
     }
-    for lost in &shard.unavailable {
-        writeln!(out, "  unavailable for {} s: {} ({})", lost.seconds, lost.segment, lost.reason)?;
+    if let Some(seconds) = shard.unavailable.iter().map(|lost| lost.seconds).max() {
+        let list = format!("`ringway segments --shard {}`", shard.shard);
+        writeln!(
+            out,
+            "  no node has served some files for {seconds} s; {list} shows their paths as missing"
+        )?;
+    }
+    for lost in shard.unavailable.iter().filter(|_| all) {
+        writeln!(out, "  unavailable for {} s: segment {} ({})", lost.seconds, lost.segment, lost.reason)?;
     }
     if all { write_transfers(out, shard) } else { Ok(()) }
 }

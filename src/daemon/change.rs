@@ -16,6 +16,8 @@ pub(crate) struct ChangeBody {
     /// Kind of change for every path: `register`, `update` or `delete`.
     pub(crate) kind: String,
     pub(crate) paths: Vec<String>,
+    /// Reason of a deletion.
+    #[serde(default)]
     pub(crate) reason: String,
     /// Required durability: `committed`, `quorum` or `all`.
     pub(crate) durability: String,

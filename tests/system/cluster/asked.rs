@@ -155,7 +155,7 @@ impl Asked {
         within: Duration,
     ) -> Result<(), Unacknowledged> {
         let body = json!({
-            "shard": shard, "kind": "register", "paths": [path], "reason": "", "durability": durability,
+            "shard": shard, "kind": "register", "paths": [path], "durability": durability,
             "timeout_millis": u64::try_from(within.as_millis()).expect("short"),
         });
         let none = |error: io::Error| Unacknowledged { status: 0, why: error.to_string() };
