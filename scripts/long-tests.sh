@@ -5,7 +5,7 @@
 #   scripts/long-tests.sh --list
 #
 # A part that fails does not stop the others. FIRST_SEED and SEEDS choose fresh seeds. As root on Debian, the script
-# installs valgrind and the engines for the parts that need them.
+# installs valgrind, Chromium and the engines for the parts that need them.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/steps.sh
@@ -17,7 +17,7 @@ campaigns         its first seeds, its injected faults, and the campaign of lost
 scenes            the other simulated clusters
 layers            simulated disks, connections, transfers and consensus; formats; fuzzing; counts of instructions
 real              unit tests, the kernel, executors, the public API, and the quick and slow tests of real processes
-large             large clusters of real processes
+large             large clusters of real processes, and the status page in a browser
 proof             the history of clients on real processes, under kills, pauses, partitions and power cuts; needs root
 without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
 engines           fjall, RocksDB, and Parquet with DuckDB
@@ -51,6 +51,7 @@ run_part() {
             each scripts/public-api.sh
             ;;
         large)
+            each install_debian chromium
             each cargo test --test kernel --test system -- --ignored ::long_ --skip without_io_uring --skip parquet::
             each cargo test --bin ringway -- --ignored ::long_
             ;;

@@ -26,7 +26,8 @@ pub(crate) use super::args_trash::Trash;
 #[command(name = "ringway", version, propagate_version = true, max_term_width = 100)]
 #[command(
     after_help = "Exit codes: 0 done, 1 failed, 2 usage, 3 configuration, secret or root, 4 authentication, \
-5 disk full, 6 no leader or not reachable, 7 damage found, 8 not ready, 9 incomplete, 130 interrupted."
+5 disk full, 6 no leader or not reachable, 7 damage found, 8 not ready or not healthy, 9 incomplete, \
+130 interrupted."
 )]
 pub(crate) struct Cli {
     /// Command to run.

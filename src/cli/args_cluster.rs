@@ -29,6 +29,9 @@ pub(crate) struct Cluster {
     /// Show the cluster again every second.
     #[arg(long)]
     pub(crate) watch: bool,
+    /// Show only the verdict and the problems of all nodes, and exit with 8 unless the cluster is healthy.
+    #[arg(long, conflicts_with = "watch")]
+    pub(crate) check: bool,
 }
 
 /// Changes of duties and leases, asked of any node.

@@ -14,9 +14,10 @@ use super::ask::{Done, reading, steered, steered_within, token};
 use super::confirm::confirm;
 use super::copies::{remove_member, write_losses};
 use super::exit::{Exit, Failure};
-use super::output::{bytes, count, print};
-use super::problems::write_problems;
+use super::output::{bytes, count, print, write};
+use super::verdict::{self, write_verdict};
 use super::{placement, secret};
+use crate::daemon::overview::{NodeRow, Overview, numbers};
 use crate::daemon::{ChangeReport, CompactBody, DutyBody};
 
 /// Time for a change to be committed, and for a switchover.
@@ -31,12 +32,13 @@ const SHARD_LEASES_LEVEL: u32 = 11;
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
 pub(crate) fn run(asked: Cluster, output: Output) -> Result<(), Failure> {
-    let Cluster { command, endpoint, authority_file, secret_file, watch } = asked;
+    let Cluster { command, endpoint, authority_file, secret_file, watch, check } = asked;
     match command {
         None => {
             let endpoint =
                 args::Endpoint { endpoint: endpoint.expect("the grammar asks for it"), authority_file };
-            show(&args::Reading { endpoint, secret_file }, output, watch)
+            let node = args::Reading { endpoint, secret_file };
+            if check { verdict::check(&node, output) } else { show(&node, output, watch) }
         }
         Some(ClusterCommand::Plan(asked)) => plan(asked, output),
         Some(ClusterCommand::Lease(asked)) => lease(&asked, output),
@@ -68,22 +70,25 @@ pub(crate) fn run(asked: Cluster, output: Output) -> Result<(), Failure> {
 fn show(node: &args::Reading, output: Output, watch: bool) -> Result<(), Failure> {
     let clears = watch && output == Output::Text && io::stdout().is_terminal();
     loop {
-        let report: Result<ClusterReport, _> = reading(node)?.get("/v1/cluster");
-        let report = match report {
-            // The node may be starting again.
-            Err(error) if watch => {
-                eprintln!("{}", Failure::from(error).message);
-                thread::sleep(WATCH_INTERVAL);
-                continue;
+        let endpoint = reading(node)?;
+        let printed = match output {
+            Output::Json => {
+                endpoint.get("/v1/cluster").map(|report: ClusterReport| print(output, &report, |_| Ok(())))
             }
-            report => report?,
+            Output::Text => verdict::overview(&endpoint).map(|overview| {
+                write(|out| {
+                    if clears {
+                        out.write_all(CLEAR.as_bytes())?;
+                    }
+                    write_overview(out, &overview)
+                })
+            }),
         };
-        print(output, &report, |out| {
-            if clears {
-                out.write_all(CLEAR.as_bytes())?;
-            }
-            write_report(out, &report)
-        })?;
+        match printed {
+            // The node may be starting again.
+            Err(error) if watch => eprintln!("{}", Failure::from(error).message),
+            printed => printed??,
+        }
         if !watch {
             return Ok(());
         }
@@ -93,13 +98,15 @@ fn show(node: &args::Reading, output: Output, watch: bool) -> Result<(), Failure
 
 /// Headings of the table.
 const HEADINGS: [&str; 9] =
-    ["node", "address", "state", "duty", "lease", "leads", "lag", "disk free", "version"];
+    ["node", "address", "state", "duty", "lease", "leads shards", "lag", "disk free", "version"];
 
-fn write_report(out: &mut dyn Write, report: &ClusterReport) -> io::Result<()> {
+fn write_overview(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
+    let report = &overview.cluster;
     let leader = report.leader.map_or("none".to_owned(), |leader| leader.to_string());
     writeln!(out, "cluster {}, level {}, leader {leader}", report.cluster, report.level)?;
-    let rows: Vec<[String; 9]> =
-        std::iter::once(HEADINGS.map(str::to_owned)).chain(report.members.iter().map(row)).collect();
+    let members =
+        report.members.iter().zip(&overview.nodes).map(|(member, node)| row(overview, member, node));
+    let rows: Vec<[String; 9]> = std::iter::once(HEADINGS.map(str::to_owned)).chain(members).collect();
     for row in &rows {
         let mut line = String::new();
         for (column, cell) in row.iter().enumerate() {
@@ -110,24 +117,30 @@ fn write_report(out: &mut dyn Write, report: &ClusterReport) -> io::Result<()> {
     }
     report.leases.iter().filter(|lease| lease.mode != "off").try_for_each(|lease| write_lease(out, lease))?;
     write_shard_leases(out, &report.shard_leases)?;
-    report.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))?;
-    write_problems(out, report)
+    write_verdict(out, overview)
 }
 
-fn row(member: &ClusterMember) -> [String; 9] {
+fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 9] {
     let none = || "-".to_owned();
     let mut leases: Vec<&str> = Vec::new();
     leases.extend(Some(member.writer.as_str()).filter(|writer| !writer.is_empty()));
     leases.extend(member.is_compactor.then_some("compactor"));
-    let leads: Vec<String> = member.leads.iter().map(ToString::to_string).collect();
-    let text = |parts: &[String]| if parts.is_empty() { none() } else { parts.join(",") };
+    let leads = overview.shards.iter().filter(|shard| shard.leader == Some(member.node));
+    let leads = numbers(leads.map(|shard| u64::from(shard.shard))).replace(", ", ",");
+    // The time is that of the member's health, so it says nothing about a drain. A leader has none for itself.
+    let state = match node.state.as_str() {
+        "healthy" | "unhealthy" | "dead" | "unknown" if member.state_seconds > 0 => {
+            format!("{} {}", node.state, age(member.state_seconds))
+        }
+        _ => node.state.clone(),
+    };
     [
         member.node.to_string(),
         member.address.clone(),
-        format!("{} {}", member.state, age(member.state_seconds)),
+        state,
         member.duty.clone(),
         if leases.is_empty() { none() } else { leases.join(",") },
-        text(&leads),
+        if leads.is_empty() { none() } else { leads },
         member.lag.map_or_else(none, |lag| lag.to_string()),
         member.disk_free.map_or_else(none, bytes),
         member.version.clone().unwrap_or_else(none),

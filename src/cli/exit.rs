@@ -23,7 +23,7 @@ pub(crate) enum Exit {
     Unreachable = 6,
     /// A log or a snapshot on disk does not match its checksum.
     Damaged = 7,
-    /// `status --check`: the node is not ready.
+    /// `status --check`: the node is not ready. `cluster --check`: the cluster is not healthy.
     NotReady = 8,
     /// A backup or a restore from the trash lacks shards or files, which the command names.
     Incomplete = 9,

@@ -59,7 +59,6 @@ mod node_config;
 mod open_files;
 mod output;
 mod placement;
-mod problems;
 mod progress_bar;
 mod recover;
 mod recover_shard;
@@ -78,6 +77,7 @@ mod sync;
 mod systemd;
 mod trash;
 mod up;
+mod verdict;
 mod verify;
 
 pub(crate) use run::main;

@@ -11,9 +11,10 @@ use super::exit::Failure;
 use super::output::print;
 
 /// Documents of a node, by the names of their files.
-const DOCUMENTS: [(&str, &str); 4] = [
+const DOCUMENTS: [(&str, &str); 5] = [
     ("status.json", "/v1/status"),
     ("cluster.json", "/v1/cluster"),
+    ("overview.json", "/v1/overview"),
     ("members.json", "/v1/members"),
     ("log.json", "/v1/log"),
 ];

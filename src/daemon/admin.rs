@@ -26,16 +26,14 @@ use super::elsewhere;
 use super::health;
 use super::http::{Answer, Refusal, Request, Server};
 use super::metrics::{self, HostFacts, Sources};
+use super::overview::Gatherer;
+use super::page::{PAGE, PAGE_TYPE};
 use super::placement;
 use super::recent::LogReport;
 use super::tails;
 use super::trash;
 use super::views::Views;
 use super::watch;
-
-/// Status page for people. The page requests `/v1/status`.
-const PAGE: &str = include_str!("page.html");
-const PAGE_TYPE: &str = "text/html; charset=utf-8";
 
 /// Version of every JSON document.
 const VERSION: u32 = 1;
@@ -212,8 +210,10 @@ impl Admin {
         access: Arc<AdminAccess>,
     ) -> io::Result<Self> {
         let (rules, views) = (Arc::clone(&access), Views::default());
-        let serve =
-            move |request: Result<&mut Request<'_>, Refusal>| answer(&engine, &access, &views, request);
+        let gatherer = Gatherer::start(&engine)?;
+        let serve = move |request: Result<&mut Request<'_>, Refusal>| {
+            answer(&engine, &access, &views, &gatherer, request)
+        };
         Server::start(address, names, move || rules.rules().tls, serve).map(Self)
     }
 
@@ -227,6 +227,7 @@ fn answer(
     engine: &Engine,
     access: &AdminAccess,
     views: &Views,
+    gatherer: &Gatherer,
     request: Result<&mut Request<'_>, Refusal>,
 ) -> Answer {
     let request = match request {
@@ -238,7 +239,7 @@ fn answer(
         let error = format!("this path has {}", allow.unwrap_or_default());
         return Answer { allow, ..Answer::json(405, json(ErrorBody { error })) };
     }
-    route(engine, access, views, request)
+    route(engine, access, views, gatherer, request)
         .unwrap_or_else(|(code, error)| Answer::json(code, json(ErrorBody { error })))
 }
 
@@ -246,7 +247,7 @@ fn answer(
 fn methods(path: &str) -> Option<&'static str> {
     match path {
         "/" | "/metrics" | "/livez" | "/readyz" | "/v1/cluster" | "/v1/log" | "/v1/status"
-        | "/v1/segments" => Some("GET, HEAD"),
+        | "/v1/overview" | "/v1/segments" => Some("GET, HEAD"),
         "/v1/members" | "/v1/placement" => Some("GET, HEAD, POST"),
         "/v1/change"
         | "/v1/chunks"
@@ -283,6 +284,7 @@ fn route(
     engine: &Engine,
     access: &AdminAccess,
     views: &Views,
+    gatherer: &Gatherer,
     request: &mut Request<'_>,
 ) -> Result<Answer, Refusal> {
     let url = request.target().to_owned();
@@ -291,15 +293,13 @@ fn route(
         access.check_read(request)?;
     }
     let text = match (request.method(), path) {
-        ("GET", "/metrics") => {
-            let text = metrics_of(engine)?;
-            return Ok(Answer { content_type: metrics::CONTENT_TYPE, ..Answer::json(200, text) });
-        }
-        ("GET", "/") => return Ok(Answer { content_type: PAGE_TYPE, ..Answer::json(200, PAGE.to_owned()) }),
+        ("GET", "/metrics") => return Ok(typed(metrics::CONTENT_TYPE, metrics_of(engine)?)),
+        ("GET", "/") => return Ok(typed(PAGE_TYPE, PAGE.to_owned())),
         ("GET", "/livez") => Ok(json(Empty {})),
         ("GET", "/readyz") => ready(engine),
         ("GET", "/v1/cluster") => duties::cluster(engine).map(json),
         ("GET", "/v1/log") => Ok(json(LogReport::now())),
+        ("GET", "/v1/overview") => gatherer.document(engine),
         ("GET", "/v1/status") => status(engine),
         ("GET", "/v1/members") => members(engine),
         ("GET", "/v1/placement") => placement::show(engine).map(json),
@@ -347,6 +347,10 @@ fn route(
         _ => Err((404, format!("{path} does not exist; try /v1/status, /metrics or /readyz"))),
     };
     text.map(|text| Answer::json(200, text))
+}
+
+fn typed(content_type: &'static str, text: String) -> Answer {
+    Answer { content_type, ..Answer::json(200, text) }
 }
 
 fn deletions(engine: &Engine, asked: &watch::DeletionsBody) -> Result<String, Refusal> {

@@ -1,6 +1,7 @@
 //! Requests that only read a shard. If other nodes hold the shard, the node passes the request on to one of them.
 //!
-//! A request that was passed on is never passed on again, so requests do not loop.
+//! A request that was passed on is never passed on again, so requests do not loop. The overview asks the members
+//! for their status in the same way.
 
 use std::io;
 use std::sync::Arc;
@@ -16,6 +17,7 @@ use super::admin::{ErrorBody, json, parse, unescape};
 use super::content;
 use super::health;
 use super::http::{Answer, Refusal};
+use super::overview::Figures;
 use super::placement;
 use super::tails;
 use super::views::Views;
@@ -90,6 +92,17 @@ pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Resu
     }
 }
 
+/// Asks a member for its figures. Returns the function that waits for them. Older and embedded nodes tell none.
+pub(super) fn figures(
+    engine: &Engine,
+    node: NodeId,
+    within: Nanos,
+) -> impl FnOnce() -> Option<Figures> + use<> {
+    let request = PassedOn { target: "/v1/status".to_owned(), body: String::new() };
+    let reply = engine.read_at(node, serde_json::to_vec(&request).expect("texts serialise"), within);
+    move || serde_json::from_slice(&answer_of(&request.target, reply.wait().ok()?).ok()?.bytes).ok()
+}
+
 fn shard_of(target: &str, body: &str) -> Option<ShardId> {
     match target.split_once('?') {
         Some((_, query)) => SegmentsQuery::read(query).ok().map(|query| query.shard),
@@ -102,6 +115,7 @@ fn read_here(engine: &Engine, views: &Views, target: &str, body: &str) -> Result
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
     let text = match path {
         "/v1/segments" => segments(engine, query)?,
+        "/v1/status" => json(Figures::of(engine).map_err(|error| (503, error.to_string()))?),
         "/v1/chunks" => json(content::chunks(engine, &parse(body)?)?),
         "/v1/view" => json(views.page(engine, parse(body)?)?),
         "/v1/tail-restore" => json(tails::restore(engine, &parse(body)?, false)?),

@@ -9,6 +9,7 @@
 //! - `duties` changes duties and leases, and registers compactions.
 //! - `health` scrubs and repairs segments.
 //! - `metrics` and `families` write the status for Prometheus.
+//! - `overview` gathers and judges the whole cluster, and `page` shows that in a browser.
 //! - `placement` shows which nodes hold each shard, and changes the rules and the pins.
 //! - `trash` lists, restores and empties the trash.
 //! - `names` follows members whose address changes, and `watch` registers the files of a directory.
@@ -39,6 +40,8 @@ mod http;
 mod labelled;
 mod metrics;
 pub(crate) mod names;
+pub(crate) mod overview;
+mod page;
 mod placement;
 pub(crate) mod recent;
 mod recovery;

@@ -1,4 +1,4 @@
-//! Latest events of the log, for the status page. The flags for standard error do not affect them.
+//! Latest events of the log, for `GET /v1/log`. The flags for standard error do not affect them.
 
 use std::collections::VecDeque;
 use std::fmt::{self, Write};

@@ -24,6 +24,7 @@ use super::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
 use super::file::{NodeFile, load};
 use super::health::{RestoreBody, RestoreReport, ScrubBody};
 use super::metrics::{self, HostFacts, Sources};
+use super::overview::Overview;
 use super::placement::{PinBody, PlacementBody};
 use super::recent::LogReport;
 use super::sample::sample;
@@ -285,6 +286,12 @@ fn the_page_has_every_kind_of_problem() {
 #[test]
 fn the_page_has_every_field_of_a_cluster() {
     same("Cluster", &lines("Cluster", 2), &fields_of::<ClusterReport>());
+}
+
+#[test]
+fn the_page_has_every_field_of_an_overview() {
+    let is_own = |line: &String| !line.starts_with("cluster.");
+    same("Overview", &lines("Overview", 2), &fields_of::<Overview>().into_iter().filter(is_own).collect());
 }
 
 #[test]

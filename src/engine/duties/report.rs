@@ -108,6 +108,7 @@ fn member_of(
         priority: plan.priority,
         zone: plan.zone,
         state: state_name.to_owned(),
+        is_drained: plan.is_drained && state.departing().all(|node| node != record.id),
         state_seconds,
         silent_millis: known.verdict.map(|verdict| verdict.silent_millis),
         writer: writer.to_owned(),
@@ -190,10 +191,11 @@ fn lease_of(state: &ClusterState, id: LeaseId) -> LeaseStatus {
 
 fn warnings(state: &ClusterState, members: &[ClusterMember]) -> Vec<String> {
     let mut warnings = Vec::new();
+    let is_silent = |member: &ClusterMember| !member.is_available() && member.state != "leaving";
     for kind in LeaseKind::ALL.into_iter().filter(|kind| state.duties().lease(*kind).is_on()) {
         match state.holder(kind) {
             None => warnings.push(format!("no node holds the {kind} lease")),
-            Some(holder) if members.iter().any(|one| one.node == holder.0 && !one.is_available()) => {
+            Some(holder) if members.iter().any(|one| one.node == holder.0 && is_silent(one)) => {
                 warnings.push(format!("node {holder} holds the {kind} lease and does not answer"));
             }
             Some(_) => {}

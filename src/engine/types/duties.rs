@@ -60,6 +60,9 @@ pub struct ClusterMember {
     pub zone: String,
     /// State: `unknown`, `healthy`, `unhealthy`, `dead`, `joining` or `leaving`.
     pub state: String,
+    /// Whether the node is drained, and is not being removed. Its state is `leaving` in both cases.
+    #[cfg_attr(feature = "serde", serde(default))]
+    pub is_drained: bool,
     /// Time since the state last changed, in seconds.
     pub state_seconds: u64,
     /// Time since the member last answered the leader, in milliseconds. `None` if the leader has not told it.

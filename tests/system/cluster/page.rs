@@ -1,51 +1,118 @@
 //! Tests the status page in a browser.
 
+use std::cell::RefCell;
+use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::process::Command;
 
-use crate::processes::{Cluster, Place, admin, config, pids_of, start};
-use support::binary::send_signal;
-use support::wait::until;
+use serde_json::json;
 
-/// Returns the text of a node's page.
-fn text_of(address: &str) -> Option<String> {
+use crate::cluster::metrics::get;
+use crate::cluster::stand_in::stand_in;
+use crate::cluster::verdict::{holders_and_other, overview, placed};
+use crate::processes::{Place, admin, config};
+use support::binary::{content, write};
+use support::wait::{PATIENCE, until_or_tell};
+
+fn has_browser() -> bool {
+    let runs = Command::new("chromium").arg("--version").output().is_ok_and(|done| done.status.success());
+    if !runs {
+        println!("skipped: chromium is missing");
+    }
+    runs
+}
+
+/// Returns the elements of a page after its script has asked twice.
+fn elements(address: &str) -> String {
+    let profile = tempfile::tempdir().expect("a directory");
+    let is_root = fs::metadata(profile.path()).expect("made").uid() == 0;
     let mut browser = Command::new("chromium");
-    browser.args(["--headless", "--no-sandbox", "--disable-gpu", "--virtual-time-budget=3000", "--dump-dom"]);
-    let page = browser.arg(format!("http://{address}/")).output().ok()?;
-    let page = String::from_utf8(page.stdout).ok().filter(|page| page.contains("</html>"))?;
-    // The text of the script is not visible.
-    page.split("<script>").next().map(str::to_owned)
+    browser.args([
+        "--headless",
+        "--disable-gpu",
+        "--virtual-time-budget=3000",
+        "--dump-dom",
+        "--no-first-run",
+    ]);
+    browser.args([
+        "--disable-background-networking",
+        "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
+    ]);
+    browser
+        .args(is_root.then_some("--no-sandbox"))
+        .arg(format!("--user-data-dir={}", profile.path().display()));
+    let page = browser.arg(format!("http://{address}")).output().expect("it runs");
+    let page = String::from_utf8(page.stdout).expect("text");
+    page.split("<script>").next().unwrap_or_default().to_owned()
+}
+
+/// Waits until the page has each text so many times.
+#[track_caller]
+fn shows(address: &str, texts: &[(&str, usize)]) {
+    let page = RefCell::new(String::new());
+    let has_all = || {
+        page.replace(elements(address));
+        texts.iter().all(|(text, count)| page.borrow().matches(text).count() == *count)
+    };
+    until_or_tell(&format!("the page shows {texts:?}"), has_all, || page.take());
+}
+
+/// The page once counted all five nodes for each shard, called them behind, and left out the shards of other nodes.
+#[test]
+#[ignore = "long tier"]
+fn long_five_nodes_with_three_copies_are_shown_at_rest_with_one_down_and_during_a_move() {
+    if !has_browser() {
+        return;
+    }
+    let place = Place::new();
+    let mut fleet = placed(&place, 5, 2, 3);
+    let (nodes, other) = holders_and_other(&fleet);
+    write(&fleet.segments(nodes[0]), "file", &content(1, 64 << 20));
+    fleet.register_to(nodes[0], "file", "all", PATIENCE).expect("copied");
+    let (healthy, whole) = (("The cluster is healthy</h1>", 1), (">3 of 3 nodes<", 2));
+    let at_rest =
+        [healthy, whole, (">complete<", 6), (">L</b></div>", 2), ("<td>none<", 5), (">64.0 MiB<", 1)];
+    shows(&admin(&place.root, other), &at_rest);
+
+    let at = admin(&place.root, nodes[0]);
+    fleet.kill(other);
+    let event = format!("node {other} has stopped answering");
+    shows(&at, &[("The cluster is degraded</h1>", 1), (">2 of 3 nodes<", 1), (">down<", 1), (&event, 1)]);
+
+    let file = config(&place.root, other);
+    let slow = fs::read_to_string(&file).expect("there") + "[transfer]\nreceive_bytes_per_second = 1048576\n";
+    fs::write(file, slow).expect("written");
+    fleet.start(other);
+    let pin = ["cluster", "pin", "--shard", "0", "--node", &other.to_string()];
+    fleet.wait("the shard is pinned", |fleet| fleet.run(nodes[0], &pin).status.success());
+    let note = format!("shard 0: node {other} fetches its copy");
+    shows(&at, &[healthy, whole, (">copying ", 1), (&note, 1), ("<td>1 file, 64.0 MiB", 1)]);
 }
 
 #[test]
-fn a_node_that_is_killed_is_seen_down_on_the_page_and_up_when_it_is_back() {
-    let Place { root, .. } = &Place::new();
-    let mut cluster = Cluster::start(root, &[]);
-    assert_eq!(cluster.report()["synced"], true);
-    let at = admin(root, 1);
-    let Some(page) = text_of(&at) else {
-        println!("skipped: chromium is missing, or does not run here");
+#[ignore = "long tier"]
+fn long_behind_a_proxy_the_page_shows_a_thousand_shards_names_refusals_and_keeps_markup_as_text() {
+    if !has_browser() {
         return;
-    };
-    assert!(page.contains("Node <span id=\"node\">1</span>") && page.contains(">ready</span>"), "{page}");
-    assert!(page.contains("3 of 3 nodes") && page.matches("up for ").count() == 2, "{page}");
-    let version = format!("<td>{}</td>", env!("CARGO_PKG_VERSION"));
-    until("every member has said what it runs", || {
-        text_of(&at).is_some_and(|page| page.matches(&version).count() == 3)
+    }
+    let place = Place::new();
+    let fleet = placed(&place, 1, 1, 1);
+    let (page, mut seen) = (get(&admin(&place.root, 1), "/").1, overview(&fleet, 1));
+    let copies = json!([{"node": 1, "state": "complete"}]);
+    let row = |shard| json!({"shard": shard, "leader": 1, "writer": 1, "wanted": 1, "copies": copies});
+    seen["shards"] = (0..1024).map(row).collect();
+    seen["shards"][1000]["copies"][0]["state"] = "damaged".into();
+    seen["verdict"]["problems"] = json!([{"nodes": [1], "message": "<hr>", "remedy": "<hr> `<hr>`"}]);
+    (seen["events"][0]["text"], seen["cluster"]["members"][0]["zone"]) = ("<hr>".into(), "<hr>".into());
+    let proxy = stand_in(move |path, head| match path {
+        "/a/b" | "/a/b/" | "/gone/" => (200, page.clone()),
+        "/a/b/v1/overview" if head.contains("Bearer right") => (200, seen.to_string()),
+        "/a/b/v1/overview" => (401, json!({"error": "reading needs a token"}).to_string()),
+        _ => (502, "Bad Gateway".to_owned()),
     });
-    send_signal(pids_of(&config(root, 2))[0], libc::SIGKILL);
-    until("the page says that node 2 is down", || {
-        text_of(&at).is_some_and(|page| page.contains("down for "))
-    });
-
-    until("the page says what to do, and has it among the events", || {
-        text_of(&at).is_some_and(|page| {
-            let texts =
-                ["node 2: a member does not answer (for ", "2 of 3 nodes", "problem: node 2: a member does"];
-            texts.iter().all(|text| page.contains(text))
-        })
-    });
-    let _again = start(root, 2);
-    until("the page says that it is back", || {
-        text_of(&at).is_some_and(|page| page.matches("up for ").count() == 2)
-    });
+    let grid =
+        [("<i ", 1024), ("<tbody><tr><td>1000<", 1), (">W</b></div>", 16), ("&lt;hr&gt;", 5), ("<hr>", 0)];
+    shows(&format!("{proxy}/a/b#token=right"), &grid);
+    shows(&format!("{proxy}/a/b/"), &[("reading needs a token", 1), ("#token=TOKEN", 1)]);
+    shows(&format!("{proxy}/gone/"), &[("No verdict</h1>", 1), ("HTTP 502", 1)]);
 }

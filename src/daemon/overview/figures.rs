@@ -1,0 +1,84 @@
+//! Part of a node's status that the overview needs. The fields are those of `GET /v1/status`, whose whole answer has
+//! megabytes with many shards.
+
+use ringway::engine::{Engine, LagStatus, NoAnswer, Problem, ProblemKind, block_on};
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::cuts::requests::with_readiness;
+
+/// Most problems, and most reasons for not being ready.
+const LINES_MAX: usize = 50;
+
+/// Figures of one node. Groups and shards are in the order of their numbers.
+#[derive(Serialize, Deserialize)]
+pub(in crate::daemon) struct Figures {
+    pub(super) not_ready: Vec<String>,
+    pub(super) warnings: Vec<String>,
+    /// First problems. The cluster's report has more, but leaves out a member that is slow or far away.
+    pub(super) problems: Vec<Problem>,
+    groups: Vec<GroupFigures>,
+    pub(super) shards: Vec<ShardFigures>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct GroupFigures {
+    group: u32,
+    leader: Option<u64>,
+}
+
+/// Part of a `ShardStatus`.
+#[derive(Serialize, Deserialize)]
+pub(super) struct ShardFigures {
+    shard: u32,
+    pub(super) ready: bool,
+    pub(super) segments: u64,
+    pub(super) bytes: u64,
+    pub(super) committed: u64,
+    pub(super) installed: u64,
+    pub(super) missing: u64,
+    pub(super) damaged: u64,
+    pub(super) bytes_fetched: u64,
+    pub(super) bytes_served: u64,
+    pub(super) lag: LagStatus,
+}
+
+impl Figures {
+    /// Returns the figures of this node.
+    pub(in crate::daemon) fn of(engine: &Engine) -> Result<Self, NoAnswer> {
+        let mut status = with_readiness(engine.status().wait()?);
+        status.not_ready.truncate(LINES_MAX);
+        let (mut warnings, mut problems) = (block_on(engine.warnings())?, engine.problems());
+        warnings.retain(|line| !problems.iter().any(|problem| line.contains(&problem.message)));
+        if problems.len() > LINES_MAX {
+            let more: u64 = problems.drain(LINES_MAX..).map(|problem| problem.count).sum();
+            let remedy = "`ringway status` on that node names them";
+            problems.push(Problem::new(ProblemKind::Other, format!("{more} more problems"), remedy));
+        }
+        let groups = status.groups.iter().map(|one| GroupFigures { group: one.group, leader: one.leader });
+        let shards = status.shards.into_iter().map(|one| ShardFigures {
+            shard: one.shard,
+            ready: one.ready,
+            segments: one.segments,
+            bytes: one.bytes,
+            committed: one.committed,
+            installed: one.installed,
+            missing: one.missing,
+            damaged: one.damaged,
+            bytes_fetched: one.bytes_fetched,
+            bytes_served: one.bytes_served,
+            lag: one.lag,
+        });
+        let (groups, shards) = (groups.collect(), shards.collect());
+        Ok(Self { not_ready: status.not_ready, warnings, problems, groups, shards })
+    }
+
+    /// Returns the figures of a shard that the node has open.
+    pub(super) fn shard(&self, shard: u32) -> Option<&ShardFigures> {
+        self.shards.binary_search_by_key(&shard, |one| one.shard).ok().map(|at| &self.shards[at])
+    }
+
+    /// Returns the leader of a group, as the node knows it.
+    pub(super) fn leader(&self, group: u32) -> Option<u64> {
+        self.groups[self.groups.binary_search_by_key(&group, |one| one.group).ok()?].leader
+    }
+}

@@ -1,0 +1,122 @@
+//! Gathers the overview from all members.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::sync::{Mutex, PoisonError};
+use std::time::{Instant, SystemTime, UNIX_EPOCH};
+
+use ringway::engine::{ClusterMember, ClusterReport, Engine, NoAnswer, PlacementReport};
+use ringway::ids::{Nanos, NodeId};
+use serde::{Deserialize, Serialize};
+
+use super::events::{Event, Events};
+use super::figures::{Figures, ShardFigures};
+use super::grid::{Known, ShardRow};
+use super::verdict::Verdict;
+use crate::daemon::admin::json;
+use crate::daemon::elsewhere;
+use crate::daemon::http::Refusal;
+
+/// Time for a member to tell its figures.
+const ANSWER_TIME: Nanos = Nanos::from_secs(3);
+
+/// Cluster as one node sees it.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Overview {
+    pub(crate) cluster: ClusterReport,
+    pub(crate) verdict: Verdict,
+    /// Rows of the members, in the same order.
+    pub(crate) nodes: Vec<NodeRow>,
+    pub(crate) shards: Vec<ShardRow>,
+    events: Vec<Event>,
+}
+
+/// State and transfers of a member. The figures are `None` if it has told none.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct NodeRow {
+    node: u64,
+    /// State for people: that of the member, or `drained`, or `silent` until the leader has judged a silence.
+    pub(crate) state: String,
+    bytes_fetched: Option<u64>,
+    bytes_served: Option<u64>,
+}
+
+/// Source of a node's overviews.
+pub(in crate::daemon) struct Gatherer {
+    events: Events,
+    /// Latest document, with the time at which its gathering began.
+    latest: Mutex<Option<(Instant, String)>>,
+}
+
+impl Gatherer {
+    /// Begins to note events, until the node stops.
+    pub(in crate::daemon) fn start(engine: &Engine) -> io::Result<Self> {
+        Ok(Self { events: Events::follow(engine)?, latest: Mutex::default() })
+    }
+
+    /// Returns an overview that is newer than the call. Calls that wait share one, so many pages cannot flood the
+    /// members.
+    pub(in crate::daemon) fn document(&self, engine: &Engine) -> Result<String, Refusal> {
+        let asked = Instant::now();
+        let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some((_, text)) = latest.as_ref().filter(|(begun, _)| *begun > asked) {
+            return Ok(text.clone());
+        }
+        let begun = Instant::now();
+        let overview = Overview::gather(engine).map_err(|error| (503, error.to_string()))?;
+        let text = json(Overview { events: self.events.latest(), ..overview });
+        *latest = Some((begun, text.clone()));
+        Ok(text)
+    }
+}
+
+impl Overview {
+    /// Returns the overview from the documents that a node of an older version has.
+    pub(crate) fn without_figures(cluster: ClusterReport, placement: &PlacementReport) -> Self {
+        Self::new(cluster, placement, &BTreeMap::new())
+    }
+
+    fn gather(engine: &Engine) -> Result<Self, NoAnswer> {
+        let (own, cluster) = (engine.config().node.0, engine.cluster().wait()?);
+        let is_down = |one: &ClusterMember| one.version.is_none() && is_judged_down(one);
+        let others = cluster.members.iter().filter(|member| member.node != own && !is_down(member));
+        let ask = |node| (node, elsewhere::figures(engine, NodeId(node), ANSWER_TIME));
+        let asked: Vec<_> = others.map(|member| ask(member.node)).collect();
+        let placement = engine.placement().wait()?;
+        let mut figures = BTreeMap::from([(own, Figures::of(engine)?)]);
+        figures.extend(asked.into_iter().filter_map(|(node, wait)| Some((node, wait()?))));
+        Ok(Self::new(cluster, &placement, &figures))
+    }
+
+    fn new(cluster: ClusterReport, placement: &PlacementReport, figures: &BTreeMap<u64, Figures>) -> Self {
+        let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+        let known = Known { cluster: &cluster, placement, figures, now };
+        let shards = known.shards();
+        let verdict = Verdict::of(&known, &shards);
+        let nodes = cluster.members.iter().map(|member| NodeRow::of(&known, member)).collect();
+        Self { cluster, verdict, nodes, shards, events: Vec::new() }
+    }
+}
+
+impl NodeRow {
+    fn of(known: &Known<'_>, member: &ClusterMember) -> Self {
+        let state = match member.state.as_str() {
+            _ if !known.answers(member.node) && !is_judged_down(member) => "silent",
+            "leaving" if member.is_drained => "drained",
+            state => state,
+        };
+        let figures = known.figures.get(&member.node);
+        let sum = |of: fn(&ShardFigures) -> u64| figures.map(|figures| figures.shards.iter().map(of).sum());
+        Self {
+            node: member.node,
+            state: state.to_owned(),
+            bytes_fetched: sum(|shard| shard.bytes_fetched),
+            bytes_served: sum(|shard| shard.bytes_served),
+        }
+    }
+}
+
+/// Returns whether the cluster takes a member for down.
+pub(super) fn is_judged_down(member: &ClusterMember) -> bool {
+    matches!(member.state.as_str(), "unhealthy" | "dead")
+}

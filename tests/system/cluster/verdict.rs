@@ -1,0 +1,164 @@
+//! Tests `ringway cluster --check`, and other commands that once said that all is well.
+
+use std::fs;
+use std::process::Output;
+
+use serde_json::{Value, json};
+
+use crate::cluster::asked::Asked;
+use crate::cluster::fleet::{Fleet, loopback};
+use crate::cluster::placed::{holders, placement};
+use crate::cluster::stand_in::stand_in;
+use crate::processes::{Place, config};
+use support::binary::{content, errors, json, run, write};
+use support::wait::{PATIENCE, until_some};
+
+/// Founds a cluster with placement, and waits until it is healthy and no shard moves.
+pub fn placed(place: &Place, nodes: u8, shards: u32, copies: usize) -> Fleet {
+    let mut fleet = Fleet::new(&place.root, &loopback(nodes));
+    for file in fleet.numbers().map(|number| config(&place.root, number)) {
+        let keys = format!("shards = {shards}\ncopies = {copies}\n");
+        let text = fs::read_to_string(&file).expect("there").replace("shards = 1\n", &keys);
+        // The machine's disk may be nearly full.
+        fs::write(&file, text + "[trash]\nfree_percent = 0\n").expect("written");
+    }
+    fleet.found();
+    let is_placed = |shard: &Value| shard["copies"].as_array().map(Vec::len) == Some(copies);
+    fleet.wait("the shards are placed", |fleet| {
+        let seen = overview(fleet, 1);
+        (seen["verdict"]["state"] == "healthy" && seen["verdict"]["notes"] == json!([]))
+            && seen["shards"].as_array().expect("a list").iter().all(is_placed)
+    });
+    fleet
+}
+
+/// Returns the nodes that hold shard 0, and one that does not.
+pub fn holders_and_other(fleet: &Asked) -> (Vec<u64>, u64) {
+    let nodes = holders(&placement(fleet, 1).expect("it answers")).remove(&0).expect("a shard");
+    let other = fleet.numbers().find(|node| !nodes.contains(node)).expect("more nodes than copies");
+    (Vec::from_iter(nodes), other)
+}
+
+pub fn overview(fleet: &Asked, node: u64) -> Value {
+    json(&fleet.run(node, &["cluster", "--check", "-o", "json"]))
+}
+
+fn said(output: Output) -> (Option<i32>, String) {
+    (output.status.code(), String::from_utf8(output.stdout).expect("text"))
+}
+
+/// The table once called a drained node `leaving`, and had no warning while a shard had no leader.
+#[test]
+fn any_node_judges_shards_that_it_does_not_hold() {
+    let place = Place::new();
+    let mut fleet = placed(&place, 3, 1, 2);
+    let (nodes, other) = holders_and_other(&fleet);
+    write(&fleet.segments(nodes[0]), "file", &content(1, 300_000));
+    fleet.register_to(nodes[0], "file", "all", PATIENCE).expect("copied");
+    let lag = json!({"entries": 0, "files": 0, "bytes": 0, "seconds": 0});
+    let copies: Value =
+        nodes.iter().map(|node| json!({"node": node, "state": "complete", "lag": lag})).collect();
+    fleet.wait("both copies are complete", |fleet| {
+        let shard = &overview(fleet, other)["shards"][0];
+        shard["copies"] == copies && shard["bytes"] == 300_000
+    });
+
+    fleet.wait("the node is drained", |fleet| fleet.run(other, &["drain"]).status.success());
+    fleet.wait("a drained node is named, and is no problem", |fleet| {
+        let (code, text) = said(fleet.run(nodes[0], &["cluster", "--check"]));
+        let table = said(fleet.run(nodes[0], &["cluster"])).1;
+        (code == Some(0) && text.contains(&format!("\nnote on node {other}: drained")))
+            && table.lines().any(|row| row.starts_with(&format!("{other} ")) && row.contains(" drained "))
+    });
+
+    fleet.kill(nodes[1]);
+    let (code, text) = said(fleet.run(other, &["cluster", "--check"]));
+    assert_eq!(code, Some(8), "a silent member counts at once: {text}");
+    assert!(text.contains(&format!("node {}: a member does not answer", nodes[1])), "{text}");
+    fleet.wait("the shard has no leader, and the loss is an event", |fleet| {
+        let seen = overview(fleet, other);
+        (seen["verdict"]["state"] == "critical" && seen["shards"][0]["leader"].is_null())
+            && seen["shards"][0]["copies"][1]["state"] == "down"
+            && seen["events"].to_string().contains(&format!("node {} has stopped answering", nodes[1]))
+    });
+    assert_eq!(fleet.run(nodes[1], &["cluster", "--check"]).status.code(), Some(6));
+}
+
+#[test]
+fn the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_line() {
+    let place = Place::new();
+    let fleet = placed(&place, 1, 1, 1);
+    let mut cluster = until_some("the cluster has a leader", || {
+        Some(json(&fleet.run(1, &["cluster", "-o", "json"]))).filter(|report| report["leader"] == 1)
+    });
+    let mut shards = placement(&fleet, 1).expect("it answers");
+    let replicas = json!([{"node": 1, "state": "present"}]);
+    shards["shards"] = (0..1024).map(|shard| json!({"shard": shard, "replicas": replicas})).collect();
+    shards["shards"][7]["waits_for"] = "moves are held".into();
+    let member = &mut cluster["members"][0];
+    (member["leads"], member["started_at"], member["problems"]) = ((0..=1024).collect(), 1.into(), json!([]));
+    let problem = |kind: &str, shard: u32| {
+        let (message, remedy) = ("a\nb", "\x1b");
+        json!({"kind": kind, "shard": shard, "message": message, "remedy": remedy, "seconds": 1, "count": 1})
+    };
+    let full = |step| (0..1024).step_by(step).map(|shard| problem("disk_full", shard)).collect();
+    let cases = [
+        ("problems", json!([problem("placement_waits", 7)]), "healthy", "note: shard 7: moves are held"),
+        ("problems", json!([problem("placement_waits", 8)]), "degraded", "problem on node 1: shard 8: "),
+        ("problems", full(1), "degraded", r"problem on node 1: shards 0-1023: a\nb; \u{1b}"),
+        ("problems", full(2), "degraded", "shards 0, 2, 4, 6, 8, 10, 12, 14 and 504 more: "),
+        ("problems", json!([problem("file_lost", 3)]), "critical", "problem on node 1: shard 3: "),
+        ("leads", (0..=1022).collect(), "critical", "problem: shards 1022, 1023: no leader"),
+        ("tells_problems", false.into(), "degraded", "the problems are unknown"),
+        ("started_at", u32::MAX.into(), "degraded", "problem on node 1: readiness is unknown"),
+    ];
+    for (field, value, state, line) in cases {
+        let (mut cluster, shards) = (cluster.clone(), shards.to_string());
+        cluster["members"][0][field] = value;
+        let older = stand_in(move |path, _| match path {
+            "/v1/cluster" => (200, cluster.to_string()),
+            "/v1/placement" => (200, shards.clone()),
+            _ => (404, json!({"error": "unknown"}).to_string()),
+        });
+        let (code, text) = said(run(&["cluster", "--check", "--endpoint", &older]));
+        assert!(
+            text.starts_with(state) && text.contains(line) && text.lines().count() <= 4,
+            "{line}: {text}"
+        );
+        assert_eq!(code, Some(if state == "healthy" { 0 } else { 8 }), "{text}");
+    }
+}
+
+#[test]
+fn more_copies_than_nodes_fail_the_check() {
+    let place = Place::new();
+    let fleet = placed(&place, 1, 1, 1);
+    let set = fleet.run(1, &["cluster", "replicas", "7", "--yes"]);
+    assert!(set.status.success(), "{}", errors(&set));
+    fleet.wait("the check fails", |fleet| {
+        let (code, text) = said(fleet.run(1, &["cluster", "--check"]));
+        code == Some(8) && text.contains("shard 0: 1 of 7 copies are ready; there are fewer nodes")
+    });
+}
+
+/// `config check` said OK where `node` then refused the root.
+#[test]
+fn a_configuration_that_does_not_fit_its_root_fails_its_check() {
+    let place = Place::new();
+    let _fleet = placed(&place, 1, 1, 1);
+    let file = config(&place.root, 1);
+    let sound = fs::read_to_string(&file).expect("there");
+    write(&place.root, "copy/identity", &fs::read(place.root.join("node-1/identity")).expect("there"));
+    let cases = [
+        ("", "", 0, ""),
+        ("shards = 1", "shards = 4", 3, "made for 1 shards"),
+        ("a5\"", "a6\"", 3, "belongs to cluster"),
+        ("root = \".\"", "root = \"../copy\"", 3, "is a copy"),
+        ("root = \".\"", "root = \"../new\"", 0, ""),
+    ];
+    for (from, to, code, why) in cases {
+        fs::write(&file, sound.replace(from, to)).expect("written");
+        let checked = run(&["config", "check", "--config", file.to_str().expect("utf-8")]);
+        assert!(checked.status.code() == Some(code) && errors(&checked).contains(why), "{to}: {checked:?}");
+    }
+}
