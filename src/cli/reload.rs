@@ -13,6 +13,7 @@ use super::exit::{Exit, Failure};
 use super::log;
 use super::output::print;
 use super::renewal::Renewal;
+use crate::daemon::overview::RESTART_REMEDY;
 use crate::daemon::{self, AdminAccess, Changeable, Loaded, ReloadReport, Values};
 
 /// Running node that takes up changes.
@@ -81,7 +82,7 @@ impl Running {
             Ok(report) if report.needs_restart.is_empty() => None,
             Ok(report) => Some(problem(
                 format!("these keys have changed: {}", report.needs_restart.join(", ")),
-                "restart the node",
+                RESTART_REMEDY,
             )),
             Err(why) => Some(problem(
                 format!("the configuration was not read again, and nothing was changed: {why}"),

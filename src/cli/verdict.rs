@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use ringway::engine::PlacementReport;
+use ringway::engine::{ClusterReport, NodeStatus, PlacedReplica, PlacedShard, PlacementReport};
 
 use super::args::{Output, Reading};
 use super::ask::{Endpoint, Trouble, reading};
@@ -28,11 +28,27 @@ pub(super) fn overview(endpoint: &Endpoint) -> Result<Overview, Trouble> {
         Err(trouble) if trouble.is_unknown() => {}
         answer => return answer,
     }
+    let cluster = endpoint.get("/v1/cluster")?;
     let placement = match endpoint.get("/v1/placement") {
-        Err(trouble) if trouble.is_unknown() => PlacementReport::default(),
+        Err(trouble) if trouble.is_unknown() => on_all_members(&endpoint.status()?, &cluster),
         answer => answer?,
     };
-    Ok(Overview::without_figures(endpoint.get("/v1/cluster")?, &placement))
+    Ok(Overview::without_figures(cluster, &placement))
+}
+
+/// Returns the placement of a version in which every member holds every shard.
+fn on_all_members(status: &NodeStatus, cluster: &ClusterReport) -> PlacementReport {
+    let (mut placement, mut placed) = (PlacementReport::default(), PlacedShard::default());
+    for member in &cluster.members {
+        let mut replica = PlacedReplica::default();
+        (replica.node, replica.state) = (member.node, "present".to_owned());
+        placed.replicas.push(replica);
+    }
+    for shard in &status.shards {
+        placed.shard = shard.shard;
+        placement.shards.push(placed.clone());
+    }
+    placement
 }
 
 /// Writes the verdict with its problems, notes and warnings.

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread::{self, Builder};
 use std::time::Duration;
 
-use ringway::engine::{Engine, EngineRequest, NoAnswer};
+use ringway::engine::{Engine, EngineRequest, NoAnswer, RouteError};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
@@ -28,6 +28,8 @@ const PASS_TIME: Nanos = Nanos::from_secs(50);
 const SERVED_MAX: usize = 32;
 /// Pause after the node was too busy to take a request.
 const PAUSE: Duration = Duration::from_millis(100);
+/// Words with which every version refuses a request if its program takes none. Only the text crosses the network.
+const NOT_SERVED: &str = "serves no requests";
 /// Type of answers with content.
 const BYTES: &str = "application/octet-stream";
 
@@ -93,14 +95,21 @@ pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Resu
 }
 
 /// Asks a member for its figures. Returns the function that waits for them. Older and embedded nodes tell none.
+/// Any other lack of figures is an error.
 pub(super) fn figures(
     engine: &Engine,
     node: NodeId,
     within: Nanos,
-) -> impl FnOnce() -> Option<Figures> + use<> {
+) -> impl FnOnce() -> Result<Option<Figures>, String> + use<> {
     let request = PassedOn { target: "/v1/status".to_owned(), body: String::new() };
     let reply = engine.read_at(node, serde_json::to_vec(&request).expect("texts serialise"), within);
-    move || serde_json::from_slice(&answer_of(&request.target, reply.wait().ok()?).ok()?.bytes).ok()
+    move || match reply.wait().map(|bytes| answer_of(&request.target, bytes)) {
+        Ok(Ok(answer)) => serde_json::from_slice(&answer.bytes).map(Some).map_err(|error| error.to_string()),
+        Ok(Err((404, _))) => Ok(None),
+        Err(RouteError::Failed { why }) if why.contains(NOT_SERVED) => Ok(None),
+        Ok(Err((_, why))) | Err(RouteError::Failed { why }) => Err(why),
+        Err(error) => Err(error.to_string()),
+    }
 }
 
 fn shard_of(target: &str, body: &str) -> Option<ShardId> {

@@ -73,7 +73,7 @@ impl Gatherer {
 impl Overview {
     /// Returns the overview from the documents that a node of an older version has.
     pub(crate) fn without_figures(cluster: ClusterReport, placement: &PlacementReport) -> Self {
-        Self::new(cluster, placement, &BTreeMap::new())
+        Self::new(cluster, placement, &BTreeMap::new(), &BTreeMap::new())
     }
 
     fn gather(engine: &Engine) -> Result<Self, NoAnswer> {
@@ -84,13 +84,24 @@ impl Overview {
         let asked: Vec<_> = others.map(|member| ask(member.node)).collect();
         let placement = engine.placement().wait()?;
         let mut figures = BTreeMap::from([(own, Figures::of(engine)?)]);
-        figures.extend(asked.into_iter().filter_map(|(node, wait)| Some((node, wait()?))));
-        Ok(Self::new(cluster, &placement, &figures))
+        let mut failures = BTreeMap::new();
+        for (node, wait) in asked {
+            match wait() {
+                Ok(told) => figures.extend(told.map(|told| (node, told))),
+                Err(why) => drop(failures.insert(node, why)),
+            }
+        }
+        Ok(Self::new(cluster, &placement, &figures, &failures))
     }
 
-    fn new(cluster: ClusterReport, placement: &PlacementReport, figures: &BTreeMap<u64, Figures>) -> Self {
+    fn new(
+        cluster: ClusterReport,
+        placement: &PlacementReport,
+        figures: &BTreeMap<u64, Figures>,
+        failures: &BTreeMap<u64, String>,
+    ) -> Self {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
-        let known = Known { cluster: &cluster, placement, figures, now };
+        let known = Known { cluster: &cluster, placement, figures, failures, now };
         let shards = known.shards();
         let verdict = Verdict::of(&known, &shards);
         let nodes = cluster.members.iter().map(|member| NodeRow::of(&known, member)).collect();

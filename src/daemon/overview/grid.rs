@@ -68,9 +68,11 @@ pub(super) enum CopyState {
     Damaged,
     /// The node does not answer.
     Down,
-    /// The node answers, and tells no figures.
-    #[serde(other)]
+    /// The node answers, and is an older or embedded one, which has no figures.
     Held,
+    /// The node answers, and has failed to tell its figures.
+    #[serde(other)]
+    Unknown,
 }
 
 /// Answers from which the overview follows.
@@ -78,6 +80,8 @@ pub(super) struct Known<'a> {
     pub(super) cluster: &'a ClusterReport,
     pub(super) placement: &'a PlacementReport,
     pub(super) figures: &'a BTreeMap<u64, Figures>,
+    /// Reasons why members have failed to tell their figures.
+    pub(super) failures: &'a BTreeMap<u64, String>,
     /// Time in seconds since 1970.
     pub(super) now: u64,
 }
@@ -157,6 +161,7 @@ impl Known<'_> {
             _ if !self.answers(node) => CopyState::Down,
             _ if is_damaged || told.is_some_and(|told| told.damaged > 0) => CopyState::Damaged,
             ("copying", _) => CopyState::Copying,
+            _ if self.failures.contains_key(&node) => CopyState::Unknown,
             _ if !self.figures.contains_key(&node) => CopyState::Held,
             (_, Some(told)) if told.ready && told.missing == 0 && told.installed >= committed => {
                 CopyState::Complete

@@ -16,4 +16,4 @@ pub(super) use figures::Figures;
 pub(crate) use findings::numbers;
 pub(super) use gather::Gatherer;
 pub(crate) use gather::{NodeRow, Overview};
-pub(crate) use verdict::{Grade, Verdict};
+pub(crate) use verdict::{Grade, RESTART_REMEDY, Verdict};

@@ -26,6 +26,10 @@ const OUTAGES: [ProblemKind; 5] = [
 /// Time after its start from which on a node that lacks files has the problem `shard_behind`.
 const STARTING_SECONDS: u64 = 70;
 
+/// Remedy of a configuration that is sound, and has changes that a reload cannot take up. Other nodes recognise the
+/// problem by these words.
+pub(crate) const RESTART_REMEDY: &str = "restart the node";
+
 /// Verdict with its reasons.
 #[derive(Serialize, Deserialize)]
 pub(crate) struct Verdict {
@@ -53,6 +57,8 @@ struct Judge<'a> {
     known: &'a Known<'a>,
     /// Kind, shard and node of the problems that the nodes report themselves.
     reported: BTreeSet<(ProblemKind, Option<u32>, Option<u64>)>,
+    /// Nodes that report a problem that counts.
+    troubled: BTreeSet<u64>,
     problems: Findings,
     notes: Findings,
 }
@@ -60,9 +66,20 @@ struct Judge<'a> {
 impl Verdict {
     pub(super) fn of(known: &Known<'_>, shards: &[ShardRow]) -> Self {
         let reported = known.problems().map(|(_, one)| (one.kind, one.shard, one.node)).collect();
-        let mut judge = Judge { known, reported, problems: Findings::default(), notes: Findings::default() };
+        let mut judge = Judge {
+            known,
+            reported,
+            troubled: BTreeSet::new(),
+            problems: Findings::default(),
+            notes: Findings::default(),
+        };
         for (node, problem) in known.problems().filter(|(node, one)| !is_part_of_move(*node, one, shards)) {
-            judge.problems.add(Some(node), problem);
+            if is_reminder(problem) {
+                judge.notes.add(Some(node), problem);
+            } else {
+                judge.problems.add(Some(node), problem);
+                judge.troubled.insert(node);
+            }
         }
         judge.cluster();
         let members = &known.cluster.members;
@@ -118,13 +135,18 @@ impl Judge<'_> {
         if is_judged_down(member) {
             self.add_unreported(&lost("the leader does not hear a member", "check the network between them"));
         }
-        let problems = known.problems_of(node);
-        if problems.is_none() {
+        if known.problems_of(node).is_none() {
             let remedy = "`ringway status` there shows them; members tell them from level 9 on";
             self.problems.add(Some(node), &other("the problems are unknown", remedy));
         }
+        if let Some(why) = known.failures.get(&node) {
+            let what = format!("readiness is unknown: {why}");
+            return self
+                .problems
+                .add(Some(node), &other(&what, "check again, or run `ringway status` there"));
+        }
         let Some(figures) = known.figures.get(&node) else {
-            let what = "readiness is unknown: the node is busy, has an older version, or is embedded";
+            let what = "readiness is unknown: the node has an older version, or is embedded";
             return match member.started_at.is_some_and(|at| known.now.saturating_sub(at) < STARTING_SECONDS) {
                 true => self.problems.add(Some(node), &other(what, "it has just started, so wait a minute")),
                 false => self.notes.add(Some(node), &other(what, "")),
@@ -132,7 +154,7 @@ impl Judge<'_> {
         };
         figures.warnings.iter().for_each(|line| self.notes.add(Some(node), &other(line, "")));
         // Otherwise a problem or the state of a copy has the reason.
-        if problems.is_some_and(<[_]>::is_empty) && figures.shards.iter().all(|shard| shard.ready) {
+        if !self.troubled.contains(&node) && figures.shards.iter().all(|shard| shard.ready) {
             figures.not_ready.iter().for_each(|line| self.problems.add(Some(node), &other(line, "")));
         }
     }
@@ -166,7 +188,8 @@ impl Judge<'_> {
                 | CopyState::Copying
                 | CopyState::Leaving
                 | CopyState::Down
-                | CopyState::Held => continue,
+                | CopyState::Held
+                | CopyState::Unknown => continue,
             };
             if !has_problem(copy.node) {
                 self.problems
@@ -188,6 +211,16 @@ impl Judge<'_> {
             self.problems.add(None, problem);
         }
     }
+}
+
+/// Returns whether a problem only names work that is due. Counting it would block the restarts that do this work.
+///
+/// Both kinds also cover real faults, and only the texts tell them apart. Peers ignore the end of an authority.
+fn is_reminder(problem: &Problem) -> bool {
+    let Problem { kind, message, remedy, .. } = problem;
+    let is_accepted = message.ends_with(" days") || message.starts_with("the authority ");
+    (*kind == ProblemKind::CertificateEnds && is_accepted)
+        || (*kind == ProblemKind::ConfigNotInForce && remedy == RESTART_REMEDY)
 }
 
 /// Returns whether a problem only says that a move takes long. The shard's row shows the move, and any missing copy.

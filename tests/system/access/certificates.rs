@@ -164,3 +164,23 @@ fn slow_serve_warns_of_its_end_and_takes_up_new_files() {
     let pull = format!("pull {} copy", files("next", "puller"));
     until("a puller of the next authority is served", || issued.run(&pull).status.success());
 }
+
+/// Regression test: both failed the check, so a rolling restart never began.
+#[test]
+fn a_coming_end_and_keys_that_wait_for_a_restart_are_notes_of_the_verdict() {
+    let Some(issued) = Issued::new() else { return };
+    issued.shell("sign own ca $NAMES '-days 9'; sed -i '1i trash.free_percent = 0' node.toml");
+    let _node = issued.start("node --config node.toml --bootstrap");
+    issued.shell("sed -i '1i cores.count = 7' node.toml");
+    issued.told("reload");
+    until("both are notes", || {
+        let checked = issued.run("cluster --check");
+        let text = String::from_utf8_lossy(&checked.stdout);
+        checked.status.success()
+            && text.contains("note on node 1: the certificate ends")
+            && text.contains("cores.count")
+    });
+    issued.shell("echo nonsense >>node.toml");
+    refused(&issued.run("reload"), 1, "node.toml");
+    assert_eq!(issued.run("cluster --check").status.code(), Some(8));
+}

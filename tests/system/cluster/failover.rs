@@ -260,7 +260,7 @@ fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
     let table =
         || String::from_utf8(run(&["cluster", "--endpoint", &admin_at.to_string()]).stdout).expect("utf-8");
     let is_whole = |table: String| {
-        table.lines().filter(|line| line.contains("healthy")).count() == 4
+        table.lines().filter(|line| line.contains(" healthy ")).count() == 4
             && table.contains("writer lease (automatic): node ")
     };
     until_or_tell("the new node has the whole table", || is_whole(table()), table);

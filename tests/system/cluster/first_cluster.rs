@@ -45,7 +45,7 @@ fn slow_the_commands_of_the_first_cluster_do_what_the_page_says() {
         return println!("skipped: network namespaces ({told})");
     }
     assert_eq!(code, Some(0), "{told}");
-    assert!(told.contains("healthy") && told.contains("table-5"), "{told}");
+    assert!(told.contains(" healthy ") && told.contains("table-5"), "{told}");
 }
 
 /// In Kubernetes all nodes share one configuration, and each one's number comes from its pod.

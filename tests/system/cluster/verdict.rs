@@ -1,7 +1,7 @@
 //! Tests `ringway cluster --check`, and other commands that once said that all is well.
 
-use std::fs;
 use std::process::Output;
+use std::{fs, thread};
 
 use serde_json::{Value, json};
 
@@ -9,9 +9,11 @@ use crate::cluster::asked::Asked;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::placed::{holders, placement};
 use crate::cluster::stand_in::stand_in;
+use crate::nodes::{CLUSTER, Nodes, SECRET};
 use crate::processes::{Place, config};
-use support::binary::{content, errors, json, run, write};
-use support::wait::{PATIENCE, until_some};
+use support::binary::{Running, content, errors, json, ringway, run, secret, write};
+use support::ports;
+use support::wait::{PATIENCE, until_or_tell, until_some};
 
 /// Founds a cluster with placement, and waits until it is healthy and no shard moves.
 pub fn placed(place: &Place, nodes: u8, shards: u32, copies: usize) -> Fleet {
@@ -109,6 +111,7 @@ fn the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_line() 
         ("problems", full(2), "degraded", "shards 0, 2, 4, 6, 8, 10, 12, 14 and 504 more: "),
         ("problems", json!([problem("file_lost", 3)]), "critical", "problem on node 1: shard 3: "),
         ("leads", (0..=1022).collect(), "critical", "problem: shards 1022, 1023: no leader"),
+        ("problems", json!([problem("certificate_ends", 0)]), "degraded", "problem on node 1: "),
         ("tells_problems", false.into(), "degraded", "the problems are unknown"),
         ("started_at", u32::MAX.into(), "degraded", "problem on node 1: readiness is unknown"),
     ];
@@ -126,6 +129,51 @@ fn the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_line() 
             "{line}: {text}"
         );
         assert_eq!(code, Some(if state == "healthy" { 0 } else { 8 }), "{text}");
+    }
+}
+
+#[test]
+fn a_version_without_placement_has_every_shard_on_every_member() {
+    let place = Place::new();
+    let fleet = placed(&place, 1, 2, 1);
+    let (mut cluster, status) = (overview(&fleet, 1)["cluster"].take(), fleet.status(1).expect("it answers"));
+    cluster["members"][0]["leads"] = json!([0, 1]);
+    let older = stand_in(move |path, _| match path {
+        "/v1/cluster" => (200, cluster.to_string()),
+        "/v1/status" => (200, status.to_string()),
+        _ => (404, json!({"error": "unknown"}).to_string()),
+    });
+    let (_, text) = said(run(&["cluster", "--endpoint", &older]));
+    assert!(text.contains("1 of 2 shards have a leader, 2 of 2 have all copies"), "{text}");
+}
+
+/// Regression test: a member that was too busy to tell its figures passed for an older one, whose copies count.
+#[test]
+fn only_older_and_embedded_members_need_not_tell_their_readiness() {
+    let (mut nodes, admin) = (Nodes::unfounded(2, 1), ports::address());
+    let (dir, one, two) = (tempfile::tempdir().expect("a directory"), nodes.address(1), nodes.address(2));
+    fs::write(secret(dir.path(), "secret"), SECRET).expect("written");
+    let text = format!(
+        "cluster = '{CLUSTER}'\nnode = 1\nroot = 'root'\nlisten = '{one}'\nadmin = '{admin}'\n\
+         secret_file = 'secret'\nshards = 1\n[members]\n1 = '{one}'\n2 = '{two}'\n"
+    );
+    write(dir.path(), "node.toml", text.as_bytes());
+    let (embedded, mut command) = (nodes.open(2).clone(), ringway());
+    command.args(["node", "-q", "--bootstrap", "--config", "node.toml"]).current_dir(&dir);
+    let _node = Running::start(command);
+    let check = || said(run(&["cluster", "--check", "--endpoint", &admin.to_string()])).1;
+    let (excused, failed) = (["or is embedded", "1 of 1 have all"], ["is unknown: busy", "0 of 1 have all"]);
+    for (code, words) in [(None, excused), (Some(503_u16), failed), (Some(404), excused)] {
+        let is_told = || {
+            if let Some(code) = code {
+                let (next, answer) =
+                    (embedded.next_read(), [&code.to_be_bytes()[..], br#"{"error":"busy"}"#].concat());
+                thread::spawn(move || next.wait().map(|request| request.answer(answer)));
+            }
+            let text = check();
+            words.iter().all(|words| text.contains(words))
+        };
+        until_or_tell(words[0], is_told, check);
     }
 }
 
