@@ -197,6 +197,13 @@ impl Certificates {
         earlier.0.authorities.iter().any(|authority| !self.0.authorities.contains(authority))
     }
 
+    /// Returns whether both show the same certificates to their peers, whatever authorities they trust.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_chain_of(&self, other: &Self) -> bool {
+        self.0.signer.cert == other.0.signer.cert
+    }
+
     pub(super) fn client(&self) -> Arc<ClientConfig> {
         Arc::clone(&self.0.client)
     }
@@ -208,7 +215,7 @@ impl Certificates {
 
 impl PartialEq for Certificates {
     fn eq(&self, other: &Self) -> bool {
-        self.0.signer.cert == other.0.signer.cert && self.0.authorities == other.0.authorities
+        self.has_chain_of(other) && self.0.authorities == other.0.authorities
     }
 }
 

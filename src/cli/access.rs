@@ -84,6 +84,15 @@ impl OwnTls {
         checked.map_err(|error| Failure::new(Exit::Config, error.why).at(self.files.certificate.display()))
     }
 
+    /// Checks that these certificates may replace those in force. A flaw that the same chain has already does not hold
+    /// up other changes, such as the removal of a leaked secret or authority.
+    pub(super) fn check_after(&self, in_force: Option<&Self>) -> Result<(), Failure> {
+        match in_force {
+            Some(old) if self.certificates.has_chain_of(&old.certificates) && old.check().is_err() => Ok(()),
+            _ => self.check(),
+        }
+    }
+
     /// Returns a problem if peers would refuse the certificate, now or soon.
     pub(super) fn problem(&self) -> Option<Problem> {
         Some(

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::io::{self, Write};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
@@ -134,7 +134,15 @@ impl Endpoint {
     /// Returns the client of the node with this configuration.
     pub(super) fn of_node(loaded: &Loaded) -> Result<Self, Failure> {
         let missing = || Failure::new(Exit::Config, "the configuration has no `admin` address");
-        let address = loaded.admin.ok_or_else(missing)?;
+        let mut address = loaded.admin.ok_or_else(missing)?;
+        // No certificate names the unspecified address.
+        if address.ip().is_unspecified() {
+            address.set_ip(if address.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
+        }
         match loaded.changeable.tls.as_ref().filter(|_| loaded.changeable.admin_tls) {
             None => Ok(Self::new(address, ASK_TIMEOUT)),
             Some(tls) => {

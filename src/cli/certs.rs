@@ -80,22 +80,26 @@ pub(crate) fn run(asked: &Certs, output: Output) -> Result<(), Failure> {
         renewed: Vec::new(),
         kept: Vec::new(),
     };
+    let ends_at = now + i64::from(asked.days) * DAY_SECONDS;
     for (file, present) in present(&asked.dir)? {
         let names = wished.remove(&file).unwrap_or_default();
         let is_covered = names.iter().all(|name| present.names.contains(name));
         let left = present.ends_at - now;
-        if is_covered && !present.is_outdated && left > i64::from(asked.renew_within) * DAY_SECONDS {
+        let is_sufficient = is_covered && left > i64::from(asked.renew_within) * DAY_SECONDS;
+        if is_sufficient && !present.is_outdated {
             report.kept.push(file);
             continue;
         }
         let mut names: Vec<String> = present.names.into_iter().chain(names).collect();
         names.sort();
         names.dedup();
-        sign(&asked.dir.join(&file), names, &authority, now, asked.days)?;
+        // The operator has not asked for this renewal, and may rely on the present end.
+        let ends_at = if is_sufficient { ends_at.max(present.ends_at) } else { ends_at };
+        sign(&asked.dir.join(&file), names, &authority, now, ends_at)?;
         report.renewed.push(file);
     }
     for (file, names) in wished {
-        sign(&asked.dir.join(&file), names, &authority, now, asked.days)?;
+        sign(&asked.dir.join(&file), names, &authority, now, ends_at)?;
         report.made.push(file);
     }
     print(output, &report, |out| {
@@ -149,7 +153,7 @@ fn authority(dir: &Path) -> Result<Signer, Failure> {
 fn make_authority(certificate: &Path, key: &Path) -> Result<(), Failure> {
     // Peers recognise an authority by its name, so each one has its own.
     let title = format!("{AUTHORITY_TITLE} {}", now());
-    let mut params = params(Vec::new(), &title, now(), AUTHORITY_DAYS)?;
+    let mut params = params(Vec::new(), &title, now(), now() + AUTHORITY_DAYS * DAY_SECONDS)?;
     params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
     let pair = KeyPair::generate().map_err(Failure::failed)?;
@@ -159,21 +163,21 @@ fn make_authority(certificate: &Path, key: &Path) -> Result<(), Failure> {
     replace(certificate, &signed.pem(), PUBLIC)
 }
 
-fn params(names: Vec<String>, title: &str, now: i64, days: i64) -> Result<CertificateParams, Failure> {
+fn params(names: Vec<String>, title: &str, now: i64, ends_at: i64) -> Result<CertificateParams, Failure> {
     let at = |seconds: i64| OffsetDateTime::from_unix_timestamp(seconds).map_err(Failure::failed);
     let mut params = CertificateParams::new(names).map_err(|error| Failure::new(Exit::Usage, error))?;
     params.distinguished_name = DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, title);
     // The clocks of other hosts may be behind.
     params.not_before = at(now - DAY_SECONDS)?;
-    params.not_after = at(now + days * DAY_SECONDS)?;
+    params.not_after = at(ends_at)?;
     Ok(params)
 }
 
 /// Writes a new certificate with a new key.
-fn sign(path: &Path, names: Vec<String>, authority: &Signer, now: i64, days: u32) -> Result<(), Failure> {
+fn sign(path: &Path, names: Vec<String>, authority: &Signer, now: i64, ends_at: i64) -> Result<(), Failure> {
     let title = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
-    let mut params = params(names, &title, now, days.into())?;
+    let mut params = params(names, &title, now, ends_at)?;
     // RFC 5280 asks for both key identifiers. rcgen writes the subject's only beside basic constraints.
     params.use_authority_key_identifier_extension = true;
     params.is_ca = IsCa::ExplicitNoCa;

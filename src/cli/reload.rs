@@ -97,11 +97,8 @@ impl Running {
         let read = access::read(&loaded).map_err(|failure| failure.message)?;
         let access = read.access().map_err(|failure| failure.message)?;
         let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
-        // A flaw of the certificates in force does not hold up other changes, such as that of a leaked secret.
-        if let Some(new) = &read.tls
-            && state.read.tls.as_ref().is_none_or(|old| old.certificates != new.certificates)
-        {
-            new.check().map_err(|failure| failure.message)?;
+        if let Some(new) = &read.tls {
+            new.check_after(state.read.tls.as_ref()).map_err(|failure| failure.message)?;
         }
         log::set(loaded.changeable.log.as_deref())?;
         let report = self.report(&loaded, &read, &state);

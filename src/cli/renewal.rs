@@ -31,7 +31,7 @@ impl Renewal {
         Self { stamp: None, looked: Instant::now(), refusal: None }
     }
 
-    /// Looks at the files if that is due. New certificates that peers would accept go to `take`, and then into `tls`.
+    /// Looks at the files if that is due. New certificates that pass their check go to `take`, and then into `tls`.
     pub(super) fn look(&mut self, tls: &mut OwnTls, take: impl FnOnce(&Certificates) -> Result<(), Failure>) {
         if self.looked.elapsed() < LOOK_INTERVAL {
             return;
@@ -47,7 +47,7 @@ impl Renewal {
         }
         let renewed = OwnTls::read(tls.files.clone(), tls.role).and_then(|new| {
             if new.certificates != tls.certificates {
-                new.check()?;
+                new.check_after(Some(tls))?;
                 take(&new.certificates)?;
                 *tls = new;
                 tracing::info!("the new certificate is in use");

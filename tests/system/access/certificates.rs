@@ -119,7 +119,8 @@ fn own_certificates_pass_strict_checks_and_those_of_earlier_versions_are_renewed
         r#"cp made/authority.pem a.crt; cp made/authority.key a.key; sign x a "$NAMES\nauthorityKeyIdentifier=none"
            cat x.crt x.key >made/node-1.pem; cat ca.crt a.crt >made/authority.pem"#,
     );
-    assert!(issued.told("certs made").contains("renewed"));
+    assert!(issued.told("certs made --days 70").contains("renewed"));
+    issued.shell(&format!("openssl x509 -in made/node-1.pem -checkend {}", 89 * DAY));
     issued.shell(verify);
     assert!(errors(&issued.run("certs made --renew-within 4000")).contains("days left"));
     issued.shell("cp ca.crt made/authority.pem");
@@ -132,14 +133,18 @@ fn own_certificates_pass_strict_checks_and_those_of_earlier_versions_are_renewed
 fn slow_a_node_reports_a_flawed_certificate_and_never_changes_to_one() {
     let Some(issued) = Issued::new() else { return };
     issued.shell("cp own.crt sound.crt; root other; sign own other $NAMES; cp own.crt foreign.crt");
+    issued.shell("root leaked; cp ca.crt kept.crt; cat leaked.crt >>ca.crt");
     let _node = issued.start("node --config node.toml --bootstrap");
     let has = |words| issued.told("status -o json").contains(words);
     until("the flaw is reported", || has("certificate_refused"));
+    issued.shell("cp kept.crt ca.crt");
     issued.told("reload");
     issued.shell("mv sound.crt own.crt");
     issued.told("reload");
     until("the flaw is over", || !has("certificate_refused"));
-    issued.shell("mv foreign.crt own.crt");
+    issued.shell("mv leaked.crt ca.crt");
+    refused(&issued.run("reload"), 1, "own.crt: the issuer");
+    issued.shell("mv foreign.crt own.crt; mv kept.crt ca.crt");
     refused(&issued.run("reload"), 1, "own.crt: the issuer");
     until("the renewal is refused", || has("the old one stays"));
     assert!(!has("certificate_refused"));
@@ -183,4 +188,17 @@ fn a_coming_end_and_keys_that_wait_for_a_restart_are_notes_of_the_verdict() {
     issued.shell("echo nonsense >>node.toml");
     refused(&issued.run("reload"), 1, "node.toml");
     assert_eq!(issued.run("cluster --check").status.code(), Some(8));
+}
+
+#[test]
+fn a_reload_reaches_an_unspecified_admin_address_by_loopback() {
+    let Some(issued) = Issued::new() else { return };
+    let port = issued.admin.port();
+    issued.shell(&format!(
+        r#"sign own ca $NAMES,IP:127.0.0.1
+           sed -i 's/^admin = .*/admin = "127.0.0.1:{port}"\nadmin_tls = true/' node.toml
+           sed '/^admin =/s/127.0.0.1/0.0.0.0/' node.toml >any.toml"#
+    ));
+    let _node = issued.start("node --config node.toml");
+    issued.told("reload --config any.toml");
 }
