@@ -14,9 +14,9 @@ use super::ask::{Done, reading, steered, steered_within, token};
 use super::confirm::confirm;
 use super::copies::{remove_member, write_losses};
 use super::exit::{Exit, Failure};
-use super::output::{bytes, count, print, write};
+use super::output::{bytes, count, print};
 use super::verdict::{self, write_verdict};
-use super::{placement, secret};
+use super::{log, placement, secret};
 use crate::daemon::overview::{NodeRow, Overview, numbers};
 use crate::daemon::{ChangeReport, CompactBody, DutyBody};
 
@@ -76,7 +76,7 @@ fn show(node: &args::Reading, output: Output, watch: bool) -> Result<(), Failure
                 endpoint.get("/v1/cluster").map(|report: ClusterReport| print(output, &report, |_| Ok(())))
             }
             Output::Text => verdict::overview(&endpoint).map(|overview| {
-                write(|out| {
+                print(output, &overview, |out| {
                     if clears {
                         out.write_all(CLEAR.as_bytes())?;
                     }
@@ -86,7 +86,7 @@ fn show(node: &args::Reading, output: Output, watch: bool) -> Result<(), Failure
         };
         match printed {
             // The node may be starting again.
-            Err(error) if watch => eprintln!("{}", Failure::from(error).message),
+            Err(error) if watch => log::say(&Failure::from(error).message),
             printed => printed??,
         }
         if !watch {

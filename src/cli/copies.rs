@@ -8,6 +8,7 @@ use ringway::engine::CopyReport;
 use super::args::Steered;
 use super::ask::{steered_within, token};
 use super::exit::Failure;
+use super::log;
 use crate::daemon::{CopiesBody, MemberBody, RemovalReport};
 
 /// Time for a change to be committed.
@@ -25,7 +26,7 @@ impl Waiting {
     /// Shows the text if it has changed. The hint follows the first one.
     fn show(&mut self, text: String, hint: &str) {
         if text != self.0 {
-            eprintln!("waiting: {text}");
+            log::say(&format!("waiting: {text}"));
         }
         if std::mem::replace(&mut self.0, text).is_empty() {
             eprintln!("`--accept-loss` goes on without waiting. {hint}");

@@ -17,6 +17,7 @@ use super::args_follow::{AcceptLoss, Follow, RemoveGrowing};
 use super::ask::{Done, steered, token};
 use super::confirm::confirm;
 use super::exit::{Exit, Failure};
+use super::log;
 use super::output::{bytes as size, print};
 use crate::daemon::{TailBody, TailHead, TailPathBody};
 
@@ -58,7 +59,7 @@ pub(crate) fn run(asked: &Follow) -> Result<(), Failure> {
         let (head, bytes) = read(&answer).ok_or_else(|| Failure::failed("the answer is none".to_owned()))?;
         let place = head.place.parse().map_err(|_| Failure::failed("the answer has no place".to_owned()))?;
         if head.gap {
-            eprintln!("ringway: the bytes after {place} were replaced; the copy goes on from there");
+            log::say(&format!("ringway: the bytes after {place} were replaced; the copy goes on from there"));
             copy.cut(place)?;
         } else {
             copy.append(bytes, place)?;

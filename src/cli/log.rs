@@ -22,6 +22,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 
 use super::log_levels::Levels;
 use super::log_queue::LogQueue;
+use super::output::InOrder;
 use crate::daemon::recent;
 
 type Setter = Box<dyn Fn(Option<Targets>) + Send + Sync>;
@@ -64,8 +65,8 @@ pub(super) fn problem() -> Option<Problem> {
 
 fn writer() -> Box<dyn Write> {
     match QUEUE.get() {
-        Some(queue) => Box::new(&**queue),
-        None => Box::new(io::stderr()),
+        Some(queue) => Box::new(InOrder(&**queue)),
+        None => Box::new(InOrder(io::stderr())),
     }
 }
 

@@ -66,9 +66,9 @@ fn render<T: Serialize>(
 }
 
 /// Writer that passes texts through `in_order`. `write!` never splits a character between two calls.
-struct InOrder<'a>(&'a mut dyn Write);
+pub(super) struct InOrder<W>(pub(super) W);
 
-impl Write for InOrder<'_> {
+impl<W: Write> Write for InOrder<W> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match str::from_utf8(bytes) {
             Ok(text) if !text.is_ascii() => self.0.write_all(in_order(text).as_bytes()).map(|()| bytes.len()),
@@ -82,7 +82,7 @@ impl Write for InOrder<'_> {
 }
 
 /// Escapes the characters with which a path could reorder or break the line that shows it.
-pub(crate) fn in_order(text: &str) -> String {
+fn in_order(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     for letter in text.chars() {
         match letter {

@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::args::{Cli, Command, ConfigCommand, CutsCommand, Output, SecretCommand};
 use super::exit::{Exit, Failure};
-use super::output::{count, in_order, print, write};
+use super::output::{count, print, write};
 use super::stop::{end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_stray_signals};
 use super::{
     access, adopt, ask, backup, certs, change, cluster, copy, cuts, deletions, digest, doctor, drain, fetch,
@@ -43,7 +43,7 @@ pub(crate) fn main() -> ExitCode {
             ExitCode::SUCCESS
         }
         Err(Failure { exit, message }) => {
-            log::finish(Some(&format!("ringway: {}", in_order(&open_files::explain(message)))));
+            log::finish(Some(&format!("ringway: {}", open_files::explain(message))));
             exit.into()
         }
     }
@@ -138,7 +138,7 @@ fn check_root(loaded: &daemon::Loaded) -> Result<(), Failure> {
     let root = loaded.node.root.display();
     match ringway::engine::check_root(&loaded.node) {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
-            eprintln!("warning: the data root {root} was not checked: {error}");
+            log::say(&format!("warning: the data root {root} was not checked: {error}"));
             Ok(())
         }
         checked => checked.map_err(|error| Failure::new(Exit::Config, error).at(root)),

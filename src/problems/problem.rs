@@ -98,7 +98,8 @@ impl fmt::Display for Problem {
         let after_place = if place.is_empty() { "" } else { ": " };
         let before_remedy = if self.remedy.is_empty() { "" } else { "; " };
         for letter in format!("{place}{after_place}{}{before_remedy}{}", self.message, self.remedy).chars() {
-            match letter.is_control() {
+            // The two ranges break or reorder a line.
+            match letter.is_control() || matches!(letter, '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}') {
                 true => write!(f, "{}", letter.escape_default())?,
                 false => f.write_char(letter)?,
             }

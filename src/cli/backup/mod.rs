@@ -17,6 +17,7 @@ use self::source::Source;
 use self::target::Target;
 use super::args::{Backup, BackupCommand, CreateBackup, Output, RestoreBackup};
 use super::exit::{Exit, Failure};
+use super::log;
 use super::output::{bytes, count, print};
 use super::progress_bar::bar;
 
@@ -57,7 +58,7 @@ fn create(asked: &CreateBackup, output: Output, quiet: bool) -> Result<(), Failu
     report
         .unreadable
         .iter()
-        .for_each(|note| eprintln!("{note}; no backup is removed until it is mended or moved away"));
+        .for_each(|note| log::say(&format!("{note}; no backup is removed until it is mended or moved away")));
     Ok(done.map(drop)?)
 }
 
@@ -85,12 +86,12 @@ fn warn_of_left_out(stale: &[u32], growing: &[GrowingFile]) {
     stale
         .iter()
         .for_each(|shard| eprintln!("shard {shard} is stale: the backup may lack acknowledged changes"));
-    growing.iter().for_each(|file| eprintln!("{file} is a growing file, and is not in the backup"));
+    growing.iter().for_each(|file| log::say(&format!("{file} is a growing file, and is not in the backup")));
 }
 
 fn list(dir: &Path, output: Output) -> Result<(), Failure> {
     let listed = Backups::open(dir)?.list()?;
-    listed.unreadable.iter().for_each(|note| eprintln!("{note}"));
+    listed.unreadable.iter().for_each(|note| log::say(&note.to_string()));
     print(output, &listed, |out| {
         if listed.backups.is_empty() {
             return writeln!(out, "no backups");
@@ -161,7 +162,7 @@ fn restore(asked: RestoreBackup, output: Output) -> Result<(), Failure> {
         report.left.iter().try_for_each(|left| writeln!(out, "{left}"))
     })?;
     warn_of_left_out(&report.stale, &report.growing);
-    report.others.iter().chain(&report.maybe_newer).for_each(|note| eprintln!("passed over {note}"));
+    report.others.iter().chain(&report.maybe_newer).for_each(|note| log::say(&format!("passed over {note}")));
     Ok(done.map(drop)?)
 }
 

@@ -138,6 +138,7 @@ fn a_version_without_placement_has_every_shard_on_every_member() {
     let fleet = placed(&place, 1, 2, 1);
     let (mut cluster, status) = (overview(&fleet, 1)["cluster"].take(), fleet.status(1).expect("it answers"));
     cluster["members"][0]["leads"] = json!([0, 1]);
+    cluster["warnings"] = json!(["a\u{202e}b"]);
     let older = stand_in(move |path, _| match path {
         "/v1/cluster" => (200, cluster.to_string()),
         "/v1/status" => (200, status.to_string()),
@@ -145,6 +146,7 @@ fn a_version_without_placement_has_every_shard_on_every_member() {
     });
     let (_, text) = said(run(&["cluster", "--endpoint", &older]));
     assert!(text.contains("1 of 2 shards have a leader, 2 of 2 have all copies"), "{text}");
+    assert!(text.contains(r"warning: a\u{202e}b"), "{text}");
 }
 
 /// Regression test: a member that was too busy to tell its figures passed for an older one, whose copies count.
