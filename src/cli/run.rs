@@ -157,7 +157,8 @@ fn check(config: &Path, output: Output) -> Result<(), Failure> {
     let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
     let tls = access::read(&loaded)?.tls;
     tls.iter().try_for_each(access::OwnTls::check)?;
-    node_config::host(None, &loaded)?;
+    node_config::host(None, &loaded)
+        .map_err(|failure| Failure::new(Exit::Config, failure.message).at(config.display()))?;
     let levels = loaded.changeable.log.as_deref().unwrap_or_default();
     log::targets_of("log", levels).map_err(|why| Failure::new(Exit::Config, why).at(config.display()))?;
     check_root(&loaded)?;

@@ -4,6 +4,10 @@
 //! creation of its original. Builds that do not know this file replace `identity` alone, so the file also names the
 //! identity for which it was written, and says nothing about any other.
 
+use std::path::Path;
+use std::time::UNIX_EPOCH;
+use std::{fs, io};
+
 use crate::ids::UnixNanos;
 use crate::journal::replace;
 use crate::uring::{Buffer, Dir, Errno, OpenOptions};
@@ -32,6 +36,22 @@ pub(super) async fn is_copy(root: &Dir, identity: &[u8; IDENTITY_BYTES]) -> Resu
         Err(errno) if errno == Errno::NOT_FOUND || errno.is_damage() => Ok(None),
         known => known,
     }
+}
+
+/// Returns whether the file proves the root to be a copy, as `is_copy` does, on a thread without a core.
+///
+/// # Errors
+/// The disk's error, unless it means that the file is lost.
+pub(super) fn proves_copy(root: &Path, identity: &[u8; IDENTITY_BYTES]) -> io::Result<bool> {
+    let is_lost = |errno: Errno| errno == Errno::NOT_FOUND || errno.is_damage();
+    let path = root.join(NAME);
+    let noted = match fs::read(&path) {
+        Err(error) if error.raw_os_error().map(Errno).is_some_and(is_lost) => None,
+        bytes => decode(&bytes?, identity),
+    };
+    let Some(noted) = noted else { return Ok(false) };
+    let born = fs::metadata(path)?.created().ok().and_then(|born| born.duration_since(UNIX_EPOCH).ok());
+    Ok(born.is_some_and(|born| born.as_secs() != 0 && born.as_nanos() != u128::from(noted.0)))
 }
 
 /// Marks the root as the original of this identity. A node starts also if its disk is too full for that, and the next

@@ -242,11 +242,11 @@ pub fn check_root(config: &NodeConfig) -> io::Result<()> {
     };
     let (inode, mut bytes) = (file.metadata()?.ino(), Vec::new());
     file.read_to_end(&mut bytes)?;
-    let checked = decode(&bytes).and_then(|(identity, own_inode)| {
-        let found = Found { identity, is_copy: own_inode != inode, without_birth: None };
-        found.original()?.expect(config.cluster, config.node, config.shards)
-    });
-    checked.map(drop).map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))
+    let refused = |error: IdentityError| io::Error::new(io::ErrorKind::InvalidData, error);
+    let (identity, own_inode) = decode(&bytes).map_err(refused)?;
+    let is_copy = own_inode != inode || birth::proves_copy(&config.root, &encode(&identity, own_inode))?;
+    let identity = Found { identity, is_copy, without_birth: None }.original().map_err(refused)?;
+    identity.expect(config.cluster, config.node, config.shards).map(drop).map_err(refused)
 }
 
 /// Identity as it was found in a root.

@@ -11,7 +11,7 @@ use crate::cluster::placed::{holders, placement};
 use crate::cluster::stand_in::stand_in;
 use crate::nodes::{CLUSTER, Nodes, SECRET};
 use crate::processes::{Place, config};
-use support::binary::{Running, content, errors, json, ringway, run, secret, write};
+use support::binary::{Running, content, errors, json, refused, ringway, run, secret, write};
 use support::ports;
 use support::wait::{PATIENCE, until_or_tell, until_some};
 
@@ -210,5 +210,12 @@ fn a_configuration_that_does_not_fit_its_root_fails_its_check() {
         fs::write(&file, sound.replace(from, to)).expect("written");
         let checked = run(&["config", "check", "--config", file.to_str().expect("utf-8")]);
         assert!(checked.status.code() == Some(code) && errors(&checked).contains(why), "{to}: {checked:?}");
+    }
+    // A restored root may get the same inode numbers. Only file systems with times of creation have `birth`.
+    let (birth, restored) = (place.root.join("node-1/birth"), place.root.join("restored"));
+    if birth.exists() {
+        fs::copy(&birth, &restored).and_then(|_| fs::rename(&restored, &birth)).expect("replaced");
+        fs::write(&file, sound).expect("written");
+        refused(&run(&["config", "check", "--config", file.to_str().expect("utf-8")]), 3, "is a copy");
     }
 }
