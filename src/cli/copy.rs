@@ -1,12 +1,11 @@
 //! `ringway serve` and `ringway pull`: replicate a directory without a cluster.
 
-use std::cell::RefCell;
+use std::cell::Cell;
 use std::env;
 use std::io::{self, Write};
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -65,22 +64,22 @@ pub(crate) fn serve(mut asked: Serve, output: Output, quiet: bool) -> Result<(),
         bar.set_message("digesting");
     };
     let shown = bar.clone();
-    let told = Rc::new(RefCell::new(None));
-    let (telling, end) = (Rc::clone(&told), Arc::clone(&stop));
+    let has_listened = Rc::new(Cell::new(false));
+    let listens = Rc::clone(&has_listened);
     let ready = move |address: SocketAddr| {
         shown.finish_and_clear();
         let ready = Ready { listening: address.to_string() };
-        let printed = announce(output, &ready, |out| writeln!(out, "listening on {address}"));
-        // If the address cannot be printed, no client can learn it, so the server stops.
-        end.fetch_or(printed.is_err(), Ordering::Relaxed);
-        *telling.borrow_mut() = Some(printed);
+        announce(output, &ready, &format!("listening on {address}"));
+        listens.set(true);
     };
     engine::serve_renewing(&options, access, renewals, &stop, &tell, ready).map_err(|error| {
         let exit = if matches!(error, ServeError::Secret { .. }) { Exit::Config } else { Exit::Failed };
         Failure::new(exit, error)
     })?;
-    let interrupted = || Err(Failure::new(Exit::Interrupted, "interrupted before it listened"));
-    told.take().unwrap_or_else(interrupted)
+    has_listened
+        .get()
+        .then_some(())
+        .ok_or_else(|| Failure::new(Exit::Interrupted, "interrupted before it listened"))
 }
 
 /// Checks that the address can be listened on. An address in use is tried again for a second, because the kernel holds

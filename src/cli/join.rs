@@ -20,8 +20,8 @@ use super::exit::{Exit, Failure};
 use super::join_add::{Applicant, soon};
 use super::output::shell_word;
 use super::stop::stop_signal;
-use super::{access, node};
-use crate::daemon::{self, Address, InviteBody, InviteReport, Loaded};
+use super::{access, node, node_config};
+use crate::daemon::{Address, InviteBody, InviteReport, Loaded};
 
 /// Time to wait for the answer of a seed.
 const ANSWER_TIME: Duration = Duration::from_secs(5);
@@ -39,7 +39,7 @@ pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
         if is_new {
             configure(asked, &config)?;
         }
-        let loaded = daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
+        let Some(loaded) = node_config::load(&config, &stop)? else { return Ok(()) };
         warn_of_unused(asked, &loaded, &config);
         let mut applicant = Some(Applicant {
             seeds: seeds(asked),

@@ -65,7 +65,6 @@ pub(super) fn run_until(
     let mut is_first = true;
     loop {
         let Some(loaded) = node_config::load(&asked.config, stop)? else {
-            systemd::stopping();
             return Ok(false);
         };
         match run_once(asked, loaded, output, (stop, is_replaced), is_first)? {
@@ -138,13 +137,11 @@ fn run_once(
     hosted.map(|()| ended)
 }
 
-/// Prints the addresses of the node. Standard output is often a part of the log, so its failure does not stop the node.
+/// Prints the addresses of the node.
 fn tell(ready: &Ready, output: Output) {
     let admin = ready.admin.as_ref().map(|admin| format!(", admin on {admin}")).unwrap_or_default();
     let line = format!("node {} listens on {}{admin}", ready.node, ready.listening);
-    if let Err(failure) = announce(output, ready, |out| writeln!(out, "{line}")) {
-        tracing::warn!("{line}, and cannot print that: {}", failure.message);
-    }
+    announce(output, ready, &line);
 }
 
 /// Returns the description of the node.

@@ -44,6 +44,7 @@ pub(super) fn load(path: &Path, stop: &AtomicBool) -> Result<Option<Loaded>, Fai
             }
         }
     }
+    systemd::stopping();
     Ok(None)
 }
 

@@ -35,13 +35,16 @@ pub(crate) fn print<T: Serialize>(
 }
 
 /// Prints the line with which a server begins. If the reader has stalled, the server goes on, and the line comes later.
-pub(crate) fn announce<T: Serialize>(
-    output: Output,
-    body: &T,
-    text: impl FnOnce(&mut dyn Write) -> io::Result<()>,
-) -> Result<(), Failure> {
+/// Standard output is often a part of the log, so its failure does not stop the server either.
+pub(crate) fn announce<T: Serialize>(output: Output, body: &T, text: &str) {
+    if let Err(failure) = print_in_background(output, body, text) {
+        tracing::warn!("{text}, and cannot print that: {}", failure.message);
+    }
+}
+
+fn print_in_background<T: Serialize>(output: Output, body: &T, text: &str) -> Result<(), Failure> {
     let mut line = Vec::new();
-    render(&mut line, output, body, text)?;
+    render(&mut line, output, body, |out| writeln!(out, "{text}"))?;
     let (done, printed) = mpsc::channel();
     let print = move || drop(done.send(write(|out| out.write_all(&line))));
     thread::Builder::new().name("ringway-stdout".to_owned()).spawn(print)?;

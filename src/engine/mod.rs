@@ -101,7 +101,7 @@ pub use crate::tail::{ParsePlaceError, TailPlace};
 pub use crate::uring::ProcessGroup;
 pub use crate::uring::block_on;
 #[doc(hidden)]
-pub use crate::uring::{raise_open_files, sync_together};
+pub use crate::uring::{ignore_terminal_stops, raise_open_files, sync_together};
 pub use access::{Access, AccessStatus, PlainConnection};
 pub use adapter::{CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule};
 #[cfg(feature = "backup")]

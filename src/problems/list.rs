@@ -135,7 +135,7 @@ impl ProblemReporter {
     fn replace(&self, problems: &mut dyn Iterator<Item = Problem>) {
         let mut named = BTreeMap::new();
         let mut kinds: BTreeMap<ProblemKind, (usize, Option<Problem>)> = BTreeMap::new();
-        for problem in problems {
+        for problem in problems.map(Problem::with_remedy_for_limit) {
             let (count, rest) = kinds.entry(problem.kind).or_default();
             if problem.path.is_none() && problem.node.is_none() {
                 named.insert(key(&problem), problem);

@@ -7,6 +7,9 @@ use crate::ids::{NodeId, ShardId};
 
 use super::kind::ProblemKind;
 
+/// End of the text of `EMFILE`, with every C library.
+const NO_DESCRIPTORS: &str = "(os error 24)";
+
 /// Something that waits, is skipped or was given up on a node. Kind, shard, node and path identify the problem.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
@@ -42,6 +45,16 @@ impl Problem {
     pub(crate) fn unwritable(record: &str, error: &dyn fmt::Display) -> Self {
         let remedy = "check the disk of the data root and its free space";
         Self::new(ProblemKind::RecordUnwritable, format!("{record} cannot be written: {error}"), remedy)
+    }
+
+    /// Replaces the remedy if the process has run out of descriptors. Any operation may fail that way, and the remedy
+    /// of its reporter mostly blames the disk. The kernel's error is known only as a text.
+    pub(super) fn with_remedy_for_limit(mut self) -> Self {
+        if self.message.contains(NO_DESCRIPTORS) {
+            "raise the limit of open files (`ulimit -n`, systemd LimitNOFILE=), and restart the node"
+                .clone_into(&mut self.remedy);
+        }
+        self
     }
 
     /// Names the shard that has the problem.

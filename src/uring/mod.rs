@@ -61,8 +61,8 @@ pub use guest::{Guest, Hosting};
 pub use handle::Handle;
 pub use host::{HostError, Pinned, block_on, pinned, run};
 pub use kernel::{
-    KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time, open_ring, raise_open_files,
-    sync_together,
+    KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time, ignore_terminal_stops,
+    open_ring, raise_open_files, sync_together,
 };
 pub(crate) use kernel::{flush_mappings, is_on_plain_disk};
 pub use mailbox::{MailReceiver, MailSender, SendError, mailbox};

@@ -32,6 +32,7 @@ mod send_file;
 mod setup;
 mod sync_all;
 mod sys;
+mod terminal;
 mod thread_ring;
 mod waits;
 mod wake;
@@ -46,6 +47,7 @@ pub use setup::KernelOptions;
 pub use sync_all::sync_together;
 pub use sys::boot_time;
 pub(crate) use sys::run_on_cpu;
+pub use terminal::ignore_terminal_stops;
 pub use thread_ring::ThreadRing;
 
 use super::ring::Ring;

@@ -1,16 +1,21 @@
 //! Tests a process under signals, a service manager, a missing name and a limit of open files.
 
 use std::fs::{self, File};
+use std::io;
 use std::net::TcpListener;
 use std::os::unix::net::UnixDatagram;
+use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
+use ringway::engine::{Problem, ProblemKind};
 use serde_json::json;
 
 use super::pair::{Pair, silent};
-use support::binary::{Running, program, refused, ringway};
+use crate::nodes::Nodes;
+use support::binary::{Running, program, pull, refused, ringway, write};
+use support::ports;
 use support::wait::{PATIENCE, until, until_some};
 
 fn logging(pair: &Pair) -> Command {
@@ -44,13 +49,55 @@ fn a_node_waits_for_its_name_and_obeys_signals_meanwhile() {
     pair.start(1, logging(&pair).arg("-q"));
     until_logged(&pair, "the node waits for its own name");
     pair.stop(1);
-    pair.start(1, &mut logging(&pair));
+    // The kernel drops SIGTTOU for an orphaned group, which that of the tests may be.
+    pair.start(1, logging(&pair).process_group(0));
     until_logged(&pair, "the node waits for its own name");
+    pair.signal(1, libc::SIGTTOU);
     pair.signal(1, libc::SIGUSR1);
     until_logged(&pair, "SIGUSR1 has no effect");
     pair.edit(1, &nameless(), "listen =");
     pair.signal(1, libc::SIGHUP);
     until("the node answers", || pair.ask(1, &["status"]).status.success());
+}
+
+#[test]
+fn a_joined_node_waits_for_its_name_too() {
+    let (pair, root, address) = (Pair::new(), "a\u{202e}b", ports::address().to_string());
+    pair.edit(1, "listen =", &nameless());
+    write(&pair.dir.path().join(root), "node.toml", &fs::read(pair.config(1)).expect("there"));
+    let mut command = logging(&pair);
+    command.args(["join", "--root", root, "--token-file", "none", "--seed", &address, "--listen", &address]);
+    command.current_dir(&pair.dir);
+    let mut running = Running::start(command);
+    until_logged(&pair, "the node waits for its own name");
+    until_logged(&pair, r"a\u{202e}b");
+    running.signal(libc::SIGTERM);
+    assert_eq!(running.wait().code(), Some(0));
+}
+
+#[test]
+fn serve_goes_on_if_it_cannot_print_its_address() {
+    let (pair, address, mut command) = (Pair::new(), ports::address(), after("exec >/dev/full 2>log"));
+    let dir = pair.dir.path();
+    ["log", "source/file"].into_iter().for_each(|file| write(dir, file, b"content"));
+    command.args(["serve", "source", "--cache", "cache", "--secret-file", "secret", "--listen"]);
+    command.arg(address.to_string()).current_dir(dir);
+    let _serve = Running::start(command);
+    until_logged(&pair, &format!("listening on {address}, and cannot print that"));
+    refused(&pull(address, &dir.join("copy"), &dir.join("secret"), &[]).output().expect("it runs"), 0, "");
+}
+
+#[test]
+fn a_problem_from_a_lack_of_descriptors_names_their_limit() {
+    let mut nodes = Nodes::unfounded(1, 1);
+    let engine = nodes.open(1);
+    let reporter = engine.problem_reporter();
+    for (errno, remedy) in [(libc::EMFILE, "limit of open files"), (libc::EIO, "check the disk")] {
+        let message = format!("a\u{2028}b: {}", io::Error::from_raw_os_error(errno));
+        reporter.set([Problem::new(ProblemKind::RecordUnwritable, message, "check the disk")]);
+        let lines = Problem::lines(&engine.problems()).concat();
+        assert!(lines.contains(remedy) && lines.contains(r"a\u{2028}b"), "{lines}");
+    }
 }
 
 /// Starts node 2 under a service manager, and returns the messages up to `STOPPING=1`.
