@@ -34,7 +34,8 @@ pub(super) fn explain(message: String) -> String {
     )
 }
 
-fn limit() -> Option<u64> {
+/// Returns the limit of open files.
+pub(super) fn limit() -> Option<u64> {
     let limits = fs::read_to_string("/proc/self/limits").ok()?;
     limits.split_once("Max open files")?.1.split_whitespace().next()?.parse().ok()
 }

@@ -18,6 +18,7 @@ use super::import::{From, Item};
 use super::plan::Plan;
 use super::root::{sync_dir, write_durably};
 use crate::cli::exit::{Exit, Failure};
+use crate::cli::open_files;
 
 /// Number of parallel copies, so that their waits for the disk overlap.
 const WORKERS: usize = 4;
@@ -155,7 +156,9 @@ fn copy_all(
     stop: &AtomicBool,
 ) -> Result<(), Failure> {
     let runs = wanted.chunk_by(|(one, _), (other, _)| one.bytes.max(other.bytes) <= SMALL_BYTES_MAX);
-    let groups = Vec::from_iter(runs.flat_map(|run| run.chunks(GROUP_FILES)));
+    // The files of a group are open together. All workers take at most an eighth of the descriptors.
+    let room = open_files::limit().and_then(|limit| usize::try_from(limit).ok()).unwrap_or(0) / 8 / WORKERS;
+    let groups = Vec::from_iter(runs.flat_map(|run| run.chunks(room.clamp(1, GROUP_FILES))));
     let next = AtomicUsize::new(0);
     let failed = AtomicBool::new(false);
     let work = |worker: usize| {
