@@ -107,15 +107,15 @@ impl Client<'_> {
         Some(swap)
     }
 
-    /// Registers small files that stay, each by a call of its own. They are written back and not flushed, so that only
-    /// the log makes them durable at first.
+    /// Registers small files that stay, each by a call of its own. Half are written back and not flushed, so that only
+    /// the log makes them durable at first. The node has to flush the others.
     #[expect(unsafe_code, reason = "the standard library cannot write a file back without a flush")]
     fn burst(&self) {
         let shard = &self.node.shard;
         let small =
             std::iter::repeat_with(|| self.node.new_id()).filter(|id| file_bytes(*id) < SMALL_BYTES_MAX);
         let swaps = Vec::from_iter(small.take(BURST).filter_map(|id| self.begin(id, 0, id)));
-        for swap in &swaps {
+        for swap in &swaps[..swaps.len() / 2] {
             let file = File::open(shard.directory().join(path(swap.key, swap.to))).expect("it was written");
             let flags = libc::SYNC_FILE_RANGE_WRITE | libc::SYNC_FILE_RANGE_WAIT_AFTER;
             // SAFETY: the call takes no pointers.

@@ -56,17 +56,17 @@ impl<'a> Cluster<'a> {
         let machines = NODES.into_iter().zip(formats).map(machine).collect();
         let mut cluster = Self { network: Network::new(dir), options, dir, history, machines };
         cluster.heal();
-        let Some(older) = &options.older else {
-            cluster.obey(1, Order::Found);
-            return cluster;
-        };
-        for node in NODES {
-            let mut status = cluster.command(node);
-            status.arg(older).args(["status", "--check", "--endpoint", ADMIN]);
-            cluster
-                .until("an older node is ready", || status.output().expect("unshare runs").status.success());
+        match options.older {
+            Some(_) => NODES.into_iter().for_each(|node| cluster.wait_for_older(node)),
+            None => cluster.obey(1, Order::Found),
         }
         cluster
+    }
+
+    fn wait_for_older(&mut self, node: usize) {
+        let mut status = self.command(node);
+        status.args(&self.options.older).args(["status", "--check", "--endpoint", ADMIN]);
+        self.until("an older node is ready", || status.output().expect("unshare runs").status.success());
     }
 
     /// Ends all faults.
@@ -113,6 +113,8 @@ impl<'a> Cluster<'a> {
         if self.has_clients(node) {
             self.order(node, Order::ShutDown);
         } else {
+            // A process that has just started has no handler yet.
+            self.wait_for_older(node);
             send_signal(self.process(node).id(), libc::SIGTERM);
         }
         let process = self.process(node);
