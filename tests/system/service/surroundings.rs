@@ -206,3 +206,16 @@ fn long_settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
         ringway().args(["config", "check", "--config"]).arg(pair.config(2)).output().expect("it runs");
     refused(&checked, 3, "and 4 are configured");
 }
+
+/// The workers of an import kept 512 files open for their shared flushes.
+#[test]
+fn an_import_of_small_files_needs_no_more_open_files_than_its_node() {
+    let dir = tempfile::tempdir().expect("a directory");
+    let source = dir.path().join("source");
+    (0..600).for_each(|number| write(&source, &number.to_string(), b"content"));
+    let mut up = after("ulimit -n 256");
+    up.args(["up", "--nodes", "1", "--shards", "1", "--exit-when-synced", "--import"]).arg(&source);
+    up.args(["--port", &ports::consecutive(2).to_string()]);
+    let done = up.arg("--root").arg(dir.path().join("root")).output().expect("it runs");
+    assert!(done.status.success(), "{done:?}");
+}
