@@ -49,7 +49,7 @@ macro_rules! faults {
 
 faults! {
     a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 144, [Leave, LostFiles];
-    a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 802, [Leave, LostFiles];
+    a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 1739, [Leave, LostFiles];
     a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
     a_writer_that_waits_for_other_shards_is_found: "takes_writes", AllFencesAwaited, 1, [Copies, WriterLease, Outage];
@@ -61,10 +61,10 @@ faults! {
     a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 127, [LostDisk, LostFiles];
     a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
     a_read_without_a_barrier_is_found: "linearizable", BarrierSkipped, 5, [Conditions, Partition];
-    a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 366, [Conditions, Kill];
+    a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
     a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     a_compactor_that_writes_through_the_queue_is_found:
-        "one_writer", QueueUnleased, 280, [WriterLease, CompactorLease, Queue];
+        "one_writer", QueueUnleased, 228, [WriterLease, CompactorLease, Queue];
     a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
     old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     a_false_acknowledgement_after_a_cut_is_found:
@@ -72,8 +72,8 @@ faults! {
     a_lost_folder_that_still_promises_is_found: "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 1504, [Growing, Kill, Race];
     an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 473, [Growing, Partition, Race];
-    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 6777, [Growing, Seal, Race, Partition];
+        "late_acknowledgement", TailAcknowledgedAlone, 816, [Growing, Partition, Race];
+    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 5413, [Growing, Seal, Race, Partition];
     voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     a_learner_that_leaves_with_a_growing_file_is_found:
@@ -83,9 +83,9 @@ faults! {
     bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
     a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 1, [];
     an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
-    a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
+    a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 22, [Kill];
     a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
-    a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 3, [Markers, HandOver];
+    a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
     a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
