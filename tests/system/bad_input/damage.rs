@@ -66,7 +66,9 @@ impl Kept {
         for path in now.0.keys().filter(|path| !self.0.contains_key(*path)) {
             fs::remove_file(path).expect("removed");
         }
-        for (path, bytes) in self.0.iter().filter(|(path, bytes)| now.0.get(*path) != Some(bytes)) {
+        // A node replaces a damaged `birth`. The old content in that new file would mark the root as a copy.
+        let restored = self.0.iter().filter(|(path, _)| !path.ends_with("birth"));
+        for (path, bytes) in restored.filter(|(path, bytes)| now.0.get(*path) != Some(bytes)) {
             let mut file =
                 fs::File::options().write(true).create(true).truncate(false).open(path).expect("there");
             file.set_len(bytes.len() as u64)
