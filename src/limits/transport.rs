@@ -104,7 +104,7 @@ pub const RATE_LEAST_BYTES: u64 = 64 * 1024;
 /// Zero-copy sends that the kernel copied nevertheless, after which a connection uses plain sends. Its route does not
 /// support zero-copy (kernel-notes/send-zerocopy.md).
 pub const ZERO_COPY_COPIED_MAX: u64 = 4;
-/// Size in bytes from which on a payload is sent with zero-copy.
+/// Size in bytes from which on a payload is sent with zero-copy, unless it is packed with others (D42).
 pub const ZERO_COPY_BYTES_MIN: usize = 16 * 1024;
 /// Payloads in memory that one connection may be reading or sending. More would only wait for the same socket, and a
 /// peer that reads nothing would hold more memory.
