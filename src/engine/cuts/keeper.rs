@@ -80,6 +80,8 @@ pub(super) struct Keeper<H> {
     pub(super) has_plain: bool,
     /// Whether somebody else has deleted a hidden segment.
     pub(super) has_losses: bool,
+    /// Whether the disk may have captured pieces. A power cut can bring removed ones back.
+    pub(super) has_captures: bool,
     /// Whether segments were deleted since the last sweep, and the earliest time of the next one.
     pub(super) has_deletions: bool,
     pub(super) sweep_at: Nanos,
@@ -129,6 +131,7 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
         has_news: true,
         has_plain: true,
         has_losses: false,
+        has_captures: true,
         has_deletions: true,
         sweep_at: Nanos::default(),
         staged: BTreeMap::new(),
@@ -180,6 +183,7 @@ impl<H: Host> Keeper<H> {
             self.starting = None;
         }
         self.check().await?;
+        self.remove_captures()?;
         let epoch = self.shard.writer().filter(|_| self.section.is_some());
         if epoch.is_some() {
             self.barrier().await?;

@@ -6,7 +6,6 @@ use std::io;
 use std::mem;
 use std::rc::Rc;
 
-use super::capture::CAPTURED;
 use super::control::CutRequest;
 use super::files::{STAGING, copy, empty_private, have_folder, make_private, present, remove_private};
 use super::format::{Content, Entry, Head};
@@ -63,7 +62,6 @@ impl<H: Host> Keeper<H> {
         }
         if has_lost_cuts || position.writer.is_some() {
             self.sweep(has_lost_cuts).await?;
-            empty_private(self.host.disk(), CAPTURED).map_err(on(CAPTURED))?;
             self.memory.move_to(self.host.disk(), Position::default()).map_err(on(".ringway/cuts"))?;
         }
         self.follow(&self.tree.patterns.clone())?;

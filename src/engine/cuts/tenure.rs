@@ -219,6 +219,8 @@ impl<H: Host> Keeper<H> {
         if !has_any || !self.has_markers(tenure)? {
             (tenure.whole_at, tenure.was_bare) = (now, false);
             tenure.unreadable.clear();
+            tenure.captured.clear();
+            self.remove_captures()?;
         } else if takes_data || has_log {
             self.make_cut(tenure, takes_data, has_commit).await?;
         }
@@ -241,6 +243,7 @@ impl<H: Host> Keeper<H> {
         if tenure.captured.is_empty() {
             empty_private(self.host.disk(), CAPTURED).map_err(on(CAPTURED))?;
         }
+        self.has_captures = true;
         if takes_data {
             tenure.unreadable.clear();
         }
