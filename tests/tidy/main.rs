@@ -11,6 +11,7 @@ mod can_fail;
 mod openings;
 mod public_api;
 mod released_api;
+mod results;
 mod source;
 mod tiers;
 
