@@ -81,7 +81,7 @@
 //! | `daemon`, on by default | builds the program `ringway`; an embedder does not need it |
 //! | `tokio-uring`, `glommio` | run a node's cores inside an executor of the embedder ([`engine::GuestCore`]) |
 //! | `backup` | backups and restores as calls of the library |
-//! | `capi` | the C interface, for `cargo cbuild` ([embedding.md](https://docs.rs/ringway)) |
+//! | `capi` | the C interface, for `cargo cbuild` (`docs/embedding.md` in the source) |
 //! | `sim` | opens the inside of the crate to its own tests, without any promise of stability |
 #![cfg_attr(
     not(feature = "sim"),
