@@ -8,7 +8,6 @@ mod rates;
 mod tls;
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
@@ -127,23 +126,28 @@ pub const CONGESTION_CONTROLS: [&str; 2] = ["cubic", "bbr"];
 pub const DIGEST_KERNELS: [&str; 5] = ["ring", "sha-ni", "avx2", "avx512", "arm-sha2"];
 
 /// Error in a configuration.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ConfigError {
     /// The cluster has no id. Draw one at random, once, for all of its nodes.
+    #[error("the cluster's id is zero; draw one at random, once")]
     ClusterZero,
     /// A node id is 0; node ids count from 1.
+    #[error("node ids count from 1; 0 is none")]
     NodeZero,
     /// The node is not among the members.
+    #[error("node {node} is not among the members")]
     NotAMember {
         /// Id of the node.
         node: NodeId,
     },
     /// Two members have the same address.
+    #[error("two members have the address {address}")]
     AddressTwice {
         /// The address.
         address: SocketAddr,
     },
     /// A number is outside its bounds.
+    #[error("{name} is {given}; it must be from {least} to {most}")]
     OutOfBounds {
         /// Name of the option in the configuration file.
         name: &'static str,
@@ -156,29 +160,37 @@ pub enum ConfigError {
     },
     /// The election times are invalid. `election_min` must be at least twice the heartbeat, and less than
     /// `election_max`.
+    #[error("raft: election_min must be at least twice the heartbeat, and below election_max")]
     ElectionTimes,
     /// The congestion control is not one of `CONGESTION_CONTROLS`.
+    #[error("{given} is no congestion control that can be asked for; {CONGESTION_CONTROLS:?} are")]
     UnknownCongestion {
         /// Configured name.
         given: &'static str,
     },
     /// The shares of the kinds of work add up to more than 100 per cent.
+    #[error("live_share, catch_up_share and scrub_share are {sum} per cent together; 100 is all")]
     SharesTooLarge {
         /// Sum of the shares, in per cent.
         sum: u64,
     },
     /// A path is not absolute.
+    #[error("{path} is not an absolute path")]
     NotAbsolute {
         /// Configured path.
         path: PathBuf,
     },
     /// A directory for segments is configured for a shard that does not exist.
+    #[error("segments are configured for shard {shard}, which is not there")]
     NoSuchShard {
         /// Id of the shard.
         shard: ShardId,
     },
     /// The segment directories of two shards have the same parent folder, so that their private folders would be the
     /// same.
+    #[error(
+        "the segments of shards {other} and {shard} are both in {folder}; give each shard a folder of its own"
+    )]
     SharedFolder {
         /// First shard.
         shard: ShardId,
@@ -305,46 +317,6 @@ fn bounded(name: &'static str, given: u64, least: u64, most: u64) -> Result<(), 
     }
     Err(ConfigError::OutOfBounds { name, given, least, most })
 }
-
-impl fmt::Display for ConfigError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::ClusterZero => f.write_str("the cluster's id is zero; draw one at random, once"),
-            Self::NodeZero => f.write_str("node ids count from 1; 0 is none"),
-            Self::NotAMember { node } => write!(f, "node {node} is not among the members"),
-            Self::AddressTwice { address } => write!(f, "two members have the address {address}"),
-            Self::OutOfBounds { name, given, least, most } => {
-                write!(f, "{name} is {given}; it must be from {least} to {most}")
-            }
-            Self::ElectionTimes => {
-                f.write_str("raft: election_min must be at least twice the heartbeat, and below election_max")
-            }
-            Self::UnknownCongestion { given } => {
-                write!(
-                    f,
-                    "{given} is no congestion control that can be asked for; {CONGESTION_CONTROLS:?} are"
-                )
-            }
-            Self::SharesTooLarge { sum } => {
-                write!(
-                    f,
-                    "live_share, catch_up_share and scrub_share are {sum} per cent together; 100 is all"
-                )
-            }
-            Self::NotAbsolute { path } => write!(f, "{} is not an absolute path", path.display()),
-            Self::NoSuchShard { shard } => {
-                write!(f, "segments are configured for shard {shard}, which is not there")
-            }
-            Self::SharedFolder { shard, other, folder } => write!(
-                f,
-                "the segments of shards {other} and {shard} are both in {}; give each shard a folder of its own",
-                folder.display()
-            ),
-        }
-    }
-}
-
-impl std::error::Error for ConfigError {}
 
 #[cfg(test)]
 mod tests {

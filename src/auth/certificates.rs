@@ -66,21 +66,14 @@ pub struct CertificateFacts {
 }
 
 /// Reason why certificates cannot be used.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{part}: {why}")]
 pub struct CertificatesError {
     /// Which of the texts it is: `authority`, `certificate` or `key`.
     pub part: &'static str,
     /// Explanation. It never contains the key.
     pub why: String,
 }
-
-impl fmt::Display for CertificatesError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}", self.part, self.why)
-    }
-}
-
-impl std::error::Error for CertificatesError {}
 
 impl Certificates {
     /// Reads certificates from PEM texts. `authority` may contain several authorities, so that one can replace another.

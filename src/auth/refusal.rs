@@ -25,9 +25,10 @@ impl fmt::Display for Role {
 }
 
 /// Reason why a handshake was refused. The connection is closed, and the peer's claims are ignored.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HandshakeError {
     /// The peer belongs to another cluster.
+    #[error("the peer is of cluster {theirs}, this node of {ours}: correct the peer's address")]
     OtherCluster {
         /// Cluster of this node.
         ours: ClusterId,
@@ -35,13 +36,18 @@ pub enum HandshakeError {
         theirs: ClusterId,
     },
     /// Neither side belongs to a cluster yet.
+    #[error("neither side belongs to a cluster: bootstrap one, or join through a member")]
     NoCluster,
     /// The peer claims the id of this node. Either this node's own messages came back, or a data root was copied.
+    #[error(
+        "the peer claims to be node {node}, as we do: correct its address, or start the copy from an empty root"
+    )]
     OurselvesAgain {
         /// Id that both sides claim.
         node: NodeId,
     },
     /// Another node answers at the address that was dialled.
+    #[error("node {found} answers where node {expected} was dialled: correct the address")]
     OtherNode {
         /// Node that was dialled.
         expected: NodeId,
@@ -49,6 +55,7 @@ pub enum HandshakeError {
         found: NodeId,
     },
     /// The node that answers has another data root than the one that was dialled.
+    #[error("node {node} answers as incarnation {found}, {expected} was dialled: read its entry again")]
     OtherIncarnation {
         /// Id of the node.
         node: NodeId,
@@ -58,6 +65,7 @@ pub enum HandshakeError {
         found: Incarnation,
     },
     /// The two sides support no common version.
+    #[error("no common version: we speak {ours}, the peer {theirs}: upgrade the older side")]
     NoCommonVersion {
         /// Versions that this node supports.
         ours: Versions,
@@ -65,6 +73,7 @@ pub enum HandshakeError {
         theirs: Versions,
     },
     /// The responder did not choose the newest version that both sides support.
+    #[error("the peer chose version {chosen} where both speak {best}: something tampers, or it is faulty")]
     Downgrade {
         /// Newest version that both sides support.
         best: u16,
@@ -72,66 +81,18 @@ pub enum HandshakeError {
         chosen: u16,
     },
     /// The two sides have no secret in common.
+    #[error("no secret in common: give both nodes the cluster's secret file")]
     NoCommonSecret,
     /// The responder chose a secret that was not offered.
+    #[error("the peer chose a secret that was not offered: something tampers, or it is faulty")]
     SecretNotOffered,
     /// The peer sent this node's own nonce back.
+    #[error("the peer sent our own nonce back: something reflects our messages")]
     NonceRepeated,
     /// The proof is wrong: its sender does not have the secret, or saw other messages.
+    #[error("the {of}'s proof is wrong: its secret is another one, or something changed the messages")]
     WrongProof {
         /// Side that sent the proof.
         of: Role,
     },
 }
-
-impl fmt::Display for HandshakeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherCluster { ours, theirs } => {
-                write!(f, "the peer is of cluster {theirs}, this node of {ours}: correct the peer's address")
-            }
-            Self::NoCluster => {
-                f.write_str("neither side belongs to a cluster: bootstrap one, or join through a member")
-            }
-            Self::OurselvesAgain { node } => write!(
-                f,
-                "the peer claims to be node {node}, as we do: correct its address, or start the copy from an empty root"
-            ),
-            Self::OtherNode { expected, found } => {
-                write!(f, "node {found} answers where node {expected} was dialled: correct the address")
-            }
-            Self::OtherIncarnation { node, expected, found } => {
-                write!(
-                    f,
-                    "node {node} answers as incarnation {found}, {expected} was dialled: read its entry again"
-                )
-            }
-            Self::NoCommonVersion { ours, theirs } => {
-                write!(f, "no common version: we speak {ours}, the peer {theirs}: upgrade the older side")
-            }
-            Self::Downgrade { best, chosen } => {
-                write!(
-                    f,
-                    "the peer chose version {chosen} where both speak {best}: something tampers, or it is faulty"
-                )
-            }
-            Self::NoCommonSecret => {
-                f.write_str("no secret in common: give both nodes the cluster's secret file")
-            }
-            Self::SecretNotOffered => f.write_str(
-                "the peer chose a secret that was not offered: something tampers, or it is faulty",
-            ),
-            Self::NonceRepeated => {
-                f.write_str("the peer sent our own nonce back: something reflects our messages")
-            }
-            Self::WrongProof { of } => {
-                write!(
-                    f,
-                    "the {of}'s proof is wrong: its secret is another one, or something changed the messages"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for HandshakeError {}

@@ -255,7 +255,7 @@ impl SecretSet {
 }
 
 /// Reason why a text is not a secret.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SecretError {
     /// The text has neither 64 nor 44 characters.
     Length {
@@ -288,8 +288,6 @@ impl fmt::Display for SecretError {
         f.write_str("; `ringway secret new` draws one")
     }
 }
-
-impl std::error::Error for SecretError {}
 
 #[cfg(test)]
 mod tests {

@@ -116,9 +116,10 @@ fn same(ours: [u8; TAG_BYTES], theirs: [u8; TAG_BYTES]) -> bool {
 }
 
 /// Reason why a frame was refused. The connection is closed.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TagError {
     /// The frame is not the next one: a frame was dropped, repeated or moved.
+    #[error("frame {found} came where frame {expected} was due: frames were dropped or replayed")]
     Sequence {
         /// Sequence number of the next frame.
         expected: u64,
@@ -126,32 +127,15 @@ pub enum TagError {
         found: u64,
     },
     /// The tag does not belong to these bytes at this position of this session.
+    #[error("the tag of frame {sequence} is wrong: its bytes are not the peer's")]
     Tag {
         /// Sequence number of the frame.
         sequence: u64,
     },
     /// The session is over, because an earlier frame was refused.
+    #[error("the session ended at a frame that was refused: dial again")]
     Over,
 }
-
-impl fmt::Display for TagError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Sequence { expected, found } => {
-                write!(
-                    f,
-                    "frame {found} came where frame {expected} was due: frames were dropped or replayed"
-                )
-            }
-            Self::Tag { sequence } => {
-                write!(f, "the tag of frame {sequence} is wrong: its bytes are not the peer's")
-            }
-            Self::Over => f.write_str("the session ended at a frame that was refused: dial again"),
-        }
-    }
-}
-
-impl std::error::Error for TagError {}
 
 #[cfg(test)]
 mod tests {

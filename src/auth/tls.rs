@@ -73,7 +73,7 @@ impl Tls {
 }
 
 /// Reason why a connection has no TLS session.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TlsError {
     /// The peer hung up at the first message of TLS, or answered with something else.
     NotSpoken,
@@ -207,5 +207,3 @@ impl fmt::Display for TlsError {
         }
     }
 }
-
-impl std::error::Error for TlsError {}

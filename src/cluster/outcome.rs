@@ -77,39 +77,49 @@ impl Effect {
 }
 
 /// Reason why a command was refused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The bytes are not a command of this format.
+    #[error("the bytes are no command that this version reads")]
     Undecodable,
     /// There is no cluster yet. Bootstrap one.
+    #[error("there is no cluster yet; bootstrap one")]
     NotBootstrapped,
     /// The cluster was created before.
+    #[error("the cluster was made already: {cluster}")]
     AlreadyBootstrapped {
         /// Id of the existing cluster.
         cluster: ClusterId,
     },
     /// The cluster's id is zero. Draw one at random.
+    #[error("the cluster's id is zero; draw one at random")]
     ClusterIdZero,
     /// The number of shards is zero or too large.
+    #[error("{shards} shards are not between 1 and {SHARDS_MAX}")]
     ShardCount {
         /// Number of shards.
         shards: u32,
     },
     /// The cluster has too many nodes.
+    #[error("a cluster has at most {NODES_MAX} nodes")]
     NodesFull,
     /// The command would leave no voter.
+    #[error("no voter would be left")]
     LastVoter,
     /// The nodes have changed since the proposer read them. Read them again.
+    #[error("nodes changed at {changed}, after the proposer looked; look again")]
     Stale {
         /// Log index of the latest change.
         changed: LogIndex,
     },
     /// A bootstrap names the same node twice.
+    #[error("node {node} is named twice")]
     NodeTwice {
         /// Node that is named twice.
         node: NodeId,
     },
     /// The record of a node breaks a rule.
+    #[error("node {node}: {reason}")]
     Node {
         /// Node with the record.
         node: NodeId,
@@ -117,20 +127,25 @@ pub enum Refusal {
         reason: NodeReason,
     },
     /// The limit's value is zero, which would stop all transfers, or above the maximum that some limits have.
+    #[error("{value} is no value for the limit: it must not be 0, nor above {SERVES_MAX} for serves")]
     LimitValue {
         /// Refused value.
         value: u64,
     },
     /// The lease was granted again since the proposer read it. Exists from level 5 on, like the refusals below.
+    #[error("the lease has epoch {epoch} by now; look again")]
     LeaseMoved {
         /// Present epoch of the lease.
         epoch: u64,
     },
     /// The lease is off.
+    #[error("the lease is off; switch it on first")]
     LeaseOff,
     /// The silence of the lease's rule is too short.
+    #[error("a lease ends after half a second of silence at the earliest")]
     LeaseRule,
     /// The node cannot hold the lease, or have a plan.
+    #[error("node {node}: {reason}")]
     Unfit {
         /// The node.
         node: NodeId,
@@ -138,13 +153,16 @@ pub enum Refusal {
         reason: Unfit,
     },
     /// The plan of a node has an invalid zone or invalid shards.
+    #[error("the plan of node {node} has an invalid zone or invalid shards")]
     Plan {
         /// Node that the plan is for.
         node: NodeId,
     },
     /// A rule of placement has an impossible value. Exists from level 6 on.
+    #[error("1 to {SHARDS_MAX} shards move at a time, and all shards together have at most 65536 copies")]
     PlacementRules,
     /// The shards have too many pins. Exists from level 11 on.
+    #[error("all shards together have at most 16384 pins")]
     PinsFull,
 }
 
@@ -208,45 +226,6 @@ impl fmt::Display for Outcome {
         }
     }
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Undecodable => write!(f, "the bytes are no command that this version reads"),
-            Self::NotBootstrapped => write!(f, "there is no cluster yet; bootstrap one"),
-            Self::AlreadyBootstrapped { cluster } => write!(f, "the cluster was made already: {cluster}"),
-            Self::ClusterIdZero => write!(f, "the cluster's id is zero; draw one at random"),
-            Self::ShardCount { shards } => write!(f, "{shards} shards are not between 1 and {SHARDS_MAX}"),
-            Self::NodesFull => write!(f, "a cluster has at most {NODES_MAX} nodes"),
-            Self::LastVoter => write!(f, "no voter would be left"),
-            Self::Stale { changed } => {
-                write!(f, "nodes changed at {changed}, after the proposer looked; look again")
-            }
-            Self::NodeTwice { node } => write!(f, "node {node} is named twice"),
-            Self::Node { node, reason } => write!(f, "node {node}: {reason}"),
-            Self::LimitValue { value } => {
-                write!(
-                    f,
-                    "{value} is no value for the limit: it must not be 0, nor above {SERVES_MAX} for serves"
-                )
-            }
-            Self::LeaseMoved { epoch } => write!(f, "the lease has epoch {epoch} by now; look again"),
-            Self::LeaseOff => write!(f, "the lease is off; switch it on first"),
-            Self::LeaseRule => write!(f, "a lease ends after half a second of silence at the earliest"),
-            Self::Unfit { node, reason } => write!(f, "node {node}: {reason}"),
-            Self::Plan { node } => write!(f, "the plan of node {node} has an invalid zone or invalid shards"),
-            Self::PinsFull => f.write_str("all shards together have at most 16384 pins"),
-            Self::PlacementRules => {
-                write!(
-                    f,
-                    "1 to {SHARDS_MAX} shards move at a time, and all shards together have at most 65536 copies"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 impl fmt::Display for NodeReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

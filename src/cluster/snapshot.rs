@@ -3,8 +3,6 @@
 //!
 //! Installing a snapshot checks every rule again, and returns a state or an error.
 
-use std::fmt;
-
 use rkyv::rancor;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
@@ -44,16 +42,19 @@ const SNAPSHOT_VERSION_6: u16 = 6;
 const SNAPSHOT_VERSION_7: u16 = 7;
 
 /// Reason why a snapshot is refused.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// The bytes are not a complete archive of a cluster's state.
+    #[error(transparent)]
     Archive(ArchiveError),
     /// The archive is complete, but its payload is not of this format.
+    #[error("the cluster's snapshot is not of its format: {why}")]
     Payload {
         /// Error of the payload's validation.
         why: String,
     },
     /// The record of a node breaks a rule.
+    #[error("node {node} of the cluster's snapshot: {reason}")]
     Node {
         /// Node with the record.
         node: NodeId,
@@ -61,6 +62,7 @@ pub enum SnapshotError {
         reason: NodeReason,
     },
     /// The snapshot breaks another rule.
+    #[error("the cluster's snapshot breaks a rule: {rule}")]
     Rule {
         /// Rule that the snapshot breaks.
         rule: &'static str,
@@ -355,16 +357,3 @@ fn check_founded(state: &ClusterState, record: &StateRecord) -> Result<(), Snaps
 fn check(holds: bool, rule: &'static str) -> Result<(), SnapshotError> {
     if holds { Ok(()) } else { Err(SnapshotError::Rule { rule }) }
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Archive(error) => fmt::Display::fmt(error, f),
-            Self::Payload { why } => write!(f, "the cluster's snapshot is not of its format: {why}"),
-            Self::Node { node, reason } => write!(f, "node {node} of the cluster's snapshot: {reason}"),
-            Self::Rule { rule } => write!(f, "the cluster's snapshot breaks a rule: {rule}"),
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}

@@ -1,7 +1,5 @@
 //! Chunk list of a segment. The list is untrusted until it was checked against the segment's root.
 
-use std::fmt;
-
 use crate::digest::Kernel;
 use crate::digest::tree::{chunk_digest, root_digest};
 use crate::ids::Digest;
@@ -153,14 +151,16 @@ impl VerifiedChunks {
 }
 
 /// Reason why a chunk list does not belong to its segment.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChunkListError {
     /// The length exceeds `SEGMENT_BYTES_MAX`.
+    #[error("a segment of {len} bytes is past the limit of {SEGMENT_BYTES_MAX}")]
     TooLong {
         /// Length in bytes.
         len: u64,
     },
     /// The number of digests does not match the length.
+    #[error("a segment of {len} bytes has {expected} chunks, the list has {found}")]
     Count {
         /// Length in bytes.
         len: u64,
@@ -170,6 +170,7 @@ pub enum ChunkListError {
         found: usize,
     },
     /// Length and digests hash to another root.
+    #[error("the chunk list is of root {found}, not {expected}")]
     Root {
         /// Requested root.
         expected: Digest,
@@ -178,26 +179,11 @@ pub enum ChunkListError {
     },
 }
 
-impl fmt::Display for ChunkListError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong { len } => {
-                write!(f, "a segment of {len} bytes is past the limit of {SEGMENT_BYTES_MAX}")
-            }
-            Self::Count { len, expected, found } => {
-                write!(f, "a segment of {len} bytes has {expected} chunks, the list has {found}")
-            }
-            Self::Root { expected, found } => write!(f, "the chunk list is of root {found}, not {expected}"),
-        }
-    }
-}
-
-impl std::error::Error for ChunkListError {}
-
 /// Reason why content is not the expected chunk.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ChunkError {
     /// The segment has no such chunk.
+    #[error("no chunk {index} in a segment of {count} chunks")]
     Range {
         /// Requested chunk.
         index: u32,
@@ -205,6 +191,7 @@ pub enum ChunkError {
         count: u32,
     },
     /// The content has another length.
+    #[error("chunk {index} has {expected} bytes, {found} came")]
     Length {
         /// Position of the chunk in the segment.
         index: u32,
@@ -214,6 +201,7 @@ pub enum ChunkError {
         found: usize,
     },
     /// The content has another digest. It was damaged on the way or at the source.
+    #[error("chunk {index} has digest {expected}, the content that came has {found}")]
     Digest {
         /// Position of the chunk in the segment.
         index: u32,
@@ -223,22 +211,6 @@ pub enum ChunkError {
         found: Digest,
     },
 }
-
-impl fmt::Display for ChunkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Range { index, count } => write!(f, "no chunk {index} in a segment of {count} chunks"),
-            Self::Length { index, expected, found } => {
-                write!(f, "chunk {index} has {expected} bytes, {found} came")
-            }
-            Self::Digest { index, expected, found } => {
-                write!(f, "chunk {index} has digest {expected}, the content that came has {found}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for ChunkError {}
 
 #[cfg(test)]
 #[path = "chunks_tests.rs"]

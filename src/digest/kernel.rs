@@ -173,7 +173,7 @@ impl fmt::Display for Kernel {
 }
 
 /// Error for a name that no kernel has.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub struct UnknownKernel {
     /// Unknown name.
     pub name: String,
@@ -186,10 +186,8 @@ impl fmt::Display for UnknownKernel {
     }
 }
 
-impl std::error::Error for UnknownKernel {}
-
 /// Error for a kernel that this machine does not support.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub struct AbsentKernel {
     /// Requested kernel.
     pub kernel: Kernel,
@@ -201,8 +199,6 @@ impl fmt::Display for AbsentKernel {
         Kernel::present().try_for_each(|kernel| write!(f, " {kernel}"))
     }
 }
-
-impl std::error::Error for AbsentKernel {}
 
 impl FromStr for Kernel {
     type Err = UnknownKernel;

@@ -4,8 +4,6 @@
 //! The checksum distinguishes a damaged sidecar from that of another segment. Only the root makes a list trustworthy. A
 //! bad sidecar does not make the segment invalid: the list is then computed again from the file.
 
-use std::fmt;
-
 use crate::digest::{ChunkList, ChunkListError, VerifiedChunks, chunk_count};
 use crate::ids::Digest;
 
@@ -105,9 +103,10 @@ fn checksum(bytes: &[u8]) -> u32 {
 }
 
 /// Reason why bytes are not the sidecar of their segment.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SidecarError {
     /// The sidecar is truncated.
+    #[error("the sidecar has {found} bytes of at least {expected}")]
     Truncated {
         /// Size of the whole sidecar, or of its header if that is truncated.
         expected: usize,
@@ -115,6 +114,7 @@ pub enum SidecarError {
         found: usize,
     },
     /// Bytes follow the last digest.
+    #[error("the sidecar has {found} bytes, not {expected}")]
     Trailing {
         /// Size of the whole sidecar.
         expected: usize,
@@ -122,16 +122,19 @@ pub enum SidecarError {
         found: usize,
     },
     /// The bytes are not a sidecar.
+    #[error("not a sidecar: it begins with {found:02x?}")]
     Magic {
         /// First eight bytes.
         found: [u8; 8],
     },
     /// This build does not read the sidecar's version.
+    #[error("a sidecar of format version {found}; this build reads {VERSION}")]
     Version {
         /// Version of the sidecar.
         found: u32,
     },
     /// The length exceeds the limit, or does not match the number of chunks.
+    #[error("a segment of {len} bytes cannot have {found} chunks")]
     Count {
         /// Length of the segment in bytes.
         len: u64,
@@ -139,6 +142,7 @@ pub enum SidecarError {
         found: u32,
     },
     /// The sidecar is damaged: its checksum does not match.
+    #[error("the sidecar's checksum is {expected:08x}, its bytes give {found:08x}")]
     Checksum {
         /// Checksum in the sidecar.
         expected: u32,
@@ -146,11 +150,13 @@ pub enum SidecarError {
         found: u32,
     },
     /// A reserved field is not zero.
+    #[error("a reserved field of the sidecar holds {found}")]
     Reserved {
         /// Value of the field.
         found: u32,
     },
     /// The sidecar belongs to another segment.
+    #[error("the sidecar is of root {found}, not {expected}")]
     OtherRoot {
         /// Requested root.
         expected: Digest,
@@ -158,47 +164,8 @@ pub enum SidecarError {
         found: Digest,
     },
     /// The checksum matches, but the chunk list does not hash to the root.
-    List(ChunkListError),
-}
-
-impl fmt::Display for SidecarError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated { expected, found } => {
-                write!(f, "the sidecar has {found} bytes of at least {expected}")
-            }
-            Self::Trailing { expected, found } => write!(f, "the sidecar has {found} bytes, not {expected}"),
-            Self::Magic { found } => write!(f, "not a sidecar: it begins with {found:02x?}"),
-            Self::Version { found } => {
-                write!(f, "a sidecar of format version {found}; this build reads {VERSION}")
-            }
-            Self::Count { len, found } => write!(f, "a segment of {len} bytes cannot have {found} chunks"),
-            Self::Checksum { expected, found } => {
-                write!(f, "the sidecar's checksum is {expected:08x}, its bytes give {found:08x}")
-            }
-            Self::Reserved { found } => write!(f, "a reserved field of the sidecar holds {found}"),
-            Self::OtherRoot { expected, found } => {
-                write!(f, "the sidecar is of root {found}, not {expected}")
-            }
-            Self::List(error) => write!(f, "the sidecar's list: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for SidecarError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::List(error) => Some(error),
-            Self::Truncated { .. }
-            | Self::Trailing { .. }
-            | Self::Magic { .. }
-            | Self::Version { .. }
-            | Self::Count { .. }
-            | Self::Checksum { .. }
-            | Self::Reserved { .. }
-            | Self::OtherRoot { .. } => None,
-        }
-    }
+    #[error("the sidecar's list: {0}")]
+    List(#[source] ChunkListError),
 }
 
 #[cfg(test)]

@@ -1,25 +1,17 @@
 //! Parsing of ids with `str::parse`.
 
-use std::fmt;
 use std::str::FromStr;
 
 use super::{ClusterId, Digest, SegmentId};
 
 /// Error of parsing an id.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("the text is not {expected}")]
 pub struct ParseIdError {
     /// Form that the text should have.
     pub expected: &'static str,
 }
-
-impl fmt::Display for ParseIdError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the text is not {}", self.expected)
-    }
-}
-
-impl std::error::Error for ParseIdError {}
 
 macro_rules! parsed {
     ($($name:ident by $parse:ident: $expected:literal;)+) => {

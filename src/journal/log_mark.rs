@@ -4,8 +4,6 @@
 //! log file. At start, the node can therefore compare the mark with the log files that exist. docs/formats.md, section
 //! 15, describes the bytes.
 
-use std::fmt;
-
 use crate::ids::{GroupId, Incarnation, LogIndex, Term};
 use crate::uring::{Buffer, Dir, Errno, OpenOptions};
 use crate::wire::field_at;
@@ -48,18 +46,22 @@ pub struct LogMark {
 }
 
 /// Reason why a mark cannot be read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LogMarkError {
     /// The bytes differ from those that were written.
+    #[error("the mark of the log is damaged")]
     Damaged,
     /// A newer build wrote the mark.
+    #[error("the mark of the log has version {found}; this build reads {VERSION}")]
     Version {
         /// Version of the file.
         found: u32,
     },
     /// The disk returned an error.
+    #[error("cannot read the mark of the log: {errno}")]
     Disk {
         /// Error of the kernel.
+        #[source]
         errno: Errno,
     },
 }
@@ -140,20 +142,6 @@ impl LogMark {
         })
     }
 }
-
-impl fmt::Display for LogMarkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Damaged => f.write_str("the mark of the log is damaged"),
-            Self::Version { found } => {
-                write!(f, "the mark of the log has version {found}; this build reads {VERSION}")
-            }
-            Self::Disk { errno } => write!(f, "cannot read the mark of the log: {errno}"),
-        }
-    }
-}
-
-impl std::error::Error for LogMarkError {}
 
 #[cfg(test)]
 mod tests {

@@ -4,8 +4,6 @@
 //! No number is used twice, even after a crash. The file is replaced as a whole. docs/formats.md, section 8, describes
 //! its bytes.
 
-use std::fmt;
-
 use crate::ids::SessionId;
 use crate::uring::{Buffer, Dir, Errno, OpenOptions};
 use crate::wire::field_at;
@@ -37,21 +35,25 @@ pub struct SessionRecord {
 }
 
 /// Reason why a session file cannot be read.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SessionFileError {
     /// The file's size is not that of a record.
+    #[error("the session's file is damaged: {bytes} bytes, not {BYTES}")]
     Size {
         /// Number of bytes read, at most one more than a record has.
         bytes: usize,
     },
     /// The file does not begin with the magic bytes of a session file.
+    #[error("the session's file is damaged: it does not begin with its magic")]
     Magic,
     /// A newer build wrote the file.
+    #[error("the session's file has version {found}; this build reads {VERSION}")]
     Version {
         /// Version of the file.
         found: u32,
     },
     /// The checksum differs, so the bytes are not those that were written.
+    #[error("the session's file is damaged: checksum {found:08x}, not {expected:08x}")]
     Checksum {
         /// Checksum of the bytes.
         expected: u32,
@@ -59,10 +61,13 @@ pub enum SessionFileError {
         found: u32,
     },
     /// A reserved field is not zero.
+    #[error("the session's file is damaged: a reserved field is not zero")]
     Reserved,
     /// The disk returned an error.
+    #[error("the session's file: {errno}")]
     Disk {
         /// Error of the kernel.
+        #[source]
         errno: Errno,
     },
 }
@@ -156,25 +161,6 @@ impl SessionRecord {
 fn u32_at(bytes: &[u8; BYTES], at: usize) -> u32 {
     u32::from_le_bytes(field_at(bytes, at))
 }
-
-impl fmt::Display for SessionFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Size { bytes } => write!(f, "the session's file is damaged: {bytes} bytes, not {BYTES}"),
-            Self::Magic => f.write_str("the session's file is damaged: it does not begin with its magic"),
-            Self::Version { found } => {
-                write!(f, "the session's file has version {found}; this build reads {VERSION}")
-            }
-            Self::Checksum { expected, found } => {
-                write!(f, "the session's file is damaged: checksum {found:08x}, not {expected:08x}")
-            }
-            Self::Reserved => f.write_str("the session's file is damaged: a reserved field is not zero"),
-            Self::Disk { errno } => write!(f, "the session's file: {errno}"),
-        }
-    }
-}
-
-impl std::error::Error for SessionFileError {}
 
 #[cfg(test)]
 mod tests {

@@ -166,24 +166,15 @@ impl Machine for State {
 pub struct IncomingCluster(Option<ClusterState>);
 
 /// Reason for which a snapshot of the cluster state is refused.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum ClusterRefused {
     /// The part is not a valid cluster state.
+    #[error(transparent)]
     Part(cluster::SnapshotError),
     /// The snapshot has no part, or more than one.
+    #[error("a cluster's snapshot has one part")]
     Parts,
 }
-
-impl fmt::Display for ClusterRefused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Part(error) => error.fmt(f),
-            Self::Parts => f.write_str("a cluster's snapshot has one part"),
-        }
-    }
-}
-
-impl std::error::Error for ClusterRefused {}
 
 impl Machine for ClusterState {
     type Effect = cluster::Effect;

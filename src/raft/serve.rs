@@ -74,7 +74,7 @@ pub(super) struct Inner<M: Machine> {
 }
 
 /// Call in the name of a node other than the one that the connection was authenticated as.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub(super) struct ForeignCall {
     /// Node that sent the call.
     pub(super) peer: Option<NodeId>,
@@ -442,5 +442,3 @@ impl fmt::Display for ForeignCall {
         }
     }
 }
-
-impl std::error::Error for ForeignCall {}

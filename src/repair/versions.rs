@@ -24,8 +24,9 @@ pub enum VersionOrder {
 }
 
 /// Error of reading a version: the text is not one that a version displays.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("the text is not a version, such as 1:5,2:3")]
 pub struct ParseVersionError;
 
 impl VersionVector {
@@ -92,14 +93,6 @@ impl FromStr for VersionVector {
         if version.to_string() == text { Ok(version) } else { Err(ParseVersionError) }
     }
 }
-
-impl fmt::Display for ParseVersionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the text is not a version, such as 1:5,2:3")
-    }
-}
-
-impl std::error::Error for ParseVersionError {}
 
 #[cfg(test)]
 mod tests {

@@ -29,7 +29,8 @@ pub struct TailPlace {
 }
 
 /// Text that is no place in a tail.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("a place in a tail has the form epoch.generation.offset, such as 12.0.4096")]
 pub struct ParsePlaceError;
 
 /// Terms of a copy's bytes, and its length.
@@ -52,18 +53,14 @@ pub enum Resumed {
 }
 
 /// Reason why a history is refused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HistoryError {
     /// Its bytes cannot be decoded.
-    Codec(CodecError),
+    #[error("the history of a tail: {0}")]
+    Codec(#[from] CodecError),
     /// Its terms or offsets do not grow.
+    #[error("the terms or offsets of a tail's history do not grow")]
     Order,
-}
-
-impl From<CodecError> for HistoryError {
-    fn from(error: CodecError) -> Self {
-        Self::Codec(error)
-    }
 }
 
 impl Term {
@@ -312,22 +309,3 @@ impl FromStr for TailPlace {
         if place.to_string() == text { Ok(place) } else { Err(ParsePlaceError) }
     }
 }
-
-impl fmt::Display for ParsePlaceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a place in a tail has the form epoch.generation.offset, such as 12.0.4096")
-    }
-}
-
-impl std::error::Error for ParsePlaceError {}
-
-impl fmt::Display for HistoryError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Codec(error) => write!(f, "the history of a tail: {error}"),
-            Self::Order => f.write_str("the terms or offsets of a tail's history do not grow"),
-        }
-    }
-}
-
-impl std::error::Error for HistoryError {}

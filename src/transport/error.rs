@@ -114,27 +114,38 @@ impl fmt::Display for DialPhase {
 }
 
 /// Reason why a stream could not be opened.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DialError {
     /// The system returned an error.
+    #[error("{phase} failed: {errno}")]
     Socket {
         /// Phase in which it happened.
         phase: DialPhase,
         /// Error of the system.
+        #[source]
         errno: Errno,
     },
     /// A phase took too long.
+    #[error("{phase} took too long")]
     TimedOut {
         /// Phase in which it happened.
         phase: DialPhase,
     },
     /// The peer closed the connection before a stream was open.
+    #[error("the peer hung up in the handshake")]
     Ended,
     /// The peer did not prove the expected identity.
+    #[error(transparent)]
     Handshake(HandshakeError),
     /// The connection cannot be encrypted.
+    #[error(transparent)]
     Tls(TlsError),
     /// The peer refused this node.
+    #[error("{}", if text.is_empty() || *text == code.to_string() {
+        format!("the peer refused: {code}")
+    } else {
+        format!("the peer refused: {code} ({text})")
+    })]
     Refused {
         /// Reason for the refusal.
         code: RefusedCode,
@@ -142,32 +153,40 @@ pub enum DialError {
         text: String,
     },
     /// This node does not admit the peer.
+    #[error("the peer is not admitted: {code}")]
     NotAdmitted {
         /// Reason for the refusal.
         code: RefusedCode,
     },
     /// The peer does not speak the protocol.
-    Protocol(Cut),
+    #[error("what answers does not speak the protocol: {0}")]
+    Protocol(#[source] Cut),
     /// An earlier dial failed, and it is too early for the next one.
+    #[error("{last} (it is tried again soon)")]
     BackingOff {
         /// Earliest time of the next dial.
         retry_at: Nanos,
         /// Error of the earlier dial.
+        #[source]
         last: Box<DialError>,
     },
     /// The connection has as many streams as it may have.
+    #[error("{most} streams are open on the connection already")]
     TooManyStreams {
         /// Limit on streams.
         most: usize,
     },
     /// This node has as many connections as it may have.
+    #[error("{most} connections are open already")]
     TooManyConnections {
         /// Limit on connections.
         most: usize,
     },
     /// The shard's group is silent on this node, because its log may be of an earlier generation.
+    #[error("the generation of the shard is not confirmed on this node")]
     Silent,
     /// The transport was shut down.
+    #[error("the transport was shut down")]
     ShutDown,
 }
 
@@ -225,44 +244,23 @@ impl DialError {
     }
 }
 
-impl fmt::Display for DialError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Socket { phase, errno } => write!(f, "{phase} failed: {errno}"),
-            Self::TimedOut { phase } => write!(f, "{phase} took too long"),
-            Self::Ended => f.write_str("the peer hung up in the handshake"),
-            Self::Handshake(error) => error.fmt(f),
-            Self::Tls(error) => error.fmt(f),
-            Self::Refused { code, text } if text.is_empty() || *text == code.to_string() => {
-                write!(f, "the peer refused: {code}")
-            }
-            Self::Refused { code, text } => write!(f, "the peer refused: {code} ({text})"),
-            Self::NotAdmitted { code } => write!(f, "the peer is not admitted: {code}"),
-            Self::Protocol(cut) => write!(f, "what answers does not speak the protocol: {cut}"),
-            Self::BackingOff { last, .. } => write!(f, "{last} (it is tried again soon)"),
-            Self::TooManyStreams { most } => write!(f, "{most} streams are open on the connection already"),
-            Self::TooManyConnections { most } => write!(f, "{most} connections are open already"),
-            Self::Silent => f.write_str("the generation of the shard is not confirmed on this node"),
-            Self::ShutDown => f.write_str("the transport was shut down"),
-        }
-    }
-}
-
-impl std::error::Error for DialError {}
-
 /// Reason why a message could not be sent or received.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StreamError {
     /// The peer ended the stream in good order; nothing was lost.
+    #[error("the peer ended the stream")]
     Closed,
     /// One side reset the stream.
+    #[error("the stream was given up: {code}")]
     Reset {
         /// Reason for the reset.
         code: ResetCode,
     },
     /// The connection ended.
-    Connection(Cut),
+    #[error("the connection ended: {0}")]
+    Connection(#[source] Cut),
     /// The message is larger than a frame may be, or of a kind that streams do not carry.
+    #[error("a {kind} of {body_bytes} bytes with {payload_bytes} bytes of payload is no message of a stream")]
     Unsendable {
         /// Kind of the message.
         kind: Kind,
@@ -273,58 +271,53 @@ pub enum StreamError {
     },
 }
 
-impl fmt::Display for StreamError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closed => f.write_str("the peer ended the stream"),
-            Self::Reset { code } => write!(f, "the stream was given up: {code}"),
-            Self::Connection(cut) => write!(f, "the connection ended: {cut}"),
-            Self::Unsendable { kind, body_bytes, payload_bytes } => write!(
-                f,
-                "a {kind} of {body_bytes} bytes with {payload_bytes} bytes of payload is no message of a stream"
-            ),
-        }
-    }
-}
-
-impl std::error::Error for StreamError {}
-
 /// Reason why a connection ended.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum Cut {
     /// The peer closed the connection.
+    #[error("the peer hung up")]
     Ended,
     /// The system returned an error.
+    #[error(transparent)]
     Socket {
         /// Error of the system.
         errno: Errno,
     },
     /// The received bytes are no frame header.
+    #[error(transparent)]
     Header(HeaderError),
     /// The peer refused this side, or a record cannot be decrypted.
+    #[error(transparent)]
     Tls(TlsError),
     /// The connection is plain, and this node now requires TLS or knows that the peer speaks it.
+    #[error("a new connection with TLS takes its place")]
     Plain,
     /// The frame's tag is wrong: the frame is not the peer's next one.
+    #[error(transparent)]
     Tag(TagError),
     /// The frame changed on the way, or its body does not fit its kind.
+    #[error(transparent)]
     Frame(FrameError),
     /// Frames of this kind are not allowed here.
+    #[error("a {kind} has no place here")]
     Unexpected {
         /// Kind of the frame.
         kind: Kind,
     },
     /// The frame belongs to a stream that is not open.
+    #[error("a frame of stream {stream}, which is not open")]
     UnknownStream {
         /// Number of the stream.
         stream: StreamId,
     },
     /// The peer opened a stream under a number that is not above all earlier ones.
+    #[error("stream {stream} was opened under a used number")]
     StreamReused {
         /// Number of the stream.
         stream: StreamId,
     },
     /// The frame names another group than its stream does.
+    #[error("a frame of group {found} on stream {stream} of group {expected}")]
     OtherGroup {
         /// The stream.
         stream: StreamId,
@@ -334,29 +327,37 @@ pub enum Cut {
         found: GroupId,
     },
     /// The peer sent a frame on a stream after it had ended its direction.
+    #[error("a frame on stream {stream} after its end")]
     AfterEnd {
         /// The stream.
         stream: StreamId,
     },
     /// The peer sent a frame beyond the granted credit.
+    #[error("stream {stream} sent beyond its credit")]
     CreditOverrun {
         /// The stream.
         stream: StreamId,
     },
     /// The peer opened more streams than agreed.
+    #[error("the peer opened more than {most} streams")]
     TooManyStreams {
         /// Limit on streams.
         most: usize,
     },
     /// The peer went silent.
+    #[error("the peer went silent")]
     Silent,
     /// The peer stopped reading.
+    #[error("the peer stopped reading")]
     Stalled,
     /// A file is shorter than the frame that announced its payload.
+    #[error("a file ended while it was being sent")]
     PayloadShort,
     /// No stream was open for a while.
+    #[error("no stream was open for a while")]
     Unused,
     /// The transport was shut down.
+    #[error("the transport was shut down")]
     ShutDown,
 }
 
@@ -394,33 +395,3 @@ impl From<TlsError> for Cut {
         if error == TlsError::Ended { Self::Ended } else { Self::Tls(error) }
     }
 }
-
-impl fmt::Display for Cut {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Ended => f.write_str("the peer hung up"),
-            Self::Socket { errno } => errno.fmt(f),
-            Self::Header(error) => error.fmt(f),
-            Self::Tls(error) => error.fmt(f),
-            Self::Plain => f.write_str("a new connection with TLS takes its place"),
-            Self::Tag(error) => error.fmt(f),
-            Self::Frame(error) => error.fmt(f),
-            Self::Unexpected { kind } => write!(f, "a {kind} has no place here"),
-            Self::UnknownStream { stream } => write!(f, "a frame of stream {stream}, which is not open"),
-            Self::StreamReused { stream } => write!(f, "stream {stream} was opened under a used number"),
-            Self::OtherGroup { stream, expected, found } => {
-                write!(f, "a frame of group {found} on stream {stream} of group {expected}")
-            }
-            Self::AfterEnd { stream } => write!(f, "a frame on stream {stream} after its end"),
-            Self::CreditOverrun { stream } => write!(f, "stream {stream} sent beyond its credit"),
-            Self::TooManyStreams { most } => write!(f, "the peer opened more than {most} streams"),
-            Self::Silent => f.write_str("the peer went silent"),
-            Self::Stalled => f.write_str("the peer stopped reading"),
-            Self::PayloadShort => f.write_str("a file ended while it was being sent"),
-            Self::Unused => f.write_str("no stream was open for a while"),
-            Self::ShutDown => f.write_str("the transport was shut down"),
-        }
-    }
-}
-
-impl std::error::Error for Cut {}

@@ -4,8 +4,6 @@
 //! archives that are stored end to end stay aligned. [`open_archive`] accepts only the exact bytes that
 //! [`seal_archive`] wrote. This module does not interpret the archive's content.
 
-use std::fmt;
-
 use rkyv::util::AlignedVec;
 
 use crate::wire::codec::field_at;
@@ -62,18 +60,22 @@ pub struct ArchiveHeader {
 }
 
 /// Reason why bytes are not the requested archive.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ArchiveError {
     /// There are fewer bytes than a header has.
+    #[error("{bytes} bytes are too few for an archive's header")]
     Short {
         /// Number of bytes present.
         bytes: usize,
     },
     /// The bytes do not begin with an archive's magic number.
+    #[error("the bytes do not begin as an archive")]
     Magic,
     /// The header's checksum differs.
+    #[error("the archive's header is damaged: its checksum differs")]
     HeaderChecksum,
     /// The archive holds another kind of state.
+    #[error("the archive is of kind {found}, expected {expected}")]
     Kind {
         /// Number of the kind in the header.
         found: u16,
@@ -81,6 +83,7 @@ pub enum ArchiveError {
         expected: u16,
     },
     /// This build does not read the archive's format version.
+    #[error("the archive has format version {found}; this build reads {supported}")]
     Version {
         /// Version in the header.
         found: u16,
@@ -88,6 +91,7 @@ pub enum ArchiveError {
         supported: u16,
     },
     /// The header declares a length that differs from the bytes present, or that exceeds the limit.
+    #[error("the archive declares {declared} bytes of payload, but {present} bytes are present")]
     Length {
         /// Declared bytes of payload.
         declared: u64,
@@ -95,33 +99,12 @@ pub enum ArchiveError {
         present: usize,
     },
     /// A reserved field is not zero.
+    #[error("a reserved field of the archive is not zero")]
     Reserved,
     /// The payload's checksum differs.
+    #[error("the archive is damaged: its checksum differs")]
     PayloadChecksum,
 }
-
-impl fmt::Display for ArchiveError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Short { bytes } => write!(f, "{bytes} bytes are too few for an archive's header"),
-            Self::Magic => write!(f, "the bytes do not begin as an archive"),
-            Self::HeaderChecksum => write!(f, "the archive's header is damaged: its checksum differs"),
-            Self::Kind { found, expected } => {
-                write!(f, "the archive is of kind {found}, expected {expected}")
-            }
-            Self::Version { found, supported } => {
-                write!(f, "the archive has format version {found}; this build reads {supported}")
-            }
-            Self::Length { declared, present } => {
-                write!(f, "the archive declares {declared} bytes of payload, but {present} bytes are present")
-            }
-            Self::Reserved => write!(f, "a reserved field of the archive is not zero"),
-            Self::PayloadChecksum => write!(f, "the archive is damaged: its checksum differs"),
-        }
-    }
-}
-
-impl std::error::Error for ArchiveError {}
 
 /// Returns the buffer for one archive. The caller serialises the payload after the bytes in it and then calls
 /// `seal_archive`.

@@ -1,8 +1,6 @@
 //! Checked codec for fixed-width little-endian integers and length-prefixed bytes. Bad input gives an error, not a
 //! panic.
 
-use std::fmt;
-
 /// Reads values from the front of a byte slice. Every read is checked, and [`Reader::finish`] fails if bytes are left.
 #[derive(Clone, Debug)]
 pub struct Reader<'a> {
@@ -204,9 +202,10 @@ impl<'b> Writer<'b> {
 }
 
 /// Reason why bytes cannot be decoded, or a value cannot be encoded.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CodecError {
     /// The bytes end before the field does.
+    #[error("needs {needed} bytes, {left} are left")]
     Truncated {
         /// Bytes that the field needs.
         needed: usize,
@@ -214,11 +213,13 @@ pub enum CodecError {
         left: usize,
     },
     /// Bytes follow the last field.
+    #[error("{bytes} bytes follow the last field")]
     Trailing {
         /// Number of bytes after the last field.
         bytes: usize,
     },
     /// A list or a string is longer than its limit.
+    #[error("has length {found}, at most {max} is allowed")]
     TooLong {
         /// Greatest length.
         max: usize,
@@ -226,6 +227,7 @@ pub enum CodecError {
         found: usize,
     },
     /// A code has no meaning in this version.
+    #[error("no {of} has code {found}")]
     Unknown {
         /// Name of the enumeration that the code belongs to.
         of: &'static str,
@@ -233,25 +235,12 @@ pub enum CodecError {
         found: u16,
     },
     /// Text is not UTF-8.
+    #[error("is not UTF-8")]
     NotUtf8,
     /// Padding is not zero.
+    #[error("padding is not zero")]
     Padding,
 }
-
-impl fmt::Display for CodecError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Truncated { needed, left } => write!(f, "needs {needed} bytes, {left} are left"),
-            Self::Trailing { bytes } => write!(f, "{bytes} bytes follow the last field"),
-            Self::TooLong { max, found } => write!(f, "has length {found}, at most {max} is allowed"),
-            Self::Unknown { of, found } => write!(f, "no {of} has code {found}"),
-            Self::NotUtf8 => f.write_str("is not UTF-8"),
-            Self::Padding => f.write_str("padding is not zero"),
-        }
-    }
-}
-
-impl std::error::Error for CodecError {}
 
 #[cfg(test)]
 mod tests {

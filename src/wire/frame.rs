@@ -1,8 +1,6 @@
 //! Encoding and checking of whole frames: header and body with their common checksum. Tag and payload follow on the
 //! wire.
 
-use std::fmt;
-
 use crate::ids::{GroupId, StreamId};
 use crate::wire::header::{HEADER_BYTES, Header};
 use crate::wire::kind::{Body, BodyError, Kind};
@@ -77,11 +75,13 @@ impl Header {
 }
 
 /// Reason why a frame cannot be written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum EncodeError {
     /// A field, or the whole body, exceeds its limit.
-    Body(BodyError),
+    #[error("cannot write a {0}")]
+    Body(#[source] BodyError),
     /// The payload exceeds the limit of the frame's kind.
+    #[error("cannot write a {kind} frame with {found} bytes of payload; at most {max} are allowed")]
     Payload {
         /// Kind of the frame.
         kind: Kind,
@@ -92,33 +92,11 @@ pub enum EncodeError {
     },
 }
 
-impl fmt::Display for EncodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Body(error) => write!(f, "cannot write a {error}"),
-            Self::Payload { kind, found, max } => {
-                write!(
-                    f,
-                    "cannot write a {kind} frame with {found} bytes of payload; at most {max} are allowed"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for EncodeError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Body(error) => Some(error),
-            Self::Payload { .. } => None,
-        }
-    }
-}
-
 /// Reason why the bytes after a header are not its body.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum FrameError {
     /// The caller passed another number of bytes than the header announces.
+    #[error("{kind} frame: a body of {found} bytes, announced as {expected}")]
     Length {
         /// Kind of the frame.
         kind: Kind,
@@ -128,6 +106,7 @@ pub enum FrameError {
         found: usize,
     },
     /// The checksum does not match: header or body changed on the way.
+    #[error("{kind} frame: checksum {expected:08x}, what came gives {found:08x}")]
     Checksum {
         /// Kind of the frame.
         kind: Kind,
@@ -137,30 +116,8 @@ pub enum FrameError {
         found: u32,
     },
     /// The checksum matches, but the bytes are not a valid body of this kind.
+    #[error(transparent)]
     Body(BodyError),
-}
-
-impl fmt::Display for FrameError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Length { kind, expected, found } => {
-                write!(f, "{kind} frame: a body of {found} bytes, announced as {expected}")
-            }
-            Self::Checksum { kind, expected, found } => {
-                write!(f, "{kind} frame: checksum {expected:08x}, what came gives {found:08x}")
-            }
-            Self::Body(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for FrameError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        match self {
-            Self::Body(error) => Some(error),
-            Self::Length { .. } | Self::Checksum { .. } => None,
-        }
-    }
 }
 
 #[cfg(test)]

@@ -6,8 +6,6 @@
 //! - The session tag protects against attackers.
 //! - The committed digest protects the payload.
 
-use std::fmt;
-
 use crate::ids::{GroupId, StreamId};
 use crate::wire::codec::field_at;
 use crate::wire::kind::Kind;
@@ -171,34 +169,43 @@ fn short(size: usize) -> [u8; 4] {
 }
 
 /// Reason why bytes are not a header that this build accepts.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HeaderError {
     /// The bytes are not a Ringway frame.
+    #[error("{}", match *found {
+        HTTP => String::from("an HTTP server answers there, not a port for peers"),
+        _ => format!("not a frame: it begins with {found:08x}, not {MAGIC:08x}"),
+    })]
     Magic {
         /// First four bytes.
         found: u32,
     },
     /// This build does not support the header's version.
+    #[error("a frame of version {found}; this build speaks {VERSION_MIN} to {VERSION}")]
     Version {
         /// Version in the header.
         found: u8,
     },
     /// This version has no such kind.
+    #[error("no frame kind has code {found}")]
     Kind {
         /// Code of the kind.
         found: u8,
     },
     /// The header has flags that this version does not know.
+    #[error("the frame has unknown flags: {found:04x}")]
     Flags {
         /// All flags of the header.
         found: u16,
     },
     /// The reserved field is not zero.
+    #[error("a reserved field of the frame holds {found:08x}")]
     Reserved {
         /// Value of the field.
         found: u32,
     },
     /// The body exceeds the limit of the frame's kind.
+    #[error("a {kind} frame with a body of {found} bytes; at most {max} are allowed")]
     Body {
         /// Kind of the frame.
         kind: Kind,
@@ -208,6 +215,7 @@ pub enum HeaderError {
         max: usize,
     },
     /// The payload exceeds the limit of the frame's kind, which is 0 for most kinds.
+    #[error("a {kind} frame with a payload of {found} bytes; at most {max} are allowed")]
     Payload {
         /// Kind of the frame.
         kind: Kind,
@@ -220,29 +228,6 @@ pub enum HeaderError {
 
 /// First bytes of an answer of HTTP, read as a frame's.
 const HTTP: u32 = u32::from_le_bytes(*b"HTTP");
-
-impl fmt::Display for HeaderError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Magic { found: HTTP } => f.write_str("an HTTP server answers there, not a port for peers"),
-            Self::Magic { found } => write!(f, "not a frame: it begins with {found:08x}, not {MAGIC:08x}"),
-            Self::Version { found } => {
-                write!(f, "a frame of version {found}; this build speaks {VERSION_MIN} to {VERSION}")
-            }
-            Self::Kind { found } => write!(f, "no frame kind has code {found}"),
-            Self::Flags { found } => write!(f, "the frame has unknown flags: {found:04x}"),
-            Self::Reserved { found } => write!(f, "a reserved field of the frame holds {found:08x}"),
-            Self::Body { kind, found, max } => {
-                write!(f, "a {kind} frame with a body of {found} bytes; at most {max} are allowed")
-            }
-            Self::Payload { kind, found, max } => {
-                write!(f, "a {kind} frame with a payload of {found} bytes; at most {max} are allowed")
-            }
-        }
-    }
-}
-
-impl std::error::Error for HeaderError {}
 
 #[cfg(test)]
 #[path = "header_tests.rs"]

@@ -243,26 +243,16 @@ impl fmt::Display for Kind {
 }
 
 /// Reason why bytes are not a body of their kind, or why a body cannot be written.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{kind} frame: {field}: {error}")]
 pub struct BodyError {
     /// Kind of the frame.
     pub kind: Kind,
     /// Name of the invalid field.
     pub field: &'static str,
     /// Error of the field.
+    #[source]
     pub error: CodecError,
-}
-
-impl fmt::Display for BodyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} frame: {}: {}", self.kind, self.field, self.error)
-    }
-}
-
-impl std::error::Error for BodyError {
-    fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
-        Some(&self.error)
-    }
 }
 
 #[cfg(test)]

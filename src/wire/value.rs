@@ -2,8 +2,6 @@
 //!
 //! The archives have no header of their own, because the log record or frame around them has one.
 
-use std::fmt;
-
 use rkyv::api::high::{HighDeserializer, HighSerializer, HighValidator};
 use rkyv::bytecheck::CheckBytes;
 use rkyv::rancor;
@@ -20,14 +18,16 @@ pub const VALUE_ALIGNMENT: usize = 16;
 pub type ValueBytes = AlignedVec<VALUE_ALIGNMENT>;
 
 /// Reason why bytes are not a value of the requested type.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DecodeError {
     /// There are more bytes than an entry may have.
+    #[error("{bytes} bytes are more than the {ENTRY_BYTES_MAX} of an entry")]
     TooLong {
         /// Number of bytes.
         bytes: usize,
     },
     /// The bytes did not pass rkyv's validation.
+    #[error("the bytes are not of this format: {why}")]
     Invalid {
         /// Text of rkyv's error.
         why: String,
@@ -96,16 +96,3 @@ pub fn aligned<'a>(bytes: &'a [u8], scratch: &'a mut ValueBytes) -> &'a [u8] {
     scratch.extend_from_slice(bytes);
     scratch
 }
-
-impl fmt::Display for DecodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::TooLong { bytes } => {
-                write!(f, "{bytes} bytes are more than the {ENTRY_BYTES_MAX} of an entry")
-            }
-            Self::Invalid { why } => write!(f, "the bytes are not of this format: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for DecodeError {}

@@ -6,15 +6,22 @@ use crate::uring::Errno;
 use crate::wire::CodecError;
 
 /// Reason why a queue cannot be opened. Nothing was changed on the disk.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum QueueFileError {
     /// The disk returned an error.
+    #[error("{}", if errno.is_damage() {
+        format!("the registrar's queue is unreadable: {errno}; {WAY_OUT}")
+    } else {
+        format!("the registrar's queue: {errno}")
+    })]
     Disk {
         /// Error of the kernel.
+        #[source]
         errno: Errno,
     },
     /// A durable part of the file is damaged. The queue does not cut it off, because acknowledged changes would be
     /// lost.
+    #[error("the registrar's queue is damaged at {offset}: {fault}; {WAY_OUT}")]
     Corrupt {
         /// Offset of the damage in the file, in bytes.
         offset: u64,
@@ -22,6 +29,7 @@ pub enum QueueFileError {
         fault: QueueFault,
     },
     /// A newer build wrote the file.
+    #[error("the registrar's queue has version {found}, which this build does not read")]
     Version {
         /// Version of the file.
         found: u32,
@@ -72,22 +80,3 @@ impl fmt::Display for QueueFault {
         }
     }
 }
-
-impl fmt::Display for QueueFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk { errno } if errno.is_damage() => {
-                write!(f, "the registrar's queue is unreadable: {errno}; {WAY_OUT}")
-            }
-            Self::Disk { errno } => write!(f, "the registrar's queue: {errno}"),
-            Self::Corrupt { offset, fault } => {
-                write!(f, "the registrar's queue is damaged at {offset}: {fault}; {WAY_OUT}")
-            }
-            Self::Version { found } => {
-                write!(f, "the registrar's queue has version {found}, which this build does not read")
-            }
-        }
-    }
-}
-
-impl std::error::Error for QueueFileError {}

@@ -9,13 +9,16 @@ use crate::raft::network::CallError;
 use crate::raft::snapshot::SnapshotFault;
 
 /// Error of opening a group.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OpenError {
     /// The log cannot be opened.
-    Log(LogOpenError),
+    #[error(transparent)]
+    Log(#[from] LogOpenError),
     /// The snapshot cannot be loaded.
-    Snapshot(SnapshotFault),
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotFault),
     /// The log begins after the snapshot ends, so a part of one of them is missing.
+    #[error("the log begins after entry {purged}, the snapshot ends at {snapshot}")]
     Gap {
         /// Index of the last entry in the snapshot; 0 without one.
         snapshot: LogIndex,
@@ -23,15 +26,19 @@ pub enum OpenError {
         purged: LogIndex,
     },
     /// The log stopped while it was read.
+    #[error(transparent)]
     Stopped(LogStopped),
     /// The data root's mark of the log.
+    #[error(transparent)]
     Mark(LogMarkError),
     /// The configured times contradict each other.
+    #[error("the group's times do not go together: {why}")]
     Config {
         /// Explanation.
         why: String,
     },
     /// openraft refused to start.
+    #[error("the group cannot start: {why}")]
     Start {
         /// Explanation.
         why: String,
@@ -39,13 +46,16 @@ pub enum OpenError {
 }
 
 /// Error of bootstrapping a group.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BootstrapError {
     /// The group has members already: from an earlier bootstrap or from a leader.
+    #[error("the group has members already")]
     Done,
     /// This node is not among the members.
+    #[error("this node is not among the members")]
     NotAMember,
     /// The group has stopped.
+    #[error("the group has stopped: {why}")]
     Stopped {
         /// Explanation.
         why: String,
@@ -53,19 +63,22 @@ pub enum BootstrapError {
 }
 
 /// Error of a proposal.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ProposeError {
     /// Another node leads, or none does. Nothing was proposed.
+    #[error("this node does not lead; {}", Leader(*leader))]
     NotLeader {
         /// Id of the leader, if it is known.
         leader: Option<NodeId>,
     },
     /// This node leads, but no quorum has answered it for some time. Nothing was proposed.
+    #[error("no quorum has answered for {} ms", millis(*since))]
     NoQuorum {
         /// Time since a quorum last answered.
         since: Nanos,
     },
     /// The command is too long. Nothing was proposed.
+    #[error("{bytes} bytes are too many; {most} are allowed")]
     TooLong {
         /// Size of the command.
         bytes: usize,
@@ -73,21 +86,25 @@ pub enum ProposeError {
         most: usize,
     },
     /// Too many proposals are waiting for their outcome. Nothing was proposed.
+    #[error("{most} proposals wait for their outcome already")]
     Full {
         /// Largest number of waiting proposals.
         most: usize,
     },
     /// The time-out has passed. The proposal may still be committed.
+    #[error("no outcome within {} ms; it may still be committed", millis(*after))]
     TimedOut {
         /// Length of the time-out.
         after: Nanos,
     },
     /// The leader changed. The proposal may or may not have been committed.
+    #[error("the leader changed; the proposal may have been committed or not; {}", Leader(*leader))]
     OutcomeUnknown {
         /// Id of the new leader, if it is known.
         leader: Option<NodeId>,
     },
     /// The group has stopped.
+    #[error("the group has stopped: {why}")]
     Stopped {
         /// Explanation.
         why: String,
@@ -95,45 +112,55 @@ pub enum ProposeError {
 }
 
 /// Error of a membership change.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum MembersError {
     /// Another node leads, or none does.
+    #[error("this node does not lead; {}", Leader(*leader))]
     NotLeader {
         /// Id of the leader, if it is known.
         leader: Option<NodeId>,
     },
     /// This node leads, but no quorum has answered it lately or since its election. Try again.
+    #[error("no quorum has answered lately")]
     NoQuorum,
     /// Another change is in progress. Try again.
+    #[error("another change of members is under way")]
     InProgress,
     /// The node is not a member.
+    #[error("node {node} is no member")]
     Unknown {
         /// Id of the node.
         node: NodeId,
     },
     /// The node is a member with another incarnation or another address. Remove it first.
+    #[error("node {node} is a member with another data root or at another address; remove it first")]
     OtherLife {
         /// Id of the node.
         node: NodeId,
     },
     /// The change would leave no voter.
+    #[error("no voter would be left")]
     LastVoter,
     /// This node leads and is to be demoted or removed. It handed over leadership; ask the new leader.
+    #[error("leadership was handed over; {}", Leader(*leader))]
     HandedOver {
         /// Id of the new leader, if it is known.
         leader: Option<NodeId>,
     },
     /// openraft does not allow this change.
+    #[error("the change is refused: {why}")]
     Refused {
         /// Explanation.
         why: String,
     },
     /// The time-out has passed. The change may still happen.
+    #[error("no change within {} ms; it may still happen", millis(*after))]
     TimedOut {
         /// Length of the time-out.
         after: Nanos,
     },
     /// The group has stopped.
+    #[error("the group has stopped: {why}")]
     Stopped {
         /// Explanation.
         why: String,
@@ -141,20 +168,25 @@ pub enum MembersError {
 }
 
 /// Error of a read barrier.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BarrierError {
     /// No leader is known.
+    #[error("no leader is known")]
     NoLeader,
     /// The leader did not answer, or answered with an error.
-    Leader(CallError),
+    #[error("the leader did not say up to where to wait: {0}")]
+    Leader(#[source] CallError),
     /// Another node leads.
+    #[error("this node does not lead; {}", Leader(*leader))]
     NotLeader {
         /// Id of the leader, if it is known.
         leader: Option<NodeId>,
     },
     /// No quorum answered the leader.
+    #[error("a quorum did not answer the leader")]
     NoQuorum,
     /// The entries were not applied in time.
+    #[error("entry {due} did not come within {} ms", millis(*after))]
     TimedOut {
         /// Length of the time-out.
         after: Nanos,
@@ -162,6 +194,7 @@ pub enum BarrierError {
         due: LogIndex,
     },
     /// The group has stopped.
+    #[error("the group has stopped: {why}")]
     Stopped {
         /// Explanation.
         why: String,
@@ -169,24 +202,28 @@ pub enum BarrierError {
 }
 
 /// Error of handing over leadership.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum TransferError {
     /// This node does not lead.
+    #[error("this node does not lead; {}", Leader(*leader))]
     NotLeader {
         /// Id of the leader, if it is known.
         leader: Option<NodeId>,
     },
     /// The node is not a voter.
+    #[error("node {node} is no voter")]
     NotAVoter {
         /// Id of the node.
         node: NodeId,
     },
     /// The other node did not take over in time.
+    #[error("leadership was not taken over within {} ms", millis(*after))]
     TimedOut {
         /// Length of the time-out.
         after: Nanos,
     },
     /// The group has stopped.
+    #[error("the group has stopped: {why}")]
     Stopped {
         /// Explanation.
         why: String,
@@ -254,122 +291,5 @@ impl OpenError {
             | Self::Config { .. }
             | Self::Start { .. } => false,
         }
-    }
-}
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Log(error) => error.fmt(f),
-            Self::Snapshot(error) => error.fmt(f),
-            Self::Stopped(error) => error.fmt(f),
-            Self::Mark(error) => error.fmt(f),
-            Self::Gap { snapshot, purged } => {
-                write!(f, "the log begins after entry {purged}, the snapshot ends at {snapshot}")
-            }
-            Self::Config { why } => write!(f, "the group's times do not go together: {why}"),
-            Self::Start { why } => write!(f, "the group cannot start: {why}"),
-        }
-    }
-}
-
-impl fmt::Display for BootstrapError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Done => f.write_str("the group has members already"),
-            Self::NotAMember => f.write_str("this node is not among the members"),
-            Self::Stopped { why } => write!(f, "the group has stopped: {why}"),
-        }
-    }
-}
-
-impl fmt::Display for ProposeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotLeader { leader } => write!(f, "this node does not lead; {}", Leader(*leader)),
-            Self::NoQuorum { since } => write!(f, "no quorum has answered for {} ms", millis(*since)),
-            Self::TooLong { bytes, most } => write!(f, "{bytes} bytes are too many; {most} are allowed"),
-            Self::Full { most } => write!(f, "{most} proposals wait for their outcome already"),
-            Self::TimedOut { after } => {
-                write!(f, "no outcome within {} ms; it may still be committed", millis(*after))
-            }
-            Self::OutcomeUnknown { leader } => write!(
-                f,
-                "the leader changed; the proposal may have been committed or not; {}",
-                Leader(*leader)
-            ),
-            Self::Stopped { why } => write!(f, "the group has stopped: {why}"),
-        }
-    }
-}
-
-impl fmt::Display for MembersError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotLeader { leader } => write!(f, "this node does not lead; {}", Leader(*leader)),
-            Self::NoQuorum => f.write_str("no quorum has answered lately"),
-            Self::InProgress => f.write_str("another change of members is under way"),
-            Self::Unknown { node } => write!(f, "node {node} is no member"),
-            Self::OtherLife { node } => {
-                write!(
-                    f,
-                    "node {node} is a member with another data root or at another address; remove it first"
-                )
-            }
-            Self::LastVoter => f.write_str("no voter would be left"),
-            Self::HandedOver { leader } => write!(f, "leadership was handed over; {}", Leader(*leader)),
-            Self::Refused { why } => write!(f, "the change is refused: {why}"),
-            Self::TimedOut { after } => {
-                write!(f, "no change within {} ms; it may still happen", millis(*after))
-            }
-            Self::Stopped { why } => write!(f, "the group has stopped: {why}"),
-        }
-    }
-}
-
-impl fmt::Display for BarrierError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoLeader => f.write_str("no leader is known"),
-            Self::Leader(error) => write!(f, "the leader did not say up to where to wait: {error}"),
-            Self::NotLeader { leader } => write!(f, "this node does not lead; {}", Leader(*leader)),
-            Self::NoQuorum => f.write_str("a quorum did not answer the leader"),
-            Self::TimedOut { after, due } => {
-                write!(f, "entry {due} did not come within {} ms", millis(*after))
-            }
-            Self::Stopped { why } => write!(f, "the group has stopped: {why}"),
-        }
-    }
-}
-
-impl fmt::Display for TransferError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotLeader { leader } => write!(f, "this node does not lead; {}", Leader(*leader)),
-            Self::NotAVoter { node } => write!(f, "node {node} is no voter"),
-            Self::TimedOut { after } => {
-                write!(f, "leadership was not taken over within {} ms", millis(*after))
-            }
-            Self::Stopped { why } => write!(f, "the group has stopped: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for OpenError {}
-impl std::error::Error for BootstrapError {}
-impl std::error::Error for ProposeError {}
-impl std::error::Error for MembersError {}
-impl std::error::Error for BarrierError {}
-impl std::error::Error for TransferError {}
-
-impl From<LogOpenError> for OpenError {
-    fn from(error: LogOpenError) -> Self {
-        Self::Log(error)
-    }
-}
-
-impl From<SnapshotFault> for OpenError {
-    fn from(fault: SnapshotFault) -> Self {
-        Self::Snapshot(fault)
     }
 }

@@ -9,19 +9,22 @@ use crate::uring::Errno;
 use super::record::RecordFault;
 
 /// Error of opening a log. Every error except `Disk` leaves the disk unchanged.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LogOpenError {
     /// A disk operation failed.
+    #[error("the log cannot {doing} {file}: {errno}")]
     Disk {
         /// Operation that failed.
         doing: &'static str,
         /// Name of the file; empty for the directory.
         file: String,
         /// Error of the kernel.
+        #[source]
         errno: Errno,
     },
     /// A durable part of the log is damaged: valid parts follow it. The log is not truncated there; a peer has the
     /// entries.
+    #[error("the log is damaged in {file} at {offset}: {fault}")]
     Corrupt {
         /// Name of the file.
         file: String,
@@ -31,6 +34,7 @@ pub enum LogOpenError {
         fault: Fault,
     },
     /// The file has a format that this build does not read.
+    #[error("{file} has format version {found}, which this build does not read")]
     Version {
         /// Name of the file.
         file: String,
@@ -38,6 +42,7 @@ pub enum LogOpenError {
         found: u8,
     },
     /// The log belongs to another group.
+    #[error("{file} is of group {found}")]
     Foreign {
         /// Name of the file.
         file: String,
@@ -80,11 +85,15 @@ pub enum Fault {
 
 /// Reason for which a running log has stopped for good: after a failed write or flush, nothing that follows can be
 /// trusted.
-#[derive(Clone, PartialEq, Eq, Debug)]
+///
+/// The error has no `source()`, because openraft would print the cause a second time.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LogStopped {
     /// The log was closed.
+    #[error("the log is closed")]
     Closed,
     /// A disk operation failed.
+    #[error("the log cannot {doing} {file}: {errno}; it stopped, a restart recovers from disk")]
     Disk {
         /// Operation that failed.
         doing: &'static str,
@@ -94,6 +103,7 @@ pub enum LogStopped {
         errno: Errno,
     },
     /// The bytes read differ from those written.
+    #[error("the log is damaged in {file} at {offset}: {fault}; it stopped")]
     Corrupt {
         /// Name of the file.
         file: String,
@@ -122,38 +132,6 @@ impl fmt::Display for Fault {
         }
     }
 }
-
-impl fmt::Display for LogOpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk { doing, file, errno } => write!(f, "the log cannot {doing} {file}: {errno}"),
-            Self::Corrupt { file, offset, fault } => {
-                write!(f, "the log is damaged in {file} at {offset}: {fault}")
-            }
-            Self::Version { file, found } => {
-                write!(f, "{file} has format version {found}, which this build does not read")
-            }
-            Self::Foreign { file, found } => write!(f, "{file} is of group {found}"),
-        }
-    }
-}
-
-impl fmt::Display for LogStopped {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Closed => f.write_str("the log is closed"),
-            Self::Disk { doing, file, errno } => {
-                write!(f, "the log cannot {doing} {file}: {errno}; it stopped, a restart recovers from disk")
-            }
-            Self::Corrupt { file, offset, fault } => {
-                write!(f, "the log is damaged in {file} at {offset}: {fault}; it stopped")
-            }
-        }
-    }
-}
-
-impl std::error::Error for LogOpenError {}
-impl std::error::Error for LogStopped {}
 
 impl From<LogStopped> for io::Error {
     fn from(stopped: LogStopped) -> Self {

@@ -1,6 +1,5 @@
 //! One-shot channels for openraft, on top of the core's own.
 
-use std::fmt;
 use std::future::Future;
 use std::pin::Pin;
 use std::task::{Context, Poll};
@@ -22,16 +21,9 @@ pub struct OnceSender<T>(uring::OneshotSender<T>);
 pub struct OnceReceiver<T>(OneshotReceiver<T>);
 
 /// Error: the sender was dropped without sending a value.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("nobody will answer any more")]
 pub struct NoAnswer;
-
-impl fmt::Display for NoAnswer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("nobody will answer any more")
-    }
-}
-
-impl std::error::Error for NoAnswer {}
 
 impl Oneshot for CoreOnce {
     type Sender<T: OptionalSend> = OnceSender<T>;

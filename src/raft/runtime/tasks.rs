@@ -29,16 +29,9 @@ pub struct CoreRuntime(Core);
 pub struct Spawned<T>(Task<T>);
 
 /// Error: the task ended without an output because its core was shut down.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the task was ended with its core")]
 pub struct Aborted;
-
-impl fmt::Display for Aborted {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the task was ended with its core")
-    }
-}
-
-impl std::error::Error for Aborted {}
 
 /// Future with a time-out.
 pub struct Timed<F> {

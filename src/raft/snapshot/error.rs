@@ -1,15 +1,16 @@
 //! Errors of snapshots.
 
-use std::fmt;
-
 use crate::raft::log::LogStopped;
 use crate::raft::types::LogPosition;
 use crate::uring::Errno;
 
 /// Reason for which a snapshot was not written or not installed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+///
+/// The error has no `source()`, because openraft would print the cause a second time.
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SnapshotFault {
     /// A disk operation failed.
+    #[error("cannot {doing} the snapshot {file}: {errno}")]
     Disk {
         /// Operation that failed.
         doing: &'static str,
@@ -19,6 +20,7 @@ pub enum SnapshotFault {
         errno: Errno,
     },
     /// The file is incomplete, or has another format.
+    #[error("the snapshot {file} is damaged at {offset}: {what}")]
     Damaged {
         /// Name of the file.
         file: String,
@@ -28,6 +30,7 @@ pub enum SnapshotFault {
         what: String,
     },
     /// The snapshot is of another position than announced.
+    #[error("the snapshot is of entry {found}, {due} was announced")]
     OtherPoint {
         /// Position that was announced.
         due: LogPosition,
@@ -35,15 +38,19 @@ pub enum SnapshotFault {
         found: LogPosition,
     },
     /// Another snapshot is being installed.
+    #[error("the snapshot of entry {other} is still being installed")]
     Busy {
         /// Position of that snapshot.
         other: LogPosition,
     },
     /// The state was replaced while its snapshot was written.
+    #[error("the state was replaced while its snapshot was written")]
     Replaced,
     /// The group's log stopped before the snapshot could take its place.
+    #[error("{0}")]
     Log(LogStopped),
     /// The announced size exceeds that of the largest possible snapshot.
+    #[error("a snapshot of {bytes} bytes is announced, the largest possible has {most}")]
     TooLarge {
         /// Announced size.
         bytes: u64,
@@ -51,6 +58,7 @@ pub enum SnapshotFault {
         most: u64,
     },
     /// The announced size exceeds the free disk space.
+    #[error("a snapshot of {bytes} bytes is announced, the disk has room for {available}")]
     NoRoom {
         /// Announced size.
         bytes: u64,
@@ -58,6 +66,7 @@ pub enum SnapshotFault {
         available: u64,
     },
     /// A piece came out of order, or exceeds the announced size.
+    #[error("byte {due} of the snapshot was due, {found} came")]
     Order {
         /// Offset that was due.
         due: u64,
@@ -65,32 +74,6 @@ pub enum SnapshotFault {
         found: u64,
     },
 }
-
-impl fmt::Display for SnapshotFault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Disk { doing, file, errno } => write!(f, "cannot {doing} the snapshot {file}: {errno}"),
-            Self::Damaged { file, offset, what } => {
-                write!(f, "the snapshot {file} is damaged at {offset}: {what}")
-            }
-            Self::OtherPoint { due, found } => {
-                write!(f, "the snapshot is of entry {found}, {due} was announced")
-            }
-            Self::Busy { other } => write!(f, "the snapshot of entry {other} is still being installed"),
-            Self::Log(stopped) => stopped.fmt(f),
-            Self::Replaced => f.write_str("the state was replaced while its snapshot was written"),
-            Self::TooLarge { bytes, most } => {
-                write!(f, "a snapshot of {bytes} bytes is announced, the largest possible has {most}")
-            }
-            Self::NoRoom { bytes, available } => {
-                write!(f, "a snapshot of {bytes} bytes is announced, the disk has room for {available}")
-            }
-            Self::Order { due, found } => write!(f, "byte {due} of the snapshot was due, {found} came"),
-        }
-    }
-}
-
-impl std::error::Error for SnapshotFault {}
 
 impl From<LogStopped> for SnapshotFault {
     fn from(stopped: LogStopped) -> Self {

@@ -2,7 +2,6 @@
 //! reordered commands show.
 
 use std::collections::BTreeMap;
-use std::fmt;
 
 use ringway::ids::LogIndex;
 use ringway::manifest::Replaced;
@@ -41,16 +40,9 @@ pub struct View {
 }
 
 /// Error for a snapshot that is not one of this state machine.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
+#[error("not a tape")]
 pub struct NotATape;
-
-impl fmt::Display for NotATape {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("not a tape")
-    }
-}
-
-impl std::error::Error for NotATape {}
 
 /// Returns the digest of a command.
 pub fn digest(command: &[u8]) -> u64 {
