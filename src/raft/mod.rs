@@ -23,10 +23,8 @@ mod own_log;
 mod payload;
 mod plausible;
 mod rpc;
-mod rpc_log;
 mod runtime;
 mod serve;
-mod serve_log;
 #[cfg(test)]
 mod serve_tests;
 mod signs;

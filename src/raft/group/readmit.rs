@@ -9,7 +9,7 @@ use crate::ids::{Nanos, NodeId};
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
 use crate::raft::network::{CallError, ChannelUse};
-use crate::raft::rpc_log::{LogVerdict, read_log_state, write_verdict};
+use crate::raft::rpc::{LogVerdict, read_log_state, write_verdict};
 use crate::raft::types::{LogPosition, RaftId};
 use crate::uring::timeout;
 

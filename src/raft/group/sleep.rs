@@ -25,7 +25,7 @@ use crate::raft::beats::Beats;
 use crate::raft::call::Call;
 use crate::raft::machine::Machine;
 use crate::raft::network::ChannelUse;
-use crate::raft::rpc_log::{LogVerdict, write_verdict};
+use crate::raft::rpc::{LogVerdict, write_verdict};
 use crate::raft::signs::{NodeSigns, Session, Watched};
 use crate::raft::types::{LogPosition, RaftId};
 use crate::uring::{Core, Notify, Priority, deadline, sleep};

@@ -8,7 +8,7 @@ use std::rc::{Rc, Weak};
 use std::task::{Context, Poll};
 
 use crate::raft::call::Call;
-use crate::raft::rpc_log::LOG_LOST;
+use crate::raft::rpc::LOG_LOST;
 use crate::transport::{Stream, StreamError, StreamReceiver, StreamSender};
 use crate::uring::{Core, Notify, OneshotReceiver, OneshotSender, Priority, Task, oneshot};
 use crate::wire::{Body, RaftRequest};

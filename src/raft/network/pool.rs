@@ -15,7 +15,7 @@ use crate::raft::beats::Beats;
 use crate::raft::call::Call;
 use crate::raft::log::Log;
 use crate::raft::own_log::{Challenge, OwnLog};
-use crate::raft::rpc_log::{LogVerdict, write_verdict};
+use crate::raft::rpc::{LogVerdict, write_verdict};
 use crate::raft::types::{LogId, LogPosition, Member, RaftId, ReplicaId, Types, Vote};
 use crate::transport::{Class, DialError, DialPhase, Peer, Purpose, Transport};
 use crate::uring::{Core, Notify, Priority, deadline};
