@@ -10,7 +10,7 @@ while [ $# -gt 0 ]; do
         --seeds) seeds=${2:?--seeds needs a number}; shift ;;
         --first) first=${2:?--first needs a number}; shift ;;
         --churn) ;; # The campaign draws changes of members by itself.
-        --histories) tests=(nodes::history::r1) ;;
+        --histories) tests=(nodes::history::) ;;
         *) echo "$1 is unknown; usage: $0 [--seeds N] [--first N] [--histories]" >&2; exit 2 ;;
     esac
     shift

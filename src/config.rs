@@ -385,7 +385,7 @@ mod tests {
     /// Without this check, the second shard found the first one's lock and reported that another process used its
     /// segments.
     #[test]
-    fn segments_of_two_shards_do_not_stand_in_one_folder() {
+    fn two_shards_cannot_share_a_folder_of_segments() {
         let mut config = config();
         config.segments = BTreeMap::from([
             (ShardId(0), PathBuf::from("/disk/shard-0")),

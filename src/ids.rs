@@ -404,7 +404,7 @@ mod tests {
     }
 
     #[test]
-    fn a_segment_id_reads_what_it_writes() {
+    fn a_segment_id_reads_back() {
         let id = SegmentId { index: LogIndex(7), ordinal: 3 };
         assert_eq!(SegmentId::parse(&id.to_string()), Some(id));
         for text in ["7", "+7.3", "07.3", "7.3.1", "7."] {
@@ -413,7 +413,7 @@ mod tests {
     }
 
     #[test]
-    fn r6_a_server_has_one_name_and_one_folder() {
+    fn a_server_has_one_name_and_one_folder() {
         for group in [GroupId::CLUSTER, ShardId(0).group(), ShardId(12_345).group()] {
             let id = ServerId { node: NodeId(3), group };
             assert_eq!(ServerId::parse(&id.to_string()), Some(id));

@@ -211,14 +211,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn o1_what_repeats_is_told_once_in_a_while() {
+    fn a_repeated_log_message_is_throttled() {
         let seldom = LogThrottle::default();
         let told = [0, 1, 999, 1000, 1001, 2500, 3499].map(|at| seldom.is_due(Nanos::from_millis(at)));
         assert_eq!(told, [true, false, false, true, false, true, false]);
     }
 
     #[test]
-    fn a_code_beyond_the_table_is_counted_in_its_last_place() {
+    fn a_code_beyond_the_table_is_counted_in_its_last_slot() {
         let stats = TransportStats::default();
         stats.count_refused(3);
         stats.count_refused(u16::MAX);

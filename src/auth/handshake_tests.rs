@@ -90,7 +90,7 @@ fn honest(
 }
 
 #[test]
-fn a1_two_holders_of_the_secret_know_each_other_and_can_talk() {
+fn two_holders_of_the_secret_authenticate_each_other_and_exchange_frames() {
     let expected = Expected::Life(NodeId(2), side(2).incarnation);
     let (mut here, mut there) = honest(&dialling(), &dialled(), expected).unwrap();
     assert_eq!((here.peer, there.peer), (side(2), side(1)));
@@ -105,7 +105,7 @@ fn a1_two_holders_of_the_secret_know_each_other_and_can_talk() {
 }
 
 #[test]
-fn a1_any_field_of_the_hello_changed_on_the_way_ends_the_handshake() {
+fn any_field_of_the_hello_changed_on_the_way_ends_the_handshake() {
     let changes: [fn(&mut Hello); 13] = [
         |hello| hello.from.cluster = None,
         |hello| hello.from.cluster = Some(ClusterId([8; 16])),
@@ -132,7 +132,7 @@ fn a1_any_field_of_the_hello_changed_on_the_way_ends_the_handshake() {
 }
 
 #[test]
-fn a1_any_field_of_the_welcome_or_the_proof_changed_on_the_way_ends_the_handshake() {
+fn any_field_of_the_welcome_or_the_proof_changed_on_the_way_ends_the_handshake() {
     let changes: [fn(&mut Welcome); 13] = [
         |welcome| welcome.from.cluster = None,
         |welcome| welcome.from.cluster = Some(ClusterId([8; 16])),
@@ -167,7 +167,7 @@ fn a1_any_field_of_the_welcome_or_the_proof_changed_on_the_way_ends_the_handshak
 }
 
 #[test]
-fn a1_without_the_secret_neither_side_gets_in() {
+fn without_the_secret_neither_side_gets_in() {
     let stranger = End { secrets: set(1), ..dialling() };
     let refused = honest(&stranger, &dialled(), Expected::AnyMember);
     assert_eq!(refused.unwrap_err(), HandshakeError::NoCommonSecret);
@@ -190,7 +190,7 @@ fn a1_without_the_secret_neither_side_gets_in() {
 }
 
 #[test]
-fn a1_messages_of_an_earlier_handshake_prove_nothing_in_a_later_one() {
+fn messages_of_an_earlier_handshake_prove_nothing_in_a_later_one() {
     let (dials, hello) = start(&dialling(), Expected::AnyMember);
     let (answers, old_welcome) = answer(&dialled(), &hello).unwrap();
     let (old_proof, _) = dials.welcome(&old_welcome).unwrap();
@@ -207,7 +207,7 @@ fn a1_messages_of_an_earlier_handshake_prove_nothing_in_a_later_one() {
 }
 
 #[test]
-fn a1_our_own_words_reflected_are_refused() {
+fn reflected_handshake_messages_are_refused() {
     let (dials, hello) = start(&dialling(), Expected::AnyMember);
     let refused = answer(&End { nonce: 0x33, ..dialling() }, &hello).map(|_| ());
     assert_eq!(refused, Err(HandshakeError::OurselvesAgain { node: NodeId(1) }), "dialled by itself");
@@ -224,7 +224,7 @@ fn a1_our_own_words_reflected_are_refused() {
 }
 
 #[test]
-fn a1_another_cluster_is_refused_even_with_the_same_secret() {
+fn another_cluster_is_refused_even_with_the_same_secret() {
     let other = ClusterId([8; 16]);
     let foreign = End { side: Side { cluster: Some(other), ..side(2) }, ..dialled() };
     let refused = honest(&dialling(), &foreign, Expected::AnyMember);
@@ -239,7 +239,7 @@ fn a1_another_cluster_is_refused_even_with_the_same_secret() {
 }
 
 #[test]
-fn k7_a_node_without_a_cluster_meets_one_with_a_cluster_only() {
+fn a_handshake_needs_a_cluster_id_on_at_least_one_side() {
     let nobody = |end: End| End { side: Side { cluster: None, ..end.side }, ..end };
     let (here, there) = honest(&nobody(dialling()), &dialled(), Expected::AnyMember).unwrap();
     assert_eq!((here.peer.cluster, there.peer.cluster), (Some(CLUSTER), None));
@@ -250,7 +250,7 @@ fn k7_a_node_without_a_cluster_meets_one_with_a_cluster_only() {
 }
 
 #[test]
-fn s8_another_node_or_another_life_than_the_one_dialled_is_refused() {
+fn another_node_or_another_incarnation_than_the_one_dialled_is_refused() {
     let dial = |expected| honest(&dialling(), &dialled(), expected).map(|_| ());
     assert_eq!(dial(Expected::Node(NodeId(2))), Ok(()));
     let error = HandshakeError::OtherNode { expected: NodeId(3), found: NodeId(2) };
@@ -262,7 +262,7 @@ fn s8_another_node_or_another_life_than_the_one_dialled_is_refused() {
 }
 
 #[test]
-fn a5_neighbouring_versions_meet_and_distant_ones_say_so() {
+fn overlapping_versions_agree_and_disjoint_ones_are_refused() {
     let speaking = |oldest, newest| End { versions: versions(oldest, newest), ..dialled() };
     let meet = |end: End| {
         honest(&dialling(), &end, Expected::AnyMember).map(|(here, there)| (here.version, there.version))
@@ -274,7 +274,7 @@ fn a5_neighbouring_versions_meet_and_distant_ones_say_so() {
 }
 
 #[test]
-fn a1_a_forced_older_version_is_refused() {
+fn a_forced_older_version_is_refused() {
     // Even a faulty or hostile responder that proves its choice is refused.
     let (dials, hello) = start(&dialling(), Expected::AnyMember);
     let (_, welcome) = answer(&dialled(), &hello).unwrap();
@@ -285,7 +285,7 @@ fn a1_a_forced_older_version_is_refused() {
 }
 
 #[test]
-fn a4_a_cluster_changes_its_secret_node_by_node() {
+fn a_cluster_changes_its_secret_node_by_node() {
     let stages = [
         SecretSet::new(secret(1), None),
         SecretSet::new(secret(2), Some(secret(1))),
@@ -307,7 +307,7 @@ fn a4_a_cluster_changes_its_secret_node_by_node() {
 }
 
 #[test]
-fn a1_two_sessions_of_the_same_pair_share_no_key() {
+fn two_sessions_of_the_same_pair_share_no_key() {
     let (mut one, _) = honest(&dialling(), &dialled(), Expected::AnyMember).unwrap();
     let later = End { nonce: 0x55, ..dialling() };
     let (_, mut two) = honest(&later, &dialled(), Expected::AnyMember).unwrap();

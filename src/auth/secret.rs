@@ -301,7 +301,7 @@ mod tests {
     }
 
     #[test]
-    fn a_secret_reads_what_it_writes_and_generate_wipes_its_source() {
+    fn a_secret_reads_back_and_generate_wipes_its_source() {
         let mut random: [u8; SECRET_BYTES] = std::array::from_fn(|place| place as u8);
         let secret = Secret::generate(&mut random).unwrap();
         assert_eq!(random, [0; SECRET_BYTES]);
@@ -347,7 +347,7 @@ mod tests {
     }
 
     #[test]
-    fn a16_no_debug_form_and_no_error_shows_a_secret() {
+    fn no_debug_form_and_no_error_shows_a_secret() {
         let shown = format!("{:?} {:#?}", secret(0), SecretSet::new(secret(0), Some(secret(1))));
         for part in ["0001", "0102", "[0, 1", "0, 1,"] {
             assert!(!shown.contains(part), "{part} in {shown}");
@@ -365,7 +365,7 @@ mod tests {
     }
 
     #[test]
-    fn a4_two_nodes_use_the_newest_secret_that_both_hold() {
+    fn two_nodes_use_the_newest_secret_that_both_hold() {
         let (old, new) = (secret(1), secret(2));
         let before = SecretSet::new(old.clone(), None);
         let during = SecretSet::new(new.clone(), Some(old.clone()));

@@ -180,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a1_weak_25_a_frame_replayed_dropped_or_moved_is_refused() {
+    fn a_frame_replayed_dropped_or_moved_is_refused() {
         for order in [[0, 0], [1, 0], [0, 2], [2, 1]] {
             let (mut a, mut b) = pair(1);
             let frames: Vec<_> = (0..3).map(|_| send(&mut a.send, b"h", b"same bytes")).collect();
@@ -191,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a1_a_frame_under_another_number_is_refused() {
+    fn a_frame_under_another_number_is_refused() {
         let (mut a, mut b) = pair(1);
         let first = send(&mut a.send, b"h", b"body");
         assert_eq!(take(&mut b.receive, &first), Ok(()));
@@ -200,14 +200,14 @@ mod tests {
     }
 
     #[test]
-    fn a1_a_frame_reflected_to_its_sender_is_refused() {
+    fn a_frame_reflected_to_its_sender_is_refused() {
         let (mut a, _) = pair(1);
         let frame = send(&mut a.send, b"h", b"body");
         assert_eq!(take(&mut a.receive, &frame), Err(TagError::Tag { sequence: 0 }));
     }
 
     #[test]
-    fn a1_a_frame_of_another_session_is_refused() {
+    fn a_frame_of_another_session_is_refused() {
         let (mut a, _) = pair(1);
         let (_, mut other) = pair(3);
         let frame = send(&mut a.send, b"h", b"body");
@@ -252,7 +252,7 @@ mod tests {
     }
 
     #[test]
-    fn a16_no_debug_form_shows_a_key() {
+    fn no_debug_form_shows_a_key() {
         let (mut a, _) = pair(1);
         send(&mut a.send, b"h", b"body");
         assert_eq!(format!("{a:?}"), "SessionKeys(redacted; next to send 1, to receive 0)");

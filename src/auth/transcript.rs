@@ -177,7 +177,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn no_split_of_label_and_value_reads_like_another() {
+    fn different_splits_of_label_and_value_give_different_transcripts() {
         let encode = |items: &[(&str, &[u8])]| {
             let mut out = Vec::new();
             items.iter().for_each(|(label, value)| item(&mut out, label, value));
@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn a5_the_best_version_is_the_newest_common_one() {
+    fn the_best_version_is_the_newest_common_one() {
         let versions = |oldest, newest| Versions::new(oldest, newest).unwrap();
         assert_eq!(versions(1, 3).best(versions(2, 5)), Some(3));
         assert_eq!(versions(2, 2).best(versions(2, 2)), Some(2));

@@ -56,7 +56,7 @@ fn candidates(installed: [u64; 3]) -> Vec<Candidate> {
 }
 
 #[test]
-fn k1_each_duty_has_its_capabilities_and_no_other_text_is_a_duty() {
+fn each_duty_has_its_capabilities_and_no_other_text_is_a_duty() {
     let can = |duty: Duty| {
         [Capability::Ingest, Capability::Query, Capability::Compact, Capability::Coordinate]
             .map(|work| duty.can(work))
@@ -70,7 +70,7 @@ fn k1_each_duty_has_its_capabilities_and_no_other_text_is_a_duty() {
 }
 
 #[test]
-fn k3_a_lease_has_one_holder_and_each_grant_a_new_epoch() {
+fn a_lease_has_one_holder_and_each_grant_a_new_epoch() {
     let mut state = founded();
     assert_eq!(grant(&mut state, 1, 0), Outcome::Refused(Refusal::LeaseOff));
     assert_eq!(switch(&mut state, LeaseKind::Writer, LeaseMode::Automatic), Outcome::Applied);
@@ -89,7 +89,7 @@ fn k3_a_lease_has_one_holder_and_each_grant_a_new_epoch() {
 }
 
 #[test]
-fn k3_nodes_that_cannot_or_must_not_hold_a_lease_never_get_it() {
+fn nodes_that_cannot_or_must_not_hold_a_lease_never_get_it() {
     let mut state = founded();
     switch(&mut state, LeaseKind::Writer, LeaseMode::Automatic);
     let seen = state.nodes_changed();
@@ -108,7 +108,7 @@ fn k3_nodes_that_cannot_or_must_not_hold_a_lease_never_get_it() {
 }
 
 #[test]
-fn k3_a_holder_that_was_removed_or_lost_its_disk_holds_nothing_any_more() {
+fn a_holder_that_was_removed_or_lost_its_disk_holds_nothing_any_more() {
     for is_removed in [true, false] {
         let mut state = founded();
         switch(&mut state, LeaseKind::Writer, LeaseMode::Manual);
@@ -127,7 +127,7 @@ fn k3_a_holder_that_was_removed_or_lost_its_disk_holds_nothing_any_more() {
 }
 
 #[test]
-fn k3_only_an_automatic_lease_leaves_a_silent_holder() {
+fn only_an_automatic_lease_leaves_a_silent_holder() {
     for (mode, expected) in
         [(LeaseMode::Manual, None), (LeaseMode::Automatic, Some(Step::Elect { by_silence: true }))]
     {
@@ -142,7 +142,7 @@ fn k3_only_an_automatic_lease_leaves_a_silent_holder() {
 }
 
 #[test]
-fn k3_a_switchover_waits_for_the_holder_and_not_for_ever() {
+fn a_switchover_waits_for_the_holder_and_not_for_ever() {
     let mut state = founded();
     switch(&mut state, LeaseKind::Writer, LeaseMode::Manual);
     grant(&mut state, 1, 0);
@@ -158,7 +158,7 @@ fn k3_a_switchover_waits_for_the_holder_and_not_for_ever() {
 }
 
 #[test]
-fn k3_a_drained_holder_is_replaced_and_finishes_its_work_first() {
+fn a_drained_holder_is_replaced_and_finishes_its_work_first() {
     let mut state = founded();
     switch(&mut state, LeaseKind::Writer, LeaseMode::Manual);
     grant(&mut state, 1, 0);
@@ -167,7 +167,7 @@ fn k3_a_drained_holder_is_replaced_and_finishes_its_work_first() {
 }
 
 #[test]
-fn k3_priority_decides_first_and_then_the_installed_data() {
+fn priority_decides_first_and_then_the_installed_data() {
     let mut state = founded();
     switch(&mut state, LeaseKind::Writer, LeaseMode::Automatic);
     let chosen = |state: &ClusterState, candidates: &[Candidate]| {
@@ -185,7 +185,7 @@ fn k3_priority_decides_first_and_then_the_installed_data() {
 }
 
 #[test]
-fn k4_compaction_avoids_the_primary_writer() {
+fn compaction_avoids_the_primary_writer() {
     let mut state = founded();
     switch(&mut state, LeaseKind::Writer, LeaseMode::Automatic);
     switch(&mut state, LeaseKind::Compactor, LeaseMode::Automatic);
@@ -195,7 +195,7 @@ fn k4_compaction_avoids_the_primary_writer() {
 }
 
 #[test]
-fn k3_a_late_plan_or_an_invalid_one_changes_nothing() {
+fn a_late_plan_or_an_invalid_one_changes_nothing() {
     let mut state = founded();
     let node = NodeId(1);
     let drained = NodePlan { is_drained: true, ..NodePlan::default() };

@@ -120,7 +120,7 @@ impl Model {
 }
 
 #[test]
-fn k3_placed_shards_get_writers_of_their_own_at_level_11_and_prefer_the_primary() {
+fn placed_shards_get_writers_of_their_own_at_level_11_and_prefer_the_primary() {
     let mut model = Model::new(4, 10);
     model.place(true);
     model.switch(None, LeaseMode::Manual);
@@ -155,7 +155,7 @@ fn k3_placed_shards_get_writers_of_their_own_at_level_11_and_prefer_the_primary(
 
 /// The lease went to the primary, and the directory that another node watched was no longer replicated.
 #[test]
-fn k3_a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
+fn a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
     let mut model = Model::new(4, 11);
     model.place(true);
     model.switch(None, LeaseMode::Automatic);
@@ -171,7 +171,7 @@ fn k3_a_node_that_has_requested_a_pin_writes_the_shard_and_not_the_primary() {
 }
 
 #[test]
-fn k3_the_only_complete_replica_gets_even_a_manual_lease_at_once() {
+fn the_only_complete_replica_gets_even_a_manual_lease_at_once() {
     let mut model = Model::new(4, 11);
     model.place(true);
     model.switch(None, LeaseMode::Manual);
@@ -188,7 +188,7 @@ fn k3_the_only_complete_replica_gets_even_a_manual_lease_at_once() {
 }
 
 #[test]
-fn k3_one_entry_grants_the_leases_of_1024_shards_and_the_snapshot_stays_small() {
+fn one_entry_grants_the_leases_of_1024_shards_and_the_snapshot_stays_small() {
     let mut model = Model::new(1024, 11);
     model.place(true);
     model.switch(None, LeaseMode::Automatic);
@@ -206,7 +206,7 @@ fn k3_one_entry_grants_the_leases_of_1024_shards_and_the_snapshot_stays_small() 
 
 /// A shard ignores a fence that is not higher. So whatever changes its holder has to raise its epoch.
 #[test]
-fn k3_any_commands_give_each_new_holder_of_a_shard_a_higher_epoch_and_then_every_shard_a_writer() {
+fn any_commands_give_each_new_holder_of_a_shard_a_higher_epoch_and_then_every_shard_a_writer() {
     for seed in 1..=40_u64 {
         let mut random = seed;
         let mut draw = |below: u64| {

@@ -223,7 +223,7 @@ mod tests {
     }
 
     #[test]
-    fn k2_a_member_is_healthy_unhealthy_dead_and_healthy_again_and_each_change_is_told_once() {
+    fn a_member_is_healthy_unhealthy_dead_and_healthy_again_and_each_change_is_reported_once() {
         let (mut monitor, last) = heard([100; 20]);
         let mut told = Vec::new();
         for after in (0..40_000).step_by(100) {
@@ -244,7 +244,7 @@ mod tests {
     }
 
     #[test]
-    fn k2_a_member_that_never_answered_is_unknown_and_then_dead() {
+    fn a_member_that_never_answered_is_unknown_and_then_dead() {
         let mut monitor = HealthMonitor::new(HealthRules::default(), millis(0));
         let never = BTreeMap::from([(NODE, None)]);
         assert!(monitor.observe(millis(500), &never).is_empty());
@@ -254,7 +254,7 @@ mod tests {
     }
 
     #[test]
-    fn k2_regular_answers_make_a_pause_suspicious_and_irregular_ones_delay_the_verdict() {
+    fn regular_answers_make_a_pause_suspicious_and_irregular_ones_delay_the_verdict() {
         let threshold = millis(1500);
         let (regular, last) = heard([100; 64]);
         assert!(!regular.is_silent(NODE, last.plus(millis(1499)), threshold), "the threshold counts");
@@ -265,7 +265,7 @@ mod tests {
     }
 
     #[test]
-    fn k2_the_suspicion_grows_with_the_silence() {
+    fn the_suspicion_grows_with_the_silence() {
         let (monitor, last) = heard([100; 64]);
         let phi = |after| monitor.of(NODE, last.plus(millis(after))).expect("observed").phi;
         let all: Vec<f64> = [0, 50, 100, 200, 400, 800, 5000, 100_000].map(phi).to_vec();

@@ -38,7 +38,7 @@ fn moves(sizes: &[u64], copies: usize) -> (usize, usize, f64) {
 }
 
 #[test]
-fn n2_joins_and_leaves_move_what_an_equal_share_takes_and_not_a_tenth_more() {
+fn joins_and_leaves_move_what_an_equal_share_takes_and_not_a_tenth_more() {
     let one_by_one = |range: std::ops::Range<u64>| range.collect::<Vec<u64>>();
     for (sizes, copies) in [(one_by_one(3..30), 3), (one_by_one(5..20), 5), (vec![600, 800, 1000], 3)] {
         let (joined, left, ideal) = moves(&sizes, copies);
@@ -50,7 +50,7 @@ fn n2_joins_and_leaves_move_what_an_equal_share_takes_and_not_a_tenth_more() {
 }
 
 #[test]
-fn n2_copies_are_in_different_zones_as_long_as_there_are_enough() {
+fn copies_are_in_different_zones_as_long_as_there_are_enough() {
     let zones = ["a", "b", "c"];
     let places = places(1..13, |node| zones[node as usize % 3]);
     let zone_of = |node: &NodeId| zones[node.0 as usize % 3];
@@ -197,7 +197,7 @@ impl Model {
 }
 
 #[test]
-fn n2_a_running_cluster_gets_a_number_of_copies_grows_loses_a_node_and_returns_to_all() {
+fn a_running_cluster_gets_a_number_of_copies_grows_loses_a_node_and_returns_to_all() {
     let mut model = Model::new(3, 16);
     let snapshot = model.state.snapshot();
     model.rules(|rules| PlacementRules { copies: 3, ..rules });
@@ -238,7 +238,7 @@ fn n2_a_running_cluster_gets_a_number_of_copies_grows_loses_a_node_and_returns_t
 }
 
 #[test]
-fn n2_nothing_moves_while_moves_are_held_and_the_reason_is_told() {
+fn nothing_moves_while_moves_are_held_and_the_reason_is_reported() {
     let mut model = Model::new(3, 8);
     model.rules(|rules| PlacementRules { copies: 2, is_held: true, ..rules });
     model.settle();
@@ -261,7 +261,7 @@ fn n2_nothing_moves_while_moves_are_held_and_the_reason_is_told() {
 }
 
 #[test]
-fn n2_a_drained_node_keeps_its_shards_and_one_that_is_to_go_gives_them_up() {
+fn a_drained_node_keeps_its_shards_and_one_that_is_to_go_gives_them_up() {
     let mut model = Model::new(4, 8);
     model.rules(|rules| PlacementRules { copies: 3, ..rules });
     model.settle();
@@ -289,7 +289,7 @@ fn the_sizes_of_archived_types_never_change() {
 }
 
 #[test]
-fn n2_late_changes_do_nothing_and_the_last_copy_never_goes() {
+fn late_changes_do_nothing_and_the_last_copy_never_goes() {
     let mut model = Model::new(2, 1);
     model.rules(|rules| PlacementRules { copies: 1, ..rules });
     model.settle();
@@ -308,7 +308,7 @@ fn n2_late_changes_do_nothing_and_the_last_copy_never_goes() {
 }
 
 #[test]
-fn n2_the_cluster_group_has_five_voters_in_different_zones_and_three_of_few_nodes() {
+fn the_cluster_group_has_five_voters_in_different_zones_and_three_of_few_nodes() {
     let mut model = Model::new(4, 4);
     let voting = |nodes: &[u64]| nodes.iter().copied().map(NodeId).collect::<BTreeSet<_>>();
     let none = BTreeSet::new();
@@ -334,7 +334,7 @@ fn n2_the_cluster_group_has_five_voters_in_different_zones_and_three_of_few_node
 }
 
 #[test]
-fn n2_a_thousand_nodes_lose_a_zone_and_every_shard_has_its_copies_again() {
+fn a_thousand_nodes_lose_a_zone_and_every_shard_has_its_copies_again() {
     let mut model = Model::new(3, 256);
     model.rules(|rules| PlacementRules { copies: 3, moves: 64, ..rules });
     (4..=1000).for_each(|node| model.join(node));

@@ -45,7 +45,7 @@ fn recover(model: &mut Model, node: NodeId, taken: TakenLog, recoveries: u32) ->
 }
 
 #[test]
-fn r1_no_recovery_uses_an_index_or_a_term_again_and_every_state_reads_back() {
+fn no_recovery_uses_an_index_or_a_term_again_and_every_state_reads_back() {
     for first in 0..40 {
         let (mut seed, mut model, mut recoveries) = (first, Model::new(5, 2), 0);
         let raise = CommandV2::RaiseLevel { level: Level::SHARDS.0, seen: model.state.nodes_changed() };
@@ -79,7 +79,7 @@ fn r1_no_recovery_uses_an_index_or_a_term_again_and_every_state_reads_back() {
 }
 
 #[test]
-fn r1_a_cluster_is_recovered_while_a_removed_node_still_has_a_replica() {
+fn a_cluster_is_recovered_while_a_removed_node_still_has_a_replica() {
     let mut model = Model::new(3, 4);
     model.rules(|rules| PlacementRules { copies: 2, ..rules });
     model.settle();

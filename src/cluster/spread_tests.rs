@@ -163,7 +163,7 @@ fn no_choice_is_better_than_the_one_that_is_found() {
 
 /// Three shards with two copies left one of three nodes empty.
 #[test]
-fn n2_the_numbers_of_copies_on_two_nodes_differ_by_at_most_one() {
+fn the_numbers_of_copies_on_two_nodes_differ_by_at_most_one() {
     for (nodes, shards, copies) in
         [(3, 3, 2), (3, 4, 2), (4, 8, 3), (5, 8, 3), (5, 16, 3), (7, 5, 1), (9, 40, 5)]
     {
@@ -174,7 +174,7 @@ fn n2_the_numbers_of_copies_on_two_nodes_differ_by_at_most_one() {
 }
 
 #[test]
-fn n2_whatever_happens_the_moves_end_and_begin_no_more_copies_than_were_planned() {
+fn whatever_happens_the_moves_end_and_begin_no_more_copies_than_were_planned() {
     for first in 0..60 {
         let seed = &mut { first };
         let (mut nodes, shards) = (3 + draw(seed, 4), 1 + draw(seed, 16) as u32);
@@ -215,7 +215,7 @@ fn n2_whatever_happens_the_moves_end_and_begin_no_more_copies_than_were_planned(
 }
 
 #[test]
-fn n2_with_1024_shards_on_64_nodes_a_join_or_a_loss_moves_one_share() {
+fn with_1024_shards_on_64_nodes_a_join_or_a_loss_moves_one_share() {
     let mut model = Model::placed(63, 1024, 3);
     model.rules(|rules| PlacementRules { moves: 1024, ..rules });
     assert_even(&model.loads());
@@ -249,7 +249,7 @@ fn an_upgrade_keeps_the_hash_until_the_level_rises_and_then_moves_only_the_exces
 }
 
 #[test]
-fn n2_a_pin_keeps_its_shard_and_every_pin_that_is_not_obeyed_has_a_reason() {
+fn a_pin_keeps_its_shard_and_every_pin_that_is_not_obeyed_has_a_reason() {
     let mut model = Model::placed(4, 1, 2);
     let obstacles = |model: &mut Model| {
         model.settle();
@@ -298,7 +298,7 @@ fn the_number_of_pins_is_bounded() {
 
 /// Shards without a majority began copies that could never end, and no other shard was repaired.
 #[test]
-fn n2_a_shard_without_a_majority_begins_no_move_and_delays_no_other() {
+fn a_shard_without_a_majority_begins_no_move_and_delays_no_other() {
     let mut model = Model::placed(5, 16, 3);
     model.rules(|rules| PlacementRules { moves: 1, ..rules });
     let lost: Vec<NodeId> = model.state.owners(ShardId(0)).take(2).collect();
@@ -321,7 +321,7 @@ fn n2_a_shard_without_a_majority_begins_no_move_and_delays_no_other() {
 }
 
 #[test]
-fn n2_a_move_without_progress_holds_no_slot_keeps_its_copy_and_tells_why() {
+fn a_move_without_progress_holds_no_slot_keeps_its_copy_and_reports_why() {
     for case in 0..3 {
         let mut model = Model::placed(3, 12, 2);
         model.rules(|rules| PlacementRules { moves: 1, ..rules });

@@ -75,7 +75,7 @@ fn founded() -> ClusterState {
 }
 
 #[test]
-fn d14_a_cluster_is_made_exactly_once() {
+fn a_cluster_is_made_exactly_once() {
     let mut state = founded();
     let cluster = ClusterId([1; 16]);
     assert_eq!(state.cluster(), Some(cluster));
@@ -86,7 +86,7 @@ fn d14_a_cluster_is_made_exactly_once() {
 }
 
 #[test]
-fn d14_nothing_else_is_agreed_before_the_bootstrap() {
+fn nothing_else_is_agreed_before_the_bootstrap() {
     let mut state = ClusterState::new();
     for command in [
         set(&state, record(1, Role::Voter)),
@@ -99,7 +99,7 @@ fn d14_nothing_else_is_agreed_before_the_bootstrap() {
 }
 
 #[test]
-fn d14_a_bootstrap_that_cannot_be_a_cluster_is_refused() {
+fn a_bootstrap_that_cannot_be_a_cluster_is_refused() {
     let mut state = ClusterState::new();
     let mut refused = |change: fn(&mut Bootstrap)| {
         let mut bootstrap = bootstrap();
@@ -122,7 +122,7 @@ fn d14_a_bootstrap_that_cannot_be_a_cluster_is_refused() {
 }
 
 #[test]
-fn a_node_joins_moves_and_is_removed_and_each_twice_is_once() {
+fn a_node_joins_moves_and_is_removed_and_a_repeated_command_changes_nothing() {
     let mut state = founded();
     let joins = record(4, Role::Promotable);
     assert_eq!(apply_set(&mut state, joins.clone()).change, Some(Change::Joined(joins.clone())));
@@ -141,7 +141,7 @@ fn a_node_joins_moves_and_is_removed_and_each_twice_is_once() {
 }
 
 #[test]
-fn every_wrong_word_about_a_node_has_its_reason() {
+fn every_invalid_command_about_a_node_is_refused_with_its_reason() {
     let mut state = founded();
     let mut with = |change: fn(&mut NodeRecord)| {
         let mut said = record(2, Role::Voter);
@@ -163,7 +163,7 @@ fn every_wrong_word_about_a_node_has_its_reason() {
 }
 
 #[test]
-fn d15_a_node_that_returns_with_another_incarnation_is_not_the_old_voter() {
+fn a_node_that_returns_with_another_incarnation_is_not_the_old_voter() {
     let mut state = founded();
     let old = record(2, Role::Voter);
     let new = NodeRecord { incarnation: Incarnation([0xaa; 16]), ..old.clone() };
@@ -197,7 +197,7 @@ fn a_command_that_comes_late_undoes_nothing() {
 }
 
 #[test]
-fn the_last_voter_stays_one() {
+fn the_last_voter_keeps_its_vote() {
     let mut state = founded();
     apply_remove(&mut state, 2);
     for command in [remove(&state, 1), set(&state, record(1, Role::NonVoter))] {
@@ -298,7 +298,7 @@ fn a_forged_snapshot_with_right_checksums_breaks_no_rule_of_the_cluster() {
 }
 
 #[test]
-fn r2_a_roll_is_read_as_it_was_written_and_what_was_cut_or_is_too_long_is_refused() {
+fn a_node_directory_reads_back_and_a_truncated_or_oversized_one_is_refused() {
     let roll = NodeDirectory::of(&eventful());
     let bytes = roll.encode();
     assert!(!roll.nodes.is_empty());
@@ -364,7 +364,7 @@ fn the_archived_types_keep_their_sizes() {
 }
 
 #[test]
-fn o2_the_first_id_of_the_founding_stays_through_snapshots_members_and_a_recovery() {
+fn the_first_id_of_the_founding_stays_through_snapshots_members_and_a_recovery() {
     let next = |state: &ClusterState| LogIndex(state.applied().0 + 1);
     let name = |state: &mut ClusterState, id: u8| {
         state.apply_v9(next(state), &CommandV9::SetFounding { id: ClusterId([id; 16]) }.encode()).change

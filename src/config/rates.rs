@@ -162,7 +162,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn p7_a_limit_below_a_chunk_a_second_and_shares_over_a_hundred_are_refused_by_name() {
+    fn a_limit_below_a_chunk_a_second_and_shares_over_a_hundred_are_refused_by_name() {
         assert_eq!(Rates::default().check(), Ok(()));
         let shares = |live, catch_up, scrub| WorkShares { live, catch_up, scrub };
         let of = |shares| Rates { shares, ..Rates::default() }.check();
@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn p7_each_kind_of_work_and_each_direction_has_a_place_of_its_own() {
+    fn each_kind_of_work_and_each_direction_has_an_index_of_its_own() {
         assert!(Work::ALL.into_iter().map(Work::place).eq(0..3));
         assert!(Direction::ALL.into_iter().map(Direction::place).eq(0..2));
     }

@@ -117,7 +117,7 @@ fn a_list_whose_count_does_not_fit_its_length_is_refused() {
 }
 
 #[test]
-fn a_segment_of_at_most_one_chunk_proves_itself() {
+fn a_segment_of_at_most_one_chunk_is_verified_by_its_root_alone() {
     for len in [0, 1, LEAF_BYTES, CHUNK_BYTES] {
         let bytes = content(len);
         let root = tree(&bytes).root;

@@ -171,7 +171,7 @@ fn every_length_of_padding_is_right_in_every_number_of_lanes() {
 }
 
 #[test]
-fn two_lanes_of_different_lengths_end_where_each_ends() {
+fn two_lanes_of_different_lengths_give_the_right_digests() {
     let bytes = content(LEAF_BYTES + 3);
     for kernel in kernels() {
         for len in lengths() {

@@ -82,7 +82,7 @@ fn ends_each_lane_where_it_ends<const N: usize>(compress: Compress<'_, N>) {
 }
 
 #[test]
-fn lanes_of_any_lengths_end_where_each_ends() {
+fn lanes_of_any_lengths_give_the_right_digests() {
     each_width!(ends_each_lane_where_it_ends);
 }
 
@@ -104,7 +104,7 @@ fn dealt(lens: &[usize]) -> (usize, Vec<usize>) {
 }
 
 #[test]
-fn leaves_go_together_where_the_longest_does_not_keep_the_others_waiting() {
+fn leaves_share_lanes_unless_a_long_one_would_delay_many_short_ones() {
     const WHOLE: usize = LEAF_BYTES;
     let all = WHOLE / BLOCK_BYTES + 1;
     assert_eq!(dealt(&[WHOLE; 16]), (all, vec![]));

@@ -22,7 +22,7 @@ fn forged(chunks: &VerifiedChunks, change: impl Fn(&mut Vec<u8>)) -> Vec<u8> {
 }
 
 #[test]
-fn a_sidecar_reads_what_it_wrote() {
+fn a_sidecar_reads_back() {
     for len in [0, 1, CHUNK_BYTES, CHUNK_BYTES + 1, 5 * CHUNK_BYTES + 3] {
         let chunks = chunks(len);
         let bytes = sidecar_encode(&chunks);

@@ -122,7 +122,7 @@ fn a_chunk_hasher_returns_what_belongs_to_the_next_chunk() {
 }
 
 #[test]
-fn no_level_can_stand_for_another() {
+fn leaf_chunk_and_root_digests_of_the_same_bytes_differ() {
     let digests = [Role::Leaf, Role::Chunk, Role::Root].map(|role| end(begin(role)));
     assert_ne!(digests[0], digests[1]);
     assert_ne!(digests[1], digests[2]);
@@ -182,6 +182,6 @@ fn chunks_of_many_segments_together_have_the_digests_that_each_has_alone() {
 
 #[test]
 #[should_panic(expected = "one digest for each chunk")]
-fn a_place_for_each_chunks_digest_is_needed() {
+fn an_output_without_an_element_for_each_chunk_is_a_bug() {
     chunk_digests(Kernel::Ring, &[&[1]], &mut []);
 }

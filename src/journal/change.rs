@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn m5_a_change_reads_as_it_was_written_and_no_cut_of_it_does() {
+    fn a_change_reads_back_and_a_truncated_one_is_refused() {
         for asked in all() {
             let bytes = encode_change(&asked).expect("within its bounds");
             assert_eq!(decode_change(&bytes), Ok(asked));
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn m5_what_is_past_its_bound_is_refused_before_it_is_written() {
+    fn an_oversized_change_is_refused_before_it_is_written() {
         let long = Change::delete("a", "x".repeat(REASON_BYTES_MAX + 1));
         assert!(matches!(encode_change(&long), Err(CodecError::TooLong { max: REASON_BYTES_MAX, .. })));
         let mut many = all().remove(0);
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn m5_unknown_kinds_and_flags_and_what_is_no_text_are_refused() {
+    fn unknown_kinds_and_flags_and_invalid_text_are_refused() {
         let bytes = encode_change(&all()[0]).expect("within its bounds");
         for (at, value) in [(0, 0), (0, 4), (2, 4), (3, 1), (8, 0xff)] {
             let mut other = bytes.clone();

@@ -158,12 +158,12 @@ mod tests {
     };
 
     #[test]
-    fn its_bytes_are_those_of_format_md() {
+    fn a_log_mark_has_the_documented_bytes() {
         assert_eq!(hex(&MARK.encode()), vector("log-mark"));
     }
 
     #[test]
-    fn it_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
+    fn a_log_mark_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
         for mark in [MARK, LogMark { is_lost: true, ..MARK }] {
             let whole = mark.encode();
             assert_eq!(LogMark::decode(&whole), Ok(mark));

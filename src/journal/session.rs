@@ -174,7 +174,7 @@ mod tests {
     }
 
     #[test]
-    fn every_byte_that_is_not_as_it_was_written_is_noticed_and_every_cut() {
+    fn every_changed_byte_and_every_truncation_is_noticed() {
         let whole = RECORD.encode();
         for at in 0..BYTES {
             for bit in 0..8 {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_version_is_no_damage_and_a_field_of_the_future_is() {
+    fn a_later_version_is_no_damage_and_a_used_reserved_field_is() {
         let later = SessionRecord::decode(&sealed(|bytes| bytes[AT_VERSION] = 2));
         assert_eq!(later, Err(SessionFileError::Version { found: 2 }));
         assert!(!SessionFileError::Version { found: 2 }.is_damage());

@@ -12,7 +12,7 @@ fn lost(path: &str) -> Problem {
 }
 
 #[test]
-fn a_problem_is_told_once_keeps_its_age_and_ends_with_its_reporter() {
+fn a_problem_is_reported_once_keeps_its_age_and_ends_with_its_reporter() {
     let problems = Problems::default();
     let reporter = problems.reporter();
     reporter.set([lost("a")]);
@@ -29,7 +29,7 @@ fn a_problem_is_told_once_keeps_its_age_and_ends_with_its_reporter() {
 }
 
 #[test]
-fn a_problem_that_passes_soon_is_neither_shown_nor_told() {
+fn a_problem_that_passes_soon_is_neither_shown_nor_reported() {
     let problems = Problems::default();
     let reporter = problems.reporter();
     let blocked = Problem::new(ProblemKind::FileBlocked, "", "");

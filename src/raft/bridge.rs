@@ -41,7 +41,7 @@ mod tests {
 
     /// FerricStore copies everything if the member's last entry is the one before the log's first. Ringway does not.
     #[test]
-    fn s1_the_log_bridges_from_the_entry_before_its_first() {
+    fn the_log_can_catch_a_follower_up_from_the_entry_before_its_first() {
         use Bridge::{Diverged, Log, Snapshot};
         let cases = [
             // member, first, last

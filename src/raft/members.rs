@@ -142,7 +142,7 @@ mod tests {
 
     /// A node that had lost its disk found itself in the membership of the log before, and led alone.
     #[test]
-    fn a_node_does_not_find_itself_in_a_membership_that_means_the_log_before() {
+    fn a_membership_for_an_earlier_log_of_a_node_does_not_include_its_new_log() {
         let payload = members_payload(&members());
         for node in 1..=3 {
             let present = OwnLog::at_rest(NodeId(node), Incarnation([node as u8; 16]), LogIndex(0));

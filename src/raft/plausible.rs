@@ -72,7 +72,7 @@ mod tests {
     use crate::raft::types::RaftId;
 
     #[test]
-    fn terms_are_never_used_up_by_one_word() {
+    fn one_message_cannot_exhaust_the_terms() {
         let of = |term| Vote::new(term, RaftId::of(2));
         for (term, known) in [(5, 4), (3, 9), (TERM_LEAP_MAX, 0), (u64::MAX, u64::MAX - 1)] {
             assert_eq!(check_leap(&of(term), known), Ok(()), "{term} after {known}");
@@ -84,7 +84,7 @@ mod tests {
     }
 
     #[test]
-    fn an_answer_makes_nobody_a_leader_and_is_caught_up_with_in_steps() {
+    fn a_reply_elects_no_leader_and_a_far_term_is_reached_in_steps() {
         let ours = Vote::new_committed(4, RaftId::of(1));
         assert_eq!(believed(ours, ours), ours, "it agrees");
         assert_eq!(

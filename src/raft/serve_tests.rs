@@ -140,7 +140,7 @@ fn left_over(folder: &Path) -> Vec<String> {
 /// Regression test: a snapshot that was being checked shared its file name with the next one that began. The file that
 /// got the final name was one that had not been checked.
 #[test]
-fn what_was_checked_gets_the_name_whatever_begins_meanwhile() {
+fn only_the_checked_snapshot_gets_the_final_name_although_another_one_begins() {
     let folder = scratch();
     on_core(async {
         let group = group(open(&folder).await).await;
@@ -212,7 +212,7 @@ fn a_snapshot_that_is_not_whole_or_not_of_use_leaves_no_file() {
 }
 
 #[test]
-fn pieces_out_of_order_or_beyond_what_was_announced_and_another_snapshot_than_that_are_refused() {
+fn pieces_out_of_order_beyond_the_announced_size_or_of_another_snapshot_are_refused() {
     let folder = scratch();
     on_core(async {
         let group = group(open(&folder).await).await;
@@ -251,7 +251,7 @@ fn pieces_out_of_order_or_beyond_what_was_announced_and_another_snapshot_than_th
 
 /// If another snapshot begins while a piece is being written, the piece's snapshot will never be completed.
 #[test]
-fn a_snapshot_that_has_begun_meanwhile_stays_and_an_older_one_takes_no_newer_one_s_place() {
+fn a_snapshot_that_began_meanwhile_stays_and_an_older_one_replaces_no_newer_one() {
     let folder = scratch();
     on_core(async {
         let gate = WriteScheduler::new();
@@ -306,7 +306,7 @@ fn a_snapshot_is_offered_continued_and_ended_by_one_peer_in_its_own_name() {
 /// Regression test: the first of these stopped the process, because openraft assumes that no leader sends such a
 /// snapshot.
 #[test]
-fn a_snapshot_of_another_history_a_piece_past_all_numbers_and_a_term_that_is_the_last_are_refused() {
+fn a_snapshot_of_another_history_an_overflowing_piece_and_the_highest_term_are_refused() {
     let folder = scratch();
     on_core(async {
         let group = group(open(&folder).await).await;
@@ -360,7 +360,7 @@ fn entries_that_come_while_a_snapshot_is_taken_in_commit_nothing_that_contradict
 }
 
 #[test]
-fn a_snapshot_is_looked_at_behind_the_entries_that_came_before_it() {
+fn a_snapshot_is_checked_after_the_entries_that_arrived_before_it() {
     let (folder, other) = (scratch(), scratch());
     on_core(async {
         let group = group(open(&folder).await).await;
@@ -404,7 +404,7 @@ fn of_two_snapshots_at_once_that_contradict_each_other_one_is_refused() {
 }
 
 #[test]
-fn a_snapshot_that_is_announced_as_larger_than_can_be_or_than_there_is_room_for_makes_no_file() {
+fn a_snapshot_announced_above_the_limit_or_the_free_space_creates_no_file() {
     let folder = scratch();
     on_core(async {
         let dir = open(&folder).await;

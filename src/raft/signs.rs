@@ -191,7 +191,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_node_runs_while_it_gives_signs_and_gives_none_while_a_core_hangs() {
+    fn a_node_counts_as_running_while_it_sends_keepalives_and_sends_none_while_a_core_hangs() {
         let times = RaftConfig::default();
         let signs = Arc::new(NodeSigns::new(2, &times, Nanos::from_secs(5)));
         let (start, silence) = (Nanos::from_secs(100), signs.silence());

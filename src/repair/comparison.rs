@@ -77,7 +77,7 @@ mod tests {
     }
 
     #[test]
-    fn n6_a_difference_is_found_once_this_node_has_come_to_the_index() {
+    fn a_difference_is_found_once_this_node_has_come_to_the_index() {
         let mut all = Comparisons::default();
         all.take(NodeId(2), vec![mark(5, 1), mark(9, 2)]);
         all.take(NodeId(3), vec![mark(5, 7)]);

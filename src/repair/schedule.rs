@@ -50,7 +50,7 @@ mod tests {
 
     /// Simulates passes over segments that land at any time, and checks the greatest age that a segment reaches.
     #[test]
-    fn x4_no_segment_waits_longer_than_the_period() {
+    fn no_segment_waits_longer_than_the_period() {
         for seed in 1..40_u64 {
             let mut state = seed.wrapping_mul(0x9e37_79b9_7f4a_7c15);
             let mut draw = |below: u64| {

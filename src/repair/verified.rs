@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn x4_a_pass_takes_few_ranges_and_the_latest_reading_counts() {
+    fn a_pass_takes_few_ranges_and_the_latest_reading_counts() {
         let mut times = VerifiedTimes::default();
         read_in_order(&mut times, 1..501, 1000);
         assert_eq!(times.ranges.len(), 5);
@@ -159,7 +159,7 @@ mod tests {
     }
 
     #[test]
-    fn a_damaged_record_is_none() {
+    fn a_damaged_record_is_ignored() {
         let mut times = VerifiedTimes {
             damaged: [id(4), id(9)].into(),
             cursor: Some(id(200)),

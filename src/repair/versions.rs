@@ -107,7 +107,7 @@ mod tests {
     }
 
     #[test]
-    fn n4_the_order_of_versions_obeys_its_laws() {
+    fn the_order_of_versions_obeys_its_laws() {
         let mut seen = [false; 4];
         for seed in 0..60_u64 {
             for other in 0..60_u64 {

@@ -73,7 +73,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn p9_a_length_is_counted_in_the_first_bucket_that_is_long_enough() {
+    fn a_length_is_counted_in_the_first_bucket_that_is_long_enough() {
         assert!(BOUNDS.is_sorted());
         for (length, place) in [(0, 0), (500_000, 0), (500_001, 1), (1_000_000, 1), (1_000_000_000, 10)] {
             let histogram = Histogram::default();

@@ -157,7 +157,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn p9_only_members_are_counted_and_those_that_stay_keep_their_count() {
+    fn only_members_are_counted_and_those_that_stay_keep_their_count() {
         let peers = Peers::default();
         let fetch = |node| peers.count(NodeId(node), |peer| peer.bytes_fetched.add(5));
         peers.set([NodeId(1), NodeId(2)]);
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn p9_a_refusal_beyond_the_table_is_counted_in_its_last_place() {
+    fn a_refusal_beyond_the_table_is_counted_in_its_last_slot() {
         let stats = TransferStats::default();
         [1, 7, 8, u16::MAX].into_iter().for_each(|code| stats.count_refusal(code));
         let counts: Vec<u64> = stats.refusals.iter().map(Counter::get).collect();

@@ -156,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_gives_its_records_back_and_each_beginning_of_it_asks_for_more() {
+    fn a_file_gives_its_records_back_and_each_prefix_needs_more_bytes() {
         for seed in 0..200 {
             let (bytes, contents, starts) = file(&mut Chance(seed));
             let all = Records::of(&bytes);

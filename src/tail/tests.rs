@@ -222,7 +222,7 @@ impl World {
 }
 
 #[test]
-fn w1_acknowledged_bytes_are_in_every_later_tail_and_readers_are_told_of_all_others() {
+fn acknowledged_bytes_are_in_every_later_tail_and_readers_are_told_of_all_others() {
     let (mut openings, mut gaps, mut refused, mut acknowledged) = (0, 0, 0, 0);
     for seed in 0..300 {
         let mut world = World::new(seed);
@@ -271,7 +271,7 @@ fn a_file_has_any_number_of_writers_and_is_used_again_any_number_of_times() {
 }
 
 #[test]
-fn w3_a_place_is_a_text_and_nothing_else_is() {
+fn a_place_parses_only_the_text_that_it_displays() {
     let place = TailPlace { epoch: 12, generation: 3, offset: 4096 };
     assert_eq!(place.to_string().parse(), Ok(place));
     for wrong in ["", "1.2", "1.2.3.4", "1.2.x", "+1.2.3", "01.2.3"] {
@@ -280,7 +280,7 @@ fn w3_a_place_is_a_text_and_nothing_else_is() {
 }
 
 #[test]
-fn w3_the_label_of_a_sealed_file_tells_its_terms() {
+fn the_label_of_a_sealed_file_tells_its_terms() {
     let sealed = history(&[(7, 0, 0), (9, 0, 50), (9, 1, 50)], 80);
     assert_eq!(sealed.to_label(), "7.0@0,9.1@50");
     let read = History::from_label("7.0@0,9.1@50", 80).expect("it is one");
@@ -299,7 +299,7 @@ fn w3_the_label_of_a_sealed_file_tells_its_terms() {
 }
 
 #[test]
-fn a_history_reads_what_it_wrote_and_refuses_disorder() {
+fn a_history_reads_back_and_refuses_disorder() {
     let some = history(&[(7, 0, 0), (9, 0, 50)], 80);
     let mut out = Vec::new();
     some.write(&mut Writer::new(&mut out)).expect("few terms");
@@ -319,7 +319,7 @@ fn a_quorum_meets_every_set_that_makes_appends_durable_and_every_other_quorum() 
 }
 
 #[test]
-fn a_torn_record_leaves_the_one_before() {
+fn a_torn_record_falls_back_to_the_previous_one() {
     let copy = Copy { promised: Ballot { epoch: 9, node: NodeId(2) }, history: history(&[(7, 0, 0)], 80) };
     let first = TailRecord {
         listing: None,

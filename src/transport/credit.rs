@@ -262,7 +262,7 @@ mod tests {
     }
 
     #[test]
-    fn a_grant_counts_from_when_it_is_told() {
+    fn a_grant_counts_from_when_it_is_sent() {
         let budget = Budget::default();
         let inflow = Inflow::new(&budget);
         inflow.arrive(STREAM_CREDIT_FIRST_BYTES, &budget).expect("credit");
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn a_peer_meets_its_own_bound_before_it_costs_others_theirs() {
+    fn a_peer_reaches_its_own_limit_before_it_takes_the_credit_of_others() {
         let budgets = Budgets::default();
         let (greedy, honest) = (budgets.of(Who::Node(NodeId(1))), budgets.of(Who::Node(NodeId(2))));
         greedy.queue(RECEIVE_PEER_QUEUED_BYTES_MAX + 1);
@@ -361,7 +361,7 @@ mod tests {
     /// Regression test: two peers that held as much as one peer may once cost every third peer its streams and its
     /// window.
     #[test]
-    fn each_peer_has_its_first_bytes_when_others_have_all_and_all_of_these_are_bounded() {
+    fn each_peer_gets_a_minimum_from_an_exhausted_budget_and_the_minimums_are_bounded() {
         let budgets = Budgets::default();
         let greedy: Vec<_> = (1..=2).map(|node| budgets.of(Who::Node(NodeId(node)))).collect();
         for peer in &greedy {

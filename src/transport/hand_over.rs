@@ -109,7 +109,7 @@ mod tests {
     /// Regression test: each incarnation once counted as a peer of its own, so that one puller could take all
     /// connections.
     #[test]
-    fn a_puller_that_draws_another_incarnation_each_time_is_one_peer_all_the_same() {
+    fn a_puller_with_changing_incarnations_counts_as_one_peer() {
         let seats = Seats::default();
         let caps = Caps { connections: 9, peer: 2, ..Caps::default() };
         let take = |draw: u8, from: [u8; 4]| {
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn seats_are_bounded_by_peer_and_in_all_and_free_again_when_dropped() {
+    fn permits_are_bounded_for_each_peer_and_in_total_and_are_freed_on_drop() {
         let seats = Seats::default();
         let caps = Caps { connections: 3, peer: 2, ..Caps::default() };
         let first = seats.take(peer(1), &caps).expect("room");

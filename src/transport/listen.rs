@@ -304,7 +304,7 @@ mod tests {
     }
 
     #[test]
-    fn the_oldest_of_the_largest_crowd_gives_way() {
+    fn the_oldest_connection_of_the_address_with_the_most_is_closed() {
         let unproven = Unproven::default();
         let ip = |last: u8| IpAddr::from([10, 0, 0, last]);
         assert_eq!(unproven.victim(), None);
@@ -317,7 +317,7 @@ mod tests {
     }
 
     #[test]
-    fn many_addresses_of_one_host_are_one_crowd_and_its_largest_address_gives_way() {
+    fn addresses_of_one_host_count_together_and_the_busiest_one_loses_a_connection() {
         let unproven = Unproven::default();
         let ip = |host: u16, last: u16| IpAddr::from([0x2001, 0xdb8, 0, host, 0, 0, 0, last]);
         let honest = unproven.enter(ip(1, 1));

@@ -310,7 +310,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_the_peer_never_heard_of_ends_without_a_word() {
+    fn a_stream_that_the_peer_does_not_know_ends_without_a_frame() {
         let outbox = Outbox::default();
         outbox.push(frame(3, Kind::Open)).expect("open");
         assert!(outbox.reset(StreamId(3), GroupId(1), ResetCode::Dropped));
@@ -319,7 +319,7 @@ mod tests {
     }
 
     #[test]
-    fn an_end_counts_until_it_is_on_its_way() {
+    fn a_close_or_reset_is_counted_until_it_is_sent() {
         let outbox = Outbox::default();
         outbox.push(frame(3, Kind::Close)).expect("open");
         outbox.reset(StreamId(5), GroupId(1), ResetCode::Dropped);

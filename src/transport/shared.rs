@@ -42,7 +42,7 @@ mod tests {
     use crate::uring::{Permit, Semaphore};
 
     #[test]
-    fn payloads_in_memory_are_bounded_for_each_peer_and_for_all_but_for_one_each() {
+    fn payloads_in_memory_are_bounded_for_each_peer_and_for_all_but_each_peer_gets_one() {
         let shared = Shared::default();
         let peers: Vec<_> = (1..=6).map(|node| shared.loads.of(Who::Node(NodeId(node)))).collect();
         let all = |places: &Semaphore| -> Vec<Permit> {

@@ -175,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn digests_that_have_not_come_are_not_allocated_for() {
+    fn no_memory_is_allocated_for_digests_that_a_frame_only_declares() {
         let count = u32::try_from(FRAME_DIGESTS_MAX).unwrap().to_le_bytes();
         let found = digests(&mut Reader::new(&count));
         assert_eq!(found, Err(CodecError::Truncated { needed: FRAME_DIGESTS_MAX * 32, left: 0 }));

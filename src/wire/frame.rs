@@ -133,7 +133,7 @@ mod tests {
     }
 
     #[test]
-    fn a_frame_reads_what_it_wrote() {
+    fn a_frame_reads_back() {
         let body = Body::Ping(Ping { id: 77 });
         let (header, bytes) = frame(&body);
         let (head, rest) = bytes.split_first_chunk().unwrap();
@@ -142,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn frames_are_written_one_behind_the_other() {
+    fn frames_are_written_one_after_the_other() {
         let body = Body::Ping(Ping { id: 1 });
         let (_, one) = frame(&body);
         let mut out = one.clone();
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn what_cannot_be_written_leaves_nothing_behind() {
+    fn a_frame_that_cannot_be_encoded_leaves_no_bytes() {
         let mut out = vec![1, 2, 3];
         let payload = Envelope::default().encode(&Body::Ping(Ping { id: 1 }), 1, &mut out);
         assert_eq!(payload, Err(EncodeError::Payload { kind: Kind::Ping, found: 1, max: 0 }));

@@ -23,7 +23,7 @@ fn changed(at: usize, value: &[u8]) -> Result<Header, HeaderError> {
 }
 
 #[test]
-fn a_header_reads_what_it_wrote() {
+fn a_header_reads_back() {
     assert_eq!(Header::decode(&header().encode()), Ok(header()));
     let plain = Header { tagged: false, payload_bytes: 0, ..header() };
     assert_eq!(Header::decode(&plain.encode()), Ok(plain));

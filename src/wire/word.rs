@@ -161,7 +161,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_reads_as_its_own_word_and_no_other() {
+    fn each_code_decodes_to_its_own_value_only() {
         for refusal in Refusal::ALL {
             let code = refusal.code().to_le_bytes();
             assert_eq!(Refusal::read(&mut Reader::new(&code)), Ok(*refusal));

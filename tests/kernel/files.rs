@@ -42,7 +42,7 @@ fn bytes_written_are_synced_read_and_the_end_of_the_file_is_seen() {
 }
 
 #[test]
-fn a_file_is_made_with_its_room_or_leaves_no_name() {
+fn a_file_is_made_preallocated_or_leaves_no_name() {
     let folder = scratch();
     on_core(|_| async move {
         let dir = open(&folder).await;
@@ -142,7 +142,7 @@ fn parts_of_a_registered_buffer_are_written_from_and_read_into_each_by_itself() 
 }
 
 #[test]
-fn a_whole_slab_in_flight_at_once_comes_home() {
+fn a_whole_slab_in_flight_at_once_is_returned() {
     let folder = scratch();
     on_core(|core| async move {
         let dir = open(&folder).await;

@@ -56,7 +56,7 @@ fn guest(core: Core) -> Guest {
 }
 
 #[test]
-fn a_guest_hears_other_threads_by_its_signal_alone_with_the_flags_of_every_kernel() {
+fn a_guest_is_woken_by_its_signal_alone_with_the_flags_of_every_kernel() {
     for left_out in 0..3 {
         let (to_guest, mut from_me) = mailbox(1);
         let (to_me, mut from_guest) = mailbox(1);
@@ -250,7 +250,7 @@ fn a_guest_receives_a_span_that_comes_in_pieces() {
 /// Regression test: the limits of the kernel's workers belong to the thread. So a guest core also changed those of its
 /// host's rings.
 #[test]
-fn a_hosted_core_leaves_the_limits_of_its_thread_s_workers() {
+fn a_hosted_core_leaves_the_limits_of_its_threads_workers() {
     if crate::lacks_io_uring() {
         return;
     }

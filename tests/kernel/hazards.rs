@@ -67,7 +67,7 @@ fn a_descriptor_stays_open_while_an_operation_uses_it() {
 }
 
 #[test]
-fn a_file_that_is_closed_aside_is_closed() {
+fn a_file_that_is_closed_in_the_background_is_closed() {
     let folder = scratch();
     let path = folder.path().to_owned();
     let is_open = move || {

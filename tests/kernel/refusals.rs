@@ -37,7 +37,7 @@ fn a_seccomp_filter_gives_an_error_that_says_what_to_allow() {
 /// Regression test: io_uring_setup was allowed, and one of the other calls was not. The first such call failed without
 /// a hint on what to allow, and a core ended its process in its first turn.
 #[test]
-fn a_filter_that_forbids_only_one_of_the_three_calls_is_told_as_such() {
+fn a_filter_that_forbids_only_one_of_the_three_calls_is_reported_as_such() {
     if crate::lacks_io_uring() {
         return;
     }
@@ -58,7 +58,7 @@ fn a_filter_that_forbids_only_one_of_the_three_calls_is_told_as_such() {
 }
 
 #[test]
-fn buffers_that_may_not_be_registered_are_told_with_what_to_allow_and_plain_io_does_the_work() {
+fn buffers_that_may_not_be_registered_are_reported_with_what_to_allow_and_plain_io_does_the_work() {
     if crate::lacks_io_uring() {
         return;
     }
@@ -126,7 +126,7 @@ fn slow_files_and_connections_do_the_same_without_io_uring() {
 
 /// No ring works without openat2(2).
 #[test]
-fn whatever_needs_a_ring_says_that_it_has_none_and_what_to_allow() {
+fn every_call_that_needs_a_ring_reports_its_absence_and_what_to_allow() {
     let folder = scratch();
     let (dir, root) = (folder.path().to_owned(), folder.path().join("node"));
     let engine = node(&root).open().expect("this machine has io_uring");
@@ -165,7 +165,7 @@ fn whatever_needs_a_ring_says_that_it_has_none_and_what_to_allow() {
 }
 
 #[test]
-fn a_segment_that_may_not_be_read_is_told_as_that_and_as_no_other_damage() {
+fn a_segment_without_read_permission_is_reported_as_that_and_not_as_other_damage() {
     let folder = scratch();
     let engine = node(&folder.path().join("node")).open().expect("this machine has io_uring");
     engine.bootstrap().wait().expect("founded");
@@ -199,7 +199,7 @@ fn a_segment_that_may_not_be_read_is_told_as_that_and_as_no_other_damage() {
 }
 
 #[test]
-fn too_little_memory_to_lock_is_told_with_figures_and_plain_io_does_the_work() {
+fn too_little_memory_to_lock_is_reported_with_figures_and_plain_io_does_the_work() {
     let limit = memlock();
     if limit > 256 << 20 {
         return skip(&format!("memlock limit of {limit} bytes cannot be passed by a test's slab"));
@@ -226,7 +226,7 @@ fn too_little_memory_to_lock_is_told_with_figures_and_plain_io_does_the_work() {
 }
 
 #[test]
-fn the_probe_says_what_is_in_use_and_what_stands_in_for_the_rest() {
+fn the_probe_reports_the_features_in_use_and_the_fallbacks() {
     if crate::lacks_io_uring() {
         return;
     }

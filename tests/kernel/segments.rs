@@ -108,7 +108,7 @@ fn segments_land_on_a_real_disk_and_are_held_when_the_store_is_opened_again() {
 }
 
 #[test]
-fn an_engine_s_file_is_pinned_by_a_link_and_outlives_its_name() {
+fn an_engines_file_is_pinned_by_a_link_and_outlives_its_name() {
     let folder = scratch();
     let file = folder.path().join("segments/x.sst");
     std::fs::create_dir(folder.path().join("segments")).expect("an empty folder");

@@ -77,7 +77,7 @@ fn a_zero_copy_send_gives_its_buffer_back_after_its_notification() {
 }
 
 #[test]
-fn nobody_at_the_address_and_an_address_in_use_are_errors() {
+fn a_refused_connection_and_an_address_in_use_are_errors() {
     on_core(|_| async move {
         let listener = Listener::bind(ports::address(), 16).await.expect("loopback");
         let taken = Listener::bind(listener.address(), 16).await.map(|_| ());
@@ -103,7 +103,7 @@ async fn file_of(folder: &tempfile::TempDir, bytes: &[u8]) -> File {
 }
 
 #[test]
-fn an_extent_is_sent_whole_out_of_the_page_cache_to_one_who_reads_late() {
+fn an_extent_is_sent_whole_out_of_the_page_cache_to_a_late_reader() {
     let folder = scratch();
     on_core(|core| async move {
         let (one, two) = pair(&core).await;
@@ -128,7 +128,7 @@ fn an_extent_is_sent_whole_out_of_the_page_cache_to_one_who_reads_late() {
 }
 
 #[test]
-fn an_extent_beyond_its_file_or_to_a_peer_that_left_is_told() {
+fn an_extent_beyond_its_file_or_to_a_peer_that_left_is_reported() {
     let folder = scratch();
     on_core(|core| async move {
         let (one, two) = pair(&core).await;
@@ -143,7 +143,7 @@ fn an_extent_beyond_its_file_or_to_a_peer_that_left_is_told() {
 }
 
 #[test]
-fn one_who_waits_for_room_for_an_extent_gives_up_and_is_freed() {
+fn a_send_of_an_extent_that_waits_for_the_socket_can_be_cancelled() {
     let folder = scratch();
     on_core(|core| async move {
         let (one, two) = pair(&core).await;

@@ -171,7 +171,7 @@ fn total(sent: Sent) -> u64 {
 }
 
 #[test]
-fn d10_a_route_on_which_the_kernel_copies_is_sent_to_by_copying() {
+fn a_route_on_which_the_kernel_copies_is_sent_to_by_copying() {
     let Some(own) = own_address() else {
         return super::skip("an address that is not loopback's");
     };
@@ -191,7 +191,7 @@ fn d10_a_route_on_which_the_kernel_copies_is_sent_to_by_copying() {
 /// A zero-copy send from unregistered memory locks that memory each time. The locked memory counts towards the same
 /// limit that refused the registration.
 #[test]
-fn d10_a_core_whose_buffers_are_not_registered_sends_by_copying_on_every_route() {
+fn a_core_whose_buffers_are_not_registered_sends_by_copying_on_every_route() {
     let Some(own) = own_address() else {
         return super::skip("an address that is not loopback's");
     };
@@ -204,7 +204,7 @@ fn d10_a_core_whose_buffers_are_not_registered_sends_by_copying_on_every_route()
 }
 
 #[test]
-fn d10_what_leaves_by_reference_is_counted_as_that() {
+fn bytes_sent_by_reference_are_counted_as_such() {
     let (server, address) = server(|| patient(1));
     let folder = super::scratch();
     std::fs::write(folder.path().join("file"), [7; 100_000]).expect("room");
@@ -223,7 +223,7 @@ fn d10_what_leaves_by_reference_is_counted_as_that() {
 }
 
 #[test]
-fn both_ends_of_a_connection_have_the_congestion_control_that_is_asked_for_and_tell_it() {
+fn both_ends_of_a_connection_have_the_congestion_control_that_is_asked_for_and_report_it() {
     for congestion in Congestion::ALL {
         let options = move |node| {
             let socket = SocketOptions { congestion: Some(congestion) };
@@ -316,7 +316,7 @@ fn a_connection_is_handed_to_the_core_of_its_group_on_another_thread() {
 }
 
 #[test]
-fn who_holds_another_secret_is_refused_over_loopback() {
+fn a_peer_with_another_secret_is_refused_over_loopback() {
     let (server, address) = server(|| patient(1));
     let user = TransportOptions { secrets: scenes::secrets(2), ..patient(2) };
     let error = with_user(user, |_, user| async move {
@@ -339,7 +339,7 @@ async fn strangers(core: &Core, address: SocketAddr) -> Vec<Task<Result<usize, E
 
 /// The two halves have a server each, because an honest peer on a busy machine misses a short time-out, too.
 #[test]
-fn a6_strangers_that_never_speak_are_dropped_in_time_and_an_honest_peer_works() {
+fn strangers_that_never_speak_are_dropped_in_time_and_an_honest_peer_works() {
     let (lenient, lenient_address) = server(|| patient(1));
     let (strict, strict_address) = server(|| {
         let mut options = patient(1);

@@ -116,7 +116,7 @@ fn own_cost(profile: &str) -> u64 {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_the_hot_paths_take_no_tenth_more_instructions_than_were_recorded() {
+fn slow_the_hot_paths_take_at_most_a_tenth_more_instructions_than_were_recorded() {
     let version = |program: &str| Command::new(program).arg("--version").output();
     if version("valgrind").is_err() {
         return eprintln!("skipped: this machine lacks valgrind");
@@ -141,7 +141,7 @@ fn slow_the_hot_paths_take_no_tenth_more_instructions_than_were_recorded() {
 }
 
 #[test]
-fn the_cost_of_a_called_function_is_not_its_callers() {
+fn the_cost_of_a_called_function_is_not_counted_for_its_caller() {
     let own = "fn=ringway::a\n1 10\ncfn=std::b\ncalls=1 5\n1 700\n2 5\nfn=<ringway::T as X>::c\n3 1\n";
     assert_eq!(own_cost(&format!("{own}fn=std::b\n5 700\n")), 16);
 }

@@ -6,7 +6,7 @@ use std::process::Command;
 use support::binary::{errors, json, ringway};
 
 #[test]
-fn a_host_is_looked_at_and_nothing_is_left_in_the_directory() {
+fn a_host_is_checked_and_nothing_is_left_in_the_directory() {
     let dir = tempfile::tempdir().expect("a directory");
     let done =
         ringway().arg("doctor").arg(dir.path()).args(["-o", "json"]).output().expect("the binary runs");
@@ -35,7 +35,7 @@ fn a_host_is_looked_at_and_nothing_is_left_in_the_directory() {
 }
 
 #[test]
-fn a_directory_that_is_none_is_an_error_that_names_it() {
+fn a_path_that_is_no_directory_is_an_error_that_names_it() {
     let done = ringway().args(["doctor", "/nowhere/at/all"]).output().expect("the binary runs");
     assert_eq!(done.status.code(), Some(1));
     assert!(errors(&done).contains("/nowhere/at/all: no file can be tried there"), "{}", errors(&done));
@@ -43,7 +43,7 @@ fn a_directory_that_is_none_is_an_error_that_names_it() {
 
 /// A file system may accept O_DIRECT and still copy through the page cache.
 #[test]
-fn direct_io_that_is_accepted_and_not_done_is_told() {
+fn direct_io_that_is_accepted_but_ignored_is_reported() {
     for (make, options) in [("mkfs.ext4", "loop,data=journal"), ("mkfs.btrfs", "loop")] {
         match direct_io_on(make, options) {
             Some(check) => {

@@ -66,7 +66,7 @@ fn pull(address: &str, dest: &Path, secret: &Path) -> Output {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p5_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_moves() {
+fn slow_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_moves() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let (segments, bytes) = tree(&source);
@@ -87,7 +87,7 @@ fn slow_p5_ten_thousand_files_of_all_awkward_kinds_are_pulled_and_again_nothing_
 
 #[test]
 #[ignore = "long tier"]
-fn long_p5_ten_thousand_files_of_all_awkward_kinds_are_imported_to_every_node_and_again_nothing_moves() {
+fn long_ten_thousand_files_of_all_awkward_kinds_are_imported_to_every_node_and_again_nothing_moves() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, root) = (dir.path().join("source"), dir.path().join("root"));
     let (segments, bytes) = tree(&source);

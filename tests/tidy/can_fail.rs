@@ -71,7 +71,7 @@ fn a_climb_out_of_the_room_is_found() {
 }
 
 #[test]
-fn what_is_too_long_is_found() {
+fn files_functions_and_lines_that_are_too_long_are_found() {
     let found = |text: &str| sizes(&source("src/wire/a.rs", text)).len();
     assert_eq!(found(&"//! x\n".repeat(800)), 0);
     assert_eq!(found(&"//! x\n".repeat(801)), 1);
@@ -117,7 +117,7 @@ fn a_banned_word_is_found_where_it_is_banned() {
 }
 
 #[test]
-fn a_room_that_is_named_by_nothing_it_owns_is_found() {
+fn a_room_with_a_meaningless_name_is_found() {
     for (path, expected) in [
         ("src/util/a.rs", 1),
         ("src/common.rs", 1),

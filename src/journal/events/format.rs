@@ -200,12 +200,12 @@ mod tests {
     }
 
     #[test]
-    fn m6_a_file_of_events_reads_as_it_was_written() {
+    fn a_file_of_events_reads_as_it_was_written() {
         assert_eq!(read_events(&file(&batches()).0), Ok((HEAD, batches().to_vec())));
     }
 
     #[test]
-    fn m6_a_cut_or_a_flipped_bit_ends_the_file_before_it_and_never_changes_what_stands() {
+    fn a_truncation_or_a_flipped_bit_ends_the_file_and_keeps_the_earlier_events() {
         let (whole, ends) = file(&batches());
         let sound_before = |at: usize| ends.iter().filter(|end| **end <= at).count();
         for at in 0..whole.len() {
@@ -232,7 +232,7 @@ mod tests {
     }
 
     #[test]
-    fn m6_a_batch_of_another_file_a_later_version_and_an_event_that_is_too_long() {
+    fn a_foreign_batch_a_later_version_and_an_oversized_event_are_refused() {
         let mut foreign = put_events_head(&HEAD);
         put_events_batch(&mut foreign, HEAD.salt + 1, &batches()[0]).expect("short");
         assert_eq!(read_events(&foreign), Ok((HEAD, Vec::new())));

@@ -34,7 +34,7 @@ fn numbers(kept: &Kept) -> Vec<u64> {
 }
 
 #[test]
-fn m5_a_queue_reads_as_it_was_written() {
+fn a_queue_reads_as_it_was_written() {
     let sent = Sent { last: 4, session: SESSION, number: 77 };
     let batches = [
         changes(1..=3, 40),
@@ -61,7 +61,7 @@ fn m5_a_queue_reads_as_it_was_written() {
 
 /// After a power cut, any sectors of the last write may be missing. They are still zeros.
 #[test]
-fn m5_a_batch_that_lacks_a_sector_is_cut_and_all_before_it_stays() {
+fn a_batch_that_lacks_a_sector_is_cut_and_all_before_it_stays() {
     let (whole, starts) = file(&[changes(1..=2, 100), changes(3..=9, 700)]);
     let (start, bytes) = (starts[1], HEADER_BYTES + 7 * (24 + 700) + 1);
     let sectors = bytes.div_ceil(SECTOR_BYTES);
@@ -81,7 +81,7 @@ fn m5_a_batch_that_lacks_a_sector_is_cut_and_all_before_it_stays() {
 }
 
 #[test]
-fn m5_every_flipped_bit_is_found_and_nothing_is_cut_for_it() {
+fn every_flipped_bit_is_found_and_nothing_is_cut_for_it() {
     let (whole, starts) = file(&[changes(1..=2, 30), changes(3..=4, 30)]);
     let bytes = HEADER_BYTES + 2 * (24 + 30) + 1;
     let places = starts.iter().flat_map(|start| *start..start + bytes).chain(0..HEAD_BYTES);
@@ -97,7 +97,7 @@ fn m5_every_flipped_bit_is_found_and_nothing_is_cut_for_it() {
 
 /// A zeroed sector looks like an unfinished write. The later batch proves that the write was finished.
 #[test]
-fn m5_a_lost_sector_before_a_later_batch_is_damage() {
+fn a_lost_sector_before_a_later_batch_is_damage() {
     let (whole, starts) = file(&[changes(1..=9, 700), Vec::new()]);
     for sector in 0..9 {
         let mut rotten = whole.clone();
@@ -108,7 +108,7 @@ fn m5_a_lost_sector_before_a_later_batch_is_damage() {
 }
 
 #[test]
-fn m5_what_stands_behind_a_batch_that_does_not_read_is_damage() {
+fn data_after_an_unreadable_batch_is_damage() {
     let (mut whole, starts) = file(&[changes(1..=1, 10)]);
     whole[starts[0] + HEADER_BYTES + 30] = 0;
     whole[starts[0] + 2 * SECTOR_BYTES] = 1;
@@ -117,7 +117,7 @@ fn m5_what_stands_behind_a_batch_that_does_not_read_is_damage() {
 }
 
 #[test]
-fn m5_numbers_that_cannot_be_are_refused() {
+fn impossible_numbers_are_refused() {
     let sent = |last| Line::Sent(Sent { last, session: SESSION, number: 1 });
     let wrong = [
         vec![Line::Change(held(2, 1))],
@@ -137,7 +137,7 @@ fn m5_numbers_that_cannot_be_are_refused() {
 }
 
 #[test]
-fn m5_a_later_version_and_another_file_are_told_apart() {
+fn a_later_version_and_another_file_are_told_apart() {
     let mut later = put_head(SALT);
     later[AT_VERSION] = 2;
     let checksum = crc32fast::hash(&later[..AT_HEAD_CHECKSUM]);
@@ -150,7 +150,7 @@ fn m5_a_later_version_and_another_file_are_told_apart() {
 
 /// A reused disk block may contain a batch of another file. The salt tells it apart.
 #[test]
-fn m5_a_batch_of_another_file_is_no_batch_of_this_one() {
+fn a_batch_of_another_file_is_not_accepted() {
     let mut bytes = put_head(SALT);
     put_batch(&mut bytes, SALT + 1, 1, &changes(1..=1, 10));
     let fault = QueueFault::Header;
@@ -158,7 +158,7 @@ fn m5_a_batch_of_another_file_is_no_batch_of_this_one() {
 }
 
 #[test]
-fn m5_of_refusals_the_latest_stay_and_those_that_still_wait() {
+fn the_latest_refusals_and_the_unsettled_ones_are_kept() {
     let mut kept = Kept::default();
     let most = REFUSALS_KEPT_MAX as u64;
     for number in 1..=most + 10 {

@@ -193,7 +193,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_write_of_a_void_entry_does_not_take_the_place_of_its_successor() {
+    fn a_late_write_of_a_truncated_entry_does_not_take_the_place_of_its_successor() {
         let mut index = Index::new(LogPosition::START);
         index.push(point(1, 1), Spot::Waiting(1));
         index.truncate_after(0);

@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn its_bytes_are_those_of_format_md() {
+    fn a_record_has_the_documented_bytes() {
         assert_eq!(hex(&encoded(b"abc")), vector("record"));
     }
 

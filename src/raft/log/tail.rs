@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn the_last_byte_that_was_written_is_found_wherever_it_stands() {
+    fn the_last_byte_that_was_written_is_found_wherever_it_is() {
         assert_eq!(last_written(&[]), None);
         for length in [1, BLOCK_BYTES - 1, BLOCK_BYTES, 3 * BLOCK_BYTES + 5] {
             let zeros = vec![0; length];
@@ -129,7 +129,7 @@ mod tests {
 
     /// A record that decodes was written completely, even if it contains zeros.
     #[test]
-    fn zeros_in_a_record_that_reads_are_no_sector_that_is_missing() {
+    fn zeros_in_a_valid_record_are_not_taken_for_a_missing_sector() {
         let (whole, _) = batch(&[&[0; 3000], &[7; 3000]]);
         let second = record_bytes(8) + record_bytes(3000);
         let mut rotten = whole.clone();
@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn what_stands_behind_a_batch_was_written_after_it() {
+    fn data_after_an_incomplete_batch_makes_it_rotten_instead_of_torn() {
         let (mut bytes, length) = batch(&[&[7; 900]]);
         bytes[600] = 0;
         bytes[512..1024].fill(0);

@@ -48,7 +48,7 @@ async fn all(log: &Log) -> Vec<Entry> {
 }
 
 #[test]
-fn what_was_appended_voted_and_committed_comes_back() {
+fn entries_vote_and_commit_index_survive_a_restart() {
     let folder = scratch();
     on_core(async {
         let mut log = opened(&folder).await;
@@ -68,7 +68,7 @@ fn what_was_appended_voted_and_committed_comes_back() {
 }
 
 #[test]
-fn what_was_truncated_and_purged_stays_so_and_what_follows_counts() {
+fn truncations_and_purges_last_and_later_entries_are_kept() {
     let folder = scratch();
     on_core(async {
         let mut log = opened(&folder).await;
@@ -87,7 +87,7 @@ fn what_was_truncated_and_purged_stays_so_and_what_follows_counts() {
 }
 
 #[test]
-fn a_purge_behind_the_end_empties_the_log_and_the_next_entry_follows_it() {
+fn a_purge_past_the_end_empties_the_log_and_the_next_entry_follows_it() {
     let folder = scratch();
     on_core(async {
         let mut log = opened(&folder).await;
@@ -206,7 +206,7 @@ fn a_last_batch_that_was_written_to_its_end_and_rots_is_reported_and_not_cut() {
 
 /// Regression test: a batch that was the last one and had become zeros left no trace.
 #[test]
-fn a_log_that_rested_misses_even_a_last_batch_that_has_become_zeros() {
+fn a_zeroed_last_batch_is_detected_if_the_log_was_idle_after_it() {
     let folder = scratch();
     on_core(async {
         let mut log = opened(&folder).await;
@@ -258,7 +258,7 @@ fn a_torn_tail_is_cut_wherever_it_tears() {
 
 /// Otherwise the rest of the torn batch would follow the shorter batch that replaces it, and would count as damage.
 #[test]
-fn of_a_torn_batch_nothing_stays_behind_a_shorter_one_that_takes_its_place() {
+fn a_shorter_batch_that_replaces_a_torn_one_leaves_none_of_its_bytes() {
     let folder = scratch();
     let bytes = 6 * BLOCK_BYTES;
     let append = async |log: &mut Log, entry: Entry| log.blocking_append([entry]).await.expect("appended");
@@ -285,7 +285,7 @@ fn of_a_torn_batch_nothing_stays_behind_a_shorter_one_that_takes_its_place() {
 
 /// A log file has its full size from the beginning. Once it is sealed it keeps only the space that it needs.
 #[test]
-fn a_full_file_gives_its_room_back_also_where_the_process_died_before_that() {
+fn a_full_file_gives_its_space_back_also_where_the_process_died_before_that() {
     let folder = scratch();
     let bytes = LOG_BATCH_BYTES_MAX / 2;
     let count = LOG_FILE_BYTES / bytes as u64 + 1;
@@ -382,7 +382,7 @@ fn a_log_that_is_closed_removes_nothing_any_more() {
 }
 
 #[test]
-fn a_summary_tells_what_is_there_and_changes_nothing() {
+fn a_summary_describes_the_log_and_changes_nothing() {
     let folder = scratch();
     on_core(async {
         let found = summary(&open(&folder).await, GROUP).await.expect("empty");

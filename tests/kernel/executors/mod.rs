@@ -43,7 +43,7 @@ macro_rules! on {
             }
 
             #[test]
-            fn what_keeps_a_node_from_opening_is_told_to_who_waits_for_it() {
+            fn an_error_of_opening_reaches_the_waiting_caller() {
                 crate::executors::scenes::refused::<$executor>();
             }
         }
@@ -56,7 +56,7 @@ on!(tokio_uring_host, crate::executors::runtimes::TokioUring);
 /// glommio has no such test: its executor loses its tasks instead of dropping them.
 #[cfg(feature = "tokio-uring")]
 #[test]
-fn a_runtime_of_tokio_uring_that_goes_takes_the_node_with_it() {
+fn dropping_the_runtime_of_tokio_uring_stops_the_node() {
     scenes::executor_gone::<runtimes::TokioUring>();
 }
 

@@ -22,7 +22,7 @@ fn node(root: &Path, number: u64) -> std::process::Command {
 /// The nodes of the cluster are created on pinned threads. Then each continues on a host of its own, so some nodes
 /// change their host.
 #[test]
-fn each_host_runs_a_whole_node_that_status_tells_and_a_signal_stops() {
+fn each_host_runs_a_whole_node_that_status_reports_and_a_signal_stops() {
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().join("root");
     let text = root.to_str().expect("utf-8");
@@ -60,7 +60,7 @@ fn each_host_runs_a_whole_node_that_status_tells_and_a_signal_stops() {
 }
 
 #[test]
-fn a_host_that_is_not_built_in_and_one_that_is_none_are_refused_with_their_names() {
+fn a_host_that_is_not_built_in_and_an_unknown_one_are_refused_with_their_names() {
     let dir = tempfile::tempdir().expect("a directory");
     let root = dir.path().join("root");
     let made = run(&["up", "--root", root.to_str().expect("utf-8"), "--exit-when-synced", "-q"]);

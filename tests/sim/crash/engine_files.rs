@@ -96,7 +96,7 @@ fn a_file_is_digested_in_one_pass_and_kept_until_it_is_dropped() {
 
 /// When the power fails, the file may have been proposed already, and committed by other nodes.
 #[test]
-fn what_was_digested_outlasts_the_power_though_the_engine_has_flushed_nothing_and_let_go_of_it() {
+fn a_digested_file_survives_a_power_cut_although_the_engine_dropped_it_unflushed() {
     // A file system sometimes makes a name durable on its own.
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = origin(seed);
@@ -127,7 +127,7 @@ fn what_was_digested_outlasts_the_power_though_the_engine_has_flushed_nothing_an
 }
 
 #[test]
-fn the_engine_s_names_are_never_renamed_or_unlinked() {
+fn the_engines_names_are_never_renamed_or_unlinked() {
     let (mut sim, node, core, store) = origin(2);
     let made = planted(&mut sim, node, 1, "a.seg");
     let file = made.file();
@@ -154,7 +154,7 @@ fn the_engine_s_names_are_never_renamed_or_unlinked() {
 }
 
 #[test]
-fn weak_05_an_origin_that_lost_a_file_gets_it_back_under_its_free_name() {
+fn an_origin_that_lost_a_file_gets_it_back_under_its_free_name() {
     let (mut sim, node, core, store) = origin(3);
     let lost = segment(1, "x/a.seg", CHUNK_BYTES + 1);
     let expect = lost.clone();
@@ -231,7 +231,7 @@ fn a_file_that_the_engine_replaces_between_digest_and_pin_stays_what_was_digeste
 }
 
 #[test]
-fn where_no_link_can_be_made_the_file_is_held_open_and_that_is_said() {
+fn where_no_link_can_be_made_the_file_is_held_open_and_that_is_reported() {
     let (mut sim, node, core, store) = origin_without_links(7);
     let made = planted(&mut sim, node, 1, "a.seg");
     let (ours, file) = (store.clone(), made.file());
@@ -348,7 +348,7 @@ fn a_file_that_is_registered_under_two_of_its_names_is_kept_for_both() {
 
 /// Regression test: if one of two callers gave up, it removed the draft that the other one needed.
 #[test]
-fn of_two_who_want_a_file_registered_each_keeps_it_by_himself() {
+fn two_registrations_of_one_file_keep_it_independently() {
     let (mut sim, node, core, store) = origin(11);
     let made = digested(&mut sim, node, &core, &store, 2);
     let want = made.want.clone();
@@ -457,7 +457,7 @@ fn a_file_that_nothing_but_its_open_handle_keeps_outlasts_a_pin_that_fails() {
 
 /// A full disk refuses the record, and the next one that is written brings it along.
 #[test]
-fn a_pinned_file_without_room_for_its_record_is_held_and_recorded_with_the_next() {
+fn a_pinned_file_without_space_for_its_record_is_held_and_recorded_with_the_next() {
     let (mut sim, node, core, store) = origin(8);
     let names = [1, 2].map(|index| planted(&mut sim, node, index, &format!("{index}.seg")).want.path);
     sim.fault(node, Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("inventory"));
@@ -475,7 +475,7 @@ fn a_pinned_file_without_room_for_its_record_is_held_and_recorded_with_the_next(
 
 /// Regression test: the store looked every 20 ms for records to write, and there were none any more.
 #[test]
-fn a_store_whose_pinned_segment_is_gone_at_once_comes_to_rest() {
+fn a_store_whose_pinned_segment_is_gone_at_once_becomes_idle() {
     let (mut sim, node, core, store) = origin(9);
     let name = planted(&mut sim, node, 1, "a.seg").want.path;
     sim.block_on(&core, async move {
@@ -488,7 +488,7 @@ fn a_store_whose_pinned_segment_is_gone_at_once_comes_to_rest() {
 
 /// Regression test: other nodes had the content, but this node waited for its unreadable draft forever.
 #[test]
-fn a_draft_whose_sectors_are_gone_keeps_nobody_from_fetching_the_segment() {
+fn a_draft_whose_sectors_are_gone_does_not_prevent_fetching_the_segment() {
     let (mut sim, node, core, store) = origin(15);
     let made = digested(&mut sim, node, &core, &store, 1);
     let (core, store, _) = reopened(&mut sim, node, store);

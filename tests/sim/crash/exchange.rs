@@ -163,13 +163,13 @@ fn at_every_operation(comers: Comers) {
 }
 
 #[test]
-fn an_exchange_that_is_cut_off_at_any_operation_is_ended_and_sets_nothing_of_ours_aside() {
+fn an_exchange_interrupted_at_any_operation_is_completed_and_quarantines_no_own_file() {
     at_every_operation(Comers { before: false, after: false });
 }
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_who_comes_before_an_exchange_that_is_cut_off_loses_nothing() {
+fn slow_a_foreign_file_written_before_an_interrupted_exchange_is_kept() {
     at_every_operation(Comers { before: true, after: false });
 }
 
@@ -177,14 +177,14 @@ fn slow_who_comes_before_an_exchange_that_is_cut_off_loses_nothing() {
 /// file.
 #[test]
 #[ignore = "CI tier"]
-fn slow_who_changes_the_name_behind_an_exchange_that_is_cut_off_loses_nothing() {
+fn slow_a_foreign_file_written_after_an_interrupted_exchange_is_kept() {
     at_every_operation(Comers { before: false, after: true });
 }
 
 /// Regression test: a fetch wrote over the file that the exchange had moved to staging.
 #[test]
 #[ignore = "CI tier"]
-fn slow_of_two_who_come_before_and_behind_an_exchange_that_is_cut_off_neither_loses_anything() {
+fn slow_foreign_files_written_before_and_after_an_interrupted_exchange_are_both_kept() {
     at_every_operation(Comers { before: true, after: true });
 }
 
@@ -229,7 +229,7 @@ fn an_exchange_that_is_undone_leaves_the_staged_file_to_the_next_attempt() {
 
 /// Regression test: the next attempt wrote over the file that the second process had put there.
 #[test]
-fn who_comes_before_an_exchange_is_undone_loses_nothing() {
+fn a_foreign_file_written_before_an_exchange_is_undone_is_kept() {
     for refusals in [1, 2] {
         let (mut sim, node, mut core, mut store, new, theirs) = undone(refusals, true);
         assert!(!store.is_staged(new.want.id, new.want.root), "what came out is not ours");
@@ -246,7 +246,7 @@ fn who_comes_before_an_exchange_is_undone_loses_nothing() {
 
 /// Regression test: on a full disk the store could not be opened.
 #[test]
-fn what_cannot_be_set_aside_at_a_start_is_set_aside_at_the_next() {
+fn a_file_that_cannot_be_set_aside_at_a_start_is_set_aside_at_the_next() {
     let (mut sim, node, core, store, new, theirs) = undone(2, true);
     drop((core, store));
     sim.kill(node);

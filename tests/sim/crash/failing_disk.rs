@@ -37,7 +37,7 @@ fn a_failed_fdatasync_at_landing_throws_the_staging_file_away() {
 /// Regression test: the store trusted the chunk map of an earlier attempt even if the file had changed since. So
 /// changed bytes landed.
 #[test]
-fn weak_15_a_staged_file_that_was_changed_since_its_checkpoint_is_hashed_again() {
+fn a_staged_file_that_was_changed_since_its_checkpoint_is_hashed_again() {
     for is_changed in [false, true] {
         let (mut sim, node, core, store) = replica(5);
         let segment = segment(1, "a.seg", 3 * CHUNK_BYTES);
@@ -83,7 +83,7 @@ fn a_failed_fdatasync_at_a_checkpoint_ends_the_landing() {
 }
 
 #[test]
-fn a_staging_file_that_cannot_be_removed_after_a_failed_fsync_is_not_gone_on_with() {
+fn a_staging_file_that_cannot_be_removed_after_a_failed_fsync_is_not_resumed() {
     let (mut sim, node, core, store) = replica(3);
     let segment = segment(1, "a.seg", 2 * CHUNK_BYTES);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("staging/"));
@@ -124,7 +124,7 @@ fn a_failed_fsync_of_the_folder_or_the_inventory_is_no_landing() {
 }
 
 #[test]
-fn p3_a_full_disk_is_a_typed_error_and_the_landing_goes_on_when_there_is_room() {
+fn a_full_disk_is_a_typed_error_and_the_landing_goes_on_when_there_is_space() {
     let (mut sim, node, core, store) = replica(5);
     let big = segment(1, "a.seg", 4 * CHUNK_BYTES);
     // These segments have at most one chunk. With direct I/O the store allocates space in advance, with the page cache
@@ -188,7 +188,7 @@ fn reads_after_a_kill(checkpoint_at: u32) -> u64 {
 }
 
 #[test]
-fn weak_15_what_was_checkpointed_last_before_a_kill_is_not_even_read_again() {
+fn chunks_of_the_last_checkpoint_before_a_kill_are_not_read_again() {
     let [untouched, written_since] = [5, 3].map(reads_after_a_kill);
     assert!(untouched <= 8, "{untouched} reads: two chunks that were never written, and small files");
     assert!(
@@ -248,7 +248,7 @@ fn every_step_is_in_the_recipe_once_and_in_order() {
 /// A removal may be the way to free space. If one fails, the segment counts as held, so that the removal is requested
 /// again.
 #[test]
-fn a_removal_needs_no_room_and_one_that_fails_leaves_the_segment_held() {
+fn a_removal_needs_no_space_and_one_that_fails_leaves_the_segment_held() {
     let (mut sim, node, core, store) = replica(21);
     for index in [1, 2] {
         let (ours, made) = (store.clone(), segment(index, &format!("{index}.seg"), 5000));

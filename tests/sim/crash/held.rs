@@ -32,7 +32,7 @@ pub async fn reads_as(store: &Store, segment: &Segment) -> bool {
 }
 
 #[test]
-fn p5_segments_of_every_size_land_and_read_back() {
+fn segments_of_every_size_land_and_read_back() {
     let (mut sim, node, core, store) = replica(1);
     let sizes =
         [0, 1, 511, 4096, 65_535, 65_536, 65_537, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES + 4095];
@@ -108,7 +108,7 @@ fn a_wrong_chunk_is_refused_and_the_right_one_taken_afterwards() {
 }
 
 #[test]
-fn what_a_buffer_held_before_does_not_reach_the_disk_behind_a_short_chunk() {
+fn old_buffer_content_does_not_reach_the_disk_after_a_short_chunk() {
     let (mut sim, node, core, store) = replica(20);
     let segment = segment(1, "a.seg", 100_001);
     let staged = format!("{PRIVATE}/staging/{}", segment.stem());
@@ -139,7 +139,7 @@ fn an_incomplete_segment_does_not_land_and_goes_on_from_what_is_staged() {
 }
 
 #[test]
-fn one_landing_for_each_segment_and_none_for_what_is_held_or_superseded() {
+fn a_segment_has_one_landing_at_a_time_and_none_if_it_is_held_or_superseded() {
     let (mut sim, _, core, store) = replica(5);
     sim.block_on(&core, async move {
         let (old, new) = (segment(1, "a.seg", 100), segment(2, "a.seg", 200));
@@ -176,7 +176,7 @@ fn no_more_segments_are_staged_at_a_time_than_the_limit() {
 }
 
 #[test]
-fn weak_04_an_update_of_the_same_size_replaces_the_file_and_open_readers_go_on() {
+fn an_update_of_the_same_size_replaces_the_file_and_open_readers_go_on() {
     let (mut sim, node, core, store) = replica(6);
     let (old, new) = (segment(1, "a.seg", 2 * CHUNK_BYTES), segment(2, "a.seg", 2 * CHUNK_BYTES));
     let file = new.clone();
@@ -195,7 +195,7 @@ fn weak_04_an_update_of_the_same_size_replaces_the_file_and_open_readers_go_on()
 }
 
 #[test]
-fn p6_a_chunk_is_served_on_while_its_segment_is_being_staged() {
+fn a_chunk_is_relayed_while_its_segment_is_being_staged() {
     let (mut sim, _, core, store) = replica(7);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 2 * CHUNK_BYTES + 100);
@@ -225,7 +225,7 @@ fn p6_a_chunk_is_served_on_while_its_segment_is_being_staged() {
 }
 
 #[test]
-fn weak_03_rot_is_found_by_reading_again_and_named_by_its_chunk() {
+fn rot_is_found_by_reading_again_and_named_by_its_chunk() {
     let (mut sim, node, core, store) = replica(10);
     let segment = segment(1, "a.seg", 3 * CHUNK_BYTES);
     let (ours, file) = (store.clone(), segment.file());
@@ -246,7 +246,7 @@ fn weak_03_rot_is_found_by_reading_again_and_named_by_its_chunk() {
 }
 
 #[test]
-fn a_lost_or_bad_chunk_list_is_computed_again_and_condemns_nothing() {
+fn a_lost_or_bad_chunk_list_is_computed_again_and_marks_no_segment_as_damaged() {
     let (mut sim, node, core, store) = replica(11);
     let segment = segment(1, "a.seg", 2 * CHUNK_BYTES + 3);
     let sidecar = format!("{PRIVATE}/digests/{}", segment.stem());
@@ -291,7 +291,7 @@ fn a_staged_file_that_is_longer_than_its_segment_does_not_land() {
 
 /// A source that has lost the list has to hash the whole segment before it can answer any request.
 #[test]
-fn the_chunk_list_of_a_segment_that_has_landed_outlasts_the_power() {
+fn the_chunk_list_of_a_segment_that_has_landed_survives_a_power_cut() {
     // A file system sometimes makes a name durable on its own.
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
@@ -328,7 +328,7 @@ fn our_folders_on_another_file_system_are_refused_at_start() {
 }
 
 #[test]
-fn direct_io_that_the_file_system_refuses_is_left_and_said() {
+fn direct_io_that_the_file_system_refuses_is_switched_off_and_reported() {
     let disk = DiskOptions { direct: false, ..DiskOptions::default() };
     let (mut sim, _, core, store) =
         store_on(16, SimOptions { disk, ..SimOptions::default() }, Ownership::Ours);
@@ -360,7 +360,7 @@ fn a_planted_link_leads_no_segment_out_of_its_folder() {
 }
 
 #[test]
-fn a_landing_that_its_caller_gives_up_lands_or_is_gone_on_with() {
+fn a_landing_that_its_caller_gives_up_lands_or_is_resumed() {
     let (mut sim, _, core, store) = replica(18);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 2 * CHUNK_BYTES + 10);

@@ -145,7 +145,7 @@ fn a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p4_a_kill_at_any_operation_loses_nothing_that_was_promised() {
+fn slow_a_kill_at_any_operation_loses_nothing_that_was_promised() {
     sweep(1, Crash { how: How::Kill, after: false });
     sweep(2, Crash { how: How::Kill, after: true });
 }
@@ -202,17 +202,17 @@ fn the_checkers_notice_a_bitmap_that_is_durable_before_its_data() {
 }
 
 #[test]
-fn weak_02_the_checkers_notice_a_rename_without_the_folders_fsync() {
+fn the_checkers_notice_a_rename_without_the_folders_fsync() {
     is_noticed(Sabotage::RenameWithoutDirSync, 1, "had landed and is not held");
 }
 
 #[test]
-fn weak_02_the_checkers_notice_a_rename_without_the_contents_fsync() {
+fn the_checkers_notice_a_rename_without_the_contents_fsync() {
     is_noticed(Sabotage::RenameWithoutDataSync, 1, "no version of it");
 }
 
 #[test]
-fn weak_01_a_file_with_the_right_size_and_a_record_is_not_believed_when_it_has_changed() {
+fn a_file_with_the_right_size_and_a_record_is_not_believed_when_it_has_changed() {
     // The sabotaged store trusts the file, and so serves bytes that it has never verified.
     for (sabotage, expected) in [(Sabotage::None, true), (Sabotage::TrustChangedFile, false)] {
         let (mut sim, node) = host(1, SimOptions::default());

@@ -15,7 +15,7 @@ use crate::simulator::{Chance, Fault, Loss, OpKind, Rule, SimOptions};
 /// Regression test: a node stopped between the commit of its engine's update and the record of the pin. The store then
 /// took the file for its own, did not pin it, and lost it when the engine deleted the name.
 #[test]
-fn what_the_engine_has_registered_over_ours_stays_the_engine_s_after_a_start() {
+fn a_file_registered_over_a_landed_one_still_belongs_to_the_engine_after_a_restart() {
     for len in [4000, CHUNK_BYTES + 1] {
         let (mut sim, node, core, store) = replica(1);
         let (ours, new) = (segment(1, "a.seg", 5000), segment(2, "a.seg", len));
@@ -46,7 +46,7 @@ fn what_the_engine_has_registered_over_ours_stays_the_engine_s_after_a_start() {
 /// Regression test: a late version of the store's own replaced the engine's file under its name. When it was removed,
 /// the engine's file was lost, too.
 #[test]
-fn what_took_its_name_back_from_a_late_version_outlasts_the_engine_s_delete() {
+fn a_file_that_took_its_name_back_from_a_late_version_survives_deletion_by_the_engine() {
     let (mut sim, node, core, store) = replica(2);
     let (late, new) = (segment(1, "a.seg", 5000), segment(2, "a.seg", 6000));
     sim.host(node).disk.plant_file(&new.file(), &new.bytes);
@@ -76,7 +76,7 @@ fn what_took_its_name_back_from_a_late_version_outlasts_the_engine_s_delete() {
 
 /// A full disk has refused the record of the new version. Then the old version is removed as surplus.
 #[test]
-fn a_removal_leaves_what_has_landed_over_it_and_has_no_record() {
+fn a_removal_keeps_a_newer_version_that_landed_without_a_record() {
     for is_restarted in [false, true] {
         let mut world = SimOptions::default();
         world.disk.short = Chance::NEVER; // the rule counts writes
@@ -115,7 +115,7 @@ fn a_removal_leaves_what_has_landed_over_it_and_has_no_record() {
 
 /// Regression test: the file was moved to quarantine, and no file existed under the name of a held segment.
 #[test]
-fn a_removal_leaves_what_the_engine_is_registering_under_its_name() {
+fn a_removal_keeps_a_file_that_the_engine_is_registering_under_its_name() {
     // The file appears before the removal checks the name, or between the check and the rename.
     for delay in [None, Some(500)] {
         let (mut sim, node, core, store) = replica(4);
@@ -157,7 +157,7 @@ fn a_removal_leaves_what_the_engine_is_registering_under_its_name() {
 
 /// The file was missing when its origin requested it from other nodes. It returned before their answer.
 #[test]
-fn a_fetch_does_not_replace_what_was_pinned_meanwhile() {
+fn a_fetch_does_not_replace_a_file_that_was_pinned_meanwhile() {
     let (mut sim, node, core, store) = replica(5);
     let made = segment(1, "a.seg", CHUNK_BYTES + 100);
     let (ours, wanted) = (store.clone(), made.clone());
@@ -223,7 +223,7 @@ fn a_removal_whose_folder_has_gone_is_durable_before_its_record_goes() {
 
 /// Another process has replaced the file by a copy. The copy counts only when it is as durable as a landed file.
 #[test]
-fn a_copy_that_was_put_in_a_file_s_place_is_made_durable_before_it_counts() {
+fn a_copy_that_was_put_in_a_files_place_is_made_durable_before_it_counts() {
     let (mut sim, node, core, store) = replica(8);
     let made = segment(1, "x/a.seg", 900);
     let (ours, landed) = (store.clone(), made.clone());
@@ -270,7 +270,7 @@ fn a_lost_record_that_cannot_be_dropped_yet_stays() {
 }
 
 #[test]
-fn a_draft_that_cannot_be_read_ever_is_passed_by() {
+fn a_permanently_unreadable_draft_is_skipped() {
     for errno in [libc::EIO, libc::EUCLEAN, libc::EBADMSG, libc::EACCES].map(Errno) {
         let (mut sim, node, core, store) = replica(10);
         let made = segment(1, "a.seg", 900);

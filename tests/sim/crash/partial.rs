@@ -16,7 +16,7 @@ async fn write(landing: &Landing, segment: &Segment, index: u32) {
 /// Regression test: a reader kept the landing open, and the segment could not be started again until the read had
 /// ended.
 #[test]
-fn p6_a_segment_is_begun_again_while_a_peer_still_reads_what_was_staged_before() {
+fn a_segment_is_begun_again_while_a_peer_still_reads_what_was_staged_before() {
     let (mut sim, node, core, store) = replica(1);
     let slow = Rule::new(Fault::Slow(Nanos::from_secs(1))).on(OpKind::Read).path("staging");
     let slow = sim.fault(node, slow);
@@ -45,7 +45,7 @@ fn p6_a_segment_is_begun_again_while_a_peer_still_reads_what_was_staged_before()
 
 /// Regression test: a reader waited as long as other chunks arrived, which for a large segment was its whole transfer.
 #[test]
-fn p6_a_chunk_is_waited_for_while_others_come_but_not_for_all_of_them() {
+fn the_wait_for_a_chunk_is_bounded_although_other_chunks_arrive() {
     let (mut sim, _, core, store) = replica(2);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 20 * CHUNK_BYTES);
@@ -70,7 +70,7 @@ fn p6_a_chunk_is_waited_for_while_others_come_but_not_for_all_of_them() {
 
 /// Regression test: each request waited for the full time, however long no chunk had arrived.
 #[test]
-fn p6_what_has_stood_still_for_long_is_told_to_at_once() {
+fn a_request_for_a_chunk_of_a_stalled_fetch_is_answered_at_once() {
     let (mut sim, _, core, store) = replica(3);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 4 * CHUNK_BYTES);
@@ -90,7 +90,7 @@ fn p6_what_has_stood_still_for_long_is_told_to_at_once() {
 
 /// Regression test: a waiting reader heard of the failure only when its own time limit expired.
 #[test]
-fn p6_a_staging_that_a_failed_sync_has_ruined_is_waited_for_no_more() {
+fn a_staging_that_a_failed_sync_has_ruined_is_waited_for_no_more() {
     let (mut sim, node, core, store) = replica(4);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("staging"));
     sim.block_on(&core, async move {

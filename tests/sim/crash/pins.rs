@@ -61,7 +61,7 @@ fn a_file_that_changes_in_place_between_digest_and_pin_is_not_pinned() {
 
 /// A manifest always has the right length for a root, unless it is forged.
 #[test]
-fn a_length_that_is_not_the_root_s_is_not_pinned() {
+fn a_file_whose_length_does_not_match_the_root_is_not_pinned() {
     let (mut sim, node, core, store) = origin(3);
     let made = planted(&mut sim, node, 1, "a.seg");
     sim.block_on(&core, async move {
@@ -75,7 +75,7 @@ fn a_length_that_is_not_the_root_s_is_not_pinned() {
 /// Both versions are hashed and registered in order, but pinned in the opposite order. Without the refusal, the record
 /// of the older version would replace that of the newer one.
 #[test]
-fn a_version_that_is_pinned_late_does_not_take_the_newer_one_s_record() {
+fn a_version_that_is_pinned_late_does_not_take_the_newer_ones_record() {
     let (mut sim, node, core, store) = origin(5);
     let (late, new) = (planted(&mut sim, node, 1, "a.seg"), segment(2, "a.seg", 8000));
     let (ours, name) = (store.clone(), late.want.path.clone());
@@ -101,7 +101,7 @@ fn a_version_that_is_pinned_late_does_not_take_the_newer_one_s_record() {
 
 /// Regression test: the pins were listed again for every damaged file.
 #[test]
-fn what_is_pinned_is_listed_once_at_a_start_however_many_files_are_damaged() {
+fn pins_are_listed_once_at_a_start_however_many_files_are_damaged() {
     let (mut sim, node, core, store) = origin(4);
     let names: Vec<String> = (1..=20).map(|index| format!("{index}.seg")).collect();
     let kept = segment(50, "kept.seg", CHUNK_BYTES);
@@ -142,7 +142,7 @@ fn what_is_pinned_is_listed_once_at_a_start_however_many_files_are_damaged() {
 
 /// Regression test: the older version landed over the engine's file, but had no record. So it stayed there forever.
 #[test]
-fn a_version_without_its_record_makes_room_for_what_the_engine_has_registered_instead() {
+fn a_version_without_a_record_gives_way_to_the_file_that_the_engine_registered() {
     let (mut sim, node, core, store) = replica(5);
     let (older, new) = (segment(1, "a.seg", 5000), segment(2, "a.seg", 6000));
     sim.host(node).disk.plant_file(&new.file(), &new.bytes);

@@ -135,7 +135,7 @@ fn live_twice(sim: &mut Sim, node: NodeId, told: &SharedTold, what: &str) {
 }
 
 #[test]
-fn weak_06_a_crash_at_any_step_loses_nothing_that_was_acknowledged() {
+fn a_crash_at_any_step_loses_nothing_that_was_acknowledged() {
     let mut points = 0;
     for how in [How::Kill, How::PowerCut] {
         for after in [false, true] {
@@ -168,7 +168,7 @@ fn weak_06_a_crash_at_any_step_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn weak_06_an_error_at_any_step_is_told_and_loses_nothing_that_was_acknowledged() {
+fn an_error_at_any_step_is_reported_and_loses_nothing_that_was_acknowledged() {
     for errno in [Errno::IO, Errno::NO_SPACE] {
         for nth in 0.. {
             let what = format!("{errno} at {nth}");
@@ -193,7 +193,7 @@ fn weak_06_an_error_at_any_step_is_told_and_loses_nothing_that_was_acknowledged(
 
 /// After a disk error, the queue accepts changes again in the same process and has kept the earlier ones.
 #[test]
-fn weak_06_a_full_disk_refuses_with_a_reason_and_when_there_is_room_the_queue_goes_on() {
+fn a_full_disk_refuses_with_a_reason_and_when_there_is_space_the_queue_goes_on() {
     let (mut sim, node, core) = host(1);
     let told = SharedTold::default();
     let shared = Rc::clone(&told);
@@ -225,7 +225,7 @@ fn weak_06_a_full_disk_refuses_with_a_reason_and_when_there_is_room_the_queue_go
 }
 
 #[test]
-fn weak_06_a_full_queue_refuses_and_takes_more_when_something_is_settled() {
+fn a_full_queue_refuses_and_takes_more_when_something_is_settled() {
     let (mut sim, _, core) = host(1);
     sim.block_on(&core, async {
         let queue = open().await.expect("sound");
@@ -252,7 +252,7 @@ fn weak_06_a_full_queue_refuses_and_takes_more_when_something_is_settled() {
 
 /// One flush makes all waiting changes durable.
 #[test]
-fn weak_20_changes_that_come_together_share_a_flush() {
+fn changes_that_come_together_share_a_flush() {
     let (mut sim, _, core) = host(1);
     sim.block_on(&core, async {
         let queue = open().await.expect("sound");
@@ -268,7 +268,7 @@ fn weak_20_changes_that_come_together_share_a_flush() {
 }
 
 #[test]
-fn m5_the_file_is_written_anew_when_it_has_no_room_and_stays_short() {
+fn the_file_is_written_anew_when_it_has_no_space_and_stays_short() {
     let (mut sim, node, core) = host(1);
     sim.block_on(&core, async {
         let queue = open().await.expect("sound");
@@ -293,13 +293,13 @@ fn m5_the_file_is_written_anew_when_it_has_no_room_and_stays_short() {
 
 /// An idle queue writes a mark after its last batch. So damage in that batch is not mistaken for a torn write.
 #[test]
-fn m5_damage_is_refused_and_the_file_stays_as_it_is() {
+fn damage_is_refused_and_the_file_stays_as_it_is() {
     damage_is_refused(3, true);
 }
 
 /// The first batch of a new file was cut off if one of its sectors read as zeros.
 #[test]
-fn m5_damage_of_a_new_file_is_refused_without_any_rest() {
+fn damage_of_a_new_file_is_refused_without_an_idle_period() {
     damage_is_refused(1, false);
 }
 

@@ -69,7 +69,7 @@ pub fn stands(sim: &Sim, node: NodeId, segment: &Segment) {
 }
 
 #[test]
-fn what_comes_under_a_free_name_during_the_landing_is_set_aside() {
+fn a_foreign_file_that_takes_a_free_name_during_the_landing_is_set_aside() {
     for (seed, thing) in (1..).zip(THINGS) {
         let (mut sim, node, core, store) = replica(seed);
         let segment = segment(1, "a.seg", 1000);
@@ -85,7 +85,7 @@ fn what_comes_under_a_free_name_during_the_landing_is_set_aside() {
 }
 
 #[test]
-fn what_comes_in_the_place_of_the_version_before_during_the_landing_is_set_aside() {
+fn a_foreign_file_that_replaces_the_previous_version_during_the_landing_is_set_aside() {
     for (seed, thing) in (11..).zip(THINGS) {
         let (mut sim, node, core, store) = replica(seed);
         let (old, new) = (segment(1, "x/a.seg", CHUNK_BYTES + 9), segment(2, "x/a.seg", 2 * CHUNK_BYTES));
@@ -106,7 +106,7 @@ fn what_comes_in_the_place_of_the_version_before_during_the_landing_is_set_aside
 }
 
 #[test]
-fn what_stands_under_the_name_before_is_set_aside_known_version_or_not() {
+fn a_foreign_file_under_the_name_is_set_aside_with_or_without_a_known_version() {
     for (seed, (thing, is_known)) in (21..).zip(THINGS.into_iter().flat_map(|t| [(t, false), (t, true)])) {
         let (mut sim, node, core, store) = replica(seed);
         let (old, new) = (segment(1, "a.seg", 1000), segment(2, "a.seg", 1000));
@@ -124,7 +124,7 @@ fn what_stands_under_the_name_before_is_set_aside_known_version_or_not() {
 }
 
 #[test]
-fn the_version_before_may_go_away_during_the_landing() {
+fn the_previous_version_may_vanish_during_the_landing() {
     let (mut sim, node, core, store) = replica(31);
     let (old, new) = (segment(1, "a.seg", 1000), segment(2, "a.seg", 1000));
     let ours = store.clone();
@@ -138,7 +138,7 @@ fn the_version_before_may_go_away_during_the_landing() {
 
 /// Regression test: the store checked the file and then unlinked whatever had its name by then.
 #[test]
-fn what_comes_in_the_place_of_a_segment_while_it_is_removed_is_set_aside() {
+fn a_foreign_file_that_replaces_a_segment_during_its_removal_is_set_aside() {
     for (seed, thing) in (61..).zip(THINGS) {
         let (mut sim, node, core, store) = replica(seed);
         let segment = segment(1, "x/a.seg", 1000);
@@ -163,7 +163,7 @@ fn what_comes_in_the_place_of_a_segment_while_it_is_removed_is_set_aside() {
 /// The exchange of the two names is durable. The store has not yet checked the file that came out instead of the
 /// earlier version.
 #[test]
-fn what_an_exchange_that_was_cut_off_has_left_in_staging_is_set_aside_at_the_next_start() {
+fn leftovers_of_an_interrupted_exchange_are_set_aside_at_the_next_start() {
     let ways = THINGS.into_iter().flat_map(|thing| [(thing, How::Kill), (thing, How::PowerCut)]);
     for (seed, (thing, how)) in (71..).zip(ways) {
         let (mut sim, node, core, store) = replica(seed);
@@ -281,7 +281,7 @@ fn a_directory_without_a_file_under_the_name_gives_way() {
 }
 
 #[test]
-fn where_renames_have_no_flags_a_stranger_is_looked_for_first() {
+fn without_rename_flags_a_landing_checks_for_a_foreign_file_first() {
     let disk = DiskOptions { rename_flags: false, ..DiskOptions::default() };
     let world = SimOptions { disk, ..SimOptions::default() };
     let (mut sim, node, core, store) = store_on(51, world, Ownership::Ours);
@@ -357,7 +357,7 @@ fn a_version_that_is_read_while_the_next_one_tries_to_replace_it_is_held_when_th
 
 /// Without the reason, an operator would have to guess why a file is in quarantine.
 #[test]
-fn why_a_file_was_set_aside_outlasts_the_power() {
+fn the_reason_for_a_quarantine_survives_a_power_cut() {
     for seed in Seeds::all_of(111..=114) {
         let (mut sim, node, core, store) = replica(seed);
         let segment = segment(1, "x/a.seg", 5000);

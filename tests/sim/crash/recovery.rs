@@ -148,7 +148,7 @@ fn segment_of(index: u64, len: usize) -> Segment {
 }
 
 #[test]
-fn what_the_manifest_does_not_have_is_left_or_cleared_but_never_removed_from_its_name() {
+fn a_file_that_the_manifest_lacks_is_never_removed_from_its_name() {
     let (mut sim, node, core, store) = replica(100);
     let (held, lost, staged) =
         (segment(1, "held.seg", 10), segment(2, "lost.seg", 10), segment(3, "staged.seg", 2 * CHUNK_BYTES));
@@ -253,7 +253,7 @@ fn an_unreadable_file_is_set_aside_and_fetched_and_stops_nothing() {
 }
 
 #[test]
-fn strangers_in_our_folders_are_named_and_left() {
+fn foreign_files_in_private_folders_are_named_and_kept() {
     let (mut sim, node) = host(104, SimOptions::default());
     sim.host(node).disk.plant_dir(&format!("{PRIVATE}/staging"));
     sim.host(node).disk.plant_file(&format!("{PRIVATE}/staging/notes.txt"), b"mine");
@@ -297,7 +297,7 @@ fn the_inventory_is_written_anew_before_it_has_grown_without_bound() {
 
 /// Another process that created the file may have synced neither its data nor its name.
 #[test]
-fn what_is_taken_over_under_its_name_is_durable_before_it_counts() {
+fn an_adopted_file_is_durable_before_it_counts() {
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let made = segment(1, "a.seg", 5000);
@@ -316,7 +316,7 @@ fn what_is_taken_over_under_its_name_is_durable_before_it_counts() {
 }
 
 #[test]
-fn what_is_removed_does_not_come_back_with_the_power() {
+fn a_removed_file_does_not_return_after_a_power_cut() {
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let made = segment(1, "a.seg", 5000);
@@ -332,7 +332,7 @@ fn what_is_removed_does_not_come_back_with_the_power() {
 
 /// When the process died, the file's name was only in memory.
 #[test]
-fn a_landing_that_was_cut_off_behind_its_rename_is_durable_before_it_counts() {
+fn a_landing_that_was_interrupted_after_its_rename_is_durable_before_it_counts() {
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let made = segment(1, "a.seg", 5000);
@@ -355,7 +355,7 @@ fn a_landing_that_was_cut_off_behind_its_rename_is_durable_before_it_counts() {
 /// Regression test: Linux may give a disk another device number after each boot. Every file then counted as changed and
 /// was read completely.
 #[test]
-fn segments_are_held_unread_whatever_number_their_disk_has_after_a_start() {
+fn a_changed_device_number_causes_no_hashing_at_a_start() {
     let (mut sim, node, core, store) = replica(77);
     let segments = [segment(1, "a.seg", 10), segment(2, "x/b.seg", CHUNK_BYTES + 9)];
     let landed = segments.clone();

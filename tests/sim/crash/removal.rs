@@ -11,7 +11,7 @@ use crate::crash::rig::{PRIVATE, ROOT, fill, id, land, options, reopened, replic
 use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule};
 
 #[test]
-fn what_is_removed_is_gone_after_a_restart_and_may_be_removed_again() {
+fn a_removed_segment_is_gone_after_a_restart_and_may_be_removed_again() {
     let (mut sim, node, core, store) = replica(8);
     let (keeps, goes) = (segment(1, "a.seg", 10), segment(2, "x/b.seg", 2 * CHUNK_BYTES));
     let store = sim.block_on(&core, async move {

@@ -63,7 +63,7 @@ fn one_session(used: &Used, what: &str) {
 }
 
 #[test]
-fn m4_a_crash_at_any_step_gives_no_number_twice_and_loses_no_session_that_was_used() {
+fn a_crash_at_any_step_gives_no_number_twice_and_loses_no_session_that_was_used() {
     let mut points = 0;
     for how in [How::Kill, How::PowerCut] {
         for after in [false, true] {
@@ -96,7 +96,7 @@ fn m4_a_crash_at_any_step_gives_no_number_twice_and_loses_no_session_that_was_us
 }
 
 #[test]
-fn m4_an_error_at_any_step_is_told_and_the_next_attempt_gives_no_number_twice() {
+fn an_error_at_any_step_is_reported_and_the_next_attempt_gives_no_number_twice() {
     for errno in [Errno::IO, Errno::NO_SPACE] {
         for nth in 0.. {
             let what = format!("{errno} at {nth}");
@@ -122,7 +122,7 @@ fn m4_an_error_at_any_step_is_told_and_the_next_attempt_gives_no_number_twice() 
 }
 
 #[test]
-fn a_damaged_record_is_told_as_damage_and_set_aside_for_a_look() {
+fn a_damaged_record_is_reported_as_damage_and_set_aside() {
     let (mut sim, node, core) = host(1);
     let used = Used::default();
     sim.block_on(&core, live(1, Rc::clone(&used))).expect("sound");

@@ -1,4 +1,4 @@
-//! Tests P10: content that the store already has gets a second name without a fetch, but only if it is still intact.
+//! Tests that content that the store already has gets a second name without a fetch, but only if it is still intact.
 
 use ringway::ids::Nanos;
 use ringway::limits::CHUNK_BYTES;
@@ -10,7 +10,7 @@ use crate::crash::rig::{PRIVATE, id, land, link, of_bytes, reopened, replica, se
 use crate::simulator::{DiskOptions, Fault, OpKind, Rule, SimOptions};
 
 #[test]
-fn p10_content_that_is_held_under_another_name_is_shared() {
+fn content_that_is_held_under_another_name_is_shared() {
     for (reflink, links_max, expected) in
         [(true, 1000, Shared::Reflinked), (false, 1000, Shared::Linked), (false, 1, Shared::Copied)]
     {
@@ -83,7 +83,7 @@ fn the_same_content_registered_again_under_its_name_only_changes_the_record() {
 /// Regression test: the store linked the first file with this content to the name. That name was already a link to the
 /// same file, so the operation changed nothing.
 #[test]
-fn p10_content_under_several_names_registered_again_under_one_of_them_is_taken_over_there() {
+fn content_under_several_names_registered_again_under_one_of_them_is_taken_over_there() {
     let (mut sim, node, core, store) = replica(13);
     let first = segment(1, "a.seg", 9000);
     let second = of_bytes(2, "b.seg", first.bytes.to_vec());
@@ -101,7 +101,7 @@ fn p10_content_under_several_names_registered_again_under_one_of_them_is_taken_o
 }
 
 #[test]
-fn p10_content_that_has_rotted_or_was_changed_is_shared_with_nobody_and_counts_no_more() {
+fn content_that_has_rotted_or_was_changed_is_not_shared_and_no_longer_counts() {
     for is_rot in [true, false] {
         let (mut sim, node, core, store) = replica(21);
         let first = segment(1, "a.seg", CHUNK_BYTES + 70_000);
@@ -129,7 +129,7 @@ fn p10_content_that_has_rotted_or_was_changed_is_shared_with_nobody_and_counts_n
 
 /// A small file is read through the page cache, which keeps the content that the disk has lost.
 #[test]
-fn p10_damage_beneath_the_page_cache_is_not_shared_and_repairs_nothing() {
+fn damage_beneath_the_page_cache_is_not_shared_and_repairs_nothing() {
     for (is_unreadable, is_repair) in [(false, false), (false, true), (true, false), (true, true)] {
         let disk = DiskOptions { reflink: false, ..DiskOptions::default() };
         let (mut sim, node, core, store) =

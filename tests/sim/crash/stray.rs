@@ -88,7 +88,7 @@ fn every_step(sabotage: Sabotage, how: How, seed: u64) -> Vec<String> {
 }
 
 #[test]
-fn what_was_deleted_while_the_node_was_down_leaves_no_file_wherever_it_was_cut() {
+fn a_segment_deleted_while_the_node_was_down_leaves_no_file_after_a_crash_at_any_step() {
     for how in [How::Kill, How::PowerCut] {
         for seed in Seeds::one_of(1..=4) {
             assert_eq!(every_step(Sabotage::None, how, seed), [""; 0], "{how:?}");
@@ -129,7 +129,7 @@ pub fn land_to(
 }
 
 #[test]
-fn a_landing_that_was_cut_behind_its_rename_is_held_at_the_next_start_and_not_fetched() {
+fn a_landing_that_was_interrupted_after_its_rename_is_held_at_the_next_start_and_not_fetched() {
     for (seed, how) in (1..=20).zip([How::Kill, How::PowerCut].into_iter().cycle()) {
         for step in [Step::DirSynced, Step::Recorded] {
             let (mut sim, node, core, store) = replica(seed);
@@ -156,7 +156,7 @@ fn a_landing_that_was_cut_behind_its_rename_is_held_at_the_next_start_and_not_fe
 }
 
 #[test]
-fn an_intent_that_came_to_nothing_takes_no_file_of_somebody_elses() {
+fn an_unfinished_intent_claims_no_foreign_file() {
     for (seed, is_same_number) in (1..=10).zip([false, true].into_iter().cycle()) {
         let (mut sim, node, core, store) = replica(seed);
         let segment = segment(1, "a.seg", 1000);
@@ -202,7 +202,7 @@ fn an_intent_that_came_to_nothing_takes_no_file_of_somebody_elses() {
 }
 
 #[test]
-fn a_landing_that_failed_behind_its_rename_leaves_a_file_that_is_replaced_or_removed() {
+fn a_landing_that_failed_after_its_rename_leaves_a_file_that_is_replaced_or_removed() {
     for is_wanted in [false, true] {
         // The faults hit the fsync of the folder, or the fsyncs of the record and of the inventory that replaces it.
         // The fsync of the intent succeeds.
@@ -256,7 +256,7 @@ fn the_file_of_the_last_of_several_failed_landings_is_removed() {
 }
 
 #[test]
-fn an_inventory_of_the_version_before_is_read_and_gone_on_with_as_one_of_ours() {
+fn an_old_inventory_is_read_and_extended() {
     let (mut sim, node, core, store) = replica(1);
     let (first, second) = (segment(1, "a.seg", 10), segment(2, "b.seg", 20));
     let (ours, landed) = (store.clone(), first.clone());
@@ -290,7 +290,7 @@ fn an_inventory_of_the_version_before_is_read_and_gone_on_with_as_one_of_ours() 
 
 /// Regression test: the whole segment was fetched again.
 #[test]
-fn a_landing_that_a_full_disk_left_without_its_record_is_ended_when_there_is_room_and_nothing_is_fetched() {
+fn a_landing_without_its_record_is_completed_without_a_fetch_when_the_disk_has_space() {
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let (old, new) = (segment(1, "x/a.seg", 900), segment(2, "x/a.seg", 3 * CHUNK_BYTES));
@@ -333,7 +333,7 @@ fn a_landing_that_a_full_disk_left_without_its_record_is_ended_when_there_is_roo
 ///
 /// Regression test: its record was written after the removal.
 #[test]
-fn a_removal_waits_for_the_record_of_a_landing_that_is_being_ended() {
+fn a_removal_waits_for_the_record_of_a_landing_that_is_being_completed() {
     let (mut sim, node, core, store) = replica(1);
     let segment = segment(2, "a.seg", 1000);
     let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("inventory").skip(1);
@@ -357,7 +357,7 @@ fn a_removal_waits_for_the_record_of_a_landing_that_is_being_ended() {
 }
 
 #[test]
-fn a_landing_without_its_record_is_not_ended_with_what_somebody_else_has_put_there_or_over_a_newer_one() {
+fn a_landing_without_its_record_is_not_completed_with_a_foreign_file_or_over_a_newer_version() {
     for is_replaced in [false, true] {
         let (mut sim, node, core, store) = replica(1);
         let segment = segment(2, "a.seg", 1000);
@@ -387,7 +387,7 @@ fn a_landing_without_its_record_is_not_ended_with_what_somebody_else_has_put_the
 
 /// The content alone does not show to whom a file belongs.
 #[test]
-fn a_file_of_somebody_elses_with_the_segment_s_own_content_is_not_taken_for_the_one_that_was_announced() {
+fn a_foreign_file_with_equal_content_does_not_match_an_intent() {
     let (mut sim, node, core, store) = replica(1);
     let segment = segment(1, "a.seg", 1000);
     land_to(&mut sim, &core, &store, &segment, (Step::Renamed, Edge::Before));

@@ -85,20 +85,20 @@ fn cut_at_every_step(older: Option<&Segment>, made: &Segment) {
 }
 
 #[test]
-fn s6_what_a_checkpoint_took_has_its_name_or_nothing_is_left_of_it_after_a_cut_at_any_step() {
+fn a_captured_file_has_its_name_or_is_gone_after_a_power_cut_at_any_step() {
     cut_at_every_step(None, &segment(2, "db/state", 2 * CHUNK_BYTES));
     cut_at_every_step(None, &segment(2, "state", 5000));
 }
 
 #[test]
-fn s6_the_checkpoint_before_stands_until_the_one_behind_it_does_after_a_cut_at_any_step() {
+fn the_previous_checkpoint_stays_until_the_next_is_complete_after_a_power_cut_at_any_step() {
     let older = segment(1, "db/state", 6000);
     cut_at_every_step(Some(&older), &segment(2, "db/state", 2 * CHUNK_BYTES));
 }
 
 /// The name then belongs to the engine, and its file stays. The pin keeps the checkpoint.
 #[test]
-fn s6_what_the_engine_puts_under_the_name_meanwhile_stays() {
+fn a_file_that_the_engine_puts_under_the_name_meanwhile_stays() {
     let (mut sim, node, core, store) = replica(1);
     let made = segment(2, "a.seg", 7000);
     let name = captured(&mut sim, node, &made);
@@ -119,7 +119,7 @@ fn s6_what_the_engine_puts_under_the_name_meanwhile_stays() {
 }
 
 #[test]
-fn s6_what_is_not_ours_is_refused_before_anything_is_taken() {
+fn a_path_with_a_foreign_file_is_refused_before_the_capture() {
     let (mut sim, node, core, store) = replica(2);
     let made = segment(2, "a.seg", 7000);
     let name = captured(&mut sim, node, &made);
@@ -137,7 +137,7 @@ fn s6_what_is_not_ours_is_refused_before_anything_is_taken() {
 
 /// Two checkpoints are committed one after the other, but the file of the second one lands first.
 #[test]
-fn s6_a_checkpoint_that_comes_late_does_not_take_the_newer_one_s_name() {
+fn a_checkpoint_that_comes_late_does_not_take_the_newer_ones_name() {
     let (mut sim, node, core, store) = replica(3);
     let (late, new) = (segment(2, "a.seg", 7000), segment(3, "a.seg", 8000));
     let names = [&late, &new].map(|of| captured(&mut sim, node, of));

@@ -225,7 +225,7 @@ fn the_inventory_is_read_as_its_vector() {
 }
 
 #[test]
-fn m5_the_queue_of_a_registrar_is_written_and_read_as_its_vectors() {
+fn the_queue_of_a_registrar_is_written_and_read_as_its_vectors() {
     let (heads, batches) = (vectors(&text(), "queue"), vectors(&text(), "batch"));
     let ([head], [batch]) = (&heads[..], &batches[..]) else { panic!("one head, one batch") };
     let update = Change::Update(NewSegment {
@@ -261,7 +261,7 @@ fn m5_the_queue_of_a_registrar_is_written_and_read_as_its_vectors() {
 }
 
 #[test]
-fn m6_events_are_written_and_read_as_their_vectors() {
+fn events_are_written_and_read_as_their_vectors() {
     let vectors = vectors(&text(), "events");
     let [head, batch] = &vectors[..] else { panic!("one head, one batch") };
     let salt = u64::from_le_bytes(head.of("salt").try_into().unwrap());

@@ -106,7 +106,7 @@ fn a_frame_cut_at_any_length_is_refused() {
 }
 
 #[test]
-fn a_body_with_bytes_behind_it_is_refused() {
+fn a_body_with_trailing_bytes_is_refused() {
     run(60, |chance| {
         let pool = Bodies::new(chance);
         for kind in Kind::ALL {

@@ -55,7 +55,7 @@ fn founded(cluster: &mut Cluster) {
 
 /// If a member never answers, the founding ends after its timeout and names that member. The next attempt succeeds.
 #[test]
-fn a_member_that_never_answers_ends_a_founding_in_time_with_its_name_and_the_next_goes_well() {
+fn a_founding_times_out_naming_the_silent_member_and_the_next_one_succeeds() {
     let (mut cluster, asked) = asked(1);
     let (answer, after) = answer(&mut cluster, asked);
     let error = answer.expect_err("nobody else can be reached");
@@ -66,7 +66,7 @@ fn a_member_that_never_answers_ends_a_founding_in_time_with_its_name_and_the_nex
 
 /// If members answer and then disappear, the founding ends with an error. It continues when they are back.
 #[test]
-fn members_that_answer_and_go_away_end_a_founding_that_goes_on_when_they_are_back() {
+fn a_founding_fails_when_members_go_away_and_resumes_when_they_return() {
     let (mut cluster, asked) = asked(2);
     cluster.sim.heal();
     let members = |cluster: &Cluster| {
@@ -83,7 +83,7 @@ fn members_that_answer_and_go_away_end_a_founding_that_goes_on_when_they_are_bac
 
 /// No core of the node runs while the test sends its requests, so the mailbox fills up and the next request is refused.
 #[test]
-fn what_a_node_has_no_place_to_take_is_refused_as_busy_at_once_and_what_it_took_is_answered() {
+fn requests_beyond_the_limit_are_refused_as_busy_at_once_and_accepted_ones_are_answered() {
     let mut cluster = Cluster::new(3, SimOptions::default(), three());
     cluster.working = false;
     assert!(cluster.until(secs(20), |cluster| cluster.is_founded()).expect("no checker minds"));

@@ -94,13 +94,13 @@ fn run(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn n2_idle_groups_sleep_and_wake_for_changes_and_losses() {
+fn idle_groups_sleep_and_wake_for_changes_and_losses() {
     seeds::campaign(Seeds::one_of(1..=2), run);
 }
 
 /// A leader that is cut off while it sleeps still takes itself for the leader. It must not answer for the manifest.
 #[test]
-fn n2_a_sleeping_leader_that_was_replaced_confirms_nothing() {
+fn a_sleeping_leader_that_was_replaced_confirms_nothing() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 3, shards: 1, ..three() })?;
         let cluster = &mut placed.cluster;
@@ -152,7 +152,7 @@ fn a_leader_without_a_majority_reports_that_although_an_emptied_voter_runs() {
 /// A new holder drops announcements until it knows the members, and its own ones kept the holder from repeating them.
 /// So it did not learn that it can fetch a file which its engine had replaced, and the move took over a minute.
 #[test]
-fn n2_an_origin_that_returns_to_an_idle_shard_fetches_the_file_that_it_has_replaced() {
+fn an_origin_that_returns_to_an_idle_shard_fetches_the_file_that_it_has_replaced() {
     seeds::campaign(Seeds::one_of(7..=10), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 3, shards: 1, ..three() })?;
         let (shard, options) =

@@ -69,7 +69,7 @@ fn corrupted(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn no_unverified_byte_finds_chunks_that_nobody_hashed() {
+fn the_checker_no_unverified_byte_finds_chunks_that_were_not_hashed() {
     seeds::campaign(Seeds::one_of(1..=4), corrupted);
     found_by("no_unverified_byte", Broken::ChunksUnverified, 1, corrupted);
 }
@@ -93,7 +93,7 @@ fn cut_off(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn fetched_once_finds_an_attempt_that_begins_anew() {
+fn the_checker_fetched_once_finds_an_attempt_that_begins_anew() {
     seeds::campaign(Seeds::one_of(1..=8), cut_off);
     found_by("fetched_once", Broken::ProgressForgotten, 3, cut_off);
 }
@@ -114,7 +114,7 @@ fn elections(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
+fn the_checker_one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
     seeds::campaign(Seeds::one_of(1..=1), elections);
     let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 2, elections);
     assert!(what.contains("leads and so does"), "seed {seed}: {what}");
@@ -135,7 +135,7 @@ fn darkness(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
+fn the_checker_no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
     seeds::campaign(Seeds::one_of(1..=4), darkness);
     found_by("no_lost_commit", Broken::EntriesUnflushed, 5, darkness);
 }
@@ -183,7 +183,7 @@ fn burst(seed: u64) -> Result<u64, Found> {
 
 /// This product starts as many fetches at a time as there are missing segments.
 #[test]
-fn bounded_finds_as_many_fetches_as_there_are_segments() {
+fn the_checker_bounded_finds_an_unlimited_number_of_fetches() {
     let peak = burst(1).expect("a sound product stays within its bounds");
     assert!(peak > 200, "only {peak} fetches at a time: the bound is not near");
     let found = with(Broken::FetchesUnbounded, || burst(1)).expect_err("it is unbounded");
@@ -233,7 +233,7 @@ fn sent_again(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn applied_once_finds_a_session_that_forgets_what_it_has_answered() {
+fn the_checker_applied_once_finds_a_session_that_forgets_what_it_has_answered() {
     seeds::campaign(Seeds::one_of(1..=4), sent_again);
     found_by("applied_once", Broken::AnswerForgotten, 1, sent_again);
 }

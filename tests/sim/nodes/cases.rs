@@ -72,7 +72,7 @@ fn two_have_it(seed: u64, chunks: usize) -> (Cluster, usize) {
 }
 
 #[test]
-fn t3_a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched_twice() {
+fn a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched_twice() {
     for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 6);
         let half = |cluster: &mut Cluster| {
@@ -96,7 +96,7 @@ fn t3_a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched_t
 }
 
 #[test]
-fn r3_a_chunk_that_has_rotted_at_its_source_is_fetched_alone_from_another_holder() {
+fn a_chunk_that_has_rotted_at_its_source_is_fetched_alone_from_another_holder() {
     for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 5);
         // Of two holders, the one with the lower number is asked first.
@@ -113,7 +113,7 @@ fn r3_a_chunk_that_has_rotted_at_its_source_is_fetched_alone_from_another_holder
 
 /// The lag of a node is reported in missing segments, in bytes, and as the time since which segments are missing.
 #[test]
-fn p9_what_a_node_lacks_is_told_in_bytes_and_in_time_until_it_has_landed() {
+fn the_lag_of_a_node_is_reported_in_bytes_and_time_until_the_segments_land() {
     for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 6);
         let lag = |cluster: &Cluster| {
@@ -225,7 +225,7 @@ fn away_for_a_snapshot(seed: u64) -> Cluster {
 
 /// A node that was down for long gets the manifest as a snapshot, and then fetches the segments that it names.
 #[test]
-fn m7_a_node_that_was_away_gets_the_manifest_by_snapshot_and_the_segments_behind_it() {
+fn a_node_that_was_away_gets_the_manifest_by_snapshot_and_then_the_segments() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = away_for_a_snapshot(seed);
         sound(seed, cluster.settle());
@@ -235,7 +235,7 @@ fn m7_a_node_that_was_away_gets_the_manifest_by_snapshot_and_the_segments_behind
 
 /// Segments that become known through a snapshot are counted as found by a walk through the manifest.
 #[test]
-fn p9_what_comes_by_snapshot_is_counted_as_found_by_a_walk() {
+fn segments_from_a_snapshot_are_counted_as_found_by_a_walk() {
     let mut cluster = away_for_a_snapshot(1);
     let found = |cluster: &mut Cluster| stats(cluster, THREE, |stats| stats.walk.found.get()) > Some(0);
     assert!(sound(1, cluster.until(secs(30), found)), "a walk has passed the snapshot");

@@ -186,7 +186,7 @@ fn losing_its_vote(seed: u64) -> Result<bool, Found> {
 }
 
 #[test]
-fn r2_a_leader_that_has_lost_its_vote_hands_over() {
+fn a_leader_that_has_lost_its_vote_hands_over() {
     seeds::campaign(Seeds::one_of(1..=VOTES), |seed| losing_its_vote(seed).map(drop));
     // Few runs reach this state, and each change of the product moves it to other seeds.
     let leads_without = |seed| sound(seed, losing_its_vote(seed)).then_some(());
@@ -195,14 +195,14 @@ fn r2_a_leader_that_has_lost_its_vote_hands_over() {
 
 /// This product lets a leader continue after it has lost its vote.
 #[test]
-fn that_a_leader_without_a_vote_stays_is_found() {
+fn the_checkers_find_that_a_leader_without_a_vote_stays() {
     found_by("voters lead", Broken::LeadsWithoutVote, 6, |seed| losing_its_vote(seed).map(drop));
 }
 
 /// Removes the node that leads all groups while its links to the others are down. The others have to complete the
 /// removal without it.
 #[test]
-fn r3_a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {
+fn a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;

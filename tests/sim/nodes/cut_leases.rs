@@ -181,7 +181,7 @@ impl Scene {
 }
 
 #[test]
-fn k3_the_first_writer_of_a_directory_has_its_files_and_waits_for_every_holder() {
+fn the_first_writer_of_a_directory_has_its_files_and_waits_for_every_holder() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 3, &[1, 2, 3])?;
         scene.offer(&[1], Empty, true);
@@ -197,7 +197,7 @@ fn k3_the_first_writer_of_a_directory_has_its_files_and_waits_for_every_holder()
 }
 
 #[test]
-fn k3_an_operator_chooses_among_directories_with_files_and_may_choose_an_empty_one() {
+fn an_operator_chooses_among_directories_with_files_and_may_choose_an_empty_one() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 4, &[1, 2, 3])?;
         scene.offer(&[1, 2], HasFiles, true);
@@ -214,7 +214,7 @@ fn k3_an_operator_chooses_among_directories_with_files_and_may_choose_an_empty_o
 }
 
 #[test]
-fn k3_the_lease_of_a_directory_follows_files_and_runners() {
+fn the_lease_of_a_directory_follows_files_and_runners() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 3, &[1, 2, 3])?;
         scene.offer(&[1, 2, 3], Empty, false);
@@ -238,7 +238,7 @@ fn k3_the_lease_of_a_directory_follows_files_and_runners() {
 }
 
 #[test]
-fn k3_a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_restart() {
+fn a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 5, &[2, 3, 4, 5])?;
         let (epoch, rule) = (scene.epoch(), LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() });
@@ -267,7 +267,7 @@ fn k3_a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_restart
 }
 
 #[test]
-fn k3_a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
+fn a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
     seeds::campaign(Seeds::all_of(1..=2), |seed| {
         let all = [1, 2, 3, 4, 5];
         let mut scene = Scene::found(seed, 5, &all)?;
@@ -289,7 +289,7 @@ fn k3_a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
 }
 
 #[test]
-fn k3_a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
+fn a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 3, &[1, 2, 3])?;
         scene.is_stubborn = true;
@@ -315,7 +315,7 @@ fn k3_a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
 }
 
 #[test]
-fn k3_a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() {
+fn a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 5, &[2, 3, 4])?;
         scene.is_stubborn = true;
@@ -340,7 +340,7 @@ fn k3_a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() {
 }
 
 #[test]
-fn k3_a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
+fn a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
     seeds::campaign(Seeds::all_of(1..=2), |seed| {
         let mut scene = Scene::running(seed, 4, &[2, 3])?;
         if seed % 2 == 0 {
@@ -357,7 +357,7 @@ fn k3_a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
 }
 
 #[test]
-fn k3_the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the_section() {
+fn the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the_section() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 4, &[2])?;
         let epoch = scene.epoch();
@@ -381,7 +381,7 @@ fn k3_the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the_s
 }
 
 #[test]
-fn k3_a_wait_for_a_majority_of_copies_counts_the_voters_after_a_move() {
+fn a_wait_for_a_majority_of_copies_counts_the_voters_after_a_move() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 3, &[2])?;
         let refusal = || Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Write).path("staging").times(u64::MAX);
@@ -400,7 +400,7 @@ fn k3_a_wait_for_a_majority_of_copies_counts_the_voters_after_a_move() {
 
 /// A shard ignores a fence that is not higher, so each change of the holder has to raise the epoch.
 #[test]
-fn k3_any_commands_keep_the_lease_with_the_sections_and_the_rule_of_an_operator_and_snapshots_read_back() {
+fn any_commands_keep_the_lease_with_the_sections_and_the_rule_of_an_operator_and_snapshots_read_back() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let (scene, lease) = (Scene::found(seed, 4, &[1])?, LeaseId::writer(SHARD));
         let (mut state, mut set, draw) =

@@ -484,11 +484,11 @@ fn campaign(part: u64) {
 }
 
 #[test]
-fn r1_logs_are_lost_and_no_other_takes_their_place_first_half() {
+fn lost_logs_break_no_promise_first_half() {
     campaign(0);
 }
 
 #[test]
-fn r1_logs_are_lost_and_no_other_takes_their_place_second_half() {
+fn lost_logs_break_no_promise_second_half() {
     campaign(1);
 }

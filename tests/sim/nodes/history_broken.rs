@@ -40,64 +40,64 @@ fn is_found_in(first: u64, broken: Broken, recorded: u64, scene: impl Fn(u64) ->
 
 /// In this product a log takes memberships that mean its predecessor for its own.
 #[test]
-fn that_a_log_takes_itself_for_the_one_before_is_found() {
+fn the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor() {
     is_found(Broken::PredecessorTaken, 14);
 }
 
 #[test]
-fn that_a_missing_log_begins_anew_unnoticed_is_found() {
+fn the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
     is_found_from(121, Broken::LogLossForgotten, 211);
 }
 
 #[test]
-fn that_missing_newest_files_of_a_log_go_unnoticed_is_found() {
+fn the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
     is_found_in(1, Broken::NewestLossForgotten, 1, newest_gone);
 }
 
 /// In this product a leader does not tell a member that its log lacks entries which the member had acknowledged.
 #[test]
-fn that_nobody_tells_a_node_that_was_set_back_is_found() {
+fn the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
     is_found(Broken::ReversionIgnored, 1);
 }
 
 /// In this product a node founds a cluster without checking whether one exists.
 #[test]
-fn that_an_emptied_founder_founds_a_second_cluster_is_found() {
+fn the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
     is_found(Broken::FoundedUnheard, 9);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
 #[test]
-fn that_rejoin_takes_all_votes_of_a_node_is_found() {
+fn the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
     is_found(Broken::RejoinRenews, 61);
 }
 
 #[test]
-fn that_a_leader_without_a_quorum_keeps_its_followers_is_found() {
+fn the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
     is_found(Broken::QuorumLossUnprobed, 10);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
 #[test]
-fn that_a_snapshot_outruns_the_log_is_found() {
+fn the_checkers_find_that_a_snapshot_outruns_the_log() {
     is_found_in(1, Broken::SnapshotOutrunsLog, 10, outruns);
 }
 
 /// In this product a leader keeps asking its log for purged entries, and sends the member neither them nor a snapshot.
 #[test]
-fn that_a_follower_waits_for_purged_entries_is_found() {
+fn the_checkers_find_that_a_follower_waits_for_purged_entries() {
     is_found_in(1, Broken::PurgedAwaited, 17, purged);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
 /// reached.
 #[test]
-fn that_a_replica_that_begins_anew_refuses_its_leader_is_found() {
+fn the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
     is_found_from(85, Broken::PlacementEarly, 92);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
 #[test]
-fn that_a_node_that_was_set_back_repeats_numbers_is_found() {
+fn the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
     is_found_from(121, Broken::NumbersRepeated, 212);
 }

@@ -90,7 +90,7 @@ fn delete(session: SessionId) -> Command {
 }
 
 #[test]
-fn a_member_uses_and_retires_its_own_sessions_and_no_other_node_s() {
+fn a_member_uses_and_retires_its_own_sessions_and_none_of_another_node() {
     let mut scene = scene(1);
     let (own, theirs) = (SessionId::of(scene.bad, [1; 8]), SessionId::of(scene.victim, [1; 8]));
     assert_eq!(status(&mut scene, &Command::OpenSession { session: own }), APPLIED);

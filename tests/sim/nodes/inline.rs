@@ -155,7 +155,7 @@ fn the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
 
 /// The log cannot be cut before a file that is not flushed yet.
 #[test]
-fn registrations_do_not_run_away_from_the_flushes_of_their_files() {
+fn registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() {
     seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 1, ..three() })?;
         let (cluster, node) = (&mut placed.cluster, NodeId(1));

@@ -160,7 +160,7 @@ pub(super) fn check_epochs(cluster: &Cluster) -> Result<(), Found> {
 }
 
 #[test]
-fn k3_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
+fn a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
     let longest = std::cell::Cell::new(Nanos(0));
     seeds::campaign(Seeds::two_of(1..=24), |seed| {
         let mut leases = Leases::begin(seed)?;
@@ -178,7 +178,7 @@ fn k3_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
 
 /// The new leader asked all members before it granted the lease. Its time limit did not cover the dial.
 #[test]
-fn k3_a_primary_that_stays_without_power_does_not_delay_its_successor() {
+fn a_primary_that_stays_without_power_does_not_delay_its_successor() {
     seeds::campaign(Seeds::two_of(1..=6), |seed| {
         let mut leases = Leases::begin(seed)?;
         let primary = leases.primaries()[0].0;
@@ -191,7 +191,7 @@ fn k3_a_primary_that_stays_without_power_does_not_delay_its_successor() {
 }
 
 #[test]
-fn k3_a_switchover_by_hand_refuses_no_write() {
+fn a_switchover_by_hand_refuses_no_write() {
     seeds::campaign(Seeds::two_of(1..=12), |seed| {
         let mut leases = Leases::begin(seed)?;
         leases.work(secs(1))?;

@@ -1,4 +1,4 @@
-//! P6: nodes with several cores. Free cores fetch parts of a large segment, whatever happens to the node meanwhile.
+//! Nodes with several cores. Free cores fetch parts of a large segment, whatever happens to the node meanwhile.
 
 use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{Nanos, NodeId, ShardId};
@@ -53,7 +53,7 @@ fn brought(seed: u64, cluster: &mut Cluster, chunks: u64) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_free_cores_of_a_node_bring_their_part_and_every_chunk_comes_once() {
+fn slow_free_cores_of_a_node_fetch_their_part_and_every_chunk_comes_once() {
     for seed in Seeds::one_of(1..=2) {
         let mut cluster = two(seed);
         assert!(sound(seed, cluster.until(secs(60), holds)), "seed {seed}");
@@ -68,7 +68,7 @@ fn slow_p6_free_cores_of_a_node_bring_their_part_and_every_chunk_comes_once() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_a_node_that_goes_while_its_cores_help_comes_to_hold_the_right_bytes() {
+fn slow_a_node_that_fails_while_its_cores_help_ends_with_the_right_bytes() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = two(seed);
         brought(seed, &mut cluster, 3 * seed);
@@ -86,7 +86,7 @@ fn slow_p6_a_node_that_goes_while_its_cores_help_comes_to_hold_the_right_bytes()
 }
 
 #[test]
-fn p6_a_new_version_takes_the_place_of_one_that_several_cores_bring() {
+fn a_new_version_takes_the_place_of_one_that_several_cores_fetch() {
     for seed in Seeds::one_of(1..=2) {
         let mut cluster = two(seed);
         brought(seed, &mut cluster, 8);

@@ -1,4 +1,4 @@
-//! P10: content that another shard of the node holds is linked and not fetched, also across cores.
+//! Content that another shard of the node holds is linked and not fetched, also across cores.
 
 use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{NodeId, ShardId};
@@ -54,7 +54,7 @@ fn two(seed: u64, cores: u16) -> Cluster {
 }
 
 #[test]
-fn p10_content_of_another_shard_is_linked_on_the_same_core_and_over_cores() {
+fn content_of_another_shard_is_linked_on_the_same_core_and_over_cores() {
     for cores in [1, 2, 3] {
         for seed in Seeds::one_of(1..=2) {
             let mut cluster = two(seed, cores);
@@ -77,7 +77,7 @@ fn p10_content_of_another_shard_is_linked_on_the_same_core_and_over_cores() {
 }
 
 #[test]
-fn p10_where_shards_cannot_be_linked_to_each_other_the_bytes_are_copied_on_the_node() {
+fn where_shards_cannot_be_linked_to_each_other_the_bytes_are_copied_on_the_node() {
     let mut cluster = two(3, 2);
     cluster.sim.fault(TWO, Rule::new(Fault::Fail(Errno::CROSSES)).on(OpKind::Link));
     register(3, &mut cluster, SECOND, "second");
@@ -88,7 +88,7 @@ fn p10_where_shards_cannot_be_linked_to_each_other_the_bytes_are_copied_on_the_n
 }
 
 #[test]
-fn p10_rotten_content_of_another_shard_is_fetched() {
+fn rotten_content_of_another_shard_is_fetched() {
     for cores in [1, 2] {
         let mut cluster = two(4, cores);
         let file = format!("{ROOT}/shard-0000/segments/first");
@@ -127,7 +127,7 @@ fn going(seed: u64, copies: bool, sabotage: Sabotage) -> Result<(), Found> {
 }
 
 #[test]
-fn p10_a_node_that_goes_while_it_links_comes_to_hold_the_right_bytes() {
+fn a_node_that_fails_while_it_links_ends_with_the_right_bytes() {
     for seed in Seeds::one_of(1..=20) {
         sound(seed, going(seed, false, Sabotage::None));
         sound(seed, going(seed, true, Sabotage::None));
@@ -136,7 +136,7 @@ fn p10_a_node_that_goes_while_it_links_comes_to_hold_the_right_bytes() {
 
 /// With this sabotage a copied segment gets its final name before its data is durable.
 #[test]
-fn p10_a_copy_that_is_named_before_it_is_durable_is_found() {
+fn a_copy_that_is_named_before_it_is_durable_is_found() {
     let attempt = |seed| going(seed, true, Sabotage::RenameWithoutDataSync).err();
     let (_, found) = search("RenameWithoutDataSync", 39, 1..=100, attempt);
     eprintln!("{}: {}", found.checker, found.what);

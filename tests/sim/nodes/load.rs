@@ -21,7 +21,7 @@ fn heard(cluster: &Cluster) -> u32 {
 }
 
 #[test]
-fn a_node_that_serves_tells_the_others_how_much_and_when_it_has_done_so() {
+fn a_serving_node_announces_its_load_and_the_end_of_it() {
     let mut cluster = Cluster::new(1, SimOptions::default(), three());
     cluster.working = false;
     assert!(cluster.until(secs(20), |cluster| cluster.is_founded()).expect("no checker minds"));

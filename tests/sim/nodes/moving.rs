@@ -158,7 +158,7 @@ fn run(seed: u64, struck: &Struck) -> Result<(), Found> {
 }
 
 #[test]
-fn r1_a_cluster_takes_writes_again_wherever_its_nodes_have_moved() {
+fn a_cluster_takes_writes_again_wherever_its_nodes_have_moved() {
     let struck = RefCell::default();
     seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| run(seed, &struck));
     eprintln!("{:?}", struck.borrow());

@@ -253,13 +253,13 @@ fn run(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn x3_a_partition_in_one_direction_ends_within_ten_seconds_in_leaders_that_take_writes() {
+fn a_partition_in_one_direction_ends_within_ten_seconds_in_leaders_that_take_writes() {
     seeds::campaign(Seeds::one_of(4..=35), run);
 }
 
 /// Call-backs reach a node that has moved. They must not hide that its address is outdated.
 #[test]
-fn r1_a_node_that_calls_back_from_a_new_address_gets_that_address_agreed() {
+fn a_node_that_calls_back_from_a_new_address_gets_that_address_agreed() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let shape = Shape { cores: 1 + (seed % 2) as u16, ..three() };
         let cluster = &mut Placed::found(seed, shape)?.cluster;

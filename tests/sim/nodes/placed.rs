@@ -282,12 +282,12 @@ fn run(seed: u64) -> Result<(), Found> {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_n2_shards_move_to_their_nodes_and_no_segment_ever_has_fewer_copies() {
+fn slow_shards_move_to_their_nodes_and_no_segment_ever_has_fewer_copies() {
     seeds::campaign(Seeds::one_of(1..=1), run);
 }
 
 #[test]
-fn n2_a_cluster_that_grows_gives_its_new_nodes_their_shards() {
+fn a_cluster_that_grows_gives_its_new_nodes_their_shards() {
     seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let shape = Shape { nodes: 5, shards: 6, cores: 1 + (seed % 2) as u16, grows: true, ..three() };
         let mut placed = Placed::found(seed, shape)?;
@@ -332,7 +332,7 @@ fn n2_a_cluster_that_grows_gives_its_new_nodes_their_shards() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_n2_restarts_move_nothing_and_a_lost_zone_is_replaced() {
+fn slow_restarts_move_nothing_and_a_lost_zone_is_replaced() {
     seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 6, shards: 4, ..three() })?;
         let zones = ["a", "b", "c"];

@@ -229,20 +229,20 @@ fn scene(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn r1_a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_nothing() {
+fn a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_nothing() {
     seeds::campaign(Seeds::one_of(1..=SEEDS), scene);
 }
 
 /// This product lets an old node join the recovered cluster although only that node has some changes.
 #[test]
-fn that_a_node_joins_although_changes_are_lost_by_it_is_found() {
+fn the_checkers_find_that_a_node_joins_although_changes_are_lost_by_it() {
     let (seed, _) = found_by("recovered", Broken::JoinsWithLoss, 1, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }
 
 /// In this product all generations of a cluster have the same id on the wire.
 #[test]
-fn that_generations_are_not_told_apart_is_found() {
+fn the_checkers_find_that_generations_are_not_told_apart() {
     let (seed, _) = found_by("recovered", Broken::GenerationUnmarked, 1, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }

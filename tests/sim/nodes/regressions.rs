@@ -49,7 +49,7 @@ fn an_origin_whose_disk_refuses_the_pin_pins_again() {
 /// Campaign seeds 35 and 36: a node started before it had its log back. It took the segments of later entries for
 /// surplus and removed them. When all nodes started at once, every replica was lost.
 #[test]
-fn what_the_log_has_not_come_back_to_yet_is_not_removed() {
+fn segments_of_entries_that_are_not_replayed_yet_are_not_removed() {
     for seed in Seeds::one_of(1..=6) {
         let mut cluster = quiet(seed);
         for number in 0..5_u64 {
@@ -143,7 +143,7 @@ fn a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
 /// Campaign seeds 1 and 20: the installed index passed segments that the node had not looked for yet. This happened
 /// after a start from a snapshot, and after a snapshot from the leader.
 #[test]
-fn installed_does_not_pass_what_a_snapshot_brought_and_nobody_has_looked_for() {
+fn the_installed_index_does_not_pass_unchecked_segments_of_a_snapshot() {
     for seed in Seeds::one_of(1..=4) {
         let shape = Shape { snapshot_entries: 16, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);

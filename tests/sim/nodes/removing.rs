@@ -91,7 +91,7 @@ fn a_removed_member_stays_until_no_group_needs_its_vote() {
 
 /// A node that had missed a removal found the member in its own state, and answered that it was added.
 #[test]
-fn r2_a_node_that_is_cut_off_confirms_no_change_of_the_members() {
+fn a_node_that_is_cut_off_confirms_no_change_of_the_members() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = assembled(seed, 5)?;
         let [one, gone, stale] = [1, 4, 5].map(NodeId);

@@ -47,7 +47,7 @@ fn seat(cluster: &Cluster, knows: NodeId, of: NodeId) -> Option<(bool, Incarnati
 
 /// A node with an emptied disk joins as a learner first and votes later. It does not found a second group.
 #[test]
-fn s8_a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
+fn a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
@@ -81,7 +81,7 @@ fn s8_a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
 
 /// Cuts the power of a leader while it gives a node its vote back. The next leader has to complete the change.
 #[test]
-fn s8_a_vote_that_is_given_half_when_its_leader_is_lost_is_given_whole_by_the_next() {
+fn a_promotion_that_a_lost_leader_left_half_done_is_completed_by_the_next() {
     let mut halves = 0;
     let seeds = Seeds::one_of(1..=6);
     for seed in &seeds {
@@ -122,7 +122,7 @@ fn leader_of_half(cluster: &Cluster, lost: NodeId) -> Option<NodeId> {
 
 /// A voter promises that committed segments exist on a majority, including their bytes.
 #[test]
-fn s8_a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {
+fn a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {
     for seed in Seeds::one_of(1..=2) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
@@ -150,7 +150,7 @@ fn s8_a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {
 
 /// A group of two voters stops if either of them fails, so the group must never have two.
 #[test]
-fn r2_a_group_of_one_grows_to_three_in_one_change() {
+fn a_group_of_one_grows_to_three_in_one_change() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), Shape { grows: true, ..three() });
         cluster.working = false;
@@ -174,7 +174,7 @@ fn r2_a_group_of_one_grows_to_three_in_one_change() {
 }
 
 #[test]
-fn r2_an_emptied_node_votes_in_the_cluster_group_within_a_second_of_its_start() {
+fn an_emptied_node_votes_in_the_cluster_group_within_a_second_of_its_start() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;

@@ -90,7 +90,7 @@ fn rotten(seed: u64, sums: &Sums) -> Result<(), Found> {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_x4_a_node_whose_log_rots_says_so_and_comes_back() {
+fn slow_a_node_whose_log_rots_says_so_and_comes_back() {
     let sums = Sums::default();
     let ran = seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| rotten(seed, &sums));
     let (damaged, refused) = (sums.damaged.get(), sums.refused.get());

@@ -172,7 +172,7 @@ fn rotten(seed: u64, sums: &mut BTreeMap<String, (u64, u64)>) -> Result<(), Foun
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_x4_a_node_whose_private_files_rot_starts_or_names_the_way_out() {
+fn slow_a_node_whose_private_files_rot_starts_or_names_the_way_out() {
     let sums = std::cell::RefCell::new(BTreeMap::new());
     let ran = seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| rotten(seed, &mut sums.borrow_mut()));
     let sums = sums.into_inner();

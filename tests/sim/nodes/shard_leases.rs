@@ -253,7 +253,7 @@ impl Run {
 }
 
 #[test]
-fn k3_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
+fn moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
     seeds::campaign(Seeds::one_of(1..=8), |seed| {
         let mut run = Run::found(seed, (4, 4), None)?;
         let shards = run.cluster.shards();
@@ -306,7 +306,7 @@ fn k3_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
 
 /// One shard without a majority kept the next primary from all shards.
 #[test]
-fn k3_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_leader() {
+fn shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_leader() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut run = Run::found(seed, (5, 6), None)?;
         run.place(3)?;
@@ -320,7 +320,7 @@ fn k3_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_l
 }
 
 #[test]
-fn k3_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
+fn a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
     seeds::campaign(Seeds::all_of(1..=2), |seed| {
         let (mut run, shard) = (Run::found(seed, (3, 2), None)?, ShardId(1));
         let patient = LeaseRule { silence_millis: 60_000, ..rule(LeaseMode::Automatic) };
@@ -343,7 +343,7 @@ fn k3_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
 /// The queue's changes were dropped when the compactor lease left the writer, and when an engine did not stop for a
 /// hand-over.
 #[test]
-fn k3_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
+fn queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let (mut run, shard) = (Run::found(seed, (3, 1), None)?, ShardId(0));
         let hand_over =
@@ -381,7 +381,7 @@ fn k3_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
 }
 
 #[test]
-fn k3_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
+fn below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut run = Run::found(seed, (4, 4), Some(Level::GROWING))?;
         run.place(3)?;
@@ -403,7 +403,7 @@ fn k3_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level(
 
 /// The primary took the shards that it lacks for unopened ones, and passed its lease on every three seconds.
 #[test]
-fn k3_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
+fn below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
     seeds::campaign(Seeds::one_of([1]), |seed| {
         let mut run = Run::found(seed, (5, 8), Some(Level::GROWING))?;
         run.place(3)?;
@@ -420,7 +420,7 @@ fn k3_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
 
 /// The fence lets the compactor open a session, and its engine registered and deleted anything through the queue.
 #[test]
-fn k4_one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue() {
+fn one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut run = Run::found(seed, (3, 2), None)?;
         let (shard, free, manual) = (ShardId(1), ShardId(0), rule(LeaseMode::Manual));

@@ -95,14 +95,14 @@ fn beside_catch_up(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn p7_limits_hold_and_live_has_its_share_beside_a_replica_that_catches_up() {
+fn limits_hold_and_live_work_has_its_share_beside_a_replica_that_catches_up() {
     seeds::campaign(Seeds::one_of(1..=6), beside_catch_up);
 }
 
 /// Three faults are found: chunks that pass before the limit allows it, chunks that bypass the limit, and live work
 /// that comes last.
 #[test]
-fn shares_respected_finds_chunks_that_pass_early_or_unasked_and_live_that_goes_last() {
+fn the_checker_shares_respected_finds_early_chunks_bypassed_limits_and_starved_live_work() {
     found_by("shares_respected", Broken::RateIgnored, 1, beside_catch_up);
     found_by("shares_respected", Broken::LimitPassedBy, 1, beside_catch_up);
     found_by("shares_respected", Broken::SharesIgnored, 1, beside_catch_up);

@@ -1,4 +1,4 @@
-//! P6: a large segment that several nodes want at once. Its origin sends it about once in all, whatever happens to the
+//! A large segment that several nodes want at once. Its origin sends it about once in all, whatever happens to the
 //! other nodes.
 
 use ringway::engine::{ChangeOptions, Durability};
@@ -57,7 +57,7 @@ fn begun(cluster: &mut Cluster) -> bool {
 }
 
 #[test]
-fn p6_weak_19_a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_to_each_replica_once() {
+fn a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_to_each_replica_once() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = four(seed);
         register(seed, &mut cluster);
@@ -79,7 +79,7 @@ fn p6_weak_19_a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_t
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_a_replica_that_is_killed_while_it_serves_on_costs_the_others_nothing_but_time() {
+fn slow_a_replica_that_is_killed_while_it_relays_costs_the_others_nothing_but_time() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = four(seed);
         register(seed, &mut cluster);
@@ -96,7 +96,7 @@ fn slow_p6_a_replica_that_is_killed_while_it_serves_on_costs_the_others_nothing_
 /// Regression test: a share was waited for as long as one of its chunks came every two seconds.
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_a_replica_behind_a_slow_line_costs_the_others_two_seconds_and_sends_no_more_then() {
+fn slow_a_replica_behind_a_slow_link_costs_the_others_two_seconds_and_sends_no_more_then() {
     for seed in Seeds::one_of(1..=3) {
         let mut cluster = four(seed);
         // At one megabyte per second, eight chunks take more than eight seconds.
@@ -118,7 +118,7 @@ fn slow_p6_a_replica_behind_a_slow_line_costs_the_others_two_seconds_and_sends_n
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_replicas_that_do_not_reach_each_other_get_all_of_it_from_the_origin() {
+fn slow_replicas_that_do_not_reach_each_other_get_all_of_it_from_the_origin() {
     for seed in Seeds::one_of(1..=3) {
         let mut cluster = four(seed);
         cluster.sim.partition(&[NodeId(2)], &[NodeId(3), NodeId(4)]);

@@ -69,7 +69,7 @@ fn says(shard: &PlacedShard, words: &str) -> bool {
 
 /// Shards without a majority held all slots, so no other shard was repaired. They were said to fetch their copies.
 #[test]
-fn n2_shards_without_a_majority_are_a_problem_and_the_others_are_repaired() {
+fn shards_without_a_majority_are_a_problem_and_the_others_are_repaired() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 5, shards: 5, ..three() })?;
         placed.change(|change| {
@@ -99,7 +99,7 @@ fn n2_shards_without_a_majority_are_a_problem_and_the_others_are_repaired() {
 }
 
 #[test]
-fn n2_a_shard_is_a_problem_although_no_living_node_holds_it() {
+fn a_shard_is_a_problem_although_no_living_node_holds_it() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut placed = Placed::found(seed, Shape { shards: 3, ..three() })?;
         placed.change(|change| change.copies = Some(1))?;
@@ -114,7 +114,7 @@ fn n2_a_shard_is_a_problem_although_no_living_node_holds_it() {
 
 /// A copy on a full disk held its slot, and its node was said to fetch it.
 #[test]
-fn n2_a_move_to_a_full_disk_lets_the_next_one_pass_and_goes_on_when_there_is_room() {
+fn a_move_to_a_full_disk_lets_the_next_one_pass_and_goes_on_when_there_is_space() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let shape = Shape { nodes: 4, shards: 2, cores: 1 + (seed % 2) as u16, ..three() };
         let mut placed = Placed::found(seed, shape)?;
@@ -140,7 +140,7 @@ fn n2_a_move_to_a_full_disk_lets_the_next_one_pass_and_goes_on_when_there_is_roo
 
 /// One node led six of seven groups.
 #[test]
-fn n2_leaders_are_spread_without_a_failed_call_and_then_stay() {
+fn leaders_are_spread_without_a_failed_call_and_then_stay() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut placed = Placed::found(seed, Shape { shards: 6, cores: 1 + (seed % 2) as u16, ..three() })?;
         if seed % 3 == 2 {
@@ -171,7 +171,7 @@ fn n2_leaders_are_spread_without_a_failed_call_and_then_stay() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_n2_a_leader_that_an_operator_chose_stays_and_a_drained_node_gets_no_group() {
+fn slow_a_leader_that_an_operator_chose_stays_and_a_drained_node_gets_no_group() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut placed = Placed::found(seed, Shape { shards: 6, ..three() })?;
         let reply = placed.engine().plan_member(NodeId(3), PlanChange::Drained(true), secs(5));
@@ -191,7 +191,7 @@ fn slow_n2_a_leader_that_an_operator_chose_stays_and_a_drained_node_gets_no_grou
 }
 
 #[test]
-fn n2_the_holder_of_the_writer_lease_comes_to_lead_its_shards() {
+fn the_holder_of_the_writer_lease_comes_to_lead_its_shards() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut placed = Placed::found(seed, Shape { shards: seed as u32, ..three() })?;
         let reply = placed.engine().plan_member(NodeId(3), PlanChange::Priority(200), secs(5));

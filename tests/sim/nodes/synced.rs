@@ -14,7 +14,7 @@ const SHARD: ShardId = ShardId(0);
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_s3_while_a_node_comes_back_and_is_synced_no_write_is_refused() {
+fn slow_while_a_node_comes_back_and_is_synced_no_write_is_refused() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.until(secs(20), |cluster| cluster.is_founded())?;

@@ -403,7 +403,7 @@ fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn w1_a_node_that_lost_its_disk_votes_when_acknowledged_records_are_safe_without_it() {
+fn a_node_that_lost_its_disk_votes_when_acknowledged_records_are_safe_without_it() {
     seeds::campaign(Seeds::one_of(1..=12), a_copy_is_lost);
 }
 
@@ -413,7 +413,7 @@ fn the_checker_finds_voters_that_lack_acknowledged_records() {
 }
 
 #[test]
-fn w1_a_replica_that_does_not_answer_slows_no_append() {
+fn a_replica_that_does_not_answer_slows_no_append() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut tails = Tails::with_nodes(if seed.is_multiple_of(3) { 5 } else { 3 }, seed)?;
         while tails.acknowledged.is_empty() {

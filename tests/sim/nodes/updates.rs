@@ -73,7 +73,7 @@ fn restarted(seed: u64) -> Result<(), Found> {
 ///   under its final name.
 /// - Seed 3 of this scene: a pin had its name but no record yet. The start released the pin, which was the only copy.
 #[test]
-fn what_the_engine_has_proposed_stands_under_its_name_after_a_restart() {
+fn a_proposed_file_keeps_its_name_after_a_restart() {
     seeds::campaign(Seeds::one_of(1..=24), restarted);
 }
 
@@ -134,6 +134,6 @@ fn superseded_untold(seed: u64) -> Result<(), Found> {
 /// Regression test for campaign seed 193: the segment counted as missing forever, and the installed index stayed below
 /// it.
 #[test]
-fn what_landed_and_was_superseded_untold_is_not_missed() {
+fn a_segment_superseded_before_its_landing_was_reported_does_not_count_as_missing() {
     seeds::campaign(Seeds::one_of(1..=4), superseded_untold);
 }

@@ -142,14 +142,14 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r1_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
+fn slow_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
     let ran = seeds::campaign(Seeds::one_of(1..=SEEDS), scene);
     eprintln!("of {}, raised amid the replacements: {}", ran.count, RAISED_EARLY.get());
 }
 
 /// This product raises the level of the cluster although no member has promised it.
 #[test]
-fn that_the_level_is_raised_without_promises_is_found() {
+fn the_checkers_find_that_the_level_is_raised_without_promises() {
     let (seed, _) = found_by("old_builds", Broken::LevelUnpromised, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }

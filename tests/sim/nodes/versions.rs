@@ -94,6 +94,6 @@ fn run(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn n4_both_sides_of_a_partition_update_a_file_and_every_node_gets_the_merged_one() {
+fn both_sides_of_a_partition_update_a_file_and_every_node_gets_the_merged_one() {
     seeds::campaign(Seeds::one_of(1..=2), run);
 }

@@ -49,7 +49,7 @@ fn storm(cluster: &mut Cluster, count: u64, rounds: u64) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r1_three_nodes_lose_nothing_that_was_acknowledged() {
+fn slow_three_nodes_lose_nothing_that_was_acknowledged() {
     for seed in Seeds::one_of(1..=10) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         storm(&mut cluster, 3, 8);
@@ -59,7 +59,7 @@ fn slow_r1_three_nodes_lose_nothing_that_was_acknowledged() {
 
 #[test]
 #[ignore = "long tier"]
-fn long_r1_five_nodes_lose_nothing_that_was_acknowledged() {
+fn long_five_nodes_lose_nothing_that_was_acknowledged() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::bootstrapped(1000 + seed, SimOptions::default(), 5);
         storm(&mut cluster, 5, 8);
@@ -94,7 +94,7 @@ fn slow_the_same_seed_gives_the_same_run_of_three_nodes() {
 }
 
 #[test]
-fn r4_a_new_leader_stands_within_a_second_of_a_kill_at_default_settings() {
+fn a_new_leader_is_elected_within_a_second_of_a_kill_at_default_settings() {
     for seed in Seeds::two_of(1..=12) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         cluster.propose(b"settled");
@@ -111,7 +111,7 @@ fn r4_a_new_leader_stands_within_a_second_of_a_kill_at_default_settings() {
 }
 
 #[test]
-fn r5_without_a_quorum_writes_are_refused_and_resume_by_themselves() {
+fn without_a_quorum_writes_are_refused_and_resume_by_themselves() {
     for seed in Seeds::two_of(1..=4) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         cluster.propose(b"before");
@@ -135,7 +135,7 @@ fn r5_without_a_quorum_writes_are_refused_and_resume_by_themselves() {
 }
 
 #[test]
-fn pre_vote_a_node_that_was_cut_off_does_not_unseat_the_leader_when_it_returns() {
+fn pre_vote_keeps_a_returning_node_from_deposing_the_leader() {
     let mut cluster = Cluster::bootstrapped(4, SimOptions::default(), 3);
     cluster.propose(b"settled");
     let leader = cluster.leader(secs(5));
@@ -153,7 +153,7 @@ fn pre_vote_a_node_that_was_cut_off_does_not_unseat_the_leader_when_it_returns()
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r5_a_rolling_restart_under_load_loses_nothing() {
+fn slow_a_rolling_restart_under_load_loses_nothing() {
     for count in [3, 5] {
         let mut cluster = Cluster::bootstrapped(count, SimOptions::default(), count);
         for node in nodes(count) {

@@ -19,7 +19,7 @@ fn one(seed: u64) -> Cluster {
 }
 
 #[test]
-fn r1_r7_a_group_of_one_commits_alone_and_keeps_it_through_kills_and_power_cuts() {
+fn a_group_of_one_commits_alone_and_keeps_it_through_kills_and_power_cuts() {
     for seed in Seeds::two_of(1..=12) {
         let mut cluster = one(seed);
         for round in 0..6_u64 {
@@ -38,7 +38,7 @@ fn r1_r7_a_group_of_one_commits_alone_and_keeps_it_through_kills_and_power_cuts(
 }
 
 #[test]
-fn a_log_whose_disk_is_full_waits_for_room_and_loses_nothing() {
+fn a_log_whose_disk_is_full_waits_for_space_and_loses_nothing() {
     let mut cluster = one(5);
     let rule = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Allocate).path("log").times(4);
     let fault = cluster.sim.fault(ONE, rule);

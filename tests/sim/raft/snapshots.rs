@@ -33,7 +33,7 @@ fn small(seed: u64, count: u64) -> Cluster {
 
 /// After a snapshot the log purges the entries that the snapshot covers. A restart begins from the snapshot.
 #[test]
-fn m7_the_log_is_let_go_behind_a_snapshot_and_a_restart_begins_there() {
+fn the_log_is_purged_after_a_snapshot_and_a_restart_begins_there() {
     for seed in Seeds::two_of(1..=6) {
         let mut cluster = small(seed, 1);
         let one = NodeId(1);
@@ -55,7 +55,7 @@ fn m7_the_log_is_let_go_behind_a_snapshot_and_a_restart_begins_there() {
 
 /// A follower needs entries that the leader's log has purged. It gets the snapshot and then the entries after it.
 #[test]
-fn m7_a_follower_that_is_behind_the_log_gets_the_snapshot_and_then_the_rest() {
+fn a_follower_that_is_behind_the_log_gets_the_snapshot_and_then_the_rest() {
     for seed in Seeds::two_of(1..=8) {
         let mut cluster = small(seed, 3);
         let leader = cluster.leader(secs(5));
@@ -96,7 +96,7 @@ fn a_snapshot_that_cannot_be_written_ends_nothing_and_is_tried_again() {
 /// Regression test: the partial snapshot stayed until the next attempt, and occupied the space that other writes waited
 /// for.
 #[test]
-fn of_a_snapshot_that_fails_on_a_full_disk_nothing_stays() {
+fn a_snapshot_that_fails_on_a_full_disk_leaves_no_file() {
     let mut cluster = small(4, 1);
     let one = NodeId(1);
     let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("snapshot");

@@ -69,7 +69,7 @@ fn two_entries_committed_at_one_index_are_found() {
 
 /// Two nodes with different manifests at the same index are a violation.
 #[test]
-fn manifests_that_part_are_found() {
+fn manifests_that_diverge_are_found() {
     let mut check = ManifestAgreement::default();
     assert_eq!(check.applied(ONE, GROUP, LogIndex(5), 0xa), Ok(()));
     assert_eq!(check.applied(TWO, GROUP, LogIndex(6), 0xb), Ok(()));
@@ -95,7 +95,7 @@ fn a_file_that_no_entry_knows_is_found_unless_the_engine_owns_it() {
 
 /// A node violates the rule in two cases: it shows an older version than before, or an older one than it has installed.
 #[test]
-fn a_version_that_re_appears_or_stands_for_a_newer_one_is_found() {
+fn a_version_that_reappears_or_replaces_a_newer_one_is_found() {
     let mut check = NeverOlder::default();
     let (old, new, own) = (Digest([1; 32]), Digest([2; 32]), Digest([3; 32]));
     check.committed(ShardId(0), LogIndex(5), "a", old);
@@ -138,7 +138,7 @@ fn a_gauge_above_its_bound_or_without_one_is_found() {
 /// Three violations are found: bytes beyond the limit, bytes that bypass it, and a kind of work that waits while others
 /// take its share.
 #[test]
-fn what_passes_beyond_a_limit_or_beside_it_or_before_who_waits_is_found() {
+fn bytes_that_exceed_or_bypass_a_limit_or_overtake_a_waiter_are_found() {
     let of = (ONE, 1, None, Direction::Receive);
     let limit = Limit { rate: 1000, burst: 200, most: 100, shares: [50, 25, 5] };
     let passed = |bytes: u64, held_back: u64| {

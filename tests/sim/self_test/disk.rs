@@ -74,7 +74,7 @@ fn one_seed_gives_one_run_and_another_seed_another() {
 }
 
 #[test]
-fn what_is_synced_survives_every_power_cut() {
+fn synced_data_survives_every_power_cut() {
     for seed in Seeds::all_of(1..=50) {
         let (mut sim, node, core) = one_node(seed);
         let bytes: Vec<u8> = (0..20_000_u32).map(|at| at as u8).collect();
@@ -86,7 +86,7 @@ fn what_is_synced_survives_every_power_cut() {
 }
 
 #[test]
-fn what_is_not_synced_is_kept_lost_or_torn() {
+fn unsynced_data_is_kept_lost_or_torn() {
     let (mut kept, mut lost, mut torn) = (0, 0, 0);
     let seeds = Seeds::all_of(1..=60);
     for seed in &seeds {
@@ -136,7 +136,7 @@ fn a_kept_size_over_lost_blocks_shows_zeros() {
 }
 
 #[test]
-fn a_name_without_its_directory_synced_may_be_lost_and_with_it_never() {
+fn a_name_can_be_lost_only_until_its_directory_is_synced() {
     let (mut there, mut gone) = (0, 0);
     let seeds = Seeds::all_of(1..=60);
     for seed in &seeds {
@@ -254,7 +254,7 @@ fn a_lying_device_loses_or_misplaces_a_synced_write() {
 }
 
 #[test]
-fn a_full_disk_refuses_until_there_is_room() {
+fn a_full_disk_refuses_until_there_is_space() {
     let (mut sim, node, core) = one_node(3);
     sim.host(node).disk.set_capacity("/data", 64 * 1024);
     let full = sim.block_on(&core, async {
@@ -375,7 +375,7 @@ fn a_lock_is_free_soon_after_its_holder_was_killed() {
 
 /// Cuts the power before and after each step that makes a file durable. The file can be made after each of them.
 #[test]
-fn every_durable_step_can_be_the_last_one() {
+fn the_power_can_be_cut_after_every_durable_step() {
     let mut states = Vec::new();
     for after in [false, true] {
         for step in 0.. {

@@ -88,7 +88,7 @@ fn bytes_arrive_whole_and_in_order_however_they_are_cut() {
 }
 
 #[test]
-fn nobody_listens_means_refused_and_a_taken_port_is_taken() {
+fn a_dial_without_a_listener_and_a_bind_to_a_used_port_are_refused() {
     let (mut sim, one, other) = pair(1, NetOptions::default());
     let (address, core, peer) = (sim.address(one, PORT), sim.core(one, 0), sim.core(other, 0));
     assert_eq!(sim.block_on(&peer, dial(address)).map(|_| ()), Err(Errno::REFUSED));
@@ -217,7 +217,7 @@ fn a_reader_that_does_not_read_stops_its_sender() {
 }
 
 #[test]
-fn a_corrupted_byte_arrives_and_nobody_says_so() {
+fn a_corrupted_byte_arrives_without_an_error() {
     let (mut sim, one, other) = pair(3, NetOptions { corruption: Chance::ALWAYS, ..NetOptions::default() });
     let (address, core, peer) = (sim.address(one, PORT), sim.core(one, 0), sim.core(other, 0));
     core.spawn(Priority::Urgent, async move { send(&accept_one(address).await, &pattern(5000)).await });

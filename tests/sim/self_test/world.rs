@@ -128,7 +128,7 @@ fn a_swarm_of_faults_runs_the_same_twice() {
 }
 
 #[test]
-fn the_digest_sees_what_the_seed_does_not_decide() {
+fn the_digest_of_a_run_reveals_randomness_from_outside_the_seed() {
     let run = |chance_from_outside: u64| {
         let (mut sim, _, core) = one_node(1);
         sim.block_on(&core, async move {
@@ -247,7 +247,7 @@ fn two_cores_of_a_node_talk_by_mailbox() {
 
 /// `try_until` reports `Idle` if no event is left, and `TimedOut` if the next event lies beyond the limit.
 #[test]
-fn nothing_left_to_happen_is_told() {
+fn a_simulation_without_pending_events_reports_that() {
     let (mut sim, _, core) = one_node(6);
     core.spawn(Priority::Urgent, std::future::pending::<()>());
     assert_eq!(sim.try_until(|| false, Nanos::from_secs(10)), Ended::Idle);

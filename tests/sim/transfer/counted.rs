@@ -1,4 +1,4 @@
-//! P9: statistics of transfers. The outcome of each segment is counted once, where it happens, with the source that
+//! Statistics of transfers. The outcome of each segment is counted once, where it happens, with the source that
 //! sent it.
 
 use ringway::ids::{LogIndex, Nanos, SegmentId};
@@ -32,7 +32,7 @@ fn want(rig: &mut Rig, target: &Target, want: Want) {
 /// A landed segment is counted once, with its source and its duration. A segment that the target already holds is
 /// counted as held.
 #[test]
-fn p9_a_segment_that_lands_is_counted_once_with_its_source_and_its_time_and_one_that_stands_as_skipped() {
+fn a_segment_that_lands_is_counted_once_with_its_source_and_its_time_and_a_held_one_as_skipped() {
     let mut rig = Rig::new(1, &SIZES);
     let target = rig.start_target();
     rig.finish(&target);
@@ -52,7 +52,7 @@ fn p9_a_segment_that_lands_is_counted_once_with_its_source_and_its_time_and_one_
 }
 
 #[test]
-fn p9_a_fetch_that_fails_is_counted_by_what_ended_it_and_against_its_source() {
+fn a_fetch_that_fails_is_counted_by_what_ended_it_and_against_its_source() {
     let mut rig = Rig::new(1, &[3 << 20]);
     let path = format!("/data/source/{}", rig.samples[0].path);
     let flip = |rig: &Rig| rig.sim.host(rig.source).disk.rot(&path, CHUNK_BYTES as u64 + 5, 1);
@@ -73,7 +73,7 @@ fn p9_a_fetch_that_fails_is_counted_by_what_ended_it_and_against_its_source() {
 /// A refusal is counted by its code. An attempt without a possible source is counted once, however often the segment is
 /// due.
 #[test]
-fn p9_a_refusal_is_counted_by_its_code_and_a_segment_that_nobody_can_be_asked_for_once() {
+fn a_refusal_is_counted_by_its_code_and_a_segment_without_a_source_once() {
     let mut rig = Rig::new(1, &[3 << 20]);
     let target = rig.start_target();
     rig.finish(&target);

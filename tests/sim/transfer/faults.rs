@@ -14,7 +14,7 @@ use super::{Rig, SIZES};
 use crate::simulator::{Chance, Fault, OpKind, Rule, twice};
 
 #[test]
-fn p5_segments_of_every_awkward_size_arrive_once() {
+fn segments_of_every_awkward_size_arrive_once() {
     for seed in Seeds::two_of(1..=20) {
         let mut rig = Rig::new(seed, &SIZES);
         let target = rig.start_target();
@@ -105,7 +105,7 @@ fn a_peer_with_many_connections_and_many_such_peers_hold_bounded_payloads_of_the
 
 /// Regression test: nothing limited how many segments a source serves at a time.
 #[test]
-fn weak_27_a_source_refuses_what_is_too_much_at_a_time_as_busy_but_no_peers_first() {
+fn a_source_refuses_excess_requests_as_busy_but_never_the_first_of_a_peer() {
     let mut rig = Rig::new(1, &[6 << 20]);
     let streams = PEER_SERVES_MAX as u32;
     let [first, second, third] = [3, 4, 5].map(|node| rig.sim.node(node));
@@ -128,7 +128,7 @@ fn weak_27_a_source_refuses_what_is_too_much_at_a_time_as_busy_but_no_peers_firs
 
 /// Regression test: after three busy answers the target gave the source up, as if the source did not have the segment.
 #[test]
-fn a_source_that_is_busy_is_asked_until_it_has_room_and_no_attempt_is_counted() {
+fn a_source_that_is_busy_is_asked_until_it_has_capacity_and_no_attempt_is_counted() {
     let mut rig = Rig::new(1, &[6 << 20, 70_000]);
     let stop = rig.greedy(rig.target, 1, PEER_SERVES_MAX as u32);
     rig.sim.run_for(Nanos::from_millis(200));
@@ -158,7 +158,7 @@ fn a_source_that_hangs_in_the_middle_is_asked_again_on_another_stream() {
 }
 
 #[test]
-fn p3_a_chunk_that_arrives_damaged_is_fetched_again_alone() {
+fn a_chunk_that_arrives_damaged_is_fetched_again_alone() {
     let mut refetched = 0;
     let seeds = Seeds::two_of(1..=20);
     for seed in &seeds {
@@ -175,7 +175,7 @@ fn p3_a_chunk_that_arrives_damaged_is_fetched_again_alone() {
 }
 
 #[test]
-fn p4_a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
+fn a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
     let mut resumed = 0;
     let seeds = Seeds::two_of(1..=30);
     for seed in &seeds {
@@ -205,7 +205,7 @@ fn p4_a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
 }
 
 #[test]
-fn p4_a_fetch_goes_on_when_its_connection_is_cut() {
+fn a_fetch_goes_on_when_its_connection_is_cut() {
     for seed in Seeds::two_of(1..=20) {
         let mut rig = Rig::new(seed, &[6 << 20, 3 << 20, 70_000]);
         let (source, target) = (rig.source, rig.target);
@@ -237,7 +237,7 @@ fn a_power_cut_at_the_target_leaves_nothing_unverified_under_a_final_name() {
 }
 
 #[test]
-fn a_full_disk_pauses_the_fetches_and_room_resumes_them() {
+fn a_full_disk_pauses_the_fetches_and_space_resumes_them() {
     for seed in Seeds::two_of(1..=10) {
         let mut rig = Rig::new(seed, &[4 << 20, 4 << 20, 100]);
         let target_node = rig.target;
@@ -254,7 +254,7 @@ fn a_full_disk_pauses_the_fetches_and_room_resumes_them() {
 /// Regression test: a segment that did not fit took all free space and kept it while it waited for the rest. ext4 keeps
 /// the blocks that a failed allocation got.
 #[test]
-fn weak_26_a_segment_for_which_there_is_no_room_takes_none_from_those_that_fit() {
+fn a_segment_for_which_there_is_no_space_takes_none_from_those_that_fit() {
     let mut rig = Rig::new(1, &[8 << 20, 2 << 20, 100_000]);
     let target_node = rig.target;
     rig.sim.host(target_node).disk.set_capacity("/data", 5 << 20);
@@ -280,7 +280,7 @@ fn the_same_seed_moves_the_same_bytes_in_the_same_order() {
 
 /// Regression test: a segment was fetched again as a whole if a full disk refused its record.
 #[test]
-fn p3_a_segment_that_has_landed_and_has_no_room_for_its_record_is_not_fetched_again() {
+fn a_segment_that_has_landed_and_has_no_space_for_its_record_is_not_fetched_again() {
     for seed in Seeds::all_of(1..=4) {
         let mut rig = Rig::new(seed, &[3_500_000]);
         let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("inventory").skip(1);

@@ -1,4 +1,4 @@
-//! P6: a free core fetches a part of a segment that another core owns. Whatever happens to the helping core, the owner
+//! A free core fetches a part of a segment that another core owns. Whatever happens to the helping core, the owner
 //! lands the right bytes once, and only after all writes have ended.
 
 use std::cell::Cell;
@@ -67,7 +67,7 @@ fn stands(rig: &Rig) -> bool {
 }
 
 #[test]
-fn p6_a_free_core_brings_a_part_of_a_large_segment_and_every_chunk_comes_once() {
+fn a_free_core_fetches_a_part_of_a_large_segment_and_every_chunk_comes_once() {
     let (mut lent, mut runs) = (0, 0);
     let seeds = Seeds::one_of(1..=16);
     for seed in &seeds {
@@ -94,7 +94,7 @@ fn p6_a_free_core_brings_a_part_of_a_large_segment_and_every_chunk_comes_once() 
 /// later.
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_small_segment_is_lent_to_nobody_and_a_core_that_is_busy_is_asked_again() {
+fn slow_a_small_segment_is_not_shared_and_a_core_that_is_busy_is_asked_again() {
     let mut rig = Rig::new(1, &[(LEND_CHUNKS_MIN as usize - 1) * CHUNK_BYTES; 4]);
     let team = start(&mut rig);
     rig.finish(&team.target);
@@ -109,7 +109,7 @@ fn slow_a_small_segment_is_lent_to_nobody_and_a_core_that_is_busy_is_asked_again
 }
 
 #[test]
-fn p6_of_a_segment_that_is_just_large_enough_another_core_brings_a_part() {
+fn another_core_fetches_a_part_of_a_segment_that_is_just_large_enough() {
     for seed in Seeds::one_of(1..=6) {
         let mut rig = Rig::new(seed, &[LEND_CHUNKS_MIN as usize * CHUNK_BYTES]);
         let team = start(&mut rig);
@@ -123,7 +123,7 @@ fn p6_of_a_segment_that_is_just_large_enough_another_core_brings_a_part() {
 /// The segments are fetched one after the other, so that the first land soon and the other core helps with most.
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_of_many_large_segments_another_core_brings_a_large_part() {
+fn slow_another_core_fetches_a_large_part_of_many_large_segments() {
     for seed in Seeds::one_of(1..=4) {
         let chunks = |index: u64| LEND_CHUNKS_MIN as usize + (seed * 7 + index * 5) as usize % 13;
         let sizes: Vec<usize> =
@@ -147,7 +147,7 @@ fn slow_p6_of_many_large_segments_another_core_brings_a_large_part() {
 }
 
 #[test]
-fn p6_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
+fn a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
     for seed in Seeds::one_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
@@ -163,7 +163,7 @@ fn p6_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
 }
 
 #[test]
-fn p6_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_brings_the_rest() {
+fn a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_fetches_the_rest() {
     for seed in Seeds::one_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
@@ -182,7 +182,7 @@ fn p6_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_brings_t
 /// A helper that gets work of its own finishes the chunks that it has accepted, and accepts no more.
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_core_that_gets_work_of_its_own_brings_what_it_has_been_given_and_no_more() {
+fn slow_a_core_that_gets_work_of_its_own_fetches_its_assigned_chunks_and_no_more() {
     for seed in Seeds::one_of(1..=2) {
         let mut rig = Rig::new(seed, &[3 * BYTES]);
         let busy = Rc::new(Cell::new(false));
@@ -200,7 +200,7 @@ fn slow_a_core_that_gets_work_of_its_own_brings_what_it_has_been_given_and_no_mo
 
 /// Other streams of the node occupy all of its places at the source but one.
 #[test]
-fn d10_a_source_counts_a_helper_to_its_node_and_refuses_it_as_one_too_many() {
+fn a_source_counts_a_helper_towards_the_limit_of_its_node() {
     let mut rig = Rig::new(1, &[BYTES]);
     let _asked = rig.greedy(rig.target, 1, PEER_SERVES_MAX as u32 - 1);
     rig.sim.run_for(Nanos::from_millis(200));
@@ -229,7 +229,7 @@ fn with_a_damaged_chunk(seed: u64, chunk: u64) -> Rc<TransferStats> {
 
 /// The first piece that a helper gets is the end of the segment, and chunk 75 lies there.
 #[test]
-fn p6_a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
+fn a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
     for seed in Seeds::recorded([1, 3]) {
         let stats = with_a_damaged_chunk(seed, 75);
         assert_eq!((stats.chunks_refetched.get(), stats.failed.get(), stats.landed.get()), (1, 0, 1));
@@ -238,13 +238,13 @@ fn p6_a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
 
 /// Chunk 2 comes to the owner itself. All other chunks arrive before that attempt ends.
 #[test]
-fn p3_a_chunk_that_arrives_damaged_at_the_owner_costs_no_other_chunk() {
+fn a_chunk_that_arrives_damaged_at_the_owner_costs_no_other_chunk() {
     let stats = with_a_damaged_chunk(1, 2);
     assert_eq!((stats.chunks_refetched.get(), stats.failed.get(), stats.landed.get()), (1, 1, 1));
 }
 
 #[test]
-fn p6_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
+fn a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
     let mut through_helper = 0;
     let seeds = Seeds::one_of(1..=4);
     for seed in &seeds {
@@ -265,7 +265,7 @@ fn p6_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
 /// One write takes ten seconds, either the helper's or the owner's. Nothing lands before it has ended.
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_nothing_lands_while_a_helper_may_still_write() {
+fn slow_nothing_lands_while_a_helper_may_still_write() {
     let mut waited = 0;
     for skip in 10..=17 {
         let mut rig = Rig::new(skip, &[BYTES]);
@@ -309,7 +309,7 @@ fn cut_in_the_middle(seed: u64, sabotage: Sabotage) -> (u64, u64) {
 
 /// Chunks that a checkpoint records survive a power cut, whichever core has written them.
 #[test]
-fn p6_what_a_checkpoint_counts_survives_the_power_whoever_has_written_it() {
+fn checkpointed_chunks_survive_a_power_cut_whichever_core_wrote_them() {
     for seed in Seeds::one_of(1..=4) {
         let (lent, kept) = cut_in_the_middle(seed, Sabotage::None);
         assert!(
@@ -321,13 +321,13 @@ fn p6_what_a_checkpoint_counts_survives_the_power_whoever_has_written_it() {
 
 /// With this sabotage a checkpoint records chunks before they are durable. The next process does not rely on them.
 #[test]
-fn a_checkpoint_that_counts_what_no_disk_has_is_found_out() {
+fn a_checkpoint_that_counts_chunks_that_are_not_durable_is_found() {
     let (lent, kept) = cut_in_the_middle(1, Sabotage::BitBeforeData);
     assert!(kept < lent, "{lent} chunks of the other core, {kept} kept in all");
 }
 
 #[test]
-fn p6_what_has_landed_survives_the_power_whoever_has_written_it() {
+fn a_landed_segment_survives_a_power_cut_whichever_core_wrote_it() {
     for seed in Seeds::one_of(1..=2) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let first = start(&mut rig);

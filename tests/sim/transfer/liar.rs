@@ -65,7 +65,7 @@ async fn answer(mut stream: Stream, said: Rc<Vec<Said>>) {
 }
 
 #[test]
-fn whatever_a_source_makes_up_is_told_as_corrupt_at_once_and_lands_nothing() {
+fn forged_data_of_a_source_is_reported_as_corrupt_at_once_and_never_lands() {
     let bytes = Rig::new(1, &[3 << 20]).samples.remove(0).bytes;
     let (len, digests) = (bytes.len() as u64, ringway::digest::ChunkList::from(tree(&bytes)).chunks);
     let list = |digests: &[Digest]| Said::List(len, 0, digests.to_vec());
@@ -98,7 +98,7 @@ fn whatever_a_source_makes_up_is_told_as_corrupt_at_once_and_lands_nothing() {
 
 /// Regression test: the source was blamed for the wrong bytes that the other node had sent.
 #[test]
-fn p6_a_node_that_sends_something_else_than_its_share_is_told_corrupt_and_the_rest_comes_from_the_source() {
+fn a_node_that_sends_a_wrong_share_is_reported_as_corrupt_and_the_rest_comes_from_the_source() {
     let bytes = Rig::new(1, &[4 << 20]).samples.remove(0).bytes;
     let digests = ringway::digest::ChunkList::from(tree(&bytes)).chunks;
     let chunk =
@@ -129,7 +129,7 @@ fn p6_a_node_that_sends_something_else_than_its_share_is_told_corrupt_and_the_re
 
 /// A source refuses each request that it cannot serve, with a code that names the reason.
 #[test]
-fn what_a_source_cannot_give_it_refuses_by_name() {
+fn a_source_refuses_a_request_that_it_cannot_serve_with_the_reason() {
     let mut rig = Rig::new(1, &[3 << 20]);
     let (node, fetch) = (rig.target, whole(&rig.want(0)));
     assert_eq!(rig.answer(node, fetch.clone()), None, "all of it");

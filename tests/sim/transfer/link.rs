@@ -1,4 +1,4 @@
-//! P10: content that the target already holds is linked and not fetched, whatever happens to the file that has it.
+//! Content that the target already holds is linked and not fetched, whatever happens to the file that has it.
 
 use std::rc::Rc;
 
@@ -61,7 +61,7 @@ fn staged(rig: &mut Rig) -> Vec<String> {
 }
 
 #[test]
-fn p10_the_same_content_under_several_names_is_fetched_once_and_each_name_lands() {
+fn the_same_content_under_several_names_is_fetched_once_and_each_name_lands() {
     for seed in Seeds::two_of(1..=6) {
         let mut rig = rig(seed, &[2, 2, 1, 1, 1, 4, 2, 3]);
         let target = rig.start_target();
@@ -82,7 +82,7 @@ fn p10_the_same_content_under_several_names_is_fetched_once_and_each_name_lands(
 
 /// Content that the target already holds lands even if no source can be reached.
 #[test]
-fn p10_what_is_held_lands_with_nobody_to_ask() {
+fn content_that_is_held_lands_without_any_source() {
     let mut rig = rig(1, &[2, 2, 4]);
     let target = with_first(&mut rig);
     let (source, node) = (rig.source, rig.target);
@@ -97,7 +97,7 @@ fn p10_what_is_held_lands_with_nobody_to_ask() {
 
 /// Bit rot changes no metadata of a file. Only its content shows the damage.
 #[test]
-fn p10_content_that_rotted_or_was_changed_here_is_fetched() {
+fn content_that_rotted_or_was_changed_here_is_fetched() {
     // A small file is read through the page cache, which still has the sound content.
     for (content, rot) in [(1, &[false][..]), (2, &[false, true])] {
         for is_rot in rot.iter().copied() {
@@ -123,7 +123,7 @@ fn p10_content_that_rotted_or_was_changed_here_is_fetched() {
 
 /// Removes the file at different times of the linking. A file that is already open by then is copied.
 #[test]
-fn p10_a_file_that_is_removed_while_its_content_is_shared_gives_it_all_the_same_or_it_is_fetched() {
+fn content_whose_file_is_removed_during_the_link_is_still_linked_or_fetched() {
     let mut in_the_middle = 0;
     for micros in (0..4000).step_by(125) {
         let mut rig = rig(1 + micros, &[2, 2]);
@@ -155,7 +155,7 @@ fn remove(rig: &mut Rig, target: &Target, index: usize) {
 }
 
 #[test]
-fn p10_a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
+fn a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
     for micros in (0..4000).step_by(250) {
         let mut rig = rig(1, &[2, 2]);
         let target = with_first(&mut rig);
@@ -175,7 +175,7 @@ fn p10_a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
 }
 
 #[test]
-fn p10_a_node_that_ends_while_it_links_goes_on_and_nothing_unverified_stands() {
+fn a_node_that_fails_while_it_links_resumes_and_lands_nothing_unverified() {
     let mut again = 0;
     let seeds = Seeds::two_of(1..=40);
     for seed in &seeds {

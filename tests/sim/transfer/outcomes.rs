@@ -1,4 +1,4 @@
-//! P3: fetches from a source that cannot send everything, with a second source available. Only the missing chunks come
+//! Fetches from a source that cannot send everything, with a second source available. Only the missing chunks come
 //! from the second source. A source that repeatedly sends damaged chunks is set aside.
 
 use std::rc::Rc;
@@ -58,7 +58,7 @@ fn of(target: &Target, node: NodeId, look: impl Fn(&PeerStats) -> u64) -> u64 {
 }
 
 #[test]
-fn p3_of_a_segment_with_one_damaged_chunk_that_chunk_alone_comes_from_another_source() {
+fn only_the_damaged_chunk_of_a_segment_comes_from_another_source() {
     let mut rig = Rig::new(1, &[6 * CHUNK_BYTES]);
     let teller = Teller::start(&mut rig, Says::Wrong(3));
     let target = start(&mut rig, &teller);
@@ -72,7 +72,7 @@ fn p3_of_a_segment_with_one_damaged_chunk_that_chunk_alone_comes_from_another_so
 
 /// The target keeps the chunks that arrive before a refusal, and requests only the others from another source.
 #[test]
-fn p3_what_came_before_a_source_refused_the_rest_stays_and_the_rest_comes_from_another() {
+fn chunks_received_before_a_refusal_stay_and_the_rest_comes_from_another_source() {
     let cases = [
         (Refusal::BadRange, Failure::Corrupt),
         (Refusal::Damaged, Failure::Corrupt),
@@ -95,7 +95,7 @@ fn p3_what_came_before_a_source_refused_the_rest_stays_and_the_rest_comes_from_a
 }
 
 #[test]
-fn p3_a_source_that_refuses_us_is_not_asked_again_before_it_has_rested() {
+fn a_source_that_refuses_is_not_asked_again_before_its_back_off_ends() {
     let mut rig = Rig::new(1, &[SMALL; 2]);
     let teller = Teller::start(&mut rig, Says::Refuses(0, Refusal::NotAllowed));
     let target = start(&mut rig, &teller);
@@ -111,7 +111,7 @@ fn p3_a_source_that_refuses_us_is_not_asked_again_before_it_has_rested() {
 /// After damaged chunks on three occasions a source is set aside. It is asked again after `SOURCE_ASIDE`, or when it
 /// announces another incarnation.
 #[test]
-fn p3_a_source_that_damages_chunks_again_and_again_is_set_aside_for_its_time_or_until_another_life() {
+fn a_source_that_damages_chunks_repeatedly_is_set_aside_for_its_time_or_until_a_new_incarnation() {
     let mut rig = Rig::new(1, &[SMALL; 12]);
     let teller = Teller::start(&mut rig, Says::Wrong(0));
     let target = start(&mut rig, &teller);
@@ -142,7 +142,7 @@ fn p3_a_source_that_damages_chunks_again_and_again_is_set_aside_for_its_time_or_
 
 /// A segment that only a set-aside source holds is still requested from it.
 #[test]
-fn p3_what_only_a_source_has_that_is_set_aside_is_asked_of_it_all_the_same() {
+fn a_source_that_is_set_aside_is_still_asked_for_segments_that_only_it_has() {
     let mut rig = Rig::new(1, &[SMALL; 4]);
     let teller = Teller::start(&mut rig, Says::Wrong(0));
     let target = start(&mut rig, &teller);

@@ -1,4 +1,4 @@
-//! P7: limits of bytes per second at the receiving and at the serving end. They are never exceeded, they are divided by
+//! Limits of bytes per second at the receiving and at the serving end. They are never exceeded, they are divided by
 //! shares, and an unused share is available to the other kinds of work.
 
 use std::cell::RefCell;
@@ -72,7 +72,7 @@ fn looks(rig: &mut Rig, target: &Target, end: usize) -> Vec<[u64; 2]> {
 
 /// In no period do more bytes pass than the limit allows plus one burst. The limit is also used in full.
 #[test]
-fn p7_in_no_time_does_more_pass_than_the_limit_and_a_burst_and_nothing_is_left_over() {
+fn the_limit_is_fully_used_and_never_exceeded_by_more_than_a_burst() {
     // Bytes that have passed the limit arrive later. Each of the two streams has a chunk under way, and the next one.
     let on_the_way = [0, 4 * MIB];
     for end in [0, 1] {
@@ -109,7 +109,7 @@ fn p7_in_no_time_does_more_pass_than_the_limit_and_a_burst_and_nothing_is_left_o
 
 /// Live work gets its share while other segments catch up. When no live work is left, catch-up gets the whole limit.
 #[test]
-fn p7_live_has_its_share_beside_what_is_behind_which_has_all_of_it_alone() {
+fn live_work_gets_its_share_and_catch_up_alone_gets_the_whole_rate() {
     for end in [0, 1] {
         for seed in Seeds::one_of(1..=6) {
             let mut rig = Rig::lossless(seed, &[4 * CHUNK_BYTES; 24]);
@@ -143,7 +143,7 @@ fn p7_live_has_its_share_beside_what_is_behind_which_has_all_of_it_alone() {
 /// wait for them.
 #[test]
 #[ignore = "CI tier"]
-fn slow_p7_live_is_not_starved_by_what_is_behind() {
+fn slow_live_work_is_not_starved_by_catch_up() {
     for end in [0, 1] {
         for seed in Seeds::one_of(1..=4) {
             let mut sizes = vec![CHUNK_BYTES / 2 + 1; 300];
@@ -176,7 +176,7 @@ fn slow_p7_live_is_not_starved_by_what_is_behind() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p7_what_another_core_brings_passes_the_same_limit() {
+fn slow_chunks_of_a_helping_core_pass_the_same_limit() {
     for end in [0, 1] {
         for seed in Seeds::one_of(1..=2) {
             let mut rig = Rig::lossless(seed, &[80 * CHUNK_BYTES]);
@@ -194,7 +194,7 @@ fn slow_p7_what_another_core_brings_passes_the_same_limit() {
 
 /// The limit is one chunk a second, and live work has all of it. Catch-up waits longer than a source may be silent.
 #[test]
-fn p7_what_this_node_holds_back_itself_is_no_silence_of_its_source() {
+fn a_delay_by_the_own_limit_does_not_count_as_silence_of_the_source() {
     let mut rig = Rig::new(1, &[5 * CHUNK_BYTES; 8]);
     rig.work = odd_is_behind;
     let shares = WorkShares { live: 100, catch_up: 0, scrub: 0 };
@@ -208,7 +208,7 @@ fn p7_what_this_node_holds_back_itself_is_no_silence_of_its_source() {
 /// Regression test: the streams shared a limit of one chunk a second, and each waited for its next chunk longer than a
 /// source may be silent. The target gave each of them up and requested it again at the end of the queue.
 #[test]
-fn p7_streams_that_share_a_low_limit_are_told_so_and_do_not_take_the_source_for_silent() {
+fn streams_that_share_a_low_limit_are_told_so_and_do_not_take_the_source_for_silent() {
     let mut rig = Rig::new(1, &[3 * CHUNK_BYTES]);
     rig.limits[0].set(&Rates { serve: Some(MIB), ..Rates::default() });
     let others = rig.sim.node(3);
@@ -224,7 +224,7 @@ fn p7_streams_that_share_a_low_limit_are_told_so_and_do_not_take_the_source_for_
 }
 
 #[test]
-fn p7_a_shards_limit_and_its_nodes_both_hold_and_a_limit_is_changed_on_the_way() {
+fn the_limits_of_shard_and_node_both_hold_and_can_change_during_a_fetch() {
     let mut rig = Rig::lossless(1, &[40 * CHUNK_BYTES]);
     let both = |node, shard| Rates { receive: node, shard_receive: shard, ..Rates::default() };
     rig.limits[1].set(&both(Some(RATE), Some(RATE / 4)));

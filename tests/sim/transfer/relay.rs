@@ -56,7 +56,7 @@ fn relay(rig: &mut Rig) -> (Peer, Core, Landing) {
 /// Regression test: each waiting request took a place among the served ones. If two nodes waited for each other, one
 /// peer's waiting requests took all of its places.
 #[test]
-fn p6_whoever_waits_for_a_chunk_that_is_still_being_fetched_takes_no_place_among_what_is_served() {
+fn a_request_that_waits_for_a_relayed_chunk_holds_no_serve_permit() {
     const WAITING: usize = PEER_SERVES_MAX + 4;
     let mut rig = Rig::new(1, &[2 * CHUNK_BYTES, 70_000]);
     let (peer, core, landing) = relay(&mut rig);

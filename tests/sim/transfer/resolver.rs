@@ -1,4 +1,4 @@
-//! P2: the embedder chooses the sources of a segment. No answer of the embedder stops the transfer.
+//! The embedder chooses the sources of a segment. No answer of the embedder stops the transfer.
 
 use std::rc::Rc;
 use std::sync::{Arc, Mutex};
@@ -40,7 +40,7 @@ fn landed(target: &Target, node: NodeId) -> u64 {
 
 /// The first known replica in the embedder's list is the source. The embedder is asked again before every attempt.
 #[test]
-fn p2_the_first_replica_of_the_embedders_list_is_asked_and_before_every_attempt_anew() {
+fn the_embedder_is_consulted_before_every_attempt_and_its_first_source_is_asked() {
     let mut rig = Rig::new(1, &[SMALL; 3]);
     let teller = Teller::start(&mut rig, Says::Right);
     let asked = Arc::new(Mutex::new(Vec::new()));
@@ -59,7 +59,7 @@ fn p2_the_first_replica_of_the_embedders_list_is_asked_and_before_every_attempt_
 /// A listed source that lacks the segment or rests is skipped. If no listed source is left, the driver chooses one
 /// itself.
 #[test]
-fn p2_one_of_the_list_that_has_it_not_or_rests_is_passed_over_and_then_the_choice_is_ours() {
+fn a_listed_source_that_lacks_the_segment_or_backs_off_is_skipped_for_the_default_choice() {
     for (says, list) in [
         (Says::Refuses(0, Refusal::NotHere), vec![TELLER, SOURCE]),
         (Says::Refuses(0, Refusal::NotHere), vec![TELLER]),
@@ -77,7 +77,7 @@ fn p2_one_of_the_list_that_has_it_not_or_rests_is_passed_over_and_then_the_choic
 
 /// If the embedder names no known node, it is asked again after growing pauses. This does not count as a failure.
 #[test]
-fn p2_an_embedder_that_knows_nobody_is_asked_again_ever_later_and_nothing_fails() {
+fn an_embedder_that_names_no_source_is_asked_again_with_back_off_and_nothing_fails() {
     for nobody in [vec![], vec![NodeId(77), NodeId(0)]] {
         let mut rig = Rig::new(1, &[SMALL]);
         let teller = Teller::start(&mut rig, Says::Right);
@@ -103,7 +103,7 @@ fn p2_an_embedder_that_knows_nobody_is_asked_again_ever_later_and_nothing_fails(
 
 /// If the embedder's function panics, the driver chooses the source itself.
 #[test]
-fn p2_an_embedder_that_panics_leaves_the_choice_to_us() {
+fn a_panic_of_the_embedder_falls_back_to_the_default_choice() {
     let mut rig = Rig::new(1, &[SMALL; 3]);
     let teller = Teller::start(&mut rig, Says::Right);
     let target = start(&mut rig, &teller, |_, path| panic!("{path} is too much"));

@@ -19,7 +19,7 @@ use super::{GROUP, LONG, Rig, dest_options, start_source, transport, tree};
 /// Regression test: the data of a cancelled segment did not count as progress. The segments after it gave the source up
 /// while it was still sending.
 #[test]
-fn what_still_comes_of_a_segment_that_was_given_up_is_progress_for_those_behind_it() {
+fn late_data_of_a_cancelled_segment_counts_as_progress_for_those_after_it() {
     let mut rig = Rig::new(1, &[24 << 20, 700_000]);
     let (source, target) = (rig.source, rig.target);
     // At one byte per microsecond, the large segment takes longer than a source may be silent.
@@ -166,7 +166,7 @@ fn a_segment_in_many_parts_takes_answers_while_it_waits_to_ask_for_the_rest() {
 /// Regression test: a refused share was requested again under the same request number. The last refusal was taken for
 /// the new answer, and the chunks that followed were taken for the answer to the next request.
 #[test]
-fn p6_a_share_that_was_refused_is_asked_for_in_another_request_and_comes_once() {
+fn a_share_that_was_refused_is_asked_for_in_another_request_and_comes_once() {
     let mut rig = Rig::new(1, &[8 * CHUNK_BYTES]);
     let (want, bytes) = (want(&rig, 0), Rc::new(rig.samples[0].bytes.clone()));
     let asked = Rc::<RefCell<Vec<Fetch>>>::default();

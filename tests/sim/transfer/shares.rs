@@ -84,7 +84,7 @@ fn spreading(rig: &mut Rig, known: Vec<Peer>, told: &[NodeId]) -> Target {
 /// Regression test: the fetch assumed that the other nodes' shares had been requested. The segment landed without them,
 /// again and again.
 #[test]
-fn p6_a_segment_whose_other_nodes_cannot_be_found_comes_from_its_source_alone() {
+fn a_segment_whose_other_nodes_cannot_be_found_comes_from_its_source_alone() {
     let mut rig = Rig::new(1, &[6 * CHUNK_BYTES]);
     let source = rig.source_address();
     let target = spreading(&mut rig, vec![source], &[SOURCE, NodeId(3)]);
@@ -95,7 +95,7 @@ fn p6_a_segment_whose_other_nodes_cannot_be_found_comes_from_its_source_alone() 
 /// Regression test: a node that was asked for a share still counted as the least loaded, and a failed share was held
 /// against no node.
 #[test]
-fn p6_a_share_counts_as_load_while_it_is_asked_for_and_one_that_does_not_come_rests() {
+fn a_share_counts_as_load_while_it_is_asked_for_and_one_that_does_not_come_backs_off() {
     let mut rig = Rig::new(1, &[6 * CHUNK_BYTES]);
     let source = rig.source_address();
     // The node accepts requests and never answers.

@@ -58,7 +58,7 @@ fn a_small_segment_waits_for_no_large_one() {
 
 /// A segment that the source lacks fails alone. The others of its batch land.
 #[test]
-fn what_the_source_does_not_have_fails_alone() {
+fn a_segment_that_the_source_lacks_fails_alone() {
     for seed in Seeds::all_of(1..=8) {
         let mut rig = Rig::new(seed, &[LEAF; 6]);
         let absent = Sample { path: "dir-0/absent".to_owned(), bytes: vec![7; 5_000] };
@@ -90,7 +90,7 @@ fn half_a_batch(seed: u64) -> (Rig, Target) {
 
 /// A segment that is forgotten during its transfer does not land. The others of its batch do.
 #[test]
-fn what_is_forgotten_on_its_way_is_left_and_the_others_land() {
+fn a_segment_cancelled_in_flight_is_dropped_and_the_others_land() {
     for seed in Seeds::all_of(1..=8) {
         let (mut rig, target) = half_a_batch(seed);
         let (core, forgotten) = (rig.sim.core(rig.target, 0), rig.want(2));
@@ -106,7 +106,7 @@ fn what_is_forgotten_on_its_way_is_left_and_the_others_land() {
 
 /// The segment is wanted again while its first batch continues. It lands once, from the second request.
 #[test]
-fn what_is_forgotten_and_wanted_again_lands() {
+fn a_segment_that_is_cancelled_and_wanted_again_lands() {
     for seed in Seeds::all_of(1..=8) {
         let (mut rig, target) = half_a_batch(seed);
         let (core, again) = (rig.sim.core(rig.target, 0), rig.want(2));
@@ -121,7 +121,7 @@ fn what_is_forgotten_and_wanted_again_lands() {
 }
 
 #[test]
-fn what_has_come_before_the_connection_broke_is_not_fetched_again() {
+fn a_segment_received_before_the_connection_broke_is_not_fetched_again() {
     let mut failed = 0;
     let seeds = Seeds::two_of(1..=20);
     for seed in &seeds {
@@ -140,7 +140,7 @@ fn what_has_come_before_the_connection_broke_is_not_fetched_again() {
 
 /// If the disk has no space for one segment of a batch, only that segment is fetched again.
 #[test]
-fn one_for_which_there_is_no_room_is_fetched_again_when_there_is() {
+fn a_segment_without_disk_space_is_fetched_again_when_there_is_space() {
     for kind in [OpKind::Open, OpKind::Write] {
         for seed in Seeds::all_of(1..=4) {
             let mut rig = Rig::new(seed, &[LEAF; 16]);

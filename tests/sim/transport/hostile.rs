@@ -26,13 +26,13 @@ fn refused(code: RefusedCode) -> Result<(), DialError> {
 }
 
 #[test]
-fn a1_who_holds_another_secret_learns_only_that_authentication_failed() {
+fn a_peer_with_another_secret_learns_only_that_authentication_failed() {
     let user = TransportOptions { secrets: secrets(2), ..scenes::options(2) };
     assert_eq!(opened(user), refused(RefusedCode::Authentication));
 }
 
 #[test]
-fn a1_a_node_of_another_cluster_is_refused() {
+fn a_node_of_another_cluster_is_refused() {
     let user = TransportOptions { cluster: Some(ClusterId([8; 16])), ..scenes::options(2) };
     assert_eq!(opened(user), refused(RefusedCode::Cluster));
 }
@@ -62,7 +62,7 @@ fn another_node_at_the_address_is_not_taken_for_the_one_that_was_dialled() {
 }
 
 #[test]
-fn d15_who_is_admitted_is_decided_by_the_proven_identity() {
+fn admission_is_decided_by_the_proven_identity() {
     let seen = place(Vec::new());
     let noted = seen.clone();
     let admit = Rc::new(move |peer: &PeerIdentity| {
@@ -91,7 +91,7 @@ fn d15_who_is_admitted_is_decided_by_the_proven_identity() {
 }
 
 #[test]
-fn a4_secrets_change_without_a_stop() {
+fn secrets_change_without_a_stop() {
     let mut pair = Pair::new(1, NetOptions::default());
     let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
     let both = |new: u8, old: u8| {
@@ -120,7 +120,7 @@ fn a4_secrets_change_without_a_stop() {
 }
 
 #[test]
-fn a5_a_version_that_is_not_spoken_is_refused_with_its_code() {
+fn a_version_that_is_not_spoken_is_refused_with_its_code() {
     let pair = Pair::new(1, NetOptions::default());
     let (mut pair, address) = (pair.sim, pair.address);
     let stranger = pair.node(3);
@@ -141,7 +141,7 @@ fn a5_a_version_that_is_not_spoken_is_refused_with_its_code() {
 }
 
 #[test]
-fn a6_a_thousand_that_never_speak_are_dropped_in_time_and_an_honest_peer_works() {
+fn a_thousand_silent_connections_are_dropped_in_time_and_an_honest_peer_works() {
     for seed in Seeds::all_of(1..=2) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, server, peer, address) = (pair.user(), pair.server(), pair.peer(), pair.address);
@@ -199,7 +199,7 @@ fn connections_of_one_peer_are_bounded_and_free_again() {
 }
 
 #[test]
-fn a10_recorded_bytes_of_a_session_prove_nothing_later() {
+fn recorded_bytes_of_a_session_prove_nothing_later() {
     for seed in Seeds::all_of(1..=10) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (server, address) = (pair.server(), pair.address);
@@ -233,7 +233,7 @@ fn a10_recorded_bytes_of_a_session_prove_nothing_later() {
 }
 
 #[test]
-fn a10_a_recorded_handshake_is_refused() {
+fn a_recorded_handshake_is_refused() {
     let mut pair = Pair::new(3, NetOptions::default());
     let (server, address) = (pair.server(), pair.address);
     let ended = pair.run(async move {

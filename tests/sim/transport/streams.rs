@@ -56,7 +56,7 @@ fn one_seed_gives_one_run() {
 }
 
 #[test]
-fn most_of_a_payload_is_received_where_it_stays() {
+fn most_of_a_payload_is_received_into_its_final_buffer() {
     let mut pair = Pair::new(1, NetOptions::default());
     let (user, peer) = (pair.user(), pair.peer());
     let theirs = user.clone();
@@ -66,7 +66,7 @@ fn most_of_a_payload_is_received_where_it_stays() {
 }
 
 #[test]
-fn d10_payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buffer() {
+fn payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buffer() {
     for seed in Seeds::two_of(1..=6) {
         // Notifications arrive late, as over a long route.
         let late = (Nanos::from_millis(20), Nanos::from_millis(40));
@@ -106,7 +106,7 @@ fn d10_payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buf
 
 /// Regression test: the connection was closed, with all of its streams.
 #[test]
-fn d10_a_zero_copy_send_that_the_kernel_refuses_is_sent_by_copying_and_so_are_those_behind_it() {
+fn a_zero_copy_send_that_the_kernel_refuses_is_sent_by_copying_and_so_are_later_ones() {
     for errno in [Errno::NO_MEMORY, Errno::NO_BUFFERS, Errno::NOT_SUPPORTED] {
         let mut pair = Pair::new(1, NetOptions::default());
         let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
@@ -120,7 +120,7 @@ fn d10_a_zero_copy_send_that_the_kernel_refuses_is_sent_by_copying_and_so_are_th
 }
 
 #[test]
-fn d10_a_kernel_that_cannot_send_without_copying_is_told_by_each_connection() {
+fn a_kernel_that_cannot_send_without_copying_is_reported_by_each_connection() {
     let mut pair = Pair::new(1, NetOptions { zero_copy: false, ..NetOptions::default() });
     let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
     assert_eq!(pair.run(async move { fetch(&user, peer, 7).await }), Ok(0));
@@ -178,7 +178,7 @@ fn a_group_whose_core_cannot_be_reached_is_refused() {
 }
 
 #[test]
-fn a_dropped_stream_is_told_to_the_peer_and_a_closed_one_is_not_an_error() {
+fn a_dropped_stream_is_reported_to_the_peer_and_a_closed_one_is_not_an_error() {
     let mut pair = Pair::new(1, NetOptions::default());
     let (user, server, peer) = (pair.user(), pair.server(), pair.peer());
     let core = pair.cores[0].clone();
@@ -199,7 +199,7 @@ fn a_dropped_stream_is_told_to_the_peer_and_a_closed_one_is_not_an_error() {
 }
 
 #[test]
-fn what_no_stream_carries_is_refused_before_it_is_sent() {
+fn an_unsendable_frame_is_refused_before_it_is_sent() {
     let mut pair = Pair::new(1, NetOptions::default());
     let (user, peer) = (pair.user(), pair.peer());
     pair.run(async move {
@@ -241,7 +241,7 @@ fn concurrent_callers_share_one_dial_and_its_failure() {
 }
 
 #[test]
-fn an_unused_connection_is_closed_by_who_dialled_it_and_a_used_one_lives() {
+fn an_unused_connection_is_closed_by_its_dialler_and_a_used_one_stays() {
     let mut pair = Pair::new(1, NetOptions::default());
     let (user, peer) = (pair.user(), pair.peer());
     let theirs = user.clone();
@@ -294,7 +294,7 @@ fn streams_that_one_connection_has_no_room_for_get_another() {
 }
 
 #[test]
-fn when_nobody_takes_streams_they_are_refused_and_the_connection_stands() {
+fn when_nobody_takes_streams_they_are_refused_and_the_connection_stays_open() {
     let mut pair = Pair::new(1, NetOptions::default());
     let (user, peer) = (pair.user(), pair.peer());
     // This transport on the server's side does not accept streams.

@@ -55,7 +55,7 @@ fn a_flaw_fails_the_check_with_its_file_and_its_cause() {
 }
 
 #[test]
-fn a_chain_works_in_any_order_and_the_first_end_on_its_path_is_warned_of() {
+fn a_chain_works_in_any_order_and_the_first_expiry_on_its_path_is_warned_of() {
     let Some(issued) = Issued::new() else { return };
     issued.shell(
         "root unrelated 3; cat unrelated.crt ca.crt >all.crt; openssl genpkey -algorithm ed25519 -out x.key",
@@ -153,7 +153,7 @@ fn slow_a_node_reports_a_flawed_certificate_and_never_changes_to_one() {
 /// Regression test: `serve` kept its first certificate, so that all pulls failed after its end.
 #[test]
 #[ignore = "CI tier"]
-fn slow_serve_warns_of_its_end_and_takes_up_new_files() {
+fn slow_serve_warns_of_the_expiry_of_its_certificate_and_takes_up_new_files() {
     let Some(issued) = Issued::new() else { return };
     issued.shell(
         r#"mkdir source; sign own ca $NAMES '-days 9'; root next; sign puller next extendedKeyUsage=clientAuth
@@ -172,7 +172,7 @@ fn slow_serve_warns_of_its_end_and_takes_up_new_files() {
 
 /// Regression test: both failed the check, so a rolling restart never began.
 #[test]
-fn a_coming_end_and_keys_that_wait_for_a_restart_are_notes_of_the_verdict() {
+fn a_coming_expiry_and_keys_that_wait_for_a_restart_are_notes_of_the_verdict() {
     let Some(issued) = Issued::new() else { return };
     issued.shell("sign own ca $NAMES '-days 9'; sed -i '1i trash.free_percent = 0' node.toml");
     let _node = issued.start("node --config node.toml --bootstrap");

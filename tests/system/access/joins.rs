@@ -42,7 +42,7 @@ fn wait_for_voters(fleet: &Fleet, listens: &[SocketAddr]) {
 /// Two nodes got the same number, and neither joined. Both sent the cluster's token, which never ends.
 #[test]
 #[ignore = "CI tier"]
-fn slow_k7_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_lasting_token() {
+fn slow_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_lasting_token() {
     let tls = "tls = \"require\"\nauthority_file = \"certs/authority.pem\"\ncertificate_file = \"certs/node-NODE.pem\"";
     let fleet = Fleet::start(tls);
     fleet.register("before", b"content", &[]);
@@ -74,7 +74,7 @@ fn slow_k7_five_nodes_join_at_once_through_three_seeds_with_tls_and_send_no_last
 
 /// A token of the previous secret was refused as "from another cluster's secret" after the first step of the change.
 #[test]
-fn k7_tokens_of_both_secrets_let_nodes_join_and_the_previous_one_never_yields_the_new_secret() {
+fn tokens_of_both_secrets_let_nodes_join_and_the_previous_one_never_yields_the_new_secret() {
     let fleet = Fleet::start("");
     fleet.register("before", b"content", &[]);
     let other = secret(fleet.dir.path(), "other");

@@ -9,7 +9,7 @@ use support::wait::until;
 /// The leader kept leading, and the other two nodes could not register anything. All three were shown as healthy.
 #[test]
 #[ignore = "CI tier"]
-fn slow_x3_all_nodes_write_over_tls_while_the_relay_of_their_leader_is_stopped() {
+fn slow_all_nodes_write_over_tls_while_the_relay_of_their_leader_is_stopped() {
     let tls = "tls = \"require\"\nauthority_file = \"certs/authority.pem\"\ncertificate_file = \"certs/node-NODE.pem\"";
     let fleet = Fleet::start(tls);
     fleet.register("before", &content(0, 200_000), &[]);

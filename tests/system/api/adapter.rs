@@ -68,7 +68,7 @@ fn a_file_that_is_still_written_to_is_left_out_until_it_is_sealed() {
 }
 
 #[test]
-fn a_file_counts_as_sealed_by_quiet_only_when_it_was_quiet_so_long() {
+fn a_file_counts_as_sealed_only_after_the_whole_quiet_time() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let quiet = Duration::from_millis(300);
@@ -100,7 +100,7 @@ fn a_new_adapter_begins_with_what_the_manifest_has_and_registers_nothing_twice()
 }
 
 #[test]
-fn what_a_cut_refuses_it_names() {
+fn a_cut_names_the_files_that_it_refuses() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let nowhere = DirectoryAdapter::new("/nonexistent/directory", SealRule::All, []);

@@ -43,7 +43,7 @@ fn fetched(nodes: &Nodes, node: usize) -> u64 {
 }
 
 #[test]
-fn s7_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_later_or_is_damaged() {
+fn a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_later_or_is_damaged() {
     let mut nodes = written();
     nodes.stop(1);
     copy_tree(&nodes.root(1), &nodes.root(4));
@@ -84,7 +84,7 @@ fn s7_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_la
 }
 
 #[test]
-fn s7_a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_it_was() {
+fn a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_it_was() {
     let mut nodes = written();
     let queued = nodes.shard(1).enqueue(Change::delete("before/0", "compacted")).wait();
     assert!(queued.is_ok(), "{queued:?}");

@@ -10,7 +10,7 @@ use crate::nodes::{Nodes, patient, register, seal};
 use support::wait::{PATIENCE, with_enough_time};
 
 #[test]
-fn a_registered_file_is_in_the_manifest_with_all_that_was_said_of_it() {
+fn a_registered_file_is_in_the_manifest_with_all_its_fields() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     seal(&shard, "db/a.seg", b"abc");
@@ -34,7 +34,7 @@ fn a_registered_file_is_in_the_manifest_with_all_that_was_said_of_it() {
 }
 
 #[test]
-fn m2_updates_count_versions_and_deletes_may_be_repeated() {
+fn updates_count_versions_and_deletes_may_be_repeated() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let first = register(&shard, "a", b"one");
@@ -58,7 +58,7 @@ fn m2_updates_count_versions_and_deletes_may_be_repeated() {
 }
 
 #[test]
-fn m2_a_batch_is_one_entry_and_its_segments_are_told_in_its_order() {
+fn a_batch_is_one_entry_and_its_segments_are_reported_in_its_order() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let kept = register(&shard, "kept", b"kept");
@@ -81,7 +81,7 @@ fn m2_a_batch_is_one_entry_and_its_segments_are_told_in_its_order() {
 }
 
 #[test]
-fn m4_every_node_may_propose_and_every_node_gets_every_file() {
+fn every_node_may_propose_and_every_node_gets_every_file() {
     let nodes = Nodes::with_shards(3, 2);
     for node in 1..=3 {
         for shard in nodes.engine(node).shards() {
@@ -108,7 +108,7 @@ fn m4_every_node_may_propose_and_every_node_gets_every_file() {
 }
 
 #[test]
-fn m4_many_proposals_at_once_from_every_node_happen_once_each() {
+fn many_proposals_at_once_from_every_node_happen_once_each() {
     let nodes = Nodes::new(3);
     let mut waiting = Vec::new();
     for node in 1..=3 {
@@ -131,7 +131,7 @@ fn m4_many_proposals_at_once_from_every_node_happen_once_each() {
 }
 
 #[test]
-fn d12_durability_is_waited_for_and_an_unreached_one_is_no_error() {
+fn durability_is_waited_for_and_an_unreached_one_is_no_error() {
     let mut nodes = Nodes::new(3);
     let shard = nodes.shard(1);
     let land = |path: &str, durability, within: Duration| {

@@ -77,7 +77,7 @@ fn a_damaged_log_is_an_error_of_its_own_that_names_the_place_and_changes_nothing
 /// Regression test: a full disk on which the root or its identity could not be created was reported as a bad
 /// configuration.
 #[test]
-fn a_disk_without_room_is_an_error_of_its_own_wherever_an_opening_meets_it() {
+fn a_disk_without_space_is_an_error_of_its_own_wherever_an_opening_meets_it() {
     let mut met = 0;
     for names in 2.. {
         let nodes = Nodes::unfounded(1, 1);
@@ -101,7 +101,7 @@ fn a_disk_without_room_is_an_error_of_its_own_wherever_an_opening_meets_it() {
 }
 
 #[test]
-fn a_log_that_cannot_have_its_room_again_is_told_as_a_full_disk_and_opens_when_there_is_room() {
+fn a_log_that_cannot_be_preallocated_reports_a_full_disk_and_opens_when_there_is_space() {
     let mut nodes = Nodes::unfounded(1, 1);
     let Some(disk) = Disk::in_memory(&nodes.root(1), 64 << 10, 1000) else { return };
     nodes.open(1).bootstrap().wait().expect("founded");
@@ -124,7 +124,7 @@ fn a_log_that_cannot_have_its_room_again_is_told_as_a_full_disk_and_opens_when_t
 }
 
 #[test]
-fn an_identity_that_cannot_be_used_is_told_by_what_is_wrong_with_it() {
+fn an_unusable_identity_is_reported_with_its_cause() {
     let (nodes, config) = stopped();
     let identity = nodes.root(1).join("identity");
     let good = fs::read(&identity).expect("there");
@@ -164,7 +164,7 @@ fn an_identity_that_cannot_be_used_is_told_by_what_is_wrong_with_it() {
 }
 
 #[test]
-fn s8_what_is_not_set_aside_is_told_by_what_keeps_it_and_nothing_is_moved() {
+fn a_refused_rejoin_names_its_cause_and_moves_nothing() {
     let (mut nodes, config) = stopped();
     let (root, shard) = (nodes.root(1), ShardId(0).group());
     let refused = |config: &NodeConfig, groups: &[GroupId]| {

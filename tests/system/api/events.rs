@@ -45,7 +45,7 @@ fn id_of(event: &Event) -> SegmentId {
 }
 
 #[test]
-fn m6_events_are_told_in_order_and_from_any_place_again() {
+fn events_arrive_in_order_and_can_be_read_again_from_any_cursor() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let start = shard.events_now().wait().expect("it runs");
@@ -66,7 +66,7 @@ fn m6_events_are_told_in_order_and_from_any_place_again() {
 }
 
 #[test]
-fn m6_a_consumer_waits_for_the_next_event_and_one_that_goes_away_hurts_nobody() {
+fn a_consumer_waits_for_the_next_event_and_one_that_goes_away_does_no_harm() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let before = register(&shard, "before", b"x");
@@ -83,7 +83,7 @@ fn m6_a_consumer_waits_for_the_next_event_and_one_that_goes_away_hurts_nobody() 
 }
 
 #[test]
-fn m6_after_a_restart_a_consumer_goes_on_where_it_was_and_hears_nothing_twice() {
+fn after_a_restart_a_consumer_goes_on_where_it_was_and_hears_nothing_twice() {
     let mut nodes = Nodes::new(1);
     let start = nodes.shard(1).events_now().wait().expect("it runs");
     let mut all = Vec::new();
@@ -115,7 +115,7 @@ fn m6_after_a_restart_a_consumer_goes_on_where_it_was_and_hears_nothing_twice() 
 }
 
 #[test]
-fn m6_a_place_from_nowhere_is_a_gap_and_the_gap_says_where_to_go_on() {
+fn an_unknown_cursor_is_a_gap_that_names_the_cursor_to_continue_from() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let settled = |path: &str| {
@@ -138,7 +138,7 @@ fn m6_a_place_from_nowhere_is_a_gap_and_the_gap_says_where_to_go_on() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_m6_a_consumer_that_is_far_behind_is_told_from_the_disk_and_nothing_is_left_out() {
+fn slow_a_consumer_that_is_far_behind_is_served_from_the_disk_and_nothing_is_left_out() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let start = shard.events_now().wait().expect("it runs");
@@ -156,7 +156,7 @@ fn slow_m6_a_consumer_that_is_far_behind_is_told_from_the_disk_and_nothing_is_le
 }
 
 #[test]
-fn m6_roles_are_told_too() {
+fn role_changes_are_events() {
     let mut nodes = Nodes::new(1);
     let now = nodes.shard(1).events_now().wait().expect("it runs");
     nodes.stop(1);
@@ -173,7 +173,7 @@ fn m6_roles_are_told_too() {
 }
 
 #[test]
-fn m6_a_replica_tells_what_it_applies_and_what_it_has_landed() {
+fn a_replica_reports_what_it_applies_and_what_it_has_landed() {
     let nodes = Nodes::new(3);
     let replica = nodes.shard(3);
     let start = replica.events_now().wait().expect("it runs");

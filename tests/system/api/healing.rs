@@ -48,7 +48,7 @@ fn inodes(shard: &Shard) -> BTreeMap<String, u64> {
 /// Damages a replica, the origin, and two holders of one segment. A scrub of each node repairs all of it, and touches
 /// nothing else.
 #[test]
-fn x4_a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
+fn a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
     let nodes = Nodes::new(3);
     let shards = [1, 2, 3].map(|node| nodes.shard(node));
     let files: Vec<(String, Vec<u8>)> =
@@ -98,7 +98,7 @@ fn x4_a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
 }
 
 #[test]
-fn n5_a_reader_gets_a_segment_that_was_removed_or_damaged_under_the_running_node() {
+fn a_reader_gets_a_segment_that_was_removed_or_damaged_under_the_running_node() {
     let nodes = Nodes::new(2);
     let (origin, replica) = (nodes.shard(1), nodes.shard(2));
     let whole = content(3, 2 * CHUNK + 9);
@@ -232,7 +232,7 @@ fn flip_thousand(shards: &[Shard; 3], files: &[(String, Vec<u8>)]) -> ([BTreeMap
 /// scrub of each node finds all of them while an engine goes on writing.
 #[test]
 #[ignore = "CI tier"]
-fn slow_x4_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
+fn slow_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
     let nodes = Nodes::new(3);
     let shards = [1, 2, 3].map(|node| nodes.shard(node));
     let large = (0..LARGE).map(|file| (format!("large-{file}"), content(file, 3 * CHUNK - file)));
@@ -325,7 +325,7 @@ impl OwnData for Named {
 }
 
 #[test]
-fn n6_engines_exchange_what_they_say_of_their_own_data_and_the_manifests_agree() {
+fn engines_exchange_summaries_of_their_own_data_and_the_manifests_agree() {
     let mut nodes = Nodes::unfounded(2, 1);
     let (told, heard) = channel();
     for node in 1..=2 {

@@ -28,7 +28,7 @@ fn at(path: &str) -> SegmentRef {
 }
 
 #[test]
-fn p8_weak_27_a_deleted_file_stays_for_its_grace_time_and_as_long_as_a_reader_has_it_pinned() {
+fn a_deleted_file_stays_for_its_grace_time_and_as_long_as_a_reader_has_it_pinned() {
     let mut nodes = nodes();
     for path in ["pinned", "free"] {
         let done = register(&nodes.shard(1), path, path.as_bytes());
@@ -73,7 +73,7 @@ fn p8_weak_27_a_deleted_file_stays_for_its_grace_time_and_as_long_as_a_reader_ha
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p8_a_path_that_is_written_anew_within_the_grace_time_of_its_deletion_keeps_the_new_content() {
+fn slow_a_path_that_is_written_anew_within_the_grace_time_of_its_deletion_keeps_the_new_content() {
     let nodes = nodes();
     register(&nodes.shard(1), "path", b"before");
     let deleted = nodes.shard(1).delete("path", "rewritten", patient(Durability::Landed(2))).wait();
@@ -92,7 +92,7 @@ fn slow_p8_a_path_that_is_written_anew_within_the_grace_time_of_its_deletion_kee
 
 /// Files that another node had compacted away stayed at their origin for ever.
 #[test]
-fn p8_an_origin_removes_its_file_if_it_is_told_to_and_only_the_one_that_was_registered() {
+fn an_origin_removes_its_file_if_it_is_told_to_and_only_the_one_that_was_registered() {
     let mut nodes = Nodes::unfounded(2, 1);
     nodes.open_as(1, |builder| builder.remove_deleted_files(true));
     nodes.open(2);
@@ -117,7 +117,7 @@ fn p8_an_origin_removes_its_file_if_it_is_told_to_and_only_the_one_that_was_regi
 }
 
 #[test]
-fn p8_a_grace_time_of_more_than_an_hour_is_refused() {
+fn a_grace_time_of_more_than_an_hour_is_refused() {
     let config = Nodes::unfounded(1, 1).config(1);
     let transfer = TransferConfig { delete_grace: Nanos::from_secs(3601), ..config.transfer };
     let refused = NodeConfig { transfer, ..config }.check();

@@ -20,7 +20,7 @@ fn content() -> Vec<u8> {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_free_cores_of_a_node_bring_parts_of_a_large_segment_and_a_restart_believes_it() {
+fn slow_free_cores_of_a_node_fetch_parts_of_a_large_segment_and_a_restart_trusts_the_file() {
     let mut nodes = Nodes::unfounded(2, 1);
     let open = |nodes: &mut Nodes, node: usize| {
         let cores = CoreConfig { count: 3, ..CoreConfig::default() };

@@ -38,7 +38,7 @@ fn a_node_that_is_opened_again_has_everything_and_fetches_nothing() {
 }
 
 #[test]
-fn a_node_tells_where_it_listens_who_its_members_are_and_how_it_stands() {
+fn a_node_reports_its_address_its_members_and_its_state() {
     let dir = tempfile::tempdir().expect("a directory");
     let any = "127.0.0.1:0".parse().expect("an address");
     let engine =
@@ -60,7 +60,7 @@ fn a_node_tells_where_it_listens_who_its_members_are_and_how_it_stands() {
 }
 
 #[test]
-fn d10_a_shard_says_when_its_content_goes_through_the_page_cache() {
+fn a_shard_says_when_its_content_goes_through_the_page_cache() {
     let mut nodes = Nodes::unfounded(1, 1);
     let config = nodes.open(1).config().clone();
     nodes.stop(1);
@@ -71,7 +71,7 @@ fn d10_a_shard_says_when_its_content_goes_through_the_page_cache() {
 }
 
 #[test]
-fn segments_may_stand_elsewhere_and_a_node_may_have_several_cores() {
+fn segments_may_be_stored_outside_the_root_and_a_node_may_have_several_cores() {
     let elsewhere = tempfile::tempdir().expect("a directory");
     let nodes = Nodes::unfounded(1, 2);
     let cores = CoreConfig { count: 2, ..CoreConfig::default() };
@@ -120,7 +120,7 @@ fn after_the_end_every_call_says_that_the_node_has_stopped_and_no_reply_is_left_
 }
 
 #[test]
-fn the_last_engine_that_goes_stops_the_node_and_shards_alone_do_not_keep_it() {
+fn dropping_the_last_engine_stops_the_node_and_shards_alone_do_not_keep_it() {
     let nodes = Nodes::unfounded(1, 1);
     let engine = nodes.builder(1).open().expect("it opens");
     let (clone, shard) = (engine.clone(), engine.shards().next().expect("one"));
@@ -147,7 +147,7 @@ fn a_change_that_is_under_way_when_the_node_stops_is_answered() {
 }
 
 #[test]
-fn leadership_goes_to_whom_it_is_handed_and_everything_else_is_refused() {
+fn leadership_goes_to_the_named_voter_and_invalid_transfers_are_refused() {
     let mut nodes = Nodes::new(3);
     let leader = nodes.leader();
     let (next, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
@@ -172,7 +172,7 @@ fn leadership_goes_to_whom_it_is_handed_and_everything_else_is_refused() {
 }
 
 #[test]
-fn what_is_wrong_with_a_configuration_is_said_before_anything_is_touched() {
+fn an_invalid_configuration_is_refused_before_anything_is_touched() {
     let nodes = Nodes::unfounded(1, 1);
     let good = || nodes.builder(1);
     let config = |builder: ringway::engine::Builder| match builder.open() {
@@ -202,7 +202,7 @@ fn what_is_wrong_with_a_configuration_is_said_before_anything_is_touched() {
 }
 
 #[test]
-fn d15_a_root_is_opened_by_its_own_node_alone() {
+fn a_root_is_opened_by_its_own_node_alone() {
     let mut nodes = Nodes::unfounded(1, 1);
     nodes.open(1);
     let twice = nodes.builder(1).open();

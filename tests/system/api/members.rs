@@ -59,7 +59,7 @@ impl Writer {
 }
 
 #[test]
-fn r2_a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_everything() {
+fn a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_everything() {
     let mut nodes = Nodes::with_more(3, 4, 2);
     for index in 0..20 {
         register(&nodes.shard(1), &format!("before/{index}"), &vec![index; 200_000]);
@@ -80,7 +80,7 @@ fn r2_a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_
 }
 
 #[test]
-fn r3_a_leader_that_is_removed_hands_over_and_may_come_again() {
+fn a_leader_that_is_removed_hands_over_and_may_come_again() {
     let mut nodes = Nodes::with_more(4, 4, 1);
     until("leaders", || nodes.engine(1).status().wait().expect("it runs").ready);
     let leader = nodes.leader();
@@ -112,7 +112,7 @@ fn r3_a_leader_that_is_removed_hands_over_and_may_come_again() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r2_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
+fn slow_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
     let mut nodes = Nodes::with_more(1, 2, 1);
     nodes.open(2);
     assert_eq!(add(&nodes, 1, 2, MemberRole::NonVoter), Ok(()));
@@ -138,7 +138,7 @@ fn slow_r2_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r2_what_cannot_be_is_refused_with_its_reason() {
+fn slow_an_impossible_member_change_is_refused_with_its_reason() {
     let mut nodes = Nodes::with_more(1, 3, 1);
     let one = nodes.engine(1);
     let short = std::time::Duration::from_secs(2);
@@ -163,7 +163,7 @@ fn slow_r2_what_cannot_be_is_refused_with_its_reason() {
 /// Node 3 does not know node 4, and only node 4 as the leader would tell it. So the other nodes have to send the list
 /// of members.
 #[test]
-fn r2_a_node_that_was_away_when_the_leader_came_hears_of_it_from_the_others() {
+fn a_node_that_was_away_when_the_leader_joined_learns_of_it_from_the_others() {
     let mut nodes = Nodes::with_more(3, 4, 1);
     register(&nodes.shard(1), "before", b"before");
     until("node 3 has it", || holds(&nodes.shard(3), 1));

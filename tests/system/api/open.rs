@@ -61,7 +61,7 @@ fn an_open_segment_outlives_its_update_and_its_delete() {
 /// An engine writes new content under a name before it registers the update. It also deletes files that the manifest
 /// still has.
 #[test]
-fn d16_the_origin_opens_what_was_registered_and_not_what_the_name_has_become() {
+fn the_origin_opens_what_was_registered_and_not_what_the_name_has_become() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     for path in ["replaced", "deleted"] {
@@ -77,7 +77,7 @@ fn d16_the_origin_opens_what_was_registered_and_not_what_the_name_has_become() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_replica_s_file_that_somebody_has_changed_is_not_opened_as_the_segment_and_is_repaired() {
+fn slow_a_replicas_file_that_somebody_has_changed_is_not_opened_as_the_segment_and_is_repaired() {
     let nodes = Nodes::new(3);
     let done = register(&nodes.shard(1), "a", b"verified");
     let replica = nodes.shard(2);
@@ -91,7 +91,7 @@ fn slow_a_replica_s_file_that_somebody_has_changed_is_not_opened_as_the_segment_
 /// Regression test: the open waited until another process wrote to the FIFO.
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_fifo_under_a_replica_s_name_holds_nobody_up() {
+fn slow_a_fifo_under_a_replicas_name_blocks_no_reader() {
     let nodes = Nodes::new(3);
     let done = register(&nodes.shard(1), "a", b"verified");
     let replica = nodes.shard(2);

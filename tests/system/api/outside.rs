@@ -38,7 +38,7 @@ fn pulled(address: SocketAddr, dest: &Path, secret: &str, is_stopped: bool) -> P
 }
 
 #[test]
-fn what_cannot_be_served_is_told_by_its_kind() {
+fn each_failure_to_serve_has_its_own_error_variant() {
     let dir = tempfile::tempdir().expect("a directory");
     let taken = local();
     let address = taken.local_addr().expect("bound");
@@ -51,7 +51,7 @@ fn what_cannot_be_served_is_told_by_its_kind() {
 }
 
 #[test]
-fn a_pull_that_does_not_go_well_tells_why_by_its_kind() {
+fn each_failure_of_a_pull_has_its_own_error_variant() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     fs::create_dir(&source).expect("made");
@@ -84,7 +84,7 @@ fn a_pull_that_does_not_go_well_tells_why_by_its_kind() {
 }
 
 #[test]
-fn what_is_wrong_with_a_landed_file_is_told_by_its_kind() {
+fn each_fault_of_a_landed_file_is_reported_by_its_kind() {
     let nodes = Nodes::new(3);
     let names = ["changed", "gone", "longer", "sound"];
     let last =
@@ -108,7 +108,7 @@ fn what_is_wrong_with_a_landed_file_is_told_by_its_kind() {
 
 /// Regression test: a missing inventory was taken for that of a node without segments.
 #[test]
-fn an_inventory_that_is_gone_or_cut_is_damage_with_the_files_that_it_does_not_name() {
+fn a_missing_or_truncated_inventory_is_reported_as_damage_with_the_unlisted_files() {
     let mut nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let segments = shard.directory().to_owned();

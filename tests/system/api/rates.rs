@@ -1,4 +1,4 @@
-//! Tests rate limits (P7) with real files and sockets: live transfers and catch-up each stay within their limit.
+//! Tests rate limits with real files and sockets: live transfers and catch-up each stay within their limit.
 
 use std::time::{Duration, Instant};
 
@@ -34,7 +34,7 @@ fn stands(nodes: &Nodes, node: usize, index: LogIndex) {
 }
 
 #[test]
-fn p7_what_is_registered_now_is_live_and_what_a_node_missed_is_catching_up_each_within_the_limit() {
+fn live_transfers_and_catch_up_each_stay_within_the_limit() {
     let limits = Rates { receive: Some(RATE), ..Rates::default() };
     let mut nodes = Nodes::new(3);
     until("all are ready", || (1..=3).all(|node| status(&nodes, node).ready));
@@ -74,7 +74,7 @@ fn p7_what_is_registered_now_is_live_and_what_a_node_missed_is_catching_up_each_
 }
 
 #[test]
-fn p7_what_a_node_serves_is_held_to_its_shards_limit_and_limits_that_are_none_are_refused() {
+fn serving_obeys_the_limit_of_the_shard_and_invalid_limits_are_refused() {
     let nodes = Nodes::new(2);
     until("both are ready", || (1..=2).all(|node| status(&nodes, node).ready));
     let bad = Rates { shares: WorkShares { live: 90, catch_up: 11, scrub: 0 }, ..Rates::default() };

@@ -10,7 +10,7 @@ use crate::nodes::{Nodes, patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 #[test]
-fn c2_a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
+fn a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
     let mut nodes = Nodes::unfounded(1, 2);
     nodes.open(1);
     let status = nodes.engine(1).status().wait().expect("it runs");
@@ -27,7 +27,7 @@ fn c2_a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
 /// Regression test: a node that had just started was ready as soon as it knew a leader. It took the entries that it had
 /// applied earlier for all committed ones.
 #[test]
-fn c2_a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhile() {
+fn a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhile() {
     let mut nodes = Nodes::new(3);
     let mut expected = 0;
     for round in 0..4 {
@@ -57,7 +57,7 @@ fn c2_a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhi
 /// Regression test: during continuous writes a node always misses some segment, so no poll found it ready. A rolling
 /// restart that waited for each node did not get past the first.
 #[test]
-fn c2_a_node_is_ready_while_its_cluster_is_written_to_without_a_pause() {
+fn a_node_is_ready_while_its_cluster_is_written_to_without_a_pause() {
     let nodes = Nodes::new(3);
     let status = || nodes.engine(3).status().wait().expect("it runs");
     until("it is ready", || status().ready);
@@ -89,7 +89,7 @@ fn c2_a_node_is_ready_while_its_cluster_is_written_to_without_a_pause() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_c2_a_node_alone_of_three_never_says_that_it_is_ready() {
+fn slow_a_node_alone_of_three_never_says_that_it_is_ready() {
     let mut nodes = Nodes::new(3);
     let done = register(&nodes.shard(1), "a", b"x");
     nodes.shard(3).wait_installed(done.index, PATIENCE).wait().expect("it lands");
@@ -107,7 +107,7 @@ fn slow_c2_a_node_alone_of_three_never_says_that_it_is_ready() {
 
 /// Regression test: a node with fewer shards than the cluster was ready, although it had only a part of the data.
 #[test]
-fn c2_a_node_that_is_configured_for_fewer_shards_than_the_cluster_has_is_not_ready() {
+fn a_node_that_is_configured_for_fewer_shards_than_the_cluster_has_is_not_ready() {
     let mut nodes = Nodes::unfounded(2, 2);
     nodes.open(1);
     let second = nodes.builder(2).shards(1).open().expect("its root is new");

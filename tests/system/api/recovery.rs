@@ -56,7 +56,7 @@ fn has(nodes: &Nodes, node: usize, path: &str, bytes: &[u8]) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r1_a_survivor_with_more_appends_joins_only_when_asked_and_keeps_them() {
+fn slow_a_survivor_with_more_appends_joins_only_when_asked_and_keeps_them() {
     let mut nodes = parted();
     let done = recovered(&nodes, 1, &[], true);
     assert_eq!(told(&done), [("wal", Some(4), vec![])]);
@@ -82,7 +82,7 @@ fn slow_r1_a_survivor_with_more_appends_joins_only_when_asked_and_keeps_them() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r1_the_furthest_copy_is_taken_over_from_a_root_whose_log_is_lost() {
+fn slow_the_furthest_copy_is_taken_over_from_a_root_whose_log_is_lost() {
     let mut nodes = parted();
     let log = nodes.root(3).join("shard-0000/raft");
     fs::rename(&log, log.with_extension("away")).expect("renamed");
@@ -102,7 +102,7 @@ fn slow_r1_the_furthest_copy_is_taken_over_from_a_root_whose_log_is_lost() {
 }
 
 #[test]
-fn r1_a_recovery_names_the_appends_of_a_running_member_and_of_a_root_without_its_segments() {
+fn a_recovery_names_the_appends_of_a_running_member_and_of_a_root_without_its_segments() {
     let mut nodes = parted();
     fs::remove_dir_all(nodes.root(2).join("shard-0000/segments")).expect("removed");
     let listed = recovered(&nodes, 1, &[2], false);
@@ -117,7 +117,7 @@ fn r1_a_recovery_names_the_appends_of_a_running_member_and_of_a_root_without_its
 
 /// A root that is copied while its node runs may have a record of other bytes than its file has.
 #[test]
-fn s7_an_adopted_root_fetches_its_growing_files_again() {
+fn an_adopted_root_fetches_its_growing_files_again() {
     let mut nodes = Nodes::new(3);
     Appender::with(&nodes.shard(1), "wal", &[7; 20_000])
         .tail

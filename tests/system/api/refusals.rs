@@ -17,7 +17,7 @@ fn refused(shard: &Shard, changes: Vec<Change>) -> ChangeError {
 }
 
 #[test]
-fn m2_one_bad_change_refuses_its_whole_batch_and_is_named() {
+fn one_bad_change_refuses_its_whole_batch_and_is_named() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     register(&shard, "taken", b"content");
@@ -55,7 +55,7 @@ fn m2_one_bad_change_refuses_its_whole_batch_and_is_named() {
 }
 
 #[test]
-fn m3_paths_that_no_manifest_takes_are_refused_with_the_path_made_printable() {
+fn invalid_paths_are_refused_with_the_path_made_printable() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     for path in
@@ -84,7 +84,7 @@ fn without_a_leader_nothing_is_sent_and_the_error_says_so() {
 }
 
 #[test]
-fn m4_an_unknown_outcome_may_be_asked_for_again_and_costs_nothing_later() {
+fn a_change_with_an_unknown_outcome_can_be_repeated_without_harm() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let first = register(&shard, "a", b"x");
@@ -106,7 +106,7 @@ fn m4_an_unknown_outcome_may_be_asked_for_again_and_costs_nothing_later() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r5_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and_all_heals_by_itself() {
+fn slow_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and_all_heals_by_itself() {
     let mut nodes = Nodes::new(3);
     let shard = nodes.shard(1);
     register(&shard, "before", b"x");
@@ -132,7 +132,7 @@ fn slow_r5_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and
 }
 
 #[test]
-fn d16_the_origin_keeps_one_pin_a_segment_whatever_is_said_again_or_superseded() {
+fn the_origin_keeps_one_pin_for_each_segment_through_repetitions_and_updates() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let pins = || fs::read_dir(nodes.root(1).join("shard-0000/.ringway/pins")).expect("a folder").count();

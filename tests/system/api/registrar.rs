@@ -47,7 +47,7 @@ fn refused(shard: &Shard) -> Vec<RefusedChange> {
 }
 
 #[test]
-fn m5_what_is_queued_is_in_the_manifest_with_all_that_was_said_of_it() {
+fn a_queued_file_is_in_the_manifest_with_all_its_fields() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     register(&shard, "old", b"old");
@@ -74,7 +74,7 @@ fn m5_what_is_queued_is_in_the_manifest_with_all_that_was_said_of_it() {
 
 /// In Arc, the registrar loses files that are applied while no node leads, and its whole queue when the process ends.
 #[test]
-fn weak_06_what_is_queued_without_a_quorum_is_registered_when_there_is_one_again() {
+fn a_change_queued_without_a_quorum_is_registered_when_there_is_one_again() {
     let mut nodes = Nodes::new(3);
     register(&nodes.shard(1), "before", b"x");
     nodes.stop(2);
@@ -107,7 +107,7 @@ fn weak_06_what_is_queued_without_a_quorum_is_registered_when_there_is_one_again
 
 /// Arc only counts changes that could not be applied. Here each has a reason, and the changes after it continue.
 #[test]
-fn weak_06_what_can_never_be_registered_is_told_and_blocks_nothing_behind_it() {
+fn a_change_that_can_never_succeed_is_reported_and_blocks_no_later_one() {
     let mut nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     register(&shard, "there", b"one");
@@ -157,7 +157,7 @@ fn shard_of(nodes: &mut Nodes, round: usize) -> Shard {
 }
 
 #[test]
-fn m5_what_no_manifest_takes_is_refused_at_the_door() {
+fn an_invalid_change_is_refused_before_it_is_queued() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let label = |name: &str| {
@@ -182,7 +182,7 @@ fn m5_what_no_manifest_takes_is_refused_at_the_door() {
 
 /// Arc drops changes when its queue is full.
 #[test]
-fn weak_06_a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
+fn a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
     let mut nodes = Nodes::unfounded(1, 1);
     nodes.open(1); // no node leads before the bootstrap
     let shard = nodes.shard(1);
@@ -225,7 +225,7 @@ fn weak_06_a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_m5_a_drain_ends_in_time_and_keeps_the_rest_and_so_does_a_stop() {
+fn slow_a_drain_ends_in_time_and_keeps_the_rest_and_so_does_a_stop() {
     let mut nodes = Nodes::new(3);
     register(&nodes.shard(1), "before", b"x");
     nodes.stop(2);
@@ -250,7 +250,7 @@ fn slow_m5_a_drain_ends_in_time_and_keeps_the_rest_and_so_does_a_stop() {
 
 /// An orderly stop first registers as many queued changes as possible.
 #[test]
-fn m5_a_stop_registers_what_is_queued_while_somebody_leads() {
+fn a_stop_registers_the_queued_changes_if_there_is_a_leader() {
     // A stop has `limits::REGISTRAR_STOP_TIMEOUT`, which a busy disk may use up.
     assert!((0..3).any(|_| depth_after_a_stop() == 0), "three stops left changes in the queue");
 }
@@ -273,7 +273,7 @@ fn depth_after_a_stop() -> u64 {
 
 /// Arc makes one commit per file, one after the other.
 #[test]
-fn weak_20_what_is_queued_goes_as_batches() {
+fn queued_changes_are_proposed_in_batches() {
     let nodes = Nodes::new(3);
     let shard = nodes.shard(2);
     register(&shard, "first", b"x");
@@ -292,7 +292,7 @@ fn weak_20_what_is_queued_goes_as_batches() {
 /// The file was registered, and another caller deleted it. The process ended before it had recorded the registration as
 /// done. The next start must not register the file again.
 #[test]
-fn m5_what_was_deleted_meanwhile_does_not_come_back_with_a_start() {
+fn a_segment_deleted_meanwhile_does_not_come_back_with_a_start() {
     let mut nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     enqueue(&shard, sealed(&shard, "a", b"content"));
@@ -312,7 +312,7 @@ fn m5_what_was_deleted_meanwhile_does_not_come_back_with_a_start() {
 }
 
 #[test]
-fn m5_a_damaged_queue_is_told_and_touched_by_nobody() {
+fn a_damaged_queue_is_reported_and_left_unchanged() {
     let mut nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     enqueue(&shard, sealed(&shard, "a", b"content"));

@@ -72,7 +72,7 @@ fn open(nodes: &mut Nodes, node: usize, engines: &Engines) -> SyncManager {
 }
 
 #[test]
-fn n3_a_node_that_was_away_gets_what_its_engine_lacks_and_gives_what_only_it_has() {
+fn a_node_that_was_away_gets_what_its_engine_lacks_and_gives_what_only_it_has() {
     let (mut nodes, engines) = (Nodes::unfounded(3, 1), Engines::default());
     (1..=100).for_each(|key| (1..=3).for_each(|node| engines.write(node, &format!("key {key}"), "old")));
     // All three have written the same, so each version has changes of its own.

@@ -27,7 +27,7 @@ async fn work(engine: Engine, shard: Shard, name: String) {
 }
 
 #[test]
-fn x5_from_tokio_with_opening_and_shutting_down_on_its_blocking_threads() {
+fn the_api_works_from_tokio_with_open_and_shutdown_on_blocking_threads() {
     let nodes = Nodes::unfounded(1, 1);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(async {
@@ -52,13 +52,13 @@ fn x5_from_tokio_with_opening_and_shutting_down_on_its_blocking_threads() {
 }
 
 #[test]
-fn x5_from_an_executor_that_knows_nothing_of_ours() {
+fn the_api_works_from_a_foreign_executor() {
     let nodes = Nodes::new(1);
     pollster::block_on(work(nodes.engine(1).clone(), nodes.shard(1), "pollster".to_owned()));
 }
 
 #[test]
-fn x5_from_threads_without_a_runtime() {
+fn the_api_works_from_threads_without_a_runtime() {
     let nodes = Nodes::new(1);
     let threads: Vec<_> = (0..4)
         .map(|thread| {
@@ -70,7 +70,7 @@ fn x5_from_threads_without_a_runtime() {
 }
 
 #[test]
-fn x5_handles_and_replies_go_from_thread_to_thread() {
+fn handles_and_replies_go_from_thread_to_thread() {
     fn sent<T: Send + 'static>() {}
     fn shared<T: Send + Sync + Clone + 'static>() {}
     shared::<Engine>();

@@ -8,7 +8,7 @@ const NEXT: &str = "fedcba9876543210fedcba9876543210fedcba9876543210fedcba987654
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a4_a_secret_is_changed_node_by_node_and_every_node_lands_what_is_registered_meanwhile() {
+fn slow_a_secret_is_changed_node_by_node_and_every_node_lands_what_is_registered_meanwhile() {
     let mut nodes = Nodes::new(3);
     let mut step = 0;
     for is_over in [false, true] {

@@ -13,7 +13,7 @@ fn sessions(nodes: &Nodes, node: usize) -> u64 {
 }
 
 #[test]
-fn m4_a_node_that_starts_again_goes_on_in_its_session() {
+fn a_node_that_starts_again_goes_on_in_its_session() {
     let mut nodes = Nodes::new(1);
     for start in 0..5 {
         register(&nodes.shard(1), &format!("start-{start}"), b"x");
@@ -27,7 +27,7 @@ fn m4_a_node_that_starts_again_goes_on_in_its_session() {
 }
 
 #[test]
-fn m4_a_session_whose_record_is_lost_or_damaged_is_replaced_and_retired() {
+fn a_session_whose_record_is_lost_or_damaged_is_replaced_and_retired() {
     let mut nodes = Nodes::new(1);
     let file = nodes.root(1).join("shard-0000/session");
     register(&nodes.shard(1), "first", b"x");
@@ -45,7 +45,7 @@ fn m4_a_session_whose_record_is_lost_or_damaged_is_replaced_and_retired() {
 }
 
 #[test]
-fn m4_a_record_of_a_newer_build_is_not_touched_and_the_node_does_not_start() {
+fn a_record_of_a_newer_build_is_not_touched_and_the_node_does_not_start() {
     let mut nodes = Nodes::new(1);
     let file = nodes.root(1).join("shard-0000/session");
     register(&nodes.shard(1), "first", b"x");
@@ -72,7 +72,7 @@ fn crc32(bytes: &[u8]) -> u32 {
 
 /// A restored backup has this effect: the record has lower numbers than the manifest.
 #[test]
-fn m4_a_record_that_was_put_back_from_a_backup_repeats_no_number() {
+fn a_record_that_was_put_back_from_a_backup_repeats_no_number() {
     let mut nodes = Nodes::new(1);
     let file = nodes.root(1).join("shard-0000/session");
     register(&nodes.shard(1), "first", b"x");
@@ -97,7 +97,7 @@ fn m4_a_record_that_was_put_back_from_a_backup_repeats_no_number() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_m4_sessions_of_a_cluster_are_one_a_node_through_restarts_of_all() {
+fn slow_each_node_keeps_one_session_through_restarts_of_all_nodes() {
     let mut nodes = Nodes::new(3);
     for round in 0..3 {
         for node in 1..=3 {

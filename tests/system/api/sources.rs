@@ -1,4 +1,4 @@
-//! Tests P2: the engine chooses the nodes from which its segments are fetched.
+//! Tests that the engine chooses the nodes from which its segments are fetched.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -35,7 +35,7 @@ fn landed_from(nodes: &Nodes, peer: u64) -> u64 {
 }
 
 #[test]
-fn p2_all_segments_come_from_the_node_that_the_engine_names() {
+fn all_segments_come_from_the_node_that_the_engine_names() {
     let mut nodes = with_third_away(FETCHED_BYTES);
     let asked = Arc::new(AtomicU64::new(0));
     let count = Arc::clone(&asked);
@@ -52,7 +52,7 @@ fn p2_all_segments_come_from_the_node_that_the_engine_names() {
 }
 
 #[test]
-fn p2_an_engine_whose_choice_panics_gets_its_segments_all_the_same() {
+fn an_engine_whose_choice_panics_gets_its_segments_all_the_same() {
     let mut nodes = with_third_away(FETCHED_BYTES);
     nodes.open_as(3, |builder| builder.sources(|_, _| panic!("a mistake of the engine's")));
     until("the third has all", || has_all(&nodes, 3));
@@ -62,7 +62,7 @@ fn p2_an_engine_whose_choice_panics_gets_its_segments_all_the_same() {
 /// The tests above once had files of this size. They failed on a busy machine, where the cluster's level rose before
 /// the third node stopped.
 #[test]
-fn p2_segments_that_travel_in_the_log_have_no_source() {
+fn segments_that_travel_in_the_log_have_no_source() {
     let mut nodes = with_third_away(10_000);
     nodes.open_as(3, |builder| builder.sources(|_, _| vec![NodeId(2)]));
     until("the third has all", || has_all(&nodes, 3));

@@ -14,7 +14,7 @@ fn uses(status: &NodeStatus, name: &str) -> bool {
 }
 
 #[test]
-fn d10_a_node_tells_of_each_connection_what_has_left_by_which_way_and_of_each_core_the_sum() {
+fn a_node_reports_the_bytes_sent_on_each_path_by_connection_and_by_core() {
     let mut nodes = Nodes::unfounded(2, 1);
     for node in [1, 2] {
         let wide = |builder: ringway::engine::Builder| {

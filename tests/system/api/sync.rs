@@ -28,7 +28,7 @@ fn snapshotting() -> Nodes {
 }
 
 #[test]
-fn s3_weak_22_a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go_on() {
+fn a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go_on() {
     let mut nodes = snapshotting();
     let first = register(&nodes.shard(1), "first", b"first");
     let synced = nodes.shard(3).sync(PATIENCE).wait().expect("the leader answers");
@@ -66,7 +66,7 @@ fn s3_weak_22_a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_wri
 /// In Arc, catch-up runs once per process, and installing a snapshot does not report its files. They arrived with the
 /// next directory walk, or never.
 #[test]
-fn weak_07_files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
+fn files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
     let mut nodes = snapshotting();
     register(&nodes.shard(1), "first", b"first");
     nodes.stop(3);
@@ -82,7 +82,7 @@ fn weak_07_files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_s4_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for_again() {
+fn slow_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for_again() {
     let mut nodes = Nodes::with_shards(3, 2);
     let shard = |nodes: &Nodes, node: usize, id| nodes.engine(node).shard(ShardId(id)).expect("there is one");
     until("all are ready", || (1..=3).all(|node| nodes.engine(node).status().wait().expect("runs").ready));
@@ -128,7 +128,7 @@ fn slow_s4_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for
 }
 
 #[test]
-fn s2_missing_fresh_applied_and_damaged_are_four_answers() {
+fn a_shard_on_disk_is_reported_as_missing_fresh_applied_or_damaged() {
     let mut nodes = Nodes::unfounded(3, 1);
     let of = config(&nodes, 1);
     assert_eq!(last_applied_on_disk(&of, ShardId(0)), Ok(OnDisk::Missing));

@@ -146,7 +146,7 @@ fn a_restore_overwrites_only_a_version_that_the_node_can_keep() {
 }
 
 #[test]
-fn a_trash_without_room_is_a_problem_before_anything_is_deleted() {
+fn a_trash_without_space_is_a_problem_before_anything_is_deleted() {
     let mut nodes = Nodes::unfounded(1, 1);
     let mut rules = rules();
     rules.free_percent = 100;

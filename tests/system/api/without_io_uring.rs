@@ -4,7 +4,7 @@ use support::again::two_tiers_without_io_uring;
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_an_embedder_s_calls_do_the_same_without_io_uring() {
+fn slow_an_embedders_calls_do_the_same_without_io_uring() {
     two_tiers_without_io_uring(&[
         "api::lend::",
         "api::life::",

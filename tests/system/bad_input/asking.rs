@@ -35,7 +35,7 @@ fn heard(mut stream: TcpStream) -> (u16, String) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_silent_asker_a_length_beyond_memory_and_a_foreign_name_neither_hold_nor_end_a_node() {
+fn slow_a_silent_client_a_huge_length_and_a_foreign_host_name_neither_block_nor_end_a_node() {
     let Place { source, root, .. } = &Place::new();
     write(source, "segment", b"of them");
     let mut cluster = cluster(root, source, &[]);

@@ -200,7 +200,7 @@ fn kind_of(name: &str) -> String {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_what_an_index_lost_is_found_again_and_the_cluster_is_whole() {
+fn slow_a_damaged_inventory_is_rebuilt_by_hashing_without_a_fetch() {
     let Place { source, root, .. } = &stopped();
     let private = root.join("node-2/shard-0000/.ringway");
     for version in [b"RWINVENT\x09\0\0\0\0\0\0\0".to_vec(), vec![0xff; 700], Vec::new()] {
@@ -261,7 +261,7 @@ fn slow_a_middle_of_the_log_that_rots_is_refused_and_a_torn_tail_is_not() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_what_a_killed_pull_has_staged_may_be_damaged_and_the_next_pull_brings_the_right_bytes() {
+fn slow_a_pull_brings_the_right_bytes_although_the_staged_data_of_a_killed_one_is_damaged() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     for index in 0..3 {

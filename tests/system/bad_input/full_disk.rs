@@ -35,7 +35,7 @@ fn only_whole(source: &Path, dest: &Path) -> usize {
 }
 
 #[test]
-fn a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_room() {
+fn a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_space() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let Some(disk) = Disk::mount(&dest, 96) else { return };
@@ -68,7 +68,7 @@ fn a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_room() 
 }
 
 #[test]
-fn a_pull_that_waits_for_space_says_so_and_ends_when_there_is_room() {
+fn a_pull_that_waits_for_space_says_so_and_ends_when_there_is_space() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let Some(disk) = Disk::mount(&dest, 96) else { return };
@@ -100,7 +100,7 @@ fn synced(cluster: &mut Logged) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_room() {
+fn slow_a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_space() {
     let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::mount(&root.join("node-3"), 160) else { return };
     fill(source, 24);
@@ -122,7 +122,7 @@ fn slow_a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_room
 }
 
 #[test]
-fn a_node_without_room_for_its_log_says_so_at_once_and_takes_part_when_there_is_room() {
+fn a_node_without_space_for_its_log_says_so_at_once_and_takes_part_when_there_is_space() {
     let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::mount(&root.join("node-3"), 160) else { return };
     fill(source, 4);
@@ -163,7 +163,7 @@ const LARGE_ENTRIES: usize = 20;
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_on_when_there_is_room() {
+fn slow_a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_on_when_there_is_space() {
     let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::in_memory(&root.join("node-3"), 64 << 10, 10_000) else { return };
     write(source, "first", b"of them");
@@ -200,7 +200,7 @@ fn slow_a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_o
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_node_alone_with_a_full_disk_keeps_who_asks_waiting_and_answers_when_there_is_room() {
+fn slow_a_node_alone_with_a_full_disk_keeps_callers_waiting_and_answers_when_there_is_space() {
     let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::in_memory(&root.join("node-1"), 64 << 10, 10_000) else { return };
     write(source, "first", b"of them");

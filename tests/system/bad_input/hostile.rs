@@ -110,7 +110,7 @@ async fn lie(secret: Vec<u8>, answers: Answers, tell: mpsc::Sender<SocketAddr>) 
 }
 
 #[test]
-fn m3_a_listed_path_that_leads_out_of_the_destination_is_refused_and_nothing_is_written() {
+fn a_listed_path_that_leads_out_of_the_destination_is_refused_and_nothing_is_written() {
     let dir = tempfile::tempdir().expect("a directory");
     let secret = secret(dir.path(), "secret");
     let long = vec![b'a'; 256];
@@ -154,7 +154,7 @@ fn a_list_of_empty_pages_without_an_end_is_refused() {
 }
 
 #[test]
-fn a_list_that_nobody_can_have_is_an_error_of_its_own_whichever_way_it_is_bad() {
+fn every_kind_of_impossible_list_is_a_listing_error() {
     fn liar(secret: &Path, answers: impl Fn(u64) -> Option<(Vec<u8>, Vec<u8>)> + Send + 'static) -> Liar {
         Liar::answering(secret, Box::new(answers))
     }
@@ -187,7 +187,7 @@ fn a_list_that_nobody_can_have_is_an_error_of_its_own_whichever_way_it_is_bad() 
 
 /// Regression test: a client with the secret could claim to be any number of nodes, each with its own limits.
 #[test]
-fn a_served_directory_is_for_pullers_and_not_for_whoever_says_that_it_is_a_node() {
+fn a_served_directory_admits_pullers_and_refuses_nodes() {
     let dir = tempfile::tempdir().expect("a directory");
     let source = dir.path().join("source");
     write(&source, "file", &content(1, 3000));
@@ -225,7 +225,7 @@ fn a_served_directory_is_for_pullers_and_not_for_whoever_says_that_it_is_a_node(
 
 /// Links that belong to the user of the pull may lead to other disks. Links of other users could lead anywhere.
 #[test]
-fn m3_a_link_of_another_user_in_the_destination_is_not_followed_out_of_it() {
+fn a_link_of_another_user_in_the_destination_is_not_followed_out_of_it() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let outside = dir.path().join("outside");

@@ -153,7 +153,7 @@ fn slow_with_too_little_memory_to_lock_for_a_ring_a_pull_works_and_says_how_much
 }
 
 #[test]
-fn buffers_that_may_not_be_registered_keep_no_pull_from_its_end_and_are_told_once() {
+fn a_pull_works_without_registered_buffers_and_reports_that_once() {
     for (errno, words) in [
         (libc::EPERM, "allow io_uring_register with all of its operations"),
         (libc::ENOMEM, "RLIMIT_MEMLOCK"),
@@ -228,7 +228,7 @@ fn slow_a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_
 }
 
 #[test]
-fn a_congestion_control_that_the_system_does_not_give_is_warned_of_and_status_tells_the_one_in_force() {
+fn a_congestion_control_that_the_system_does_not_give_is_warned_of_and_status_reports_the_one_in_force() {
     let default = fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control").expect("Linux");
     for (errno, words) in
         [(libc::ENOENT, "modprobe tcp_cubic"), (libc::EPERM, "net.ipv4.tcp_allowed_congestion_control")]

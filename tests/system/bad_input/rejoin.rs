@@ -72,7 +72,7 @@ fn is_back(root: &Path, number: u64, incarnation: &str) -> bool {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_s8_a_damaged_group_is_set_aside_and_the_node_comes_back_and_fetches_nothing() {
+fn slow_a_damaged_group_is_set_aside_and_the_node_comes_back_and_fetches_nothing() {
     let Place { source, root, .. } = &stopped();
     // Node 1 has bootstrapped the cluster. It must not bootstrap another one.
     for (number, kind) in [(3, "log-"), (3, "snapshot-"), (1, "log-")] {

@@ -58,7 +58,7 @@ fn status(pid: u32, key: &str) -> u64 {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a3_a_thousand_silent_connections_neither_stop_a_pull_nor_cost_more_than_their_places() {
+fn slow_a_thousand_silent_connections_neither_stop_a_pull_nor_exceed_their_limit() {
     if !has_descriptors() {
         return;
     }
@@ -91,7 +91,7 @@ fn slow_a3_a_thousand_silent_connections_neither_stop_a_pull_nor_cost_more_than_
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a3_a_thousand_silent_connections_to_each_port_of_a_node_do_not_keep_a_cluster_from_its_work() {
+fn slow_a_thousand_silent_connections_to_each_port_of_a_node_do_not_keep_a_cluster_from_its_work() {
     if !has_descriptors() {
         return;
     }

@@ -50,7 +50,7 @@ fn replicates(folder: &str, include: &str) {
 }
 
 #[test]
-fn x5_the_examples_in_c_and_python_register_a_file_and_read_it() {
+fn the_examples_in_c_and_python_register_a_file_and_read_it() {
     let (library, dir) = (built(LIBRARY), tempfile::tempdir().expect("made"));
     if has("cc") {
         replicates("examples/c", "include");
@@ -64,7 +64,7 @@ fn x5_the_examples_in_c_and_python_register_a_file_and_read_it() {
 }
 
 #[test]
-fn x5_a_program_with_the_released_header_works_with_this_library() {
+fn a_program_with_the_released_header_works_with_this_library() {
     if has("cc") {
         replicates(RELEASED, RELEASED);
     }
@@ -72,7 +72,7 @@ fn x5_a_program_with_the_released_header_works_with_this_library() {
 
 /// The compiler refuses a function that is declared again with other types, and the linker one that is missing.
 #[test]
-fn x5_the_header_keeps_the_released_functions_values_and_offsets() {
+fn the_header_keeps_the_released_functions_values_and_offsets() {
     if !has("cc") {
         return;
     }

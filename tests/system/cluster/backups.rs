@@ -37,7 +37,7 @@ fn kept(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn o2_backups_are_incremental_and_restore_a_new_cluster() {
+fn backups_are_incremental_and_restore_a_new_cluster() {
     let (place, at) = (Place::new(), loopback(4));
     let mut fleet = Fleet::new(&place.root.join("old"), &at[..3]);
     fleet.found();
@@ -98,7 +98,7 @@ fn o2_backups_are_incremental_and_restore_a_new_cluster() {
 }
 
 #[test]
-fn o2_damage_in_a_backup_is_found_and_never_restored() {
+fn damage_in_a_backup_is_found_and_never_restored() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
     fleet.found();
@@ -130,7 +130,7 @@ fn o2_damage_in_a_backup_is_found_and_never_restored() {
 
 /// A restore that was killed left half a file under its name, and the same command then failed for ever.
 #[test]
-fn o2_a_killed_restore_shows_no_half_file_and_holds_no_backup_on_a_share_without_locks() {
+fn a_killed_restore_shows_no_half_file_and_holds_no_backup_on_a_share_without_locks() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
     fleet.found();
@@ -157,7 +157,7 @@ fn o2_a_killed_restore_shows_no_half_file_and_holds_no_backup_on_a_share_without
 
 /// The message of a full disk had no path.
 #[test]
-fn o2_a_full_disk_is_named_by_its_path_and_costs_no_backup() {
+fn a_full_disk_is_named_by_its_path_and_costs_no_backup() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root.join("old"), &loopback(1));
     fleet.found();

@@ -20,7 +20,7 @@ fn while_taken(root: &Path, key: &str, work: impl FnOnce()) {
 }
 
 #[test]
-fn a_node_refuses_what_is_not_its_own_or_not_whole() {
+fn a_node_refuses_a_copied_foreign_or_damaged_root() {
     let Place { root, .. } = &Place::new();
     let first = up(root, &["--nodes", "2", "--shards", "1"]);
     assert!(first.status.success(), "{}", errors(&first));
@@ -81,7 +81,7 @@ fn identities(root: &Path) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_up_refuses_what_does_not_go_together() {
+fn slow_up_refuses_arguments_that_are_invalid_or_do_not_fit_the_root() {
     let Place { dir, source, root, .. } = &Place::new();
     write(source, "file", b"content");
     let import = source.to_str().expect("utf-8");

@@ -160,7 +160,7 @@ fn refused(root: &Path, nodes: &Endpoints, dir: &Path) {
 }
 
 #[test]
-fn d10_status_tells_each_connection_and_what_has_left_by_which_way() {
+fn status_reports_each_connection_and_the_bytes_sent_on_each_path() {
     let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     let fetched = cluster.report()["bytes_fetched"].as_u64().expect("a number");

@@ -29,7 +29,7 @@ fn refetched(fleet: &Asked) -> u64 {
 }
 
 #[test]
-fn a6_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
+fn payload_changed_between_nodes_is_fetched_again_and_never_lands() {
     const CHANGES: u64 = 40;
     let place = Place::new();
     let plan = Plan::new(Part::Payload, 4, CHANGES);
@@ -60,7 +60,7 @@ fn a6_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
 /// A node that lacks a segment for longer than its transfer takes is not ready, whatever else it does.
 #[test]
 #[ignore = "CI tier"]
-fn slow_c2_a_node_to_which_a_segment_does_not_come_stops_being_ready() {
+fn slow_a_node_to_which_a_segment_does_not_come_stops_being_ready() {
     let place = Place::new();
     let fleet = founded(&place, &Plan::new(Part::Payload, 1, u64::MAX));
     write(&fleet.segments(1), "file", &content(1, FETCHED_BYTES));
@@ -93,11 +93,11 @@ fn ended_by_the_tag(part: Part) {
 }
 
 #[test]
-fn a6_a_frame_whose_header_was_changed_ends_its_connection_which_is_dialled_anew() {
+fn a_frame_whose_header_was_changed_ends_its_connection_which_is_dialled_anew() {
     ended_by_the_tag(Part::Header);
 }
 
 #[test]
-fn a6_a_frame_whose_body_was_changed_ends_its_connection_which_is_dialled_anew() {
+fn a_frame_whose_body_was_changed_ends_its_connection_which_is_dialled_anew() {
     ended_by_the_tag(Part::Body);
 }

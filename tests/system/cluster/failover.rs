@@ -187,7 +187,7 @@ fn fail_over(mut fleet: Fleet, rounds: u64, fail: impl Fn(&mut Fleet, u64), back
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_k3_a_primary_killed_under_load_is_followed_by_another() {
+fn slow_a_primary_killed_under_load_is_followed_by_another() {
     let place = Place::new();
     let fleet = founded(Fleet::new(&place.root, &loopback(3)));
     fail_over(fleet, 4, Fleet::kill, Fleet::start);
@@ -196,7 +196,7 @@ fn slow_k3_a_primary_killed_under_load_is_followed_by_another() {
 /// When the frozen primary continues, it takes itself for the primary still, and requests wait in its sockets.
 #[test]
 #[ignore = "CI tier"]
-fn slow_k3_a_frozen_primary_that_wakes_up_is_refused() {
+fn slow_a_frozen_primary_that_wakes_up_is_refused() {
     let place = Place::new();
     let fleet = founded(Fleet::new(&place.root, &loopback(3)));
     let wake = |fleet: &mut Fleet, node| {
@@ -209,7 +209,7 @@ fn slow_k3_a_frozen_primary_that_wakes_up_is_refused() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_k3_a_primary_that_is_cut_off_is_followed_and_refused() {
+fn slow_a_primary_that_is_cut_off_is_followed_and_refused() {
     let place = Place::new();
     let (net, spaces) = match Net::new(3) {
         Ok(made) => made,
@@ -221,7 +221,7 @@ fn slow_k3_a_primary_that_is_cut_off_is_followed_and_refused() {
 }
 
 #[test]
-fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
+fn a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
     let (place, at) = (Place::new(), loopback(4));
     let fleet = founded(Fleet::new(&place.root, &at[..3]));
     let secret = fleet.root.join("secret");
@@ -275,7 +275,7 @@ fn k7_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
 
 /// A node that joined answered reads without a token, although all other members asked for one.
 #[test]
-fn k7_a_node_that_joins_guards_its_reads_as_its_seed_does() {
+fn a_node_that_joins_guards_its_reads_as_its_seed_does() {
     let (place, at) = (Place::new(), loopback(2));
     let mut fleet = Fleet::new(&place.root, &at[..1]);
     fleet.found();
@@ -302,7 +302,7 @@ fn k7_a_node_that_joins_guards_its_reads_as_its_seed_does() {
 }
 
 #[test]
-fn k5_a_compaction_replaces_segments_over_http_and_by_command() {
+fn a_compaction_replaces_segments_over_http_and_by_command() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(1));
     fleet.found();

@@ -110,7 +110,7 @@ fn a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
 
 /// A large log that was never quiet once let any removal pass as a compaction.
 #[test]
-fn a_standing_file_that_is_never_sealed_is_no_result_of_a_compaction() {
+fn an_old_file_that_is_never_sealed_is_no_result_of_a_compaction() {
     let Place { root, .. } = &Place::new();
     let (mut nodes, ours) = (watched(root, 1, ""), segments(root, 1));
     nodes[0].kill();
@@ -148,7 +148,7 @@ fn without_the_hold_only_an_empty_directory_waits() {
 
 /// Links and refused names were left out in silence, and a file that became a folder stopped all registrations.
 #[test]
-fn what_is_left_out_is_named_and_delays_no_other_file() {
+fn a_file_that_is_left_out_is_named_and_delays_no_other_file() {
     let Place { root, .. } = &Place::new();
     let (_nodes, ours) = (watched(root, 1, "exclude = [\"known-link\"]\n"), segments(root, 1));
     ["link", "known-link"].iter().for_each(|name| symlink("../outside", ours.join(name)).expect("made"));

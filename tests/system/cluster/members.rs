@@ -24,7 +24,7 @@ fn fourth(root: &Path) -> String {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r2_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
+fn slow_a_fourth_process_joins_is_synced_and_leaves_by_command_line() {
     let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);

@@ -179,7 +179,7 @@ fn unanswered(answer: &Answer, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn o1_dashboard_and_alerts_ask_for_nothing_that_nodes_do_not_tell() {
+fn dashboard_and_alerts_query_only_metrics_that_nodes_serve() {
     let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);
@@ -229,7 +229,7 @@ fn at_rest(nodes: &[String]) -> Option<(Vec<Answer>, Vec<serde_json::Value>)> {
 }
 
 #[test]
-fn p9_weak_24_what_a_node_tells_in_numbers_is_what_its_status_says_and_what_has_happened() {
+fn the_metrics_of_a_node_agree_with_its_status_and_with_what_happened() {
     let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     let report = cluster.report();

@@ -53,7 +53,7 @@ use support::binary::{awkward_tree, content, errors, json, run, send_signal, wri
 use support::wait::until;
 
 #[test]
-fn an_imported_tree_stands_on_every_node_and_a_second_start_moves_nothing() {
+fn an_imported_tree_is_on_every_node_and_a_second_start_moves_nothing() {
     let Place { source, root, .. } = &Place::new();
     awkward_tree(source, 200);
     symlink("/etc/passwd", source.join("link")).expect("made");
@@ -113,7 +113,7 @@ fn slow_without_an_import_there_is_a_sample_and_verify_finds_a_flipped_bit() {
 /// it.
 #[test]
 #[ignore = "CI tier"]
-fn slow_x4_a_segment_that_rots_is_told_by_verify_and_repaired_by_a_scrub() {
+fn slow_a_segment_that_rots_is_reported_by_verify_and_repaired_by_a_scrub() {
     let Place { root, .. } = &Place::new();
     let text = root.to_str().expect("utf-8");
     assert!(up(root, &[]).status.success());
@@ -158,7 +158,7 @@ fn slow_x4_a_segment_that_rots_is_told_by_verify_and_repaired_by_a_scrub() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_what_has_changed_in_the_source_is_changed_on_every_node() {
+fn slow_changes_in_the_source_reach_every_node() {
     let Place { source, root, .. } = &Place::new();
     for index in 0..20 {
         write(source, &format!("dir/{index}"), &content(index, 100_000));

@@ -35,19 +35,19 @@ fn restart_one_by_one(nodes: u8) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r5_three_nodes_restarted_one_by_one_under_load_lose_no_registration() {
+fn slow_three_nodes_restarted_one_by_one_under_load_lose_no_registration() {
     restart_one_by_one(3);
 }
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r5_five_nodes_restarted_one_by_one_under_load_lose_no_registration() {
+fn slow_five_nodes_restarted_one_by_one_under_load_lose_no_registration() {
     restart_one_by_one(5);
 }
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r5_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowledged_is_lost() {
+fn slow_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowledged_is_lost() {
     let place = Place::new();
     let mut fleet = founded(&place, 3);
     for _ in 0..3 {
@@ -65,7 +65,7 @@ fn slow_r5_a_leader_killed_under_load_is_followed_by_another_and_nothing_acknowl
 
 /// When a frozen leader continues, it still considers itself the leader, and requests are waiting in its sockets.
 #[test]
-fn r5_a_leader_frozen_for_three_seconds_is_followed_by_another_and_steps_down() {
+fn a_leader_frozen_for_three_seconds_is_followed_by_another_and_steps_down() {
     let place = Place::new();
     let mut fleet = founded(&place, 3);
     let writers = Writers::start(&fleet.asked());
@@ -86,7 +86,7 @@ const SHORT: Duration = Duration::from_secs(1);
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_r5_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_when_one_returns() {
+fn slow_without_a_quorum_a_registration_is_refused_in_time_and_writes_resume_when_one_returns() {
     let place = Place::new();
     let mut fleet = founded(&place, 3);
     let leader = fleet.wait_leader();

@@ -27,7 +27,7 @@ fn founded(place: &Place) -> Option<(Net, Fleet)> {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_x3_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_when_it_is_back() {
+fn slow_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up_when_it_is_back() {
     let place = Place::new();
     let Some((net, fleet)) = founded(&place) else { return };
     let leader = fleet.wait_leader();
@@ -52,7 +52,7 @@ fn slow_x3_a_leader_cut_off_refuses_writes_while_the_others_go_on_and_catches_up
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_x3_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_another() {
+fn slow_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_another() {
     let place = Place::new();
     let Some((net, fleet)) = founded(&place) else { return };
     for is_heard in [false, true] {
@@ -72,7 +72,7 @@ fn slow_x3_a_leader_that_no_longer_hears_or_is_no_longer_heard_is_followed_by_an
 /// The third node reaches both, and takes the lead once.
 #[test]
 #[ignore = "CI tier"]
-fn slow_x3_a_follower_that_hears_nothing_of_its_leader_gets_one_that_it_hears() {
+fn slow_a_follower_that_hears_nothing_of_its_leader_gets_one_that_it_hears() {
     let place = Place::new();
     let Some((net, fleet)) = founded(&place) else { return };
     let leader = fleet.wait_leader();

@@ -25,7 +25,7 @@ fn pin(node: u64, by: &str) -> Value {
 /// Placement moved a shard away from the node that registered its files, and later files were replicated nowhere.
 #[test]
 #[ignore = "CI tier"]
-fn slow_n2_a_registering_node_keeps_its_shard_and_withdraws_only_its_own_pin() {
+fn slow_a_registering_node_keeps_its_shard_and_withdraws_only_its_own_pin() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     let config = place.root.join("node-3/node.toml");
@@ -50,7 +50,7 @@ fn slow_n2_a_registering_node_keeps_its_shard_and_withdraws_only_its_own_pin() {
 }
 
 #[test]
-fn n2_an_operator_pins_a_shard_and_is_told_about_a_pin_that_cannot_be_obeyed() {
+fn an_operator_pins_a_shard_and_is_told_about_a_pin_that_cannot_be_obeyed() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(2));
     fleet.found();

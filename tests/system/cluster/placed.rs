@@ -119,7 +119,7 @@ fn settled(fleet: &Asked, asked: u64, without: Option<u64>) -> BTreeMap<u64, BTr
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_n2_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
+fn slow_three_nodes_become_five_under_load_and_a_killed_one_is_replaced() {
     let place = Place::new();
     let mut fleet = fleet(&place);
     for node in 1..=3 {
@@ -221,7 +221,7 @@ pub fn fill(fleet: &Fleet, placed: &BTreeMap<u64, BTreeSet<u64>>) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_n2_every_command_works_without_the_shard_or_names_its_nodes() {
+fn slow_every_command_works_without_the_shard_or_names_its_nodes() {
     let (place, at) = (Place::new(), loopback(6));
     let mut fleet = partial(&place.root.join("old"), &at[..3]);
     let placed = found(&mut fleet);
@@ -284,7 +284,7 @@ fn slow_n2_every_command_works_without_the_shard_or_names_its_nodes() {
 /// A node that left under held moves waited without an end. Afterwards it advised to recover the healthy cluster.
 #[test]
 #[ignore = "CI tier"]
-fn slow_n2_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed() {
+fn slow_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_removed() {
     let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);
@@ -310,7 +310,7 @@ fn slow_n2_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_rem
 
 /// A backup waited without a word for a shard without a majority, and backed up none of the others.
 #[test]
-fn o2_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
+fn a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
     let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);
@@ -339,7 +339,7 @@ fn o2_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
 }
 
 #[test]
-fn o2_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node() {
+fn a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node() {
     let place = Place::new();
     let path = |name: &str| place.root.join(name).to_str().expect("utf-8").to_owned();
     let (old, new, plain, saved) = (path("old"), path("new"), path("plain"), content(1, 2_500_000));
@@ -362,7 +362,7 @@ fn o2_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node(
 
 /// A backup of one shard with `--keep 1` removed the only backups of all other shards.
 #[test]
-fn o2_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
+fn a_backup_of_some_shards_replaces_no_backup_of_the_others() {
     let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);
@@ -388,7 +388,7 @@ fn o2_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_n2_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
+fn slow_a_cluster_whose_shards_are_placed_is_recovered_from_two_roots() {
     let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);

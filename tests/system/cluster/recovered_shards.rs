@@ -42,7 +42,7 @@ fn takes_write(fleet: &Fleet, node: u64, shard: u64, path: &str) {
 
 /// No shard is placed. Two of three nodes lose the log of the shard, and keep the cluster group.
 #[test]
-fn r1_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
+fn a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     fleet.found();
@@ -74,7 +74,7 @@ fn r1_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
 /// The recovered node holds some shards only. A shard with a survivor goes on from it, and one without goes on empty.
 #[test]
 #[ignore = "CI tier"]
-fn slow_r1_shards_that_a_recovered_node_lacks_wait_for_their_holders() {
+fn slow_shards_that_a_recovered_node_lacks_wait_for_their_holders() {
     let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);
@@ -111,7 +111,7 @@ fn slow_r1_shards_that_a_recovered_node_lacks_wait_for_their_holders() {
 
 /// A small file is acknowledged while node 1 is down. Only the log in a copy of another root has its content.
 #[test]
-fn r1_a_recovery_lands_the_small_files_of_the_log_that_it_takes_over() {
+fn a_recovery_lands_the_small_files_of_the_log_that_it_takes_over() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     fleet.found();

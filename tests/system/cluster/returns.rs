@@ -125,24 +125,24 @@ fn comes_back(disk: Disk) {
 
 #[test]
 #[ignore = "long tier"]
-fn long_n1_a_removed_node_comes_back_with_its_disk() {
+fn long_a_removed_node_comes_back_with_its_disk() {
     comes_back(Disk::Kept);
 }
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_n1_a_removed_node_comes_back_with_a_rotten_segment() {
+fn slow_a_removed_node_comes_back_with_a_rotten_segment() {
     comes_back(Disk::Rotten);
 }
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_n1_a_removed_node_comes_back_with_an_empty_disk() {
+fn slow_a_removed_node_comes_back_with_an_empty_disk() {
     comes_back(Disk::Lost);
 }
 
 #[test]
 #[ignore = "long tier"]
-fn long_n1_a_removed_node_comes_back_with_an_older_copy_of_its_disk() {
+fn long_a_removed_node_comes_back_with_an_older_copy_of_its_disk() {
     comes_back(Disk::Older);
 }

@@ -223,7 +223,7 @@ fn check_transfers(fleet: &Asked, sampler: &Sampler) {
 
 #[test]
 #[ignore = "long tier"]
-fn long_n2_three_nodes_become_seven_and_lose_a_zone() {
+fn long_three_nodes_become_seven_and_lose_a_zone() {
     let (shards, count) = (number("RINGWAY_SHARDS", 64) as u64, number("RINGWAY_SEGMENTS", 10_000));
     let (place, at) = (Place::new(), loopback(7));
     let mut fleet = found(&place.root, &at, shards);

@@ -8,7 +8,7 @@ use support::binary::{errors, json, write};
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_k3_the_lease_of_one_shard_is_switched_on_handed_over_shown_and_switched_off() {
+fn slow_the_lease_of_one_shard_is_switched_on_handed_over_shown_and_switched_off() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     fleet.found();

@@ -157,7 +157,7 @@ fn median_and_maximum(mut times: Vec<Duration>) -> String {
 
 #[test]
 #[ignore = "long tier"]
-fn long_k3_after_each_loss_of_two_of_five_nodes_every_shard_with_a_majority_takes_writes() {
+fn long_after_each_loss_of_two_of_five_nodes_every_shard_with_a_majority_takes_writes() {
     let place = Place::new();
     let mut fleet = found(&place);
     let (mut written, mut all, mut failed_over) = (Vec::new(), Vec::new(), Vec::new());

@@ -26,7 +26,7 @@ fn has_problem(fleet: &Asked, kind: &str, words: &str) -> bool {
 /// One damaged shard kept the whole node from starting.
 #[test]
 #[ignore = "CI tier"]
-fn slow_x4_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard_is_back() {
+fn slow_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_shard_is_back() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     let config = |node: u64| place.root.join(format!("node-{node}/node.toml"));
@@ -78,7 +78,7 @@ fn slow_x4_a_node_with_a_damaged_shard_serves_says_why_and_registers_when_the_sh
 /// The watcher remembered its files as registered, although the shard had been recovered without them.
 #[test]
 #[ignore = "CI tier"]
-fn slow_r1_a_watcher_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {
+fn slow_a_watcher_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     let config = place.root.join("node-3/node.toml");

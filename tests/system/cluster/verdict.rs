@@ -151,7 +151,7 @@ fn a_version_without_placement_has_every_shard_on_every_member() {
 
 /// Regression test: a member that was too busy to tell its figures passed for an older one, whose copies count.
 #[test]
-fn only_older_and_embedded_members_need_not_tell_their_readiness() {
+fn only_older_and_embedded_members_need_not_report_their_readiness() {
     let (mut nodes, admin) = (Nodes::unfounded(2, 1), ports::address());
     let (dir, one, two) = (tempfile::tempdir().expect("a directory"), nodes.address(1), nodes.address(2));
     fs::write(secret(dir.path(), "secret"), SECRET).expect("written");

@@ -14,7 +14,7 @@ fn segments(root: &Path, node: u64) -> PathBuf {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_what_is_sealed_in_a_watched_directory_is_everywhere_and_what_is_gone_goes() {
+fn slow_sealed_files_of_a_watched_directory_are_replicated_and_removed_ones_are_deleted() {
     let Place { root, source, .. } = &Place::new();
     write(source, "imported", &content(1, 1000));
     assert!(up(root, &["--shards", "1", "--import", source.to_str().expect("utf-8")]).status.success());

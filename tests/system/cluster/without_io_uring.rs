@@ -5,7 +5,7 @@ use support::again::two_tiers_without_io_uring;
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_cluster_replicates_and_heals_without_io_uring() {
-    two_tiers_without_io_uring(&["cluster::an_imported_tree", "cluster::outages::r5_a_leader_frozen"]);
+    two_tiers_without_io_uring(&["cluster::an_imported_tree", "cluster::outages::a_leader_frozen"]);
 }
 
 #[test]

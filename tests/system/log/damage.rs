@@ -83,7 +83,7 @@ fn a_writer_repairs_its_backlog_before_a_replica_gets_it() {
 }
 
 #[test]
-fn an_error_and_a_problem_name_the_place_that_no_copy_has_sound() {
+fn an_error_and_a_problem_name_the_place_that_is_damaged_in_every_copy() {
     let nodes = Nodes::new(3);
     let log = open(&nodes.shard(1), options());
     let sealed = append(&log, 0..10);

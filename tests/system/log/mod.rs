@@ -70,7 +70,7 @@ fn sealed(shard: &Shard) -> usize {
 }
 
 #[test]
-fn w1_records_of_many_threads_are_read_on_every_node_across_files_until_they_are_trimmed() {
+fn records_of_many_threads_are_read_on_every_node_across_files_until_they_are_trimmed() {
     let nodes = Nodes::new(3);
     let mut early = nodes.shard(3).follow_log(NAME, START);
     assert_eq!(block_on(early.next(Duration::ZERO)), Err(LogError::TimedOut));
@@ -157,7 +157,7 @@ fn logs_of_one_shard_stay_apart_and_bad_input_is_refused() {
 }
 
 #[test]
-fn w4_an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_trimmed_one() {
+fn an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_trimmed_one() {
     let nodes = Nodes::new(3);
     let old = open(&nodes.shard(1), options());
     let mut all = append(&old, 0..20);
@@ -205,7 +205,7 @@ fn leave(shard: &Shard, number: u64, bytes: &[u8]) {
 }
 
 #[test]
-fn w4_a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
+fn a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
     let nodes = Nodes::new(3);
     let (crashed, shard) = (nodes.shard(1), nodes.shard(2));
     // The creation of the log has got no further than its anchor.
@@ -256,7 +256,7 @@ fn appends_that_timed_out_keep_their_places_and_are_read_only_once_they_are_dura
 }
 
 #[test]
-fn w4_a_log_follows_the_writer_lease_over_tls() {
+fn a_log_follows_the_writer_lease_over_tls() {
     let dir = tempfile::tempdir().expect("a directory");
     let folder = dir.path().to_str().expect("utf-8");
     let made = run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]);

@@ -22,7 +22,7 @@ fn with_large(large: u64) -> Rig {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p6_other_cores_of_a_pull_bring_parts_of_large_files() {
+fn slow_other_cores_of_a_pull_fetch_parts_of_large_files() {
     let rig = with_large(3);
     let (_server, address) = rig.serve();
     let done = pulled(address, &rig.dest, &rig.secret, &["--cores", "3"]);
@@ -40,7 +40,7 @@ fn slow_p6_other_cores_of_a_pull_bring_parts_of_large_files() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_pull_of_one_core_or_of_little_asks_no_other() {
+fn slow_a_pull_with_one_core_or_little_data_uses_no_other_core() {
     let rig = with_large(1);
     let (_server, address) = rig.serve();
     let lent = |dest: &str, cores: &str| {
@@ -65,7 +65,7 @@ fn slow_a_pull_of_one_core_or_of_little_asks_no_other() {
 /// An interrupted pull has complete chunks on disk, written by any of its cores. The next pull finds them.
 #[test]
 #[ignore = "CI tier"]
-fn slow_p4_a_pull_of_several_cores_that_was_interrupted_ends_and_goes_on() {
+fn slow_a_pull_of_several_cores_that_was_interrupted_ends_and_goes_on() {
     let rig = with_large(2);
     let (_server, address) = rig.serve();
     let mut pauses = [30, 60, 120, 10].into_iter().cycle();

@@ -53,7 +53,7 @@ fn pulled_once(names: &[&str]) -> Rig {
 /// Regression test: `serve` silently left each of these files out of its list, and the pull deleted the copy. The
 /// source still had the file.
 #[test]
-fn what_the_source_has_and_does_not_serve_is_never_deleted_and_is_named() {
+fn a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_named() {
     let names = ["busy.log", "fifo", "folder/deep/1", "folder/2", "gone", "kept", "link", "secret"];
     let rig = pulled_once(&names);
     let (source, outside) = (&rig.source, rig.dir.path().join("outside"));

@@ -69,7 +69,7 @@ fn a_tree_of_awkward_sizes_and_names_arrives_and_a_second_pull_moves_nothing() {
 }
 
 #[test]
-fn changes_are_taken_over_and_what_is_gone_goes_only_when_asked() {
+fn changes_are_copied_and_removed_files_are_deleted_only_on_request() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     for name in ["kept", "changed", "gone"] {
@@ -126,7 +126,7 @@ fn a_file_that_became_a_folder_and_a_folder_that_became_a_file_are_taken_over_wi
 /// Regression test: a kill between two steps of an update leaves the old version in staging, under the new version's
 /// name. Another file with the same content was then reported as done, but never created.
 #[test]
-fn what_a_kill_has_left_in_staging_of_a_file_that_stands_stands_for_no_other_file() {
+fn an_old_version_that_a_kill_left_in_staging_does_not_count_for_another_file() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let secret = secret(dir.path(), "secret");
@@ -166,7 +166,7 @@ fn slow_more_files_that_cannot_land_than_a_plan_holds_end_a_pull_and_keep_none_o
 }
 
 #[test]
-fn p4_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
+fn a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     write(&source, "large", &content(7, LARGE));
@@ -183,7 +183,7 @@ fn p4_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
 /// Regression test: a staged file kept its id and its place. When the old content returned to the source, it could not
 /// replace the newer content. The same happened in every later pull.
 #[test]
-fn what_an_interrupted_pull_left_of_content_that_went_and_came_back_is_in_nobodys_way() {
+fn leftovers_of_an_interrupted_pull_do_not_block_content_that_returns() {
     let dir = tempfile::tempdir().expect("a directory");
     let source = dir.path().join("source");
     let large = content(7, LARGE);
@@ -208,7 +208,7 @@ fn what_an_interrupted_pull_left_of_content_that_went_and_came_back_is_in_nobody
 }
 
 #[test]
-fn what_cannot_be_carried_is_counted_and_named() {
+fn files_that_cannot_be_copied_are_counted_and_named() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     write(&source, "file", b"carried");

@@ -203,7 +203,7 @@ fn a_version_that_came_by_another_way_is_neither_fetched_nor_kept_twice() {
 
 /// Regression test: each round copied the earlier copies too, which gave backup/backup/backup.
 #[test]
-fn a_destination_below_the_served_folder_is_left_out_and_said() {
+fn a_destination_below_the_served_folder_is_left_out_and_reported() {
     let rig = Rig::new();
     write(&rig.source, "file", b"content");
     let (_server, address) = rig.serve();

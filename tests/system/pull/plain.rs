@@ -17,7 +17,7 @@ fn text(path: &Path) -> &str {
 
 /// Regression test: the error was only logged, and the command reported success.
 #[test]
-fn a_result_that_cannot_be_written_is_a_failure_and_a_reader_that_is_gone_is_none() {
+fn unwritable_output_is_a_failure_and_a_closed_pipe_is_none() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), "file", b"content");
     let file = dir.path().join("file");
@@ -48,7 +48,7 @@ fn every_command_has_a_manual_page() {
 }
 
 #[test]
-fn digest_goes_on_after_what_is_no_file_or_not_there() {
+fn digest_goes_on_after_a_missing_or_irregular_file() {
     let dir = tempfile::tempdir().expect("a directory");
     write(dir.path(), "good", b"content");
     let [good, fifo, missing] = ["good", "fifo", "missing"].map(|name| dir.path().join(name));
@@ -91,7 +91,7 @@ fn names_are_looked_up_and_an_address_that_is_taken_is_refused_before_the_digest
 }
 
 #[test]
-fn an_import_that_cannot_be_leaves_no_root() {
+fn an_impossible_import_leaves_no_root() {
     let dir = tempfile::tempdir().expect("a directory");
     let source = dir.path().join("source");
     write(&source, "file", b"content");

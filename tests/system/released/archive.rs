@@ -180,7 +180,7 @@ fn expand(mut squeezed: &[u8]) -> Vec<u8> {
 }
 
 #[test]
-fn what_is_unpacked_is_what_was_packed() {
+fn an_archive_unpacks_to_the_packed_files() {
     let (one, other) = (tempfile::tempdir().expect("a folder"), tempfile::tempdir().expect("a folder"));
     let from = one.path();
     fs::create_dir_all(from.join("a/b")).expect("made");

@@ -62,7 +62,7 @@ fn a_node_whose_output_is_never_read_stops() {
 
 /// Regression test: a full disk under the log ended the node at its first line, and `ulimit -f` killed it.
 #[test]
-fn a_node_whose_log_has_no_room_works() {
+fn a_node_whose_log_has_no_space_works() {
     let mut pair = Pair::new();
     let full = || fs::File::options().write(true).open("/dev/full").expect("Linux");
     let long = fs::File::options().create(true).append(true).open(pair.dir.path().join("log")).expect("made");

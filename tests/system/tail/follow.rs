@@ -62,7 +62,7 @@ fn found(dir: &Path) -> (Engine, [Running; 2], Vec<String>) {
 }
 
 #[test]
-fn w3_follow_goes_on_where_it_was_however_often_it_is_killed() {
+fn follow_goes_on_where_it_was_however_often_it_is_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
     let (engine, _others, addresses) = found(dir);
@@ -161,7 +161,7 @@ fn slow_a_watched_directory_leaves_the_path_of_a_growing_file_alone() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_w1_an_operator_ends_the_wait_for_a_file_whose_voter_is_gone() {
+fn slow_an_operator_ends_the_wait_for_a_file_whose_voter_is_gone() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
     let (engine, [_second, mut third], addresses) = found(dir);

@@ -30,7 +30,7 @@ fn durable_on(nodes: &Nodes, node: usize) -> u64 {
 }
 
 #[test]
-fn w1_the_leader_replaces_the_copies_of_lost_folders() {
+fn the_leader_replaces_the_copies_of_lost_folders() {
     let (mut nodes, len) = abandoned();
     for node in 1..=3 {
         lose_folder(&mut nodes, node);
@@ -42,7 +42,7 @@ fn w1_the_leader_replaces_the_copies_of_lost_folders() {
 }
 
 #[test]
-fn w1_a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted() {
+fn a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted() {
     let (mut nodes, _) = abandoned();
     (1..=3).for_each(|node| lose_folder(&mut nodes, node));
     (1..=3).for_each(|node| _ = nodes.open(node));
@@ -57,7 +57,7 @@ fn w1_a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted() {
 }
 
 #[test]
-fn w1_an_engine_finds_its_own_file_again_after_the_leader_has_completed_a_shorter_copy() {
+fn an_engine_finds_its_own_file_again_after_the_leader_has_completed_a_shorter_copy() {
     let mut nodes = Nodes::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(10);
@@ -79,7 +79,7 @@ fn w1_an_engine_finds_its_own_file_again_after_the_leader_has_completed_a_shorte
 }
 
 #[test]
-fn w1_only_a_removal_ends_an_open_path_and_the_next_file_begins_empty() {
+fn only_a_removal_ends_an_open_path_and_the_next_file_begins_empty() {
     let (nodes, _) = abandoned();
     let other = nodes.shard(2);
     fs::create_dir_all(other.directory().join("wal")).expect("made");
@@ -98,7 +98,7 @@ fn w1_only_a_removal_ends_an_open_path_and_the_next_file_begins_empty() {
 }
 
 #[test]
-fn w1_calls_that_can_never_succeed_say_so() {
+fn calls_that_can_never_succeed_say_so() {
     let nodes = Nodes::new(1);
     let (shard, options) = (nodes.shard(1), TailOptions::default().within(PATIENCE));
     assert!(matches!(shard.open_tail(PATH, options.surviving_on(0)).wait(), Err(TailError::Invalid { .. })));

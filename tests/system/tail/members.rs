@@ -29,7 +29,7 @@ fn voting(nodes: &Nodes) -> Vec<u64> {
 }
 
 #[test]
-fn w1_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
+fn a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
     let mut nodes = Nodes::with_more(3, 4, 1);
     until("the founders vote", || voting(&nodes) == [1, 2, 3]);
     let mut log = Log::open(&nodes.shard(1), 0);
@@ -71,7 +71,7 @@ fn w1_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
 }
 
 #[test]
-fn w1_a_growing_file_is_copied_over_tls() {
+fn a_growing_file_is_copied_over_tls() {
     let dir = tempfile::tempdir().expect("a directory");
     let folder = dir.path().to_str().expect("utf-8");
     let made = run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]);
@@ -107,7 +107,7 @@ fn w1_a_growing_file_is_copied_over_tls() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_p7_a_growing_file_takes_its_part_of_a_limit() {
+fn slow_a_growing_file_takes_its_part_of_a_limit() {
     const RATE: u64 = 4 << 20;
     /// Number of bytes that pass without delay after a pause.
     const BURST: u64 = 2 << 20;

@@ -79,7 +79,7 @@ fn fetched(nodes: &Nodes, node: usize) -> u64 {
 }
 
 #[test]
-fn w1_w2_a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
+fn a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
     let nodes = Nodes::new(3);
     let shard = nodes.shard(1);
     let mut log = Log::open(&shard, 0);
@@ -110,7 +110,7 @@ fn w1_w2_a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
 }
 
 #[test]
-fn w3_w4_readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_durable_record() {
+fn readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_durable_record() {
     let mut nodes = Nodes::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(100);
@@ -174,7 +174,7 @@ fn w3_w4_readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_dur
 }
 
 #[test]
-fn w4_a_writer_ends_with_its_lease_and_with_the_duty_of_its_node() {
+fn a_writer_ends_with_its_lease_and_with_the_duty_of_its_node() {
     let nodes = Nodes::new(3);
     let rule = |mode| LeaseRule { mode, ..LeaseRule::default() };
     let engine = nodes.engine(1);

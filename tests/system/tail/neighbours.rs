@@ -143,7 +143,7 @@ fn durable_on(nodes: &Nodes, node: usize) -> u64 {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_w1_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
+fn slow_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
     let (nodes, len) = with_abandoned_file();
     let report = nodes.engine(1).wait_for_copies(PATIENCE).wait().expect("it runs");
     assert!(report.is_safe(), "{report}");
@@ -151,7 +151,7 @@ fn slow_w1_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
 }
 
 #[test]
-fn w1_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
+fn a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
     let (mut nodes, len) = with_abandoned_file();
     nodes.open(2);
     nodes.engine(2).remove_member(NodeId(1), PATIENCE).wait().expect("no loss has to be accepted");
@@ -196,7 +196,7 @@ fn slow_a_node_that_returns_gives_up_its_copy_of_a_file_that_has_ended() {
 }
 
 #[test]
-fn w1_the_only_holder_of_a_growing_file_cannot_be_stopped_safely() {
+fn the_only_holder_of_a_growing_file_cannot_be_stopped_safely() {
     let nodes = Nodes::new(1);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(3);

@@ -85,7 +85,7 @@ fn the_engine_registers_reads_updates_and_deletes() {
 }
 
 #[test]
-fn a_consumer_follows_and_the_registrar_takes_what_cannot_wait() {
+fn a_consumer_follows_and_the_registrar_takes_queued_changes() {
     let (_dir, _engine, shard) = founded();
     let mut after: EventCursor = shard.events_now().wait().expect("it runs");
     write(&shard, "queued", "x");
@@ -203,7 +203,7 @@ fn a_node_is_described_in_full_and_another_one_joins() {
 }
 
 #[test]
-fn a_stopped_root_is_looked_at_and_guests_are_prepared() {
+fn a_stopped_root_is_inspected_and_guests_are_prepared() {
     let (dir, engine, shard) = founded();
     let root = dir.path();
     write(&shard, "a", "x");

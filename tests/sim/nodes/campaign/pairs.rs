@@ -135,7 +135,7 @@ impl fmt::Display for Table {
 }
 
 #[test]
-fn x3_a_pair_counts_only_while_both_of_its_items_are_at_work() {
+fn a_pair_counts_only_while_both_of_its_items_are_at_work() {
     let mut run = Run::new(1, super::plan::Plan::drawn(1).only(|_| false));
     let node = ringway::ids::NodeId(1);
     for (item, length) in [(Item::Pause, 10), (Item::Rot, 30), (Item::Kill, 10)] {

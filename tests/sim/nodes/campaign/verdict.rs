@@ -88,18 +88,18 @@ fn on_all_cores(all: &Seeds, table: &Mutex<Table>) -> bool {
 }
 
 #[test]
-fn x3_every_promise_holds_whatever_the_seed_draws_first_half() {
+fn every_promise_holds_whatever_the_seed_draws_first_half() {
     campaign(Seeds::two_of(1..=SEEDS).part(0, 2), &Mutex::new(Table::new()));
 }
 
 #[test]
-fn x3_every_promise_holds_whatever_the_seed_draws_second_half() {
+fn every_promise_holds_whatever_the_seed_draws_second_half() {
     campaign(Seeds::two_of(1..=SEEDS).part(1, 2), &Mutex::new(Table::new()));
 }
 
 #[test]
 #[ignore = "long tier"]
-fn long_x3_every_pair_of_features_faults_and_commands_overlaps() {
+fn long_every_pair_of_features_faults_and_commands_overlaps() {
     let all = Seeds::all_of(SEEDS + 1..=SEEDS + pair_count());
     let (table, mut next) = (Mutex::new(Table::new()), all.selected().last().map_or(0, |last| last + 1));
     let mut is_passed = on_all_cores(&all, &table);
@@ -122,7 +122,7 @@ fn long_x3_every_pair_of_features_faults_and_commands_overlaps() {
 }
 
 #[test]
-fn x3_the_same_seed_gives_the_same_run() {
+fn the_same_seed_gives_the_same_run() {
     for seed in Seeds::one_of([2, 5, 9]) {
         // A failing seed must be reproducible too.
         twice(seed, |seed| play(seed, Plan::drawn(seed)).0.cluster.digest());

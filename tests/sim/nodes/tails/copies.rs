@@ -85,7 +85,7 @@ fn all_lose_their_power(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn w1_acknowledged_records_that_only_the_records_of_replicas_have_outlive_a_power_cut() {
+fn acknowledged_records_that_only_the_records_of_replicas_have_outlive_a_power_cut() {
     seeds::campaign(Seeds::two_of(1..=8), all_lose_their_power);
 }
 
@@ -97,7 +97,7 @@ fn the_checker_finds_a_start_that_forgets_the_bytes_of_a_record() {
 /// The writer ended while its first append was on its way. The next writer kept the part that its copy had, because it
 /// took that for bytes of its own engine.
 #[test]
-fn w1_a_new_writer_does_not_begin_with_a_part_of_the_first_append() {
+fn a_new_writer_does_not_begin_with_a_part_of_the_first_append() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut tails = Tails::with_nodes(3, seed)?;
         let (writer, next) = (NodeId(1), NodeId(2));
@@ -116,7 +116,7 @@ fn w1_a_new_writer_does_not_begin_with_a_part_of_the_first_append() {
 /// A node that took a file over wrote the later writer's bytes over its own, and changed its record afterwards. After a
 /// crash in between, its readers got these bytes at the places of the earlier writer.
 #[test]
-fn w3_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoch() {
+fn a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoch() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [first, second, third]) = Tails::written(seed)?;
         tails.cluster.sim.partition(&[first], &[second, third]);
@@ -153,7 +153,7 @@ fn w3_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoc
 
 /// A node without a copy fetched the bytes into the engine's file. Their source failed, and the engine got the part.
 #[test]
-fn w1_a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {
+fn a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;
         let (writer, next) = (NodeId(1), NodeId(2));

@@ -56,7 +56,7 @@ impl Tails {
 /// A former writer kept its copy for ever if the file was sealed and deleted while it was away. It delayed every change
 /// of the voters, and an opening of the same name brought the deleted bytes back.
 #[test]
-fn w2_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
+fn a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
     seeds::campaign(Seeds::two_of(1..=8), |seed| {
         let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
         // Each opening raises the epoch, also beyond the index of the deletion.
@@ -81,7 +81,7 @@ fn w2_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
 
 /// A snapshot tells no deletions, so a replica that caught up by one kept its copy.
 #[test]
-fn w2_a_replica_that_missed_the_seal_and_the_deletion_sets_its_copy_aside() {
+fn a_replica_that_missed_the_seal_and_the_deletion_sets_its_copy_aside() {
     seeds::campaign(Seeds::two_of(1..=2), |seed| {
         let mut tails = Tails::at_level(Some(UNLISTED), Shape { snapshot_entries: 16, ..three() }, seed)?;
         let (writer, away) = (NodeId(1), NodeId(3));
@@ -107,7 +107,7 @@ fn w2_a_replica_that_missed_the_seal_and_the_deletion_sets_its_copy_aside() {
 
 /// A replica keeps the file of a deleted segment for a moment. An opening there took that file for its engine's.
 #[test]
-fn w2_an_opening_right_after_a_deletion_begins_an_empty_file() {
+fn an_opening_right_after_a_deletion_begins_an_empty_file() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [writer, next, _]) = Tails::written(seed)?;
         let tail = tails.appender.take().expect("somebody appends").tail;
@@ -126,7 +126,7 @@ fn w2_an_opening_right_after_a_deletion_begins_an_empty_file() {
 
 /// A start applied the seal of an earlier file again, and took the copy of the present file for that segment.
 #[test]
-fn w1_a_start_keeps_the_copy_of_a_file_whose_name_was_used_before() {
+fn a_start_keeps_the_copy_of_a_file_whose_name_was_used_before() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let (mut tails, [writer, one, other]) =
             Tails::written_at(seed.is_multiple_of(2).then_some(UNLISTED), seed)?;

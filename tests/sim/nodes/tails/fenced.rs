@@ -27,7 +27,7 @@ impl Tails {
 
 /// An opening that is committed and fails afterwards must not keep the writer from sealing.
 #[test]
-fn w2_a_writer_seals_after_an_opening_that_never_won() {
+fn a_writer_seals_after_an_opening_that_never_won() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [writer, other, _]) = Tails::written(seed)?;
         let tail = tails.durable_on_three()?;
@@ -45,7 +45,7 @@ fn w2_a_writer_seals_after_an_opening_that_never_won() {
 
 /// A seal waited for a replica that was down.
 #[test]
-fn w2_a_seal_with_a_node_down_takes_no_longer_than_with_all() {
+fn a_seal_with_a_node_down_takes_no_longer_than_with_all() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut times = Vec::new();
         for is_down in [false, true] {
@@ -71,7 +71,7 @@ fn w2_a_seal_with_a_node_down_takes_no_longer_than_with_all() {
 
 /// The leader completes the file of a writer that seems gone. That must not end an engine that was only paused.
 #[test]
-fn w1_a_paused_writer_goes_on_after_the_leader_has_completed_its_file() {
+fn a_paused_writer_goes_on_after_the_leader_has_completed_its_file() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [writer, one, other]) = Tails::written(seed)?;
         tails.cluster.kill(other, secs(1));
@@ -125,6 +125,6 @@ fn partition_shifts(seed: u64) -> Result<(), Found> {
 
 /// A writer counted the voters that it knew, and a replica did not check them.
 #[test]
-fn w1_a_writer_that_knows_former_voters_gets_no_acknowledgement_after_a_later_opening() {
+fn a_writer_that_knows_former_voters_gets_no_acknowledgement_after_a_later_opening() {
     seeds::campaign(Seeds::one_of(1..=3), partition_shifts);
 }

@@ -18,7 +18,7 @@ fn failing(kind: OpKind, path: &str) -> Rule {
 
 /// A start moved the engine's file to the quarantine, because the other voters had never got it.
 #[test]
-fn w1_the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
+fn the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         tails.closed()?;
@@ -44,7 +44,7 @@ fn w1_the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
 
 /// A node that could not read its record answered that it lacks the file. The other copy then went to the quarantine.
 #[test]
-fn w1_a_node_that_cannot_read_its_copy_does_not_count_as_lacking_it() {
+fn a_node_that_cannot_read_its_copy_does_not_count_as_lacking_it() {
     for (kind, path) in [(OpKind::List, "/tails"), (OpKind::Open, ".record"), (OpKind::Open, "1.log")] {
         seeds::campaign(Seeds::one_of(1..=2), |seed| {
             let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;
@@ -78,7 +78,7 @@ fn w1_a_node_that_cannot_read_its_copy_does_not_count_as_lacking_it() {
 
 /// A landing that failed removed the copy, although the writer was gone and no other node had the bytes.
 #[test]
-fn w2_a_copy_that_cannot_land_stays_and_lands_later() {
+fn a_copy_that_cannot_land_stays_and_lands_later() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut tails = Tails::with_nodes(3, seed)?;
         let (writer, replicas, log) = (NodeId(1), [NodeId(2), NodeId(3)], vec![7; 300_000]);

@@ -319,7 +319,7 @@ fn journals_are_emptied(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn w1_acknowledged_appends_to_an_owned_file_outlive_power_cuts() {
+fn acknowledged_appends_to_an_owned_file_outlive_power_cuts() {
     seeds::campaign(Seeds::two_of(1..=48), scene);
 }
 
@@ -335,7 +335,7 @@ fn the_checker_finds_a_durable_reader_that_gets_bytes_without_a_majority() {
 }
 
 #[test]
-fn w1_a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_it() {
+fn a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_it() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut owned = Owned::begin(seed)?;
         owned.commit(1)?;
@@ -370,7 +370,7 @@ fn w1_a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_it
 }
 
 #[test]
-fn w1_appends_go_on_while_the_disk_has_no_space_for_a_journal() {
+fn appends_go_on_while_the_disk_has_no_space_for_a_journal() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut owned = Owned::begin(seed)?;
         owned.commit(1)?;
@@ -386,7 +386,7 @@ fn w1_appends_go_on_while_the_disk_has_no_space_for_a_journal() {
 }
 
 #[test]
-fn w1_an_append_whose_time_is_over_stays_in_the_file() {
+fn an_append_whose_time_is_over_stays_in_the_file() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut owned = Owned::begin(seed)?;
         owned.cluster.sim.partition(&[NodeId(1)], &[NodeId(2), NodeId(3)]);
@@ -405,7 +405,7 @@ fn w1_an_append_whose_time_is_over_stays_in_the_file() {
 
 /// The writer lost its power before it had a record of the file that it had sealed. A trim left that file for ever.
 #[test]
-fn w1_a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
+fn a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = Cluster::new(
             seed,
@@ -442,7 +442,7 @@ fn w1_a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
 
 /// A writer had named its file for a seal, and then gave the shard up. The file stayed in its directory for ever.
 #[test]
-fn w1_a_file_that_was_named_for_a_seal_goes_with_its_shard() {
+fn a_file_that_was_named_for_a_seal_goes_with_its_shard() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [writer, one, other]) = Tails::placed(seed)?;
         drop(tails.durable_on_three()?);

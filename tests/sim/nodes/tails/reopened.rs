@@ -63,7 +63,7 @@ fn open_amid_rotation(seed: u64, nodes: u64, stall: Nanos, delay: Nanos) -> Resu
 /// A writer with a seal under way opened its file again as soon as it saw a later opening. That opening ended it, but
 /// its promise of the next epoch still ended the later writer. So `open_log` failed with `Superseded`.
 #[test]
-fn w2_a_seal_does_not_end_a_later_writer_on_its_node() {
+fn a_seal_does_not_end_a_later_writer_on_its_node() {
     seeds::campaign(steps(), |seed| {
         [millis(300), secs(5)].into_iter().try_for_each(|stall| open_amid_rotation(seed, 1, stall, millis(0)))
     });
@@ -71,11 +71,11 @@ fn w2_a_seal_does_not_end_a_later_writer_on_its_node() {
 
 /// A sealing writer took its file back from another node that had not asked for its promises yet.
 #[test]
-fn w2_a_seal_does_not_end_a_later_writer_on_another_node() {
+fn a_seal_does_not_end_a_later_writer_on_another_node() {
     seeds::campaign(steps(), |seed| open_amid_rotation(seed, 3, millis(200), millis(50)));
 }
 
 #[test]
-fn w2_a_slow_opening_begins_anew_if_the_earlier_writer_has_gone_on() {
+fn a_slow_opening_begins_anew_if_the_earlier_writer_has_gone_on() {
     seeds::campaign(steps(), |seed| open_amid_rotation(seed, 3, secs(5), secs(4)));
 }

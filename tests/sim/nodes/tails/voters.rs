@@ -41,7 +41,7 @@ impl Tails {
 /// The leader gave an emptied node its vote after 30 seconds although no writer had copied the file to it. Three disks
 /// that were replaced one after the other left an empty file.
 #[test]
-fn w1_an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_given_up() {
+fn an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_given_up() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         let second = tails.shard(writer).open_tail("second", TailOptions::default());
@@ -82,7 +82,7 @@ fn w1_an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_gi
 /// Two moves of the shard left a file without a writer on one of three holders.
 #[test]
 #[ignore = "CI tier"]
-fn slow_w1_a_move_waits_for_a_file_without_a_writer() {
+fn slow_a_move_waits_for_a_file_without_a_writer() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut tails = Tails::at_level(Some(UNLISTED), Shape { nodes: 5, ..three() }, seed)?;
         tails.may_open = false;
@@ -125,7 +125,7 @@ fn slow_w1_a_move_waits_for_a_file_without_a_writer() {
 
 /// Bytes that only the writer had, and that no majority can have acknowledged, delayed every change of the voters.
 #[test]
-fn w1_a_change_of_the_voters_does_not_wait_for_bytes_that_were_never_acknowledged() {
+fn a_change_of_the_voters_does_not_wait_for_bytes_that_were_never_acknowledged() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         tails.cluster.go_on(millis(100))?;
@@ -150,7 +150,7 @@ fn w1_a_change_of_the_voters_does_not_wait_for_bytes_that_were_never_acknowledge
 
 /// Follows one acknowledged append through random changes of the voters that the rule allows.
 #[test]
-fn w1_every_opening_after_allowed_changes_of_the_voters_finds_an_acknowledged_append() {
+fn every_opening_after_allowed_changes_of_the_voters_finds_an_acknowledged_append() {
     let (reach, mut changes) = (|len| (Term::default(), len), 0);
     for seed in 1..=2000 {
         let mut rng = Rng::new(seed);

@@ -49,7 +49,7 @@ impl<F: Fn(&str, Vec<u8>) -> Result<Vec<u8>, NodeError> + Sync> HeldShard for Di
 
 /// A backup into a directory that people used deleted every file in its folder `files`.
 #[test]
-fn o2_a_directory_whose_names_others_use_is_refused_and_left_as_it_is() {
+fn a_directory_whose_names_others_use_is_refused_and_left_as_it_is() {
     let nodes = cluster_with(&["a"]);
     for foreign in ["files/report.pdf", "backups/notes.json", "copied", "files"] {
         let dir = scratch();
@@ -64,7 +64,7 @@ fn o2_a_directory_whose_names_others_use_is_refused_and_left_as_it_is() {
 }
 
 #[test]
-fn o2_foreign_files_among_backups_stay_and_disturb_nothing() {
+fn foreign_files_among_backups_stay_and_disturb_nothing() {
     let (dir, nodes) = (scratch(), cluster_with(&["a"]));
     let dir = dir.path();
     write(dir, "README", b"precious");
@@ -89,7 +89,7 @@ fn o2_foreign_files_among_backups_stay_and_disturb_nothing() {
 }
 
 #[test]
-fn o2_a_run_that_failed_half_way_leaves_no_backup_and_its_files_are_used_or_removed() {
+fn a_run_that_failed_half_way_leaves_no_backup_and_its_files_are_used_or_removed() {
     let (dir, nodes) = (scratch(), cluster_with(&["a", "b", "c", "d"]));
     let (dir, engine) = (dir.path(), nodes.engine(1));
     let fails_at_last = Disturbed(engine, |path: &str, bytes: Vec<u8>| match path {
@@ -117,7 +117,7 @@ fn o2_a_run_that_failed_half_way_leaves_no_backup_and_its_files_are_used_or_remo
 
 /// Every later backup referred to a stored file that `check` had found damaged.
 #[test]
-fn o2_a_stored_file_that_a_check_or_a_restore_found_damaged_is_written_again() {
+fn a_stored_file_that_a_check_or_a_restore_found_damaged_is_written_again() {
     let (dir, nodes) = (scratch(), cluster_with(&["a", "b"]));
     let (dir, engine) = (dir.path(), nodes.engine(1));
     back_up(dir, engine, &keep(9));
@@ -134,7 +134,7 @@ fn o2_a_stored_file_that_a_check_or_a_restore_found_damaged_is_written_again() {
 }
 
 #[test]
-fn o2_a_file_that_arrives_damaged_is_named_and_the_complete_backup_stays() {
+fn a_file_that_arrives_damaged_is_named_and_the_complete_backup_stays() {
     let (dir, nodes) = (scratch(), cluster_with(&["a"]));
     let (dir, engine) = (dir.path(), nodes.engine(1));
     let complete = back_up(dir, engine, &keep(1)).backup;
@@ -149,7 +149,7 @@ fn o2_a_file_that_arrives_damaged_is_named_and_the_complete_backup_stays() {
 }
 
 #[test]
-fn o2_two_backups_do_not_write_to_one_directory_with_locks_or_without() {
+fn two_backups_do_not_write_to_one_directory_with_locks_or_without() {
     let nodes = cluster_with(&["a"]);
     for has_locks in [true, false] {
         let dir = scratch();

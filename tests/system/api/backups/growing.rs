@@ -67,7 +67,7 @@ fn meddled(
 }
 
 #[test]
-fn o2_a_backup_has_the_acknowledged_appends_that_its_node_has_missed_also_without_a_writer() {
+fn a_backup_has_the_acknowledged_appends_that_its_node_has_missed_also_without_a_writer() {
     let (dir, mut nodes) = (scratch(), Nodes::new(3));
     let (first, second) = (content(1, 1000), content(2, 1_500_000));
     let mut wal = Appender::with(&nodes.shard(1), "log/wal", &first);
@@ -85,7 +85,7 @@ fn o2_a_backup_has_the_acknowledged_appends_that_its_node_has_missed_also_withou
 }
 
 #[test]
-fn o2_a_file_that_grows_or_is_sealed_while_it_is_read_is_in_the_backup() {
+fn a_file_that_grows_or_is_sealed_while_it_is_read_is_in_the_backup() {
     assert_eq!(meddled(b"old", 0, |_, mut wal| wal.append(b"new")), of(&[("wal", b"old")]));
     let sealed = meddled(b"old", 0, |_, mut wal| {
         wal.append(b"new");
@@ -96,7 +96,7 @@ fn o2_a_file_that_grows_or_is_sealed_while_it_is_read_is_in_the_backup() {
 
 /// The engine moves the records into a segment that the first version of the backup lacks.
 #[test]
-fn o2_a_file_that_is_cut_or_removed_while_it_is_read_leaves_no_hole() {
+fn a_file_that_is_cut_or_removed_while_it_is_read_leaves_no_hole() {
     let (old, new) = (content(1, 1_200_000), content(2, 1_300_000));
     for offset in [0, 1] {
         let cut = meddled(&old, offset, |nodes, mut wal| {
@@ -115,7 +115,7 @@ fn o2_a_file_that_is_cut_or_removed_while_it_is_read_leaves_no_hole() {
 }
 
 #[test]
-fn o2_a_file_that_is_cut_at_every_attempt_is_named_and_makes_the_backup_incomplete() {
+fn a_file_that_is_cut_at_every_attempt_is_named_and_makes_the_backup_incomplete() {
     let (dir, nodes) = (scratch(), cluster_with(&[]));
     let mut wal = Appender::with(&nodes.shard(1), "wal", b"record");
     let mut other = Appender::with(&nodes.shard(1), "other", b"x");
@@ -135,7 +135,7 @@ fn o2_a_file_that_is_cut_at_every_attempt_is_named_and_makes_the_backup_incomple
 }
 
 #[test]
-fn o2_a_restored_file_is_on_a_majority_and_grows_on_under_the_writer_lease() {
+fn a_restored_file_is_on_a_majority_and_grows_on_under_the_writer_lease() {
     let (dir, old, mut new) = (scratch(), cluster_with(&["table"]), Nodes::new(3));
     let (saved, all) = (content(1, 300_000), RestoreOptions::default());
     Appender::with(&old.shard(1), "log/wal", &saved);
@@ -161,7 +161,7 @@ fn o2_a_restored_file_is_on_a_majority_and_grows_on_under_the_writer_lease() {
 }
 
 #[test]
-fn o2_a_restore_names_other_content_and_damage_and_completes_an_interrupted_one() {
+fn a_restore_names_other_content_and_damage_and_completes_an_interrupted_one() {
     let (dir, old, new) = (scratch(), cluster_with(&[]), cluster_with(&["sealed"]));
     let paths = ["damaged", "empty", "interrupted", "other", "sealed", "shorter", "stray"];
     let saved = |path: &str| format!("saved {path}").into_bytes();

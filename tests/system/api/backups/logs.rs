@@ -35,7 +35,7 @@ impl Drop for Stop<'_> {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_o2_a_restored_log_has_no_hole_and_every_record_from_before_the_backup() {
+fn slow_a_restored_log_has_no_hole_and_every_record_from_before_the_backup() {
     let (nodes, acknowledged, is_over) = (Nodes::new(3), AtomicU64::new(0), AtomicBool::new(false));
     let log = opened(&nodes, 1);
     let backups: Vec<_> = thread::scope(|scope| {

@@ -41,7 +41,7 @@ impl BackupSource for WithoutFounding<'_> {
 
 /// After a total loss, the scheduled backup met the new, empty cluster and removed the only backup of the lost one.
 #[test]
-fn o2_a_cluster_that_is_founded_again_removes_no_backup_of_the_lost_one() {
+fn a_cluster_that_is_founded_again_removes_no_backup_of_the_lost_one() {
     let (lost, new) = (cluster_with(&["table"]), cluster_with(&[]));
     for has_id in [true, false] {
         let dir = scratch();
@@ -69,7 +69,7 @@ fn o2_a_cluster_that_is_founded_again_removes_no_backup_of_the_lost_one() {
 }
 
 #[test]
-fn o2_the_last_backup_with_files_is_not_removed_for_empty_ones() {
+fn the_last_backup_with_files_is_not_removed_for_empty_ones() {
     let (dir, nodes) = (scratch(), cluster_with(&["table"]));
     let full = back_up(dir.path(), nodes.engine(1), &keep(1)).backup;
     nodes.shard(1).delete("table", "mistake", patient(Durability::Committed)).wait().expect("deleted");
@@ -82,7 +82,7 @@ fn o2_the_last_backup_with_files_is_not_removed_for_empty_ones() {
 
 /// After one backup with a clock in the future, each later one removed itself.
 #[test]
-fn o2_numbers_and_not_clocks_say_which_backup_is_the_newest() {
+fn numbers_and_not_clocks_say_which_backup_is_the_newest() {
     let (dir, nodes) = (scratch(), cluster_with(&["a"]));
     let (dir, engine) = (dir.path(), nodes.engine(1));
     let future = dated(dir, &back_up(dir, engine, &keep(9)).backup, "29990101T000000Z");
@@ -98,7 +98,7 @@ fn o2_numbers_and_not_clocks_say_which_backup_is_the_newest() {
 }
 
 #[test]
-fn o2_a_copied_document_keeps_its_backup_and_a_broken_one_stops_all_removals() {
+fn a_copied_document_keeps_its_backup_and_a_broken_one_stops_all_removals() {
     let (dir, nodes) = (scratch(), cluster_with(&["a"]));
     let (dir, engine) = (dir.path(), nodes.engine(1));
     let first = back_up(dir, engine, &keep(1)).backup;
@@ -117,7 +117,7 @@ fn o2_a_copied_document_keeps_its_backup_and_a_broken_one_stops_all_removals() {
 }
 
 #[test]
-fn o2_a_directory_of_an_older_version_is_restored_continued_and_pruned() {
+fn a_directory_of_an_older_version_is_restored_continued_and_pruned() {
     let (place, nodes) = (scratch(), cluster_with(&[]));
     let (dir, engine) = (&place.path().join("old"), nodes.engine(1));
     old_directory(dir);
@@ -138,7 +138,7 @@ fn o2_a_directory_of_an_older_version_is_restored_continued_and_pruned() {
 }
 
 #[test]
-fn o2_backups_of_an_older_version_with_another_cluster_id_stay() {
+fn backups_of_an_older_version_with_another_cluster_id_stay() {
     let (place, nodes) = (scratch(), cluster_with(&["new"]));
     let dir = &place.path().join("old");
     old_directory(dir);

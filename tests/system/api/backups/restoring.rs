@@ -61,7 +61,7 @@ fn failed(report: &RestoreReport) -> Vec<(&str, GapKind)> {
 }
 
 #[test]
-fn o2_a_restore_goes_on_past_damage_and_other_files_and_names_them() {
+fn a_restore_goes_on_past_damage_and_other_files_and_names_them() {
     let (dir, old, new) = (scratch(), cluster_with(&["a", "b", "c", "d", "e", "f"]), cluster_with(&[]));
     let (dir, all) = (dir.path(), RestoreOptions::default());
     seal(&old.shard(1), "g", b"g");
@@ -92,7 +92,7 @@ fn o2_a_restore_goes_on_past_damage_and_other_files_and_names_them() {
 }
 
 #[test]
-fn o2_a_file_that_the_node_refuses_delays_no_other_and_a_refused_shard_is_named_once() {
+fn a_file_that_the_node_refuses_delays_no_other_and_a_refused_shard_is_named_once() {
     let (dir, old, new) = (scratch(), cluster_with(&["a", "b", "c", "d", "e"]), cluster_with(&[]));
     let all = RestoreOptions::default();
     back_up(dir.path(), old.engine(1), &keep(1));
@@ -109,7 +109,7 @@ fn o2_a_file_that_the_node_refuses_delays_no_other_and_a_refused_shard_is_named_
 }
 
 #[test]
-fn o2_a_restore_takes_shards_and_paths_and_mixes_no_versions() {
+fn a_restore_takes_shards_and_paths_and_mixes_no_versions() {
     let (dir, to, nodes) = (scratch(), scratch(), cluster_with(&["db/1", "db/2", "db2", "log"]));
     let (dir, only) = (dir.path(), |paths: &[&str]| RestoreOptions::default().paths(paths));
     let first = back_up(dir, nodes.engine(1), &keep(9)).backup;
@@ -136,7 +136,7 @@ fn o2_a_restore_takes_shards_and_paths_and_mixes_no_versions() {
 }
 
 #[test]
-fn o2_a_restore_says_that_it_passed_over_a_broken_newer_document() {
+fn a_restore_says_that_it_passed_over_a_broken_newer_document() {
     let (dir, nodes) = (scratch(), cluster_with(&["a"]));
     let [_, newer] = [(); 2].map(|()| back_up(dir.path(), nodes.engine(1), &keep(9)).backup);
     fs::write(document(dir.path(), &newer), b"").expect("emptied");
@@ -145,7 +145,7 @@ fn o2_a_restore_says_that_it_passed_over_a_broken_newer_document() {
 }
 
 #[test]
-fn o2_no_backup_is_removed_while_a_restore_reads_it_with_locks_or_without() {
+fn no_backup_is_removed_while_a_restore_reads_it_with_locks_or_without() {
     for has_locks in [true, false] {
         let (dir, old, new) = (scratch(), cluster_with(&["db/a"]), cluster_with(&[]));
         let dir = dir.path();
@@ -172,7 +172,7 @@ fn o2_no_backup_is_removed_while_a_restore_reads_it_with_locks_or_without() {
 
 /// After a restore by root, the node's user could not add a file to a restored folder.
 #[test]
-fn o2_restored_files_belong_to_the_owner_of_the_directory_and_no_link_is_followed() {
+fn restored_files_belong_to_the_owner_of_the_directory_and_no_link_is_followed() {
     let (dir, outside) = (scratch(), scratch());
     let (old, new) = (cluster_with(&["db/deep/1", "linked/2"]), cluster_with(&[]));
     back_up(dir.path(), old.engine(1), &keep(1));

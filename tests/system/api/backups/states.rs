@@ -16,7 +16,7 @@ fn founding(nodes: &Nodes, node: usize) -> ClusterId {
 
 /// A node without a leader gave a backup that lacked acknowledged files, and the complete one was removed for it.
 #[test]
-fn o2_a_stale_version_is_refused_unless_allowed_and_then_replaces_no_backup() {
+fn a_stale_version_is_refused_unless_allowed_and_then_replaces_no_backup() {
     let (dir, mut nodes) = (scratch(), Nodes::new(3));
     let dir = dir.path();
     seal(&nodes.shard(1), "one", b"one");
@@ -43,7 +43,7 @@ fn o2_a_stale_version_is_refused_unless_allowed_and_then_replaces_no_backup() {
 
 /// One lost file froze every later backup at the version before it.
 #[test]
-fn o2_a_lost_file_is_named_and_a_backup_that_has_it_brings_it_back() {
+fn a_lost_file_is_named_and_a_backup_that_has_it_brings_it_back() {
     let (early, late, mut nodes) = (scratch(), scratch(), cluster_with(&[]));
     let precious = content(1, FETCHED_BYTES);
     register(&nodes.shard(1), "lost", &precious);
@@ -64,7 +64,7 @@ fn o2_a_lost_file_is_named_and_a_backup_that_has_it_brings_it_back() {
 }
 
 #[test]
-fn o2_the_founding_has_one_id_on_all_members_and_after_restarts() {
+fn the_founding_has_one_id_on_all_members_and_after_restarts() {
     let mut nodes = Nodes::with_more(1, 2, 1);
     let id = founding(&nodes, 1);
     nodes.stop(1);

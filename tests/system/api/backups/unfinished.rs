@@ -7,7 +7,7 @@ use support::wait::PATIENCE;
 
 /// A scheduled backup saved a half-restored cluster. The repeated restore took that backup, and succeeded.
 #[test]
-fn o2_a_backup_of_a_half_restored_cluster_is_not_taken_for_the_one_to_restore() {
+fn a_backup_of_a_half_restored_cluster_is_not_taken_for_the_one_to_restore() {
     let dir = scratch();
     let whole = back_up(dir.path(), cluster_with(&["a", "b"]).engine(1), &BackupOptions::default()).backup;
     let new = cluster_with(&[]);
@@ -21,7 +21,7 @@ fn o2_a_backup_of_a_half_restored_cluster_is_not_taken_for_the_one_to_restore() 
 
 /// A restore registered an old log under the path of a growing file, which ended every copy of that file.
 #[test]
-fn o2_a_restore_leaves_a_growing_file_alone() {
+fn a_restore_leaves_a_growing_file_alone() {
     let dir = scratch();
     back_up(dir.path(), cluster_with(&["a", "wal"]).engine(1), &BackupOptions::default());
     let new = cluster_with(&[]);

@@ -163,7 +163,7 @@ fn sizes(dir: &Path) -> Vec<u64> {
 }
 
 #[test]
-fn s6_each_checkpoint_that_a_replica_has_is_a_state_that_the_engine_was_in() {
+fn each_checkpoint_that_a_replica_has_is_a_state_that_the_engine_was_in() {
     let nodes = Nodes::new(3);
     let dir = nodes.root(1).join("engine");
     fs::create_dir(&dir).expect("made");

@@ -16,7 +16,7 @@ use crate::nodes::{Nodes, patient};
 use support::wait::{PATIENCE, until, with_enough_time};
 
 #[test]
-fn s6_a_lease_that_ends_while_files_are_copied_thaws_and_leaves_nothing() {
+fn a_lease_that_ends_while_files_are_copied_thaws_and_leaves_nothing() {
     with_enough_time("the engine is thawed when it is told", Duration::from_millis(150), expires_in_the_copy);
 }
 
@@ -47,7 +47,7 @@ fn expires_in_the_copy(lease: Duration) -> Option<()> {
 /// The disk of the shard accepts no writes any more. So the thread that copies hangs and cannot check the lease.
 #[test]
 #[ignore = "CI tier"]
-fn slow_s6_a_disk_that_hangs_does_not_hold_the_engine() {
+fn slow_a_disk_that_hangs_does_not_keep_the_engine_frozen() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let Some(_disk) = Disk::mount(dir.path(), 64) else { return };
     let mut nodes = Nodes::unfounded(1, 1);
@@ -82,7 +82,7 @@ fn slow_s6_a_disk_that_hangs_does_not_hold_the_engine() {
 }
 
 #[test]
-fn s6_a_freeze_that_comes_back_behind_its_lease_is_thawed_then() {
+fn a_freeze_that_returns_after_its_lease_is_thawed_then() {
     let nodes = Nodes::new(1);
     let (goes_on, waits) = std::sync::mpsc::channel::<()>();
     let waits = std::sync::Mutex::new(waits);
@@ -99,7 +99,7 @@ fn s6_a_freeze_that_comes_back_behind_its_lease_is_thawed_then() {
 }
 
 #[test]
-fn s6_whoever_drops_the_question_ends_the_freeze_at_once() {
+fn dropping_the_reply_ends_the_freeze_at_once() {
     let nodes = Nodes::new(1);
     let (_memory, active) = endless();
     for panics in [false, true] {
@@ -129,7 +129,7 @@ fn s6_whoever_drops_the_question_ends_the_freeze_at_once() {
 }
 
 #[test]
-fn s6_a_question_that_is_dropped_behind_the_thaw_is_answered_to_nobody_and_happens() {
+fn a_checkpoint_whose_reply_is_dropped_after_the_thaw_is_still_registered() {
     let nodes = Nodes::new(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
@@ -144,7 +144,7 @@ fn s6_a_question_that_is_dropped_behind_the_thaw_is_answered_to_nobody_and_happe
 }
 
 #[test]
-fn s6_a_freeze_that_errs_is_not_thawed_and_one_that_panics_is() {
+fn a_freeze_that_fails_is_not_thawed_and_one_that_panics_is() {
     let nodes = Nodes::new(1);
     let freeze = |engine: &Arc<Engine>| {
         let error = within(&nodes.shard(1), engine, LEASE);
@@ -160,7 +160,7 @@ fn s6_a_freeze_that_errs_is_not_thawed_and_one_that_panics_is() {
 }
 
 #[test]
-fn s6_a_node_that_stops_meanwhile_thaws_all_the_same() {
+fn a_node_that_stops_meanwhile_thaws_all_the_same() {
     let mut nodes = Nodes::new(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");

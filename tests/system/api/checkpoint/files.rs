@@ -20,7 +20,7 @@ fn file(nodes: &Nodes, name: &str, content: &[u8]) -> PathBuf {
 }
 
 #[test]
-fn s6_a_link_is_the_file_itself_and_a_copy_its_first_bytes() {
+fn a_link_is_the_file_itself_and_a_copy_its_first_bytes() {
     let nodes = Nodes::new(2);
     let shard = nodes.shard(1);
     let (sealed, grows) = (file(&nodes, "sealed", b"nobody writes"), file(&nodes, "grows", b"as it is"));
@@ -51,7 +51,7 @@ fn s6_a_link_is_the_file_itself_and_a_copy_its_first_bytes() {
 }
 
 #[test]
-fn s6_a_later_checkpoint_updates_what_changed_keeps_what_did_not_and_deletes_what_is_gone() {
+fn a_later_checkpoint_updates_what_changed_keeps_what_did_not_and_deletes_what_is_gone() {
     let mut nodes = Nodes::new(2);
     let kept = file(&nodes, "kept", b"the same");
     let (log, old) = (file(&nodes, "log", b"one"), file(&nodes, "old", b"old"));
@@ -93,7 +93,7 @@ fn s6_a_later_checkpoint_updates_what_changed_keeps_what_did_not_and_deletes_wha
 /// On this node the files of the other node's checkpoint belong to Ringway. A new checkpoint takes the path over and
 /// becomes its origin.
 #[test]
-fn s6_a_checkpoint_of_another_node_takes_the_path_over() {
+fn a_checkpoint_of_another_node_takes_the_path_over() {
     let nodes = Nodes::new(2);
     for (node, content) in [(1, b"first"), (2, b"later"), (1, b"again")] {
         let file = file(&nodes, "active", content);

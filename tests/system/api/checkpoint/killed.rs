@@ -31,7 +31,7 @@ fn captured(root: &Path) -> usize {
 }
 
 #[test]
-fn s6_what_a_killed_process_had_captured_goes_at_the_next_start() {
+fn files_that_a_killed_process_had_captured_are_removed_at_the_next_start() {
     let mut nodes = Nodes::unfounded(1, 1);
     let root = nodes.root(1);
     fs::create_dir(&root).expect("made");

@@ -1,4 +1,4 @@
-//! Tests checkpoints of engines with mutable files (row S6): the replicas have the state that the engine had during its
+//! Tests checkpoints of engines with mutable files: the replicas have the state that the engine had during its
 //! freeze.
 
 mod consistent;

@@ -25,7 +25,7 @@ fn refused(nodes: &Nodes, frozen: Frozen) -> CheckpointError {
 }
 
 #[test]
-fn s6_paths_that_no_manifest_takes_or_that_come_twice_are_refused() {
+fn invalid_or_duplicate_paths_are_refused() {
     let nodes = Nodes::new(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
@@ -52,7 +52,7 @@ fn s6_paths_that_no_manifest_takes_or_that_come_twice_are_refused() {
 }
 
 #[test]
-fn s6_files_that_cannot_be_captured_are_refused_by_name() {
+fn files_that_cannot_be_captured_are_refused_by_name() {
     let nodes = Nodes::new(1);
     let dir = nodes.root(1).join("engine");
     fs::create_dir(&dir).expect("made");
@@ -85,7 +85,7 @@ fn s6_files_that_cannot_be_captured_are_refused_by_name() {
 }
 
 #[test]
-fn s6_what_the_engine_has_under_a_path_is_not_replaced() {
+fn a_file_of_the_engine_under_the_path_is_not_replaced() {
     let nodes = Nodes::new(1);
     let shard = nodes.shard(1);
     let file = nodes.root(1).join("active");
@@ -110,7 +110,7 @@ fn s6_what_the_engine_has_under_a_path_is_not_replaced() {
 }
 
 #[test]
-fn s6_a_disk_that_takes_no_copy_is_an_error_of_its_own() {
+fn a_disk_that_takes_no_copy_is_an_error_of_its_own() {
     let nodes = Nodes::new(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
@@ -123,7 +123,7 @@ fn s6_a_disk_that_takes_no_copy_is_an_error_of_its_own() {
 }
 
 #[test]
-fn s6_there_is_one_checkpoint_of_a_shard_at_a_time() {
+fn there_is_one_checkpoint_of_a_shard_at_a_time() {
     let nodes = Nodes::with_shards(1, 2);
     let (_memory, active) = endless();
     let first = Engine::of(vec![active]);
@@ -139,7 +139,7 @@ fn s6_there_is_one_checkpoint_of_a_shard_at_a_time() {
 }
 
 #[test]
-fn s6_without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_nobody() {
+fn without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_no_engine() {
     let mut nodes = Nodes::new(3);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");

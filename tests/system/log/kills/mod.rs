@@ -201,13 +201,13 @@ fn fail_writers(kills: u32, freezes: u32) {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_w4_every_holder_has_every_acknowledged_record_although_writers_are_killed_and_frozen() {
+fn slow_every_holder_has_every_acknowledged_record_although_writers_are_killed_and_frozen() {
     fail_writers(3, 1);
 }
 
 #[test]
 #[ignore = "long tier"]
-fn long_w4_fifty_kills_with_wiped_disks_and_moves_lose_no_acknowledged_record() {
+fn long_fifty_kills_with_wiped_disks_and_moves_lose_no_acknowledged_record() {
     let number = |name, unless| std::env::var(name).map_or(unless, |text| text.parse().expect("a number"));
     fail_writers(number("KILLS", 50), number("FREEZES", 5));
 }
