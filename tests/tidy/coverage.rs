@@ -1,0 +1,35 @@
+//! Checks that the modules and files which docs/coverage.md names exist.
+
+use crate::{none, read, root};
+
+/// Returns the names in the last column of the page's tables.
+fn named(page: &str) -> impl Iterator<Item = &str> {
+    let cells = page.lines().filter_map(|line| line.strip_suffix('|')?.rsplit('|').next());
+    cells.flat_map(|cell| cell.split('`').skip(1).step_by(2))
+}
+
+/// Returns whether `name` is a path of the tree, or a module below `src/` or `tests/`.
+fn exists(name: &str) -> bool {
+    if name.contains('/') {
+        return root().join(name).exists();
+    }
+    let module = name.replace("::", "/");
+    let is_file = |top, end| root().join(format!("{top}/{module}{end}")).is_file();
+    [".rs", "/mod.rs", "/main.rs"].into_iter().any(|end| is_file("src", end) || is_file("tests", end))
+}
+
+#[test]
+fn every_named_module_exists() {
+    let page = read("docs/coverage.md");
+    assert!(named(&page).count() > 100, "the tables were found");
+    let missing = named(&page).filter(|name| !exists(name));
+    none(missing.map(|name| format!("docs/coverage.md: `{name}` does not exist")));
+}
+
+#[test]
+fn a_missing_module_or_file_is_found() {
+    let page =
+        "`prose`\n| `a command` | `tidy::coverage`, `tidy::gone`, `wire`, `src/lib.rs`, `src/gone.rs` |\n";
+    let missing: Vec<_> = named(page).filter(|name| !exists(name)).collect();
+    assert_eq!(missing, ["tidy::gone", "src/gone.rs"]);
+}
