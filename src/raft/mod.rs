@@ -7,7 +7,6 @@
 //! - `runtime` runs openraft on a core.
 
 mod address;
-mod ask;
 mod beats;
 mod bridge;
 mod call;
@@ -22,6 +21,7 @@ mod network;
 mod own_log;
 mod payload;
 mod plausible;
+mod query;
 mod rpc;
 mod runtime;
 mod serve;
@@ -39,7 +39,6 @@ mod testing;
 mod types;
 
 pub use address::OnAddress;
-pub use ask::Answer;
 pub use bridge::{Bridge, bridge};
 pub use facts::{MemberFacts, TellFacts};
 pub use group::{
@@ -55,6 +54,7 @@ pub use log::{
 pub use machine::{Applied, ClusterRefused, IncomingCluster, Machine};
 pub use network::{CallError, Resolve};
 pub use payload::{CommandBytes, CommandFormat};
+pub use query::Answer;
 pub use signs::NodeSigns;
 pub use snapshot::{SnapshotFault, SnapshotStep, WRITE};
 pub use state_store::Hook;

@@ -23,7 +23,6 @@ use crate::uring::{Core, Priority, Semaphore};
 use crate::wire::{Body, CodecError, RaftResponse};
 
 use super::address::OnAddress;
-use super::ask::Answer;
 use super::call::Call;
 use super::facts::TellFacts;
 use super::group::{Sleep, Unled, leader_barrier};
@@ -33,6 +32,7 @@ use super::log::Log;
 use super::machine::Machine;
 use super::own_log::OwnLog;
 use super::plausible::{check_history, check_leap};
+use super::query::Answer;
 use super::rpc::{self, LOG_LOST, LogVerdict, OfferReply, SnapshotOffer, read_verdict};
 use super::signs::NodeSigns;
 use super::snapshot::{Incoming, SnapshotFault, SnapshotFile, give_up};

@@ -5,10 +5,10 @@
 //! silent until it is back.
 
 mod accept;
-mod asks;
 mod cable;
 mod ends;
 mod file;
+mod requests;
 mod stream;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
