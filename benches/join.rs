@@ -114,11 +114,11 @@ fn fill(shard: &Shard, mib: usize) -> Result<usize, Failure> {
         std::fs::write(folder.join(number.to_string()), content)?;
     }
     for number in 0..count {
-        let ask = ChangeOptions {
+        let options = ChangeOptions {
             timeout: PATIENCE,
             ..ChangeOptions::durable(ringway::engine::Durability::Landed(MEMBERS as u32))
         };
-        shard.batch(vec![Change::register(format!("bulk/{number}"))], ask).wait()?;
+        shard.batch(vec![Change::register(format!("bulk/{number}"))], options).wait()?;
     }
     Ok(count)
 }

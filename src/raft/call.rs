@@ -32,7 +32,7 @@ pub(super) enum Call {
     /// Asks a member about itself.
     Facts,
     /// Asks a member something about the cluster, from level 5 on.
-    Ask,
+    Query,
     /// Sign of life of a node, in the cluster group, from level 6 on.
     Sign,
     /// Asks a follower that has the whole log to wait for no more heartbeats, from level 6 on.
@@ -55,7 +55,7 @@ impl Call {
         Self::Level,
         Self::Address,
         Self::Facts,
-        Self::Ask,
+        Self::Query,
         Self::Sign,
         Self::Sleep,
     ];
@@ -77,7 +77,7 @@ impl Call {
             | Self::Level
             | Self::Address
             | Self::Facts
-            | Self::Ask
+            | Self::Query
             | Self::Sign
             | Self::Sleep => false,
         }
@@ -99,7 +99,7 @@ impl Call {
             Self::Level => 12,
             Self::Address => 13,
             Self::Facts => 14,
-            Self::Ask => 15,
+            Self::Query => 15,
             Self::Sign => 16,
             Self::Sleep => 17,
         }

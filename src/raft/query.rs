@@ -71,12 +71,12 @@ impl<M: Machine> Group<M> {
         question: Vec<u8>,
         within: Nanos,
     ) -> Result<Vec<u8>, CallError> {
-        self.rpc_pool().call((RaftId::of(node.0), member), channel, (Call::Ask, question), within).await
+        self.rpc_pool().call((RaftId::of(node.0), member), channel, (Call::Query, question), within).await
     }
 }
 
 impl<M: Machine> Server<M> {
-    /// Answers a `Call::Ask`.
+    /// Answers a `Call::Query`.
     pub(super) async fn answer_question(
         &self,
         peer: Option<NodeId>,

@@ -64,7 +64,7 @@ pub(super) struct Inner<M: Machine> {
     pub(super) on_address: RefCell<Option<OnAddress>>,
     /// Answers `Call::Facts`.
     pub(super) tell_facts: RefCell<Option<TellFacts>>,
-    /// Answers `Call::Ask`.
+    /// Answers `Call::Query`.
     pub(super) answer: RefCell<Option<Answer>>,
     /// Answers `Call::Sign`, in the cluster group.
     pub(super) signs: RefCell<Option<Arc<NodeSigns>>>,
@@ -221,7 +221,7 @@ impl<M: Machine> Server<M> {
                 self.end(from, offer).await.map(|vote| rpc::write_one_vote(&vote))
             }
             Call::Barrier => leader_barrier(raft).await.map(|index| rpc::write_number(index.0)).map_err(text),
-            Call::LogState | Call::Address | Call::Level | Call::Facts | Call::Ask | Call::Sign => {
+            Call::LogState | Call::Address | Call::Level | Call::Facts | Call::Query | Call::Sign => {
                 self.answer_for_node(call, peer, argument.bytes()).await
             }
             Call::Admit | Call::Reverted | Call::Sleep => {
@@ -246,7 +246,7 @@ impl<M: Machine> Server<M> {
             Call::Address => self.take_address(peer, argument).map(|()| Vec::new()),
             Call::Level => self.answer_level(argument).await,
             Call::Facts => self.answer_facts().await,
-            Call::Ask => self.answer_question(peer, argument.to_vec()).await,
+            Call::Query => self.answer_question(peer, argument.to_vec()).await,
             Call::Sign => {
                 let signs = self.0.signs.borrow().clone().ok_or("this node gives no signs")?;
                 signs.answer(peer, argument)
@@ -418,7 +418,7 @@ impl<M: Machine> Server<M> {
             | Call::Level
             | Call::Address
             | Call::Facts
-            | Call::Ask
+            | Call::Query
             | Call::Sign => return Ok(()),
             _ if self.is_log_lost() => return Err(LOG_LOST.to_owned()),
             Call::Vote | Call::PreVote | Call::Transfer if self.lacks_entries() => {

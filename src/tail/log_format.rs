@@ -5,7 +5,7 @@ use crate::limits::WAL_RECORD_BYTES_MAX;
 /// Bytes before the content of a record: its length and kind, the checksum of the content, and that of both.
 pub const LOG_HEADER_BYTES: usize = 12;
 
-const STEM: &str = "ringlog-";
+const FILE_PREFIX: &str = "ringlog-";
 const DIGITS: usize = 20;
 const KIND_RECORD: u8 = 1;
 const KIND_END: u8 = 2;
@@ -76,20 +76,20 @@ pub fn first_log_record(verified: &[u8]) -> &[u8] {
 /// Returns the beginning that the paths of a log's files have in common.
 #[must_use]
 pub fn log_prefix(log: &str) -> String {
-    format!("{log}/{STEM}")
+    format!("{log}/{FILE_PREFIX}")
 }
 
 /// Returns the path of a file of a log. Paths sort as their numbers do.
 #[must_use]
 pub fn log_path(log: &str, number: u64) -> String {
-    format!("{log}/{STEM}{number:0DIGITS$}")
+    format!("{log}/{FILE_PREFIX}{number:0DIGITS$}")
 }
 
 /// Returns the name of the log and the number of the file, if the path is one of a log.
 #[must_use]
 pub fn parse_log_path(path: &str) -> Option<(&str, u64)> {
     let (log, file) = path.rsplit_once('/')?;
-    let digits = file.strip_prefix(STEM)?;
+    let digits = file.strip_prefix(FILE_PREFIX)?;
     let is_plain = digits.len() == DIGITS && digits.bytes().all(|byte| byte.is_ascii_digit());
     Some((log, digits.parse().ok().filter(|_| is_plain)?))
 }

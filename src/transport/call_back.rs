@@ -123,7 +123,7 @@ impl Inner {
             lines.first()?;
             lines.iter().for_each(|line| line.outbox.call_back(ticket));
         } else {
-            self.send_to(LISTENING_CORE, Cargo::Ask { node, ticket, core: self.options.core_index })?;
+            self.send_to(LISTENING_CORE, Cargo::Request { node, ticket, core: self.options.core_index })?;
         }
         let (sender, socket) = oneshot();
         self.call_backs.waiting.borrow_mut().insert(ticket, sender);

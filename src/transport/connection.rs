@@ -21,7 +21,7 @@ use super::credit::Budget;
 use super::dial::DialKey;
 use super::entry::{End, Entry};
 use super::error::{Cut, ResetCode, StreamError};
-use super::hand_over::Seat;
+use super::hand_over::ConnectionPermit;
 use super::intake::{FrameReader, Liveness, patience};
 use super::options::{Caps, ConnectionInfo, PeerIdentity, core_of};
 use super::outbox::{Outbox, Outgoing};
@@ -46,7 +46,7 @@ pub(super) struct ConnectionFacts {
     pub(super) dialled: Option<DialKey>,
     pub(super) caps: Caps,
     /// Permit of an accepted connection in the node's limits. None if this node dialled.
-    pub(super) seat: Cell<Option<Seat>>,
+    pub(super) permit: Cell<Option<ConnectionPermit>>,
 }
 
 /// Socket and session keys of an authenticated connection.
@@ -141,14 +141,14 @@ impl Connection {
             return;
         }
         self.count_cut(&cut);
-        drop(self.facts.seat.take());
+        drop(self.facts.permit.take());
         *self.cut.borrow_mut() = Some(cut.clone());
         if Core::try_current().is_some() {
             self.socket.abort();
         }
         for outgoing in self.outbox.close() {
-            if let Some(freight) = outgoing.freight {
-                freight.fail(StreamError::Connection(cut.clone()));
+            if let Some(payload) = outgoing.payload {
+                payload.fail(StreamError::Connection(cut.clone()));
             }
         }
         let streams = std::mem::take(&mut *self.streams.borrow_mut());
@@ -300,7 +300,7 @@ impl Connection {
         let mut bytes = self.outbox.body();
         body.encode(&mut bytes).expect("an Open and a Close are within their bounds");
         let (kind, group, stream) = (body.kind(), entry.group, entry.id);
-        let outgoing = Outgoing { kind, group, stream, body: bytes, freight: None };
+        let outgoing = Outgoing { kind, group, stream, body: bytes, payload: None };
         self.outbox.push(outgoing).map_err(|_| self.ended_error())
     }
 

@@ -244,7 +244,7 @@ impl Inner {
             remote_core: Some((core_of(group, core_count), core_count)),
             dialled: Some(key),
             caps: self.options.caps,
-            seat: Cell::default(),
+            permit: Cell::default(),
         };
         Ok(self.keep(facts, AuthenticatedSocket { socket, ahead, keys: session.keys, tls }))
     }

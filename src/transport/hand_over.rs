@@ -1,5 +1,5 @@
-//! Hand-over of an authenticated connection from the core that accepted it to the core that serves its group. [`Seats`]
-//! limits the connections that a node accepts, whichever core serves them.
+//! Hand-over of an authenticated connection from the core that accepted it to the core that serves its group.
+//! [`ConnectionPermits`] limits the connections that a node accepts, whichever core serves them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -23,8 +23,8 @@ pub(super) enum Cargo {
     /// Connection for the core that serves its group.
     Accepted(Box<Accepted>),
     /// Request of `core` to the listening core: `node` is to call back.
-    Ask { node: NodeId, ticket: Ticket, core: u16 },
-    /// Answer to `Ask`, with the socket if the node has called.
+    Request { node: NodeId, ticket: Ticket, core: u16 },
+    /// Answer to `Request`, with the socket if the node has called.
     Answer { ticket: Ticket, loose: Option<Loose> },
 }
 
@@ -42,7 +42,7 @@ impl fmt::Debug for HandOver {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.0 {
             Cargo::Accepted(line) => write!(f, "HandOver({:?}, {})", line.facts.peer, line.facts.class),
-            Cargo::Ask { .. } | Cargo::Answer { .. } => f.write_str("HandOver(call-back)"),
+            Cargo::Request { .. } | Cargo::Answer { .. } => f.write_str("HandOver(call-back)"),
         }
     }
 }
@@ -55,21 +55,21 @@ const _: fn() = || {
 
 /// Counts the accepted connections of a node, in all and for each peer.
 #[derive(Debug, Default)]
-pub(super) struct Seats {
+pub(super) struct ConnectionPermits {
     total: Arc<AtomicUsize>,
     peers: RefCell<BTreeMap<Who, Arc<AtomicUsize>>>,
 }
 
 /// Permit of one accepted connection. Dropping it frees the permit, on any core.
 #[derive(Debug)]
-pub(super) struct Seat {
+pub(super) struct ConnectionPermit {
     total: Arc<AtomicUsize>,
     peer: Arc<AtomicUsize>,
 }
 
-impl Seats {
+impl ConnectionPermits {
     /// Takes a permit for a connection of `peer`. Returns none if the peer or the node has as many as it may have.
-    pub(super) fn take(&self, peer: Who, caps: &Caps) -> Option<Seat> {
+    pub(super) fn take(&self, peer: Who, caps: &Caps) -> Option<ConnectionPermit> {
         let mut peers = self.peers.borrow_mut();
         peers.retain(|_, count| count.load(Ordering::Relaxed) > 0);
         let count = Arc::clone(peers.entry(peer).or_default());
@@ -79,7 +79,7 @@ impl Seats {
         }
         count.fetch_add(1, Ordering::Relaxed);
         self.total.fetch_add(1, Ordering::Relaxed);
-        Some(Seat { total: Arc::clone(&self.total), peer: count })
+        Some(ConnectionPermit { total: Arc::clone(&self.total), peer: count })
     }
 
     #[cfg(test)]
@@ -88,7 +88,7 @@ impl Seats {
     }
 }
 
-impl Drop for Seat {
+impl Drop for ConnectionPermit {
     fn drop(&mut self) {
         self.peer.fetch_sub(1, Ordering::Relaxed);
         self.total.fetch_sub(1, Ordering::Relaxed);
@@ -110,13 +110,13 @@ mod tests {
     /// connections.
     #[test]
     fn a_puller_with_changing_incarnations_counts_as_one_peer() {
-        let seats = Seats::default();
+        let permits = ConnectionPermits::default();
         let caps = Caps { connections: 9, peer: 2, ..Caps::default() };
         let take = |draw: u8, from: [u8; 4]| {
             let (cluster, node, role) = (None, None, Role::Puller);
             let incarnation = Incarnation([draw; 16]);
             let identity = PeerIdentity { cluster, node, incarnation, role, dialled: false, version: 1 };
-            seats.take(identity.who((from, u16::from(draw)).into()), &caps)
+            permits.take(identity.who((from, u16::from(draw)).into()), &caps)
         };
         let _two = (take(1, [10, 0, 0, 1]).expect("room"), take(2, [10, 0, 0, 1]).expect("room"));
         assert!(take(3, [10, 0, 0, 1]).is_none());
@@ -125,16 +125,16 @@ mod tests {
 
     #[test]
     fn permits_are_bounded_for_each_peer_and_in_total_and_are_freed_on_drop() {
-        let seats = Seats::default();
+        let permits = ConnectionPermits::default();
         let caps = Caps { connections: 3, peer: 2, ..Caps::default() };
-        let first = seats.take(peer(1), &caps).expect("room");
-        let _second = seats.take(peer(1), &caps).expect("room");
-        assert!(seats.take(peer(1), &caps).is_none(), "the peer's bound");
-        let third = seats.take(peer(2), &caps).expect("another peer");
-        assert!(seats.take(peer(3), &caps).is_none(), "the node's bound");
+        let first = permits.take(peer(1), &caps).expect("room");
+        let _second = permits.take(peer(1), &caps).expect("room");
+        assert!(permits.take(peer(1), &caps).is_none(), "the peer's bound");
+        let third = permits.take(peer(2), &caps).expect("another peer");
+        assert!(permits.take(peer(3), &caps).is_none(), "the node's bound");
         std::thread::spawn(move || drop((first, third))).join().expect("it ends");
-        assert_eq!(seats.taken(), 1);
-        assert!(seats.take(peer(1), &caps).is_some());
-        assert_eq!(seats.peers.borrow().len(), 1, "who has gone is forgotten");
+        assert_eq!(permits.taken(), 1);
+        assert!(permits.take(peer(1), &caps).is_some());
+        assert_eq!(permits.peers.borrow().len(), 1, "who has gone is forgotten");
     }
 }

@@ -91,8 +91,8 @@ impl FrameReader {
                 self.start = 0;
             }
             let missing = bytes - (self.end - self.start);
-            let ask = if self.lean { missing.max(READ_AHEAD_LEAN_BYTES) } else { buffer.capacity() };
-            let most = buffer.capacity().min(self.end.saturating_add(ask));
+            let wanted = if self.lean { missing.max(READ_AHEAD_LEAN_BYTES) } else { buffer.capacity() };
+            let most = buffer.capacity().min(self.end.saturating_add(wanted));
             let (count, back) = self.socket.receive(buffer, self.end..most).await;
             self.buffer = Some(back);
             self.end += count?;

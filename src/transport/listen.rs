@@ -15,7 +15,7 @@ use crate::uring::{Buffer, Core, Errno, Listener, Priority, Socket, Task, sleep,
 use super::call_back::Opening;
 use super::connection::{AuthenticatedSocket, ConnectionFacts};
 use super::error::{Cut, RefusedCode};
-use super::hand_over::{Accepted, Cargo, HandOver, Seat};
+use super::hand_over::{Accepted, Cargo, ConnectionPermit, HandOver};
 use super::handshake::{self, Proven, Refusal, refuse};
 use super::options::PeerIdentity;
 use super::secure_socket::{CONTROL_RECORDS, halves};
@@ -172,8 +172,8 @@ impl Inner {
     /// Checks whether an authenticated peer is admitted, and passes its connection to the right core.
     async fn proven(self: &Rc<Self>, proven: Proven, from: SocketAddr) {
         let core = self.options.core_of(proven.group);
-        let seat = match self.seat(&proven.peer, from, core) {
-            Ok(seat) => seat,
+        let permit = match self.take_permit(&proven.peer, from, core) {
+            Ok(permit) => permit,
             Err(code) => return self.turn_away((&proven.socket, proven.tls), from, code).await,
         };
         let Proven { socket, tls, ahead, session, peer, class, .. } = proven;
@@ -190,7 +190,7 @@ impl Inner {
             remote_core: None,
             dialled: None,
             caps: self.options.caps,
-            seat: Cell::new(Some(seat)),
+            permit: Cell::new(Some(permit)),
         };
         let keys = session.keys;
         if core == self.options.core_index {
@@ -209,7 +209,12 @@ impl Inner {
     }
 
     /// Takes a permit for an authenticated peer whose group runs on `core`.
-    fn seat(&self, peer: &PeerIdentity, from: SocketAddr, core: u16) -> Result<Seat, RefusedCode> {
+    fn take_permit(
+        &self,
+        peer: &PeerIdentity,
+        from: SocketAddr,
+        core: u16,
+    ) -> Result<ConnectionPermit, RefusedCode> {
         if self.is_shut_down() {
             return Err(RefusedCode::Stopping);
         }
@@ -217,7 +222,7 @@ impl Inner {
         if core != self.options.core_index && self.options.carry.is_none() {
             return Err(RefusedCode::NoCore);
         }
-        self.seats.take(peer.who(from), &self.options.caps).ok_or(RefusedCode::Busy)
+        self.permits.take(peer.who(from), &self.options.caps).ok_or(RefusedCode::Busy)
     }
 
     async fn turn_away(
@@ -241,7 +246,7 @@ impl Inner {
                 let socket = Socket::adopt(loose);
                 self.keep(facts, AuthenticatedSocket { socket, ahead, keys, tls }).outbox.ready();
             }
-            Cargo::Ask { node, ticket, core } => {
+            Cargo::Request { node, ticket, core } => {
                 let asking = Rc::clone(self).ask_for_core(node, ticket, core);
                 drop(Core::current().spawn(Priority::Urgent, asking));
             }

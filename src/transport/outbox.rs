@@ -56,7 +56,7 @@ pub(super) struct Outgoing {
     pub(super) group: GroupId,
     pub(super) stream: StreamId,
     pub(super) body: Vec<u8>,
-    pub(super) freight: Option<OutgoingPayload>,
+    pub(super) payload: Option<OutgoingPayload>,
 }
 
 /// Frame of the connection itself.
@@ -181,8 +181,8 @@ impl Outbox {
             if outgoing.kind == Kind::Close {
                 self.closes.borrow_mut().remove(&stream);
             }
-            if let Some(freight) = outgoing.freight {
-                freight.fail(StreamError::Reset { code });
+            if let Some(payload) = outgoing.payload {
+                payload.fail(StreamError::Reset { code });
             }
         }
         self.data.replace(kept);
@@ -273,7 +273,7 @@ mod tests {
     use crate::uring::oneshot;
 
     fn frame(stream: u32, kind: Kind) -> Outgoing {
-        Outgoing { kind, group: GroupId(1), stream: StreamId(stream), body: vec![0; 10], freight: None }
+        Outgoing { kind, group: GroupId(1), stream: StreamId(stream), body: vec![0; 10], payload: None }
     }
 
     fn all(outbox: &Outbox) -> Vec<(u32, Kind)> {
@@ -298,8 +298,8 @@ mod tests {
     fn a_reset_takes_its_streams_frames_out_and_gives_their_buffers_back() {
         let outbox = Outbox::default();
         let (answer, mut receiver) = oneshot();
-        let freight = Some(OutgoingPayload::Memory(Loaded { buffer: Buffer::heap(1), span: 0..1, answer }));
-        outbox.push(Outgoing { freight, ..frame(3, Kind::Chunk) }).expect("open");
+        let payload = Some(OutgoingPayload::Memory(Loaded { buffer: Buffer::heap(1), span: 0..1, answer }));
+        outbox.push(Outgoing { payload, ..frame(3, Kind::Chunk) }).expect("open");
         outbox.push(frame(5, Kind::Fetch)).expect("open");
         assert!(!outbox.reset(StreamId(3), GroupId(1), ResetCode::Dropped));
         assert_eq!(outbox.next_own(), Some(Own::Reset(StreamId(3), GroupId(1), ResetCode::Dropped)));

@@ -178,7 +178,7 @@ impl StreamSender {
         let (answer, question) = self.0.connection.outbox.sendings.oneshot();
         // An error comes back through `answer`.
         let _answered =
-            self.0.push(Outgoing { freight: Some(OutgoingPayload::Cached { extent, answer }), ..outgoing });
+            self.0.push(Outgoing { payload: Some(OutgoingPayload::Cached { extent, answer }), ..outgoing });
         question.await.unwrap_or(Err(StreamError::Connection(Cut::ShutDown)))
     }
 
@@ -208,9 +208,9 @@ impl StreamSender {
             let sent = self.0.push(outgoing);
             let _the_question_waits = answer.give((sent, buffer));
         } else {
-            let freight = Some(OutgoingPayload::Memory(Loaded { buffer, span, answer }));
+            let payload = Some(OutgoingPayload::Memory(Loaded { buffer, span, answer }));
             // An error comes back through `answer`, with the buffer.
-            let _answered = self.0.push(Outgoing { freight, ..outgoing });
+            let _answered = self.0.push(Outgoing { payload, ..outgoing });
         }
         Ok(Delivery(question))
     }
@@ -293,7 +293,7 @@ impl End {
         let mut bytes = self.connection.outbox.body();
         let encoded = body.encode(&mut bytes);
         let outgoing =
-            Outgoing { kind, group: self.entry.group, stream: self.entry.id, body: bytes, freight: None };
+            Outgoing { kind, group: self.entry.group, stream: self.entry.id, body: bytes, payload: None };
         let most = kind.payload_bytes_max().min(FRAME_PAYLOAD_BYTES_MAX);
         if encoded.is_err() || !is_message(kind) || payload_bytes > most {
             return Err(unsendable(&outgoing, payload_bytes));
@@ -305,8 +305,8 @@ impl End {
     fn push(&self, outgoing: Outgoing) -> Result<(), StreamError> {
         self.connection.outbox.push(outgoing).map_err(|refused| {
             let error = self.connection.ended_error();
-            if let Some(freight) = refused.freight {
-                freight.fail(error.clone());
+            if let Some(payload) = refused.payload {
+                payload.fail(error.clone());
             }
             error
         })

@@ -20,7 +20,7 @@ use super::dial::{DialKey, Dials};
 use super::entry::Entry;
 use super::error::{Cut, DialError, ResetCode};
 use super::generation::Generation;
-use super::hand_over::{HandOver, Seats};
+use super::hand_over::{ConnectionPermits, HandOver};
 use super::handshake::Ours;
 use super::listen::Unproven;
 use super::options::{ConnectionInfo, Peer, PeerIdentity, Timeouts, TransportOptions, core_of};
@@ -38,7 +38,7 @@ pub(super) struct Inner {
     pub(super) shared: Rc<Shared>,
     pub(super) dials: Dials,
     pub(super) call_backs: CallBacks,
-    pub(super) seats: Seats,
+    pub(super) permits: ConnectionPermits,
     pub(super) unproven: Unproven,
     pub(super) listeners: RefCell<Vec<Task<()>>>,
     secrets: RefCell<SecretSet>,
@@ -66,7 +66,7 @@ impl Transport {
                 shared: Rc::new(shared),
                 dials: Dials::default(),
                 call_backs: CallBacks::default(),
-                seats: Seats::default(),
+                permits: ConnectionPermits::default(),
                 unproven: Unproven::default(),
                 listeners: RefCell::default(),
                 connections: RefCell::default(),

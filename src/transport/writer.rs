@@ -56,10 +56,10 @@ impl Writer {
                 return;
             }
             let mut batch = self.batch.take().unwrap_or_else(|| Buffer::heap(READ_AHEAD_BYTES));
-            let freight = self.gather(&mut batch);
-            if let Err((freight, cut)) = self.send(batch, freight).await {
-                if let Some(freight) = freight {
-                    freight.fail(StreamError::Connection(cut.clone()));
+            let payload = self.gather(&mut batch);
+            if let Err((payload, cut)) = self.send(batch, payload).await {
+                if let Some(payload) = payload {
+                    payload.fail(StreamError::Connection(cut.clone()));
                 }
                 connection.cut(cut);
                 return;
@@ -82,11 +82,11 @@ impl Writer {
             if next.body.len() + AROUND_BODY > room {
                 *batch = Buffer::heap(next.body.len() + AROUND_BODY);
             }
-            let payload_bytes = next.freight.as_ref().map_or(0, OutgoingPayload::bytes);
+            let payload_bytes = next.payload.as_ref().map_or(0, OutgoingPayload::bytes);
             let head = Head { kind: next.kind, group: next.group, stream: next.stream, payload_bytes };
             self.append(batch, head, &next.body);
             self.connection.outbox.recycle(next.body);
-            match next.freight {
+            match next.payload {
                 Some(OutgoingPayload::Memory(Loaded { buffer, span, answer }))
                     if span.len()
                         <= PAYLOAD_PACKED_BYTES_MAX.min(batch.capacity() - batch.filled().len()) =>
@@ -152,27 +152,27 @@ impl Writer {
     async fn send(
         &mut self,
         batch: Buffer,
-        freight: Option<OutgoingPayload>,
+        payload: Option<OutgoingPayload>,
     ) -> Result<(), (Option<OutgoingPayload>, Cut)> {
         let bytes = batch.filled().len();
-        let more = freight.is_some();
+        let more = payload.is_some();
         self.connection.mark_sending(Some(bytes));
         let (sent, batch) = self.socket.send_all(batch, 0..bytes, more).await;
         // A buffer that was made for a large frame is not kept.
         self.batch = (batch.capacity() == READ_AHEAD_BYTES).then_some(batch);
         if let Err(errno) = sent {
-            return Err((freight, broken(errno)));
+            return Err((payload, broken(errno)));
         }
-        if let Some(freight) = freight {
-            self.send_payload(freight).await?;
+        if let Some(payload) = payload {
+            self.send_payload(payload).await?;
         }
         self.connection.mark_sending(None);
         Ok(())
     }
 
-    async fn send_payload(&mut self, freight: OutgoingPayload) -> Result<(), (Option<OutgoingPayload>, Cut)> {
-        self.connection.mark_sending(Some(freight.bytes()));
-        match freight {
+    async fn send_payload(&mut self, payload: OutgoingPayload) -> Result<(), (Option<OutgoingPayload>, Cut)> {
+        self.connection.mark_sending(Some(payload.bytes()));
+        match payload {
             OutgoingPayload::Memory(loaded) => {
                 let is_of_slab = loaded.buffer.slot().is_some();
                 let is_large = loaded.span.len() >= ZERO_COPY_BYTES_MIN;

@@ -173,8 +173,8 @@ fn a_segment_without_read_permission_is_reported_as_that_and_not_as_other_damage
     for name in ["a", "b"] {
         // The file is too large to travel in the Raft log, so the cluster's level makes no difference.
         fs::write(shard.directory().join(name), name.repeat(20_000)).expect("room");
-        let ask = ChangeOptions::default().within(PATIENCE);
-        let done = shard.register(NewSegment::at(name), ask).wait().expect("committed");
+        let options = ChangeOptions::default().within(PATIENCE);
+        let done = shard.register(NewSegment::at(name), options).wait().expect("committed");
         shard.wait_installed(done.index, PATIENCE).wait().expect("here");
     }
     engine.shut_down();

@@ -66,7 +66,7 @@ impl Source {
     ///
     /// # Errors
     /// The cut cannot be taken or committed.
-    pub fn cut(&mut self, load: &Load, ask: ChangeOptions) -> Result<Named, Failure> {
+    pub fn cut(&mut self, load: &Load, options: ChangeOptions) -> Result<Named, Failure> {
         let name = directory(self.cuts);
         let to = self.shard.directory().join(&name);
         let taken =
@@ -76,27 +76,27 @@ impl Source {
             remove(&self.shard.directory().join(directory(old)))?;
         }
         self.cuts += 1;
-        Ok(Named { name, model, committed: self.commit(ask)? })
+        Ok(Named { name, model, committed: self.commit(options)? })
     }
 
     /// Commits a cut of the closed database, in place of all earlier cuts.
     ///
     /// # Errors
     /// The database cannot be copied or committed.
-    pub fn closed(&mut self, model: Model, ask: ChangeOptions) -> Result<Named, Failure> {
+    pub fn closed(&mut self, model: Model, options: ChangeOptions) -> Result<Named, Failure> {
         let name = "closed".to_owned();
         for old in (0..self.cuts).rev().take(KEPT) {
             remove(&self.shard.directory().join(directory(old)))?;
         }
         cut_closed(&self.live, &self.shard.directory().join(&name))?;
-        Ok(Named { name, model, committed: self.commit(ask)? })
+        Ok(Named { name, model, committed: self.commit(options)? })
     }
 
-    fn commit(&mut self, ask: ChangeOptions) -> Result<Committed, Failure> {
+    fn commit(&mut self, options: ChangeOptions) -> Result<Committed, Failure> {
         let cut = self.adapter.cut()?;
         let until = Instant::now() + PATIENCE;
         loop {
-            match self.shard.batch(cut.changes.clone(), ask).wait() {
+            match self.shard.batch(cut.changes.clone(), options).wait() {
                 Ok(committed) => {
                     self.adapter.committed(cut);
                     return Ok(committed);

@@ -56,11 +56,11 @@ pub fn found(engine: &Engine) {
 
 /// Seals files in a shard and registers each. Returns the highest log index.
 pub fn register(shard: &Shard, numbers: std::ops::Range<usize>, bytes: usize) -> LogIndex {
-    let ask = ChangeOptions::durable(Durability::Committed).within(PATIENCE);
+    let options = ChangeOptions::durable(Durability::Committed).within(PATIENCE);
     let asked = numbers.map(|number| {
         let path = format!("segment-{number:03}");
         fs::write(shard.directory().join(&path), content(number as u64, bytes)).expect("written");
-        shard.register(NewSegment::at(path), ask)
+        shard.register(NewSegment::at(path), options)
     });
     let committed: Vec<Committed> =
         asked.collect::<Vec<_>>().into_iter().map(|asked| asked.wait().expect("committed")).collect();

@@ -70,8 +70,8 @@ fn a_founding_fails_when_members_go_away_and_resumes_when_they_return() {
     let (mut cluster, asked) = asked(2);
     cluster.sim.heal();
     let members = |cluster: &Cluster| {
-        let seats = cluster.host(FIRST).seats.borrow();
-        seats.iter().find_map(|seat| seat.cluster()).map_or(0, |group| group.members().len())
+        let probes = cluster.host(FIRST).probes.borrow();
+        probes.iter().find_map(|probe| probe.cluster()).map_or(0, |group| group.members().len())
     };
     assert!(cluster.until(secs(20), |cluster| members(cluster) == 3).expect("no checker minds"));
     cluster.sim.partition(&[FIRST], &OTHERS);

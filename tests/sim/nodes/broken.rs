@@ -58,9 +58,9 @@ fn corrupted(seed: u64) -> Result<(), Found> {
     for node in cluster.nodes() {
         cluster.sim.link(origin, node).corruption = Chance::percent(5);
     }
-    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
+    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
     let files = (0..6).map(|number| (format!("s-{number}"), content(number, 60_000).to_vec()));
-    cluster.ask(origin, ShardId(0), files.collect(), ask);
+    cluster.ask(origin, ShardId(0), files.collect(), options);
     cluster.go_on(millis(500))?;
     for node in cluster.nodes() {
         cluster.sim.link(origin, node).corruption = Chance::percent(0);
@@ -79,9 +79,9 @@ fn cut_off(seed: u64) -> Result<(), Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), three());
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
-    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
+    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
     let files = (0..3).map(|number| (format!("s-{number}"), content(number, 6 << 20).to_vec()));
-    cluster.ask(NodeId(1), ShardId(0), files.collect(), ask);
+    cluster.ask(NodeId(1), ShardId(0), files.collect(), options);
     for _ in 0..10 {
         let rest = millis(5 + cluster.sim.draw(20));
         cluster.go_on(rest)?;
@@ -173,9 +173,9 @@ fn burst(seed: u64) -> Result<u64, Found> {
     // Nodes that have not caught up yet have a lower bound.
     cluster.go_on(secs(1))?;
     let (node, shard) = (NodeId(2), ShardId(0));
-    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
+    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
     let files = (0..400_u64).map(|number| (format!("burst/{number}"), number.to_le_bytes().to_vec()));
-    cluster.ask(node, shard, files.collect(), ask);
+    cluster.ask(node, shard, files.collect(), options);
     cluster.settle()?;
     let peak = cluster.checks.borrow().bounds.peak("fetches of a shard");
     Ok(peak)
@@ -207,11 +207,12 @@ fn sent_again(seed: u64) -> Result<(), Found> {
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     cluster.go_on(millis(500))?;
-    let (shard, ask) = (ShardId(0), ChangeOptions { durability: Durability::Committed, timeout: secs(20) });
+    let (shard, options) =
+        (ShardId(0), ChangeOptions { durability: Durability::Committed, timeout: secs(20) });
     let [leader, origin, other] = leader_first(&cluster);
     for node in [origin, other] {
         // Both nodes have a session after this.
-        cluster.ask(node, shard, vec![(format!("first-{node}"), b"a segment".to_vec())], ask);
+        cluster.ask(node, shard, vec![(format!("first-{node}"), b"a segment".to_vec())], options);
     }
     cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty())?;
     let is_told = |there: bool| {
@@ -222,10 +223,10 @@ fn sent_again(seed: u64) -> Result<(), Found> {
         }
     };
     cluster.sim.block(leader, origin);
-    cluster.ask(origin, shard, vec![("once".to_owned(), b"only once".to_vec())], ask);
+    cluster.ask(origin, shard, vec![("once".to_owned(), b"only once".to_vec())], options);
     cluster.until(secs(10), is_told(true))?;
     let wishes = vec![Wish::Delete { path: "once".to_owned() }];
-    cluster.ledger.tasks.push(Task { node: other, shard, wishes, ask, reply: None, attempts: 0 });
+    cluster.ledger.tasks.push(Task { node: other, shard, wishes, options, reply: None, attempts: 0 });
     cluster.until(secs(10), is_told(false))?;
     cluster.sim.cut(leader, origin);
     cluster.sim.heal();

@@ -24,14 +24,20 @@ const THREE: NodeId = NodeId(3);
 
 impl Cluster {
     /// Makes an engine register files in one batch.
-    pub fn ask(&mut self, node: NodeId, shard: ShardId, files: Vec<(String, Vec<u8>)>, ask: ChangeOptions) {
+    pub fn ask(
+        &mut self,
+        node: NodeId,
+        shard: ShardId,
+        files: Vec<(String, Vec<u8>)>,
+        options: ChangeOptions,
+    ) {
         let mut wishes = Vec::new();
         for (path, bytes) in files {
             let known = Known { owner: node, versions: 0, busy: true };
             self.ledger.paths.insert((shard, path.clone()), known);
             wishes.push(self.seal_bytes(node, shard, path, &bytes, false));
         }
-        self.ledger.tasks.push(Task { node, shard, wishes, ask, reply: None, attempts: 0 });
+        self.ledger.tasks.push(Task { node, shard, wishes, options, reply: None, attempts: 0 });
     }
 
     fn told(&self) -> bool {

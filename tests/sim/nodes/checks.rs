@@ -217,7 +217,7 @@ pub struct Watcher {
     pub node: NodeId,
     pub life: u32,
     pub checks: SharedChecks,
-    pub seats: Rc<RefCell<Vec<Seat>>>,
+    pub probes: Rc<RefCell<Vec<Seat>>>,
     pub sabotage: Sabotage,
     /// Size of a log file, and the most entries that a leader sends at once.
     pub log: (u64, usize),
@@ -265,8 +265,8 @@ impl Watch for Watcher {
                 if let Some(Err(found)) = observed {
                     checks.found.get_or_insert(found);
                 }
-                let seats = self.seats.borrow();
-                let here = seats.iter().flat_map(Seat::shards).find(|here| here.id() == shard);
+                let probes = self.probes.borrow();
+                let here = probes.iter().flat_map(Seat::shards).find(|here| here.id() == shard);
                 let is_here = |entry: &Entry| {
                     here.as_ref().is_some_and(|shard| shard.store().is_held(entry.id, entry.root))
                 };
@@ -287,14 +287,14 @@ impl Watch for Watcher {
         }
     }
 
-    fn opened(&self, seat: Seat) {
-        if let Some(group) = seat.cluster() {
+    fn opened(&self, probe: Seat) {
+        if let Some(group) = probe.cluster() {
             watch_group(&Core::current(), self.node, GroupId::CLUSTER, group, &self.checks);
         }
-        for shard in seat.shards() {
+        for shard in probe.shards() {
             self.follow(&shard, self.life);
         }
-        self.seats.borrow_mut().push(seat);
+        self.probes.borrow_mut().push(probe);
     }
 
     fn opens_shard(&self, shard: ShardId) {

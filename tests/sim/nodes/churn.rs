@@ -120,15 +120,15 @@ impl Cluster {
 
     /// Returns whether a node knows that its removal has begun. It then takes no changes, although it may still vote.
     pub fn is_departing(&self, node: NodeId) -> bool {
-        let group = self.host(node).seats.borrow().iter().find_map(Seat::cluster);
+        let group = self.host(node).probes.borrow().iter().find_map(Seat::cluster);
         group.is_some_and(|group| group.machine().borrow().departing().any(|one| one == node))
     }
 
     pub fn is_assembled(&self) -> bool {
         let all = self.nodes().len();
         let votes = |node: NodeId| {
-            let seats = self.host(node).seats.borrow();
-            let mut clusters = seats.iter().filter_map(|seat| seat.cluster());
+            let probes = self.host(node).probes.borrow();
+            let mut clusters = probes.iter().filter_map(|probe| probe.cluster());
             clusters.next().is_some_and(|group| group.voters().len() == all)
                 && self
                     .shards()
@@ -220,8 +220,8 @@ fn a_leader_that_hears_nothing_is_removed_all_the_same_and_stays_out() {
                 waiting = None;
             }
             let without = |node: &NodeId| {
-                let seats = cluster.host(*node).seats.borrow();
-                let mut groups = seats.iter().filter_map(|seat| seat.cluster());
+                let probes = cluster.host(*node).probes.borrow();
+                let mut groups = probes.iter().filter_map(|probe| probe.cluster());
                 groups.next().is_some_and(|group| group.agreed_members().len() == 2)
                     && cluster.shards().into_iter().all(|id| {
                         cluster

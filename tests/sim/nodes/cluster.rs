@@ -93,9 +93,9 @@ impl Cluster {
     /// Returns a node that reports itself as the leader of a group.
     pub fn leader_of(&self, group: GroupId) -> Option<NodeId> {
         let leads = |host: &Host| {
-            let seats = host.seats.borrow();
+            let probes = host.probes.borrow();
             let role = match group.shard() {
-                None => seats.iter().find_map(|seat| Some(seat.cluster()?.watermarks().role)),
+                None => probes.iter().find_map(|probe| Some(probe.cluster()?.watermarks().role)),
                 Some(id) => host.shard(id).map(|shard| shard.group().watermarks().role),
             };
             role == Some(GroupRole::Leader)
@@ -105,7 +105,7 @@ impl Cluster {
 
     /// Returns the newest state of the cluster that a running node has.
     pub fn state(&self) -> Option<Rc<RefCell<ClusterState>>> {
-        let of = |host: &Host| host.seats.borrow().iter().find_map(|seat| Some(seat.cluster()?.machine()));
+        let of = |host: &Host| host.probes.borrow().iter().find_map(|probe| Some(probe.cluster()?.machine()));
         self.hosts.iter().filter_map(of).max_by_key(|machine| machine.borrow().applied())
     }
 

@@ -22,7 +22,8 @@ const SHARD: ShardId = ShardId(0);
 /// Number of seeds in the long tier.
 const SEEDS: u64 = 40;
 const LEVELS: u64 = 8;
-const ASK: ChangeOptions = ChangeOptions { durability: Durability::Committed, timeout: Nanos::from_secs(20) };
+const OPTIONS: ChangeOptions =
+    ChangeOptions { durability: Durability::Committed, timeout: Nanos::from_secs(20) };
 
 impl Cluster {
     /// Returns the number of segments that are being fetched or queued, over all nodes.
@@ -41,7 +42,7 @@ impl Cluster {
             })
             .collect();
         let paths = files.iter().map(|(path, _)| path.clone()).collect();
-        self.ask(node, SHARD, files, ASK);
+        self.ask(node, SHARD, files, OPTIONS);
         paths
     }
 
@@ -54,7 +55,14 @@ impl Cluster {
         let merged = self.seal_bytes(node, SHARD, path, &content(1_000_000 + round, len), false);
         let gone = inputs.into_iter().map(|path| Wish::Delete { path });
         let wishes = std::iter::once(merged).chain(gone).collect();
-        self.ledger.tasks.push(Task { node, shard: SHARD, wishes, ask: ASK, reply: None, attempts: 0 });
+        self.ledger.tasks.push(Task {
+            node,
+            shard: SHARD,
+            wishes,
+            options: OPTIONS,
+            reply: None,
+            attempts: 0,
+        });
     }
 }
 

@@ -28,8 +28,8 @@ pub(super) fn founded(seed: u64) -> Result<Cluster, Found> {
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     for node in cluster.nodes() {
         let is_high = cluster.until(secs(20), |cluster| {
-            let seats = cluster.host(node).seats.borrow();
-            let group = seats.iter().find_map(|seat| seat.cluster());
+            let probes = cluster.host(node).probes.borrow();
+            let group = probes.iter().find_map(|probe| probe.cluster());
             group.is_some_and(|group| group.machine().borrow().level().0 >= 5)
         })?;
         assert!(is_high, "the cluster has the level of duties");
@@ -121,8 +121,8 @@ fn every_node_knows_the_duties_and_the_health_of_all() {
         assert!(heard.contains(&ClusterEvent::Unhealthy(lost)), "seed {seed}: {heard:?}");
         // A lost packet can cost the two nodes their leader, and each leader counts the silence anew.
         let term = |cluster: &Cluster| {
-            let seats = cluster.host(other).seats.borrow();
-            seats.iter().find_map(|seat| Some(seat.cluster()?.watermarks().term))
+            let probes = cluster.host(other).probes.borrow();
+            probes.iter().find_map(|probe| Some(probe.cluster()?.watermarks().term))
         };
         let (mut before, mut silence) = (None, secs(25));
         while std::mem::replace(&mut before, term(&cluster)) != term(&cluster) {
@@ -144,7 +144,7 @@ fn only_the_holder_of_the_lease_compacts_and_a_dead_one_is_replaced() {
             let mut hosts = cluster.hosts.iter();
             hosts.find_map(|host| host.engine()?.active_compactor().map(|epoch| (host.node, epoch)))
         };
-        let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(5) };
+        let options = ChangeOptions { durability: Durability::Committed, timeout: secs(5) };
         let mut before = (NodeId(0), 0);
         for round in 0..2 {
             let is_held = |cluster: &mut Cluster| holder(cluster).is_some_and(|(_, epoch)| epoch > before.1);
@@ -161,9 +161,9 @@ fn only_the_holder_of_the_lease_compacts_and_a_dead_one_is_replaced() {
                 }
                 let shard = engine(&cluster, node.0).shard(SHARD).expect("it is there");
                 // Without a writer lease, everybody registers.
-                let registered = answer(&mut cluster, shard.register(NewSegment::at(&old), ask))?;
+                let registered = answer(&mut cluster, shard.register(NewSegment::at(&old), options))?;
                 assert!(registered.is_ok(), "seed {seed}: {registered:?}");
-                let done = shard.compact("7", vec![NewSegment::at(&new)], vec![old], ask);
+                let done = shard.compact("7", vec![NewSegment::at(&new)], vec![old], options);
                 match answer(&mut cluster, done)? {
                     Ok(done) => assert!(node == now.0 && done.segments.len() == 1),
                     Err(error) => {

@@ -442,7 +442,7 @@ fn set_limit(cluster: &mut Cluster, value: u64, done: &Rc<Cell<bool>>, asked: &R
         return;
     }
     let Some(leader) = cluster.leader_of(GroupId::CLUSTER) else { return };
-    let group = cluster.host(leader).seats.borrow().iter().find_map(Seat::cluster);
+    let group = cluster.host(leader).probes.borrow().iter().find_map(Seat::cluster);
     let Some(group) = group else { return };
     asked.replace(Some(now));
     let (done, core) = (Rc::clone(done), cluster.sim.core(leader, 0));

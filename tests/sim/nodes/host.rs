@@ -110,7 +110,7 @@ pub enum Stage {
 pub struct Host {
     pub node: NodeId,
     pub stage: Stage,
-    pub seats: Rc<RefCell<Vec<Seat>>>,
+    pub probes: Rc<RefCell<Vec<Seat>>>,
     /// Reason for which the last start was refused.
     pub refused: Option<String>,
     pub life: u32,
@@ -164,7 +164,7 @@ impl Host {
         Self {
             node,
             stage: Stage::Down(Nanos(0)),
-            seats: Rc::default(),
+            probes: Rc::default(),
             refused: None,
             life: 0,
             is_old: false,
@@ -184,21 +184,21 @@ impl Host {
 
     /// Returns the running part of a shard on this node.
     pub fn shard(&self, id: ShardId) -> Option<Shard> {
-        self.seats.borrow().iter().flat_map(Seat::shards).find(|shard| shard.id() == id)
+        self.probes.borrow().iter().flat_map(Seat::shards).find(|shard| shard.id() == id)
     }
 
     /// Returns whether a group has stopped because its log failed. The process is then useless.
     pub fn has_stopped(&self) -> bool {
-        let stopped = |seat: &Seat| {
-            seat.cluster().is_some_and(|group| group.watermarks().role == GroupRole::Stopped)
-                || seat.shards().iter().any(|shard| shard.group().watermarks().role == GroupRole::Stopped)
+        let stopped = |probe: &Seat| {
+            probe.cluster().is_some_and(|group| group.watermarks().role == GroupRole::Stopped)
+                || probe.shards().iter().any(|shard| shard.group().watermarks().role == GroupRole::Stopped)
         };
-        self.seats.borrow().iter().any(stopped)
+        self.probes.borrow().iter().any(stopped)
     }
 
     /// Records that the process has ended or is about to. Another one starts at `again`.
     pub fn down(&mut self, again: Nanos) {
-        self.seats.borrow_mut().clear();
+        self.probes.borrow_mut().clear();
         self.stage = Stage::Down(again);
     }
 
@@ -234,12 +234,12 @@ impl Host {
             sim.host(self.node).disk.plant_dir(&format!("{ROOT}/shard-{shard:04}/segments"));
             begins(checks, self.node, ShardId(shard));
         }
-        self.seats = Rc::default();
+        self.probes = Rc::default();
         let watcher = Watcher {
             node: self.node,
             life: self.life,
             checks: Rc::clone(checks),
-            seats: Rc::clone(&self.seats),
+            probes: Rc::clone(&self.probes),
             sabotage: shape.sabotage,
             log: (shape.log_file_bytes, shape.append_entries),
             is_old: self.is_old,

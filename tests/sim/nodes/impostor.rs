@@ -61,10 +61,10 @@ fn scene(seed: u64) -> Scene {
 
 /// Returns the core of a node that runs the shard, and the core's connections.
 fn way_of(cluster: &mut Cluster, node: NodeId) -> (Core, Transport) {
-    let seats = cluster.host(node).seats.borrow().clone();
-    let place = seats.iter().position(|seat| !seat.shards().is_empty()).expect("it runs");
+    let probes = cluster.host(node).probes.borrow().clone();
+    let place = probes.iter().position(|probe| !probe.shards().is_empty()).expect("it runs");
     let core = cluster.sim.core(node, u16::try_from(place).expect("few"));
-    (core, seats[place].transport().expect("it runs"))
+    (core, probes[place].transport().expect("it runs"))
 }
 
 async fn stream(transport: &Transport, to: Peer, purpose: Purpose) -> Stream {

@@ -81,7 +81,7 @@ impl Scene {
     fn check(&mut self) -> Result<(), Found> {
         let is_removed = |node: NodeId| {
             self.cluster.hosts.iter().any(|host| {
-                let group = host.seats.borrow().iter().find_map(|seat| seat.cluster());
+                let group = host.probes.borrow().iter().find_map(|probe| probe.cluster());
                 group.is_some_and(|group| {
                     let machine = group.machine();
                     let state = machine.borrow();

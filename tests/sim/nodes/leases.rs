@@ -93,9 +93,9 @@ impl Leases {
         let path = format!("epoch-{epoch}/{}", self.next);
         let bytes = content(self.next, 9 + self.cluster.sim.draw(5000) as usize);
         self.cluster.seal_bytes(node, shard, path.clone(), &bytes, false);
-        let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(8) };
+        let options = ChangeOptions { durability: Durability::Committed, timeout: secs(8) };
         let engine = self.cluster.host(node).engine().expect("it runs");
-        let reply = engine.shard(shard).expect("it is there").register(NewSegment::at(path), ask);
+        let reply = engine.shard(shard).expect("it is there").register(NewSegment::at(path), options);
         self.outstanding.push((node, reply));
     }
 

@@ -35,7 +35,7 @@ pub struct Task {
     pub node: NodeId,
     pub shard: ShardId,
     pub wishes: Vec<Wish>,
-    pub ask: ChangeOptions,
+    pub options: ChangeOptions,
     pub reply: Option<Reply<Committed, ChangeError>>,
     pub attempts: u32,
 }
@@ -153,7 +153,7 @@ impl Cluster {
                 Wish::Delete { path } => Change::delete(path.as_str(), "the engine compacted"),
             });
             let shard = engine.shard(task.shard).expect("a shard of the cluster");
-            task.reply = Some(shard.batch(changes.collect(), task.ask));
+            task.reply = Some(shard.batch(changes.collect(), task.options));
             task.attempts += 1;
             return false;
         };
@@ -264,7 +264,7 @@ impl Cluster {
 
     /// Checks that the segments of an acknowledged batch exist on as many nodes as the engine was told.
     fn landed_is_true(&mut self, task: &Task, committed: &Committed) {
-        let wanted = match task.ask.durability {
+        let wanted = match task.options.durability {
             Durability::Committed => return,
             // The count refers to the members at that time.
             Durability::Landed(count) if self.shape.churn => count.min(committed.replicas).into(),

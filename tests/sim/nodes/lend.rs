@@ -31,8 +31,8 @@ fn two(seed: u64) -> Cluster {
     cluster.working = false;
     let founded = cluster.until(secs(20), |cluster| cluster.is_founded());
     assert!(sound(seed, founded), "seed {seed}");
-    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
-    cluster.ask(ONE, SHARD, vec![("large".to_owned(), content(seed, BYTES).to_vec())], ask);
+    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
+    cluster.ask(ONE, SHARD, vec![("large".to_owned(), content(seed, BYTES).to_vec())], options);
     cluster
 }
 
@@ -93,8 +93,15 @@ fn a_new_version_takes_the_place_of_one_that_several_cores_fetch() {
         let bytes = content(seed + 100, 3 * CHUNK_BYTES);
         let wishes = vec![cluster.seal_bytes(ONE, SHARD, "large".to_owned(), &bytes, true)];
         assert!(matches!(wishes[0], Wish::Put { update: true, .. }));
-        let ask = ChangeOptions { durability: Durability::Landed(2), timeout: Nanos::from_secs(20) };
-        cluster.ledger.tasks.push(Task { node: ONE, shard: SHARD, wishes, ask, reply: None, attempts: 0 });
+        let options = ChangeOptions { durability: Durability::Landed(2), timeout: Nanos::from_secs(20) };
+        cluster.ledger.tasks.push(Task {
+            node: ONE,
+            shard: SHARD,
+            wishes,
+            options,
+            reply: None,
+            attempts: 0,
+        });
         sound(seed, cluster.settle());
         assert_eq!(
             stat(&cluster, |stats| stats.landed.get()),

@@ -36,8 +36,8 @@ fn holds(cluster: &Cluster, shard: ShardId, count: usize) -> bool {
 
 /// Makes node 1 seal the seed's content under a name.
 fn register(seed: u64, cluster: &mut Cluster, shard: ShardId, path: &str) {
-    let ask = ChangeOptions { durability: Durability::Landed(2), timeout: secs(20) };
-    cluster.ask(ONE, shard, vec![(path.to_owned(), content(seed, BYTES).to_vec())], ask);
+    let options = ChangeOptions { durability: Durability::Landed(2), timeout: secs(20) };
+    cluster.ask(ONE, shard, vec![(path.to_owned(), content(seed, BYTES).to_vec())], options);
 }
 
 /// Returns a cluster of two nodes with two shards on this many cores. The second node holds the content in its first

@@ -32,8 +32,8 @@ fn a_serving_node_announces_its_load_and_the_end_of_it() {
         cluster.sim.link(NodeId(source), NodeId(3)).rate = 8;
     }
     let files = vec![("large".to_owned(), content(1, 24 << 20).to_vec())];
-    let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
-    cluster.ask(NodeId(1), SHARD, files, ask);
+    let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
+    cluster.ask(NodeId(1), SHARD, files, options);
     let told = cluster.until(secs(10), |cluster| heard(cluster) > 0).expect("no checker minds");
     assert!(told, "nobody has heard of it");
     let done = cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty() && heard(cluster) == 0);

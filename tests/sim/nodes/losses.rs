@@ -79,7 +79,7 @@ impl Cluster {
         self.host(node).engine()?;
         match group.shard() {
             Some(shard) => Some(view(self.shard(node, shard)?.group())),
-            None => self.host(node).seats.borrow().iter().find_map(Seat::cluster).map(|group| view(&group)),
+            None => self.host(node).probes.borrow().iter().find_map(Seat::cluster).map(|group| view(&group)),
         }
     }
 

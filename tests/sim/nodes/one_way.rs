@@ -160,14 +160,14 @@ impl Scene {
 
     /// Returns the terms of all groups on all nodes.
     fn terms(&self) -> Vec<u64> {
-        let seats = self.cluster.hosts.iter().flat_map(|host| {
-            let seats = host.seats.borrow();
-            let cluster = seats.iter().filter_map(|seat| Some(seat.cluster()?.watermarks().term.0));
+        let terms = self.cluster.hosts.iter().flat_map(|host| {
+            let probes = host.probes.borrow();
+            let cluster = probes.iter().filter_map(|probe| Some(probe.cluster()?.watermarks().term.0));
             let shards =
-                seats.iter().flat_map(|seat| seat.shards()).map(|shard| shard.group().watermarks().term.0);
+                probes.iter().flat_map(|probe| probe.shards()).map(|shard| shard.group().watermarks().term.0);
             cluster.chain(shards).collect::<Vec<_>>()
         });
-        seats.collect()
+        terms.collect()
     }
 
     /// Returns each node that cannot dial another one by its own problems, with that one.
@@ -268,7 +268,7 @@ fn a_node_that_calls_back_from_a_new_address_gets_that_address_agreed() {
         cluster.kill(node, millis(300));
         let address = cluster.config(node).listen.to_string();
         let knows = |host: &Host| {
-            let group = host.seats.borrow().iter().find_map(Seat::cluster);
+            let group = host.probes.borrow().iter().find_map(Seat::cluster);
             group.is_some_and(|group| {
                 group.machine().borrow().node(node).is_some_and(|known| known.record.address == address)
             })

@@ -38,8 +38,8 @@ impl Placed {
         let founders = if shape.grows { 1 } else { cluster.hosts.len() };
         let is_high = cluster.until(secs(20), |cluster| {
             cluster.hosts.iter().take(founders).all(|host| {
-                let seats = host.seats.borrow();
-                let group = seats.iter().find_map(|seat| seat.cluster());
+                let probes = host.probes.borrow();
+                let group = probes.iter().find_map(|probe| probe.cluster());
                 group.is_some_and(|group| group.machine().borrow().level() == Level::READ)
             })
         })?;
@@ -109,8 +109,8 @@ impl Placed {
                 let (path, bytes) = (format!("{}", self.next), content(self.next, 3000));
                 self.cluster.seal_bytes(node, shard, path.clone(), &bytes, false);
                 let Some(engine) = self.cluster.host(node).engine().cloned() else { continue };
-                let ask = ChangeOptions { durability: Durability::Landed(copies), timeout: secs(10) };
-                let reply = engine.shard(shard).expect("it exists").register(NewSegment::at(path), ask);
+                let options = ChangeOptions { durability: Durability::Landed(copies), timeout: secs(10) };
+                let reply = engine.shard(shard).expect("it exists").register(NewSegment::at(path), options);
                 match self.answer(reply)? {
                     Ok(done) => {
                         let replica = self.cluster.shard(node, shard).expect("it is open");
@@ -236,8 +236,8 @@ fn run(seed: u64) -> Result<(), Found> {
     let (shard, nodes) = first.iter().next().expect("a shard");
     let other = (1..=5).find(|node| !nodes.contains(node)).expect("there are five");
     let engine = placed.cluster.host(NodeId(other)).engine().expect("it runs").clone();
-    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(5) };
-    let refused = engine.shard(ShardId(*shard)).expect("it exists").register(NewSegment::at("x"), ask);
+    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(5) };
+    let refused = engine.shard(ShardId(*shard)).expect("it exists").register(NewSegment::at("x"), options);
     match placed.answer(refused)? {
         Err(ChangeError::Elsewhere(holders)) => {
             assert_eq!(holders.nodes().map(|node| node.0).collect::<BTreeSet<_>>(), *nodes);
@@ -270,7 +270,7 @@ fn run(seed: u64) -> Result<(), Found> {
     placed.check_open(&again)?;
     let voters =
         placed.cluster.hosts.iter().find_map(|host| {
-            host.seats.borrow().iter().find_map(|seat| Some(seat.cluster()?.voters().len()))
+            host.probes.borrow().iter().find_map(|probe| Some(probe.cluster()?.voters().len()))
         });
     assert_eq!(voters, Some(5));
     placed.change(|change| change.copies = Some(0))?;
@@ -394,8 +394,8 @@ fn many_peers_get_a_segment_once_each() {
         let mut placed = Placed::found(seed, Shape { nodes, ..three() })?;
         let (shard, bytes) = (ShardId(0), content(seed, 100_000));
         placed.cluster.seal_bytes(NodeId(1), shard, "one".to_owned(), &bytes, false);
-        let ask = ChangeOptions { durability: Durability::Landed(u32::MAX), timeout: secs(30) };
-        let reply = placed.engine().shard(shard).expect("it exists").register(NewSegment::at("one"), ask);
+        let options = ChangeOptions { durability: Durability::Landed(u32::MAX), timeout: secs(30) };
+        let reply = placed.engine().shard(shard).expect("it exists").register(NewSegment::at("one"), options);
         assert_eq!(u64::from(placed.answer(reply)?.expect("it is committed").landed), nodes);
         let replicas =
             placed.cluster.nodes().into_iter().filter_map(|node| placed.cluster.shard(node, shard));

@@ -40,8 +40,8 @@ fn an_origin_whose_disk_refuses_the_pin_pins_again() {
         for kind in [OpKind::Sync, OpKind::Write, OpKind::Rename] {
             cluster.sim.fault(origin, Rule::new(Fault::Fail(Errno::IO)).on(kind).path(place).times(2));
         }
-        let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(5) };
-        cluster.ask(origin, SHARD, vec![("a".to_owned(), content(seed, 9000).to_vec())], ask);
+        let options = ChangeOptions { durability: Durability::Committed, timeout: secs(5) };
+        cluster.ask(origin, SHARD, vec![("a".to_owned(), content(seed, 9000).to_vec())], options);
         settles(seed, &mut cluster);
     }
 }
@@ -53,9 +53,9 @@ fn segments_of_entries_that_are_not_replayed_yet_are_not_removed() {
     for seed in Seeds::one_of(1..=6) {
         let mut cluster = quiet(seed);
         for number in 0..5_u64 {
-            let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
+            let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
             let bytes = content(seed * 10 + number, 5000).to_vec();
-            cluster.ask(NodeId(1 + number % 3), SHARD, vec![(format!("s-{number}"), bytes)], ask);
+            cluster.ask(NodeId(1 + number % 3), SHARD, vec![(format!("s-{number}"), bytes)], options);
             assert!(
                 cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty()).expect("no checker minds")
             );
@@ -110,8 +110,8 @@ fn a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
             Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("inventory").times(u64::MAX);
         cluster.sim.fault(origin, full);
         let register = |cluster: &mut Cluster, node, path: &str, number| {
-            let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(5) };
-            cluster.ask(node, SHARD, vec![(path.to_owned(), content(number, 5000).to_vec())], ask);
+            let options = ChangeOptions { durability: Durability::Committed, timeout: secs(5) };
+            cluster.ask(node, SHARD, vec![(path.to_owned(), content(number, 5000).to_vec())], options);
             let done = cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty());
             assert!(done.expect("no checker minds"), "seed {seed}: {path}");
         };
@@ -168,8 +168,8 @@ fn a_founding_goes_on_when_its_founder_was_killed_in_the_middle() {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
         let has_members = |cluster: &mut Cluster| {
-            let seats = cluster.host(NodeId(2)).seats.borrow();
-            seats.iter().filter_map(Seat::cluster).any(|group| !group.members().is_empty())
+            let probes = cluster.host(NodeId(2)).probes.borrow();
+            probes.iter().filter_map(Seat::cluster).any(|group| !group.members().is_empty())
         };
         assert!(cluster.until(secs(20), has_members).expect("no checker minds"), "seed {seed}");
         assert!(!cluster.is_founded(), "seed {seed}");
@@ -184,14 +184,14 @@ fn a_founding_goes_on_when_its_founder_was_killed_in_the_middle() {
 fn a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
     for seed in Seeds::one_of(1..=3) {
         let mut cluster = quiet(seed);
-        let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
-        cluster.ask(NodeId(1), SHARD, vec![("gone".to_owned(), content(seed, 9000).to_vec())], ask);
+        let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
+        cluster.ask(NodeId(1), SHARD, vec![("gone".to_owned(), content(seed, 9000).to_vec())], options);
         let told = cluster.until(secs(30), |cluster| cluster.ledger.tasks.is_empty());
         assert!(told.expect("no checker minds"), "seed {seed}");
         let refuses = Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Rename).path("gone").times(2);
         let refuses = cluster.sim.fault(NodeId(3), refuses);
         let wishes = vec![Wish::Delete { path: "gone".to_owned() }];
-        let task = Task { node: NodeId(2), shard: SHARD, wishes, ask, reply: None, attempts: 0 };
+        let task = Task { node: NodeId(2), shard: SHARD, wishes, options, reply: None, attempts: 0 };
         cluster.ledger.tasks.push(task);
         let told = cluster.until(secs(30), |cluster| cluster.ledger.tasks.is_empty());
         assert!(told.expect("no checker minds"), "seed {seed}");
@@ -211,11 +211,11 @@ fn a_file_that_was_kept_for_readers_stays_until_the_log_deletes_it_again() {
         let node = NodeId(1 + origin.0 % 3);
         let [writer, reader] = [origin, node]
             .map(|node| cluster.host(node).engine().expect("it runs").shard(SHARD).expect("it exists"));
-        let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
+        let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
         cluster.seal_bytes(origin, SHARD, "old".to_owned(), &content(seed, 30_000), false);
-        cluster.answer_of(writer.register(NewSegment::at("old"), ask))?.expect("it has landed");
+        cluster.answer_of(writer.register(NewSegment::at("old"), options))?.expect("it has landed");
         let _view = cluster.answer_of(reader.view())?.expect("it is complete");
-        cluster.answer_of(writer.delete("old", "", ask))?.expect("it is committed");
+        cluster.answer_of(writer.delete("old", "", options))?.expect("it is committed");
         // By then the node has recorded the kept file. Its log records only after a second that the deletion is
         // committed, so the next start has to hear that from a leader.
         cluster.go_on(millis(900))?;
@@ -253,8 +253,8 @@ fn a_question_for_registered_paths_waits_for_a_new_leader() {
 #[test]
 fn an_origin_without_its_pin_fetches_the_registered_version_beside_the_next_one() {
     let (mut cluster, origin, next) = (quiet(1), NodeId(2), content(2, 30_000));
-    let ask = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
-    cluster.ask(origin, SHARD, vec![("a".to_owned(), content(1, 30_000).to_vec())], ask);
+    let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
+    cluster.ask(origin, SHARD, vec![("a".to_owned(), content(1, 30_000).to_vec())], options);
     assert_eq!(cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty()), Ok(true));
     cluster.power_cut(origin, millis(50));
     cluster.seal_bytes(origin, SHARD, "a".to_owned(), &next, true);

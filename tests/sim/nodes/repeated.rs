@@ -111,11 +111,14 @@ fn scene(seed: u64) -> Result<(), Found> {
             shard.apply_if([Condition::segment(old.as_str(), source.segments[0])], changes, options)
         };
         cluster.seal_bytes(node, SHARD, new.clone(), &bytes, false);
-        let again = repeat(&mut cluster, (node, leader), between, &|shard, ask| compact(shard, &new, ask))?;
+        let again = repeat(&mut cluster, (node, leader), between, &|shard, change_options| {
+            compact(shard, &new, change_options)
+        })?;
         again.map_err(|error| found(format!("{between:?}: {error}")))?;
         cluster.seal_bytes(node, SHARD, rival.clone(), &bytes, false);
         for path in [&rival, &new] {
-            let raced = insist(&mut cluster, node, &|shard, ask| compact(shard, path, ask))?;
+            let raced =
+                insist(&mut cluster, node, &|shard, change_options| compact(shard, path, change_options))?;
             assert!(matches!(raced, Err(ChangeError::ConditionFailed { .. })), "{path}: {raced:?}");
         }
         let (nodes, _) = pair(&mut cluster, &last)?;

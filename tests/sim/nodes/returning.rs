@@ -18,8 +18,8 @@ use super::{millis, secs};
 const SHARD: ShardId = ShardId(0);
 
 fn register(cluster: &mut Cluster, node: NodeId, name: &str, seed: u64) {
-    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
-    cluster.ask(node, SHARD, vec![(name.to_owned(), content(seed, 9000).to_vec())], ask);
+    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
+    cluster.ask(node, SHARD, vec![(name.to_owned(), content(seed, 9000).to_vec())], options);
     let told = cluster.until(secs(40), |cluster| cluster.ledger.tasks.is_empty());
     assert!(told.expect("no checker minds"), "{name} is registered");
 }
@@ -39,7 +39,7 @@ pub fn empty_for(cluster: &mut Cluster, lost: NodeId, rest: Nanos) {
 
 /// Returns whether a node votes in the shard's group, and its incarnation, as another node knows them; `None` if it is
 /// no member.
-fn seat(cluster: &Cluster, knows: NodeId, of: NodeId) -> Option<(bool, Incarnation)> {
+fn membership(cluster: &Cluster, knows: NodeId, of: NodeId) -> Option<(bool, Incarnation)> {
     let members = cluster.shard(knows, SHARD)?.group().members();
     let member = members.iter().find(|member| member.node == of)?;
     Some((member.voter, member.member.incarnation))
@@ -61,14 +61,14 @@ fn a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
         register(&mut cluster, origin, "meanwhile", seed + 10);
         let votes = |cluster: &Cluster, node: NodeId| {
             let role = cluster.shard(node, SHARD)?.group().watermarks().role;
-            let (voter, life) = seat(cluster, node, lost)?;
+            let (voter, life) = membership(cluster, node, lost)?;
             Some((voter && (node != lost || role != GroupRole::Learner), life))
         };
         let was = votes(&cluster, origin).expect("a member").1;
         let back = cluster.until(secs(60), |cluster| {
-            let own = seat(cluster, lost, lost).filter(|(votes, life)| *votes && *life != was);
+            let own = membership(cluster, lost, lost).filter(|(votes, life)| *votes && *life != was);
             let others = (1..=3).map(NodeId).filter(|node| *node != lost);
-            let is_agreed = others.into_iter().any(|knows| seat(cluster, knows, lost) == own);
+            let is_agreed = others.into_iter().any(|knows| membership(cluster, knows, lost) == own);
             assert!(own.is_none() || is_agreed, "seed {seed}: node {lost} has founded a second group");
             let nodes = [lost, origin];
             nodes.iter().all(|node| votes(cluster, *node).is_some_and(|(votes, life)| votes && life != was))
@@ -130,19 +130,23 @@ fn a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {
         let (lost, origin) = (NodeId(seed), NodeId(1 + seed));
         register(&mut cluster, origin, "before", seed);
         assert!(cluster.go_on(secs(3)).is_ok());
-        let was = seat(&cluster, origin, lost).expect("a member").1;
+        let was = membership(&cluster, origin, lost).expect("a member").1;
         empty(&mut cluster, lost);
         let refuses = Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Write).path("staging").times(u64::MAX);
         let refuses = cluster.sim.fault(lost, refuses);
         let learns = cluster.until(secs(30), |cluster| {
-            seat(cluster, origin, lost).is_some_and(|(_, life)| life != was)
+            membership(cluster, origin, lost).is_some_and(|(_, life)| life != was)
                 && cluster.sim.hits(lost, refuses) > 0
         });
         assert!(learns.expect("no checker minds"), "seed {seed}: node {lost} is a member in its new life");
         assert!(cluster.go_on(secs(10)).is_ok());
-        assert!(matches!(seat(&cluster, origin, lost), Some((false, life)) if life != was), "seed {seed}");
+        assert!(
+            matches!(membership(&cluster, origin, lost), Some((false, life)) if life != was),
+            "seed {seed}"
+        );
         cluster.sim.clear_faults(lost);
-        let votes = cluster.until(secs(90), |cluster| seat(cluster, origin, lost).is_some_and(|seat| seat.0));
+        let votes = cluster
+            .until(secs(90), |cluster| membership(cluster, origin, lost).is_some_and(|(votes, _)| votes));
         assert!(votes.expect("no checker minds"), "seed {seed}: node {lost} has all and votes");
         cluster.settle().unwrap_or_else(|found| panic!("seed {seed}: {}: {}", found.checker, found.what));
     }

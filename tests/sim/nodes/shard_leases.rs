@@ -158,10 +158,10 @@ impl Run {
                         continue;
                     }
                     let (new, handle) = (self.file(node, shard, epoch), self.shard(node, shard));
-                    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(8) };
+                    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(8) };
                     match self.draw(4) {
                         0 => self.queued.push(handle.enqueue(Change::Register(new))),
-                        _ => self.outstanding.push((node, shard, handle.register(new, ask))),
+                        _ => self.outstanding.push((node, shard, handle.register(new, options))),
                     }
                 }
             }
@@ -444,11 +444,11 @@ fn one_shard_alone_has_leases_and_its_compactor_writes_nothing_through_the_queue
         assert!(!run.applied(&[shard]).contains(&1));
         let late = Change::Register(run.file(compactor, shard, 0));
         assert!(matches!(run.cluster.answer_of(handle.enqueue(late))?, Err(EnqueueError::NotHolder { .. })));
-        let (ask, merged) = (ChangeOptions::default(), run.file(compactor, shard, u64::MAX));
-        assert!(run.cluster.answer_of(handle.compact("1", vec![merged], Vec::new(), ask))?.is_ok());
+        let (options, merged) = (ChangeOptions::default(), run.file(compactor, shard, u64::MAX));
+        assert!(run.cluster.answer_of(handle.compact("1", vec![merged], Vec::new(), options))?.is_ok());
         for node in run.running() {
             let new = run.file(node, free, 0);
-            let registered = run.shard(node, free).register(new, ask);
+            let registered = run.shard(node, free).register(new, options);
             assert!(run.cluster.answer_of(registered)?.is_ok(), "the other shard has no lease");
         }
         Ok(())

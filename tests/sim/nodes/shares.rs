@@ -25,9 +25,9 @@ const MIB: u64 = 1 << 20;
 
 /// Compares the bytes that have passed a node's limits with the bytes that the limits allow.
 pub fn look_at_limits(host: &Host, now: Nanos, checks: &mut Checks) {
-    let seats = host.seats.borrow();
+    let probes = host.probes.borrow();
     // All cores of a node share the same limits.
-    let Some(limits) = seats.first().and_then(Seat::limits) else { return };
+    let Some(limits) = probes.first().and_then(Seat::limits) else { return };
     for figures in limits.figures() {
         let LimitFigures { shard, direction, rate: Some(rate), shares, passed } = figures else { continue };
         let of = (host.node, host.life, shard, direction);
@@ -48,7 +48,7 @@ pub fn look_at_limits(host: &Host, now: Nanos, checks: &mut Checks) {
         let verdict = checks.shares.observe(of, limit, now, passed);
         checks.hold("shares_respected", verdict);
         let is_under = |other: &Shard| shard.is_none_or(|shard| shard == other.id());
-        let moved = seats.iter().flat_map(Seat::shards).filter(is_under).map(|shard| match direction {
+        let moved = probes.iter().flat_map(Seat::shards).filter(is_under).map(|shard| match direction {
             // Small files that come in the log pass no limit, and count for no peer.
             Direction::Receive => shard.stats().peers.map(|_, peer| peer.bytes_fetched.get()).iter().sum(),
             Direction::Serve => shard.stats().bytes_served.get(),
@@ -70,7 +70,7 @@ fn beside_catch_up(seed: u64) -> Result<(), Found> {
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
     cluster.go_on(millis(500))?;
-    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
+    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
     let files = |name: &str, first: u64| {
         let file = |number: u64| {
             (format!("{name}-{number}"), content(first + number, 2 * MIB as usize + 7).to_vec())
@@ -78,11 +78,11 @@ fn beside_catch_up(seed: u64) -> Result<(), Found> {
         (0..10).map(file).collect::<Vec<_>>()
     };
     cluster.kill(NodeId(3), secs(12));
-    cluster.ask(NodeId(1), ShardId(0), files("behind", 100), ask);
+    cluster.ask(NodeId(1), ShardId(0), files("behind", 100), options);
     cluster.until(secs(60), |cluster| cluster.host(NodeId(3)).engine().is_some())?;
     cluster.go_on(millis(300))?;
     for file in files("live", 200) {
-        cluster.ask(NodeId(2), ShardId(1), vec![file], ask);
+        cluster.ask(NodeId(2), ShardId(1), vec![file], options);
         cluster.go_on(millis(20))?;
     }
     cluster.settle()?;

@@ -39,8 +39,8 @@ fn stat(cluster: &Cluster, node: u64, look: impl Fn(&TransferStats) -> u64) -> u
 
 /// Makes node 1 register a large file, which the other nodes then fetch.
 fn register(seed: u64, cluster: &mut Cluster) {
-    let ask = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
-    cluster.ask(ONE, SHARD, vec![("large".to_owned(), content(seed, BYTES).to_vec())], ask);
+    let options = ChangeOptions { durability: Durability::Committed, timeout: secs(20) };
+    cluster.ask(ONE, SHARD, vec![("large".to_owned(), content(seed, BYTES).to_vec())], options);
 }
 
 fn holds(cluster: &Cluster, node: u64) -> bool {

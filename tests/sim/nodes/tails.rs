@@ -323,8 +323,8 @@ impl Tails {
             }
             self.work(millis(200))?;
             let Some(appender) = &self.appender else { continue };
-            let ask = ChangeOptions::durable(Durability::Committed).within(secs(5));
-            let mut reply = appender.tail.seal(NewSegment::at(PATH), ask);
+            let options = ChangeOptions::durable(Durability::Committed).within(secs(5));
+            let mut reply = appender.tail.seal(NewSegment::at(PATH), options);
             let node = appender.node;
             let mut answer = None;
             self.cluster.until(secs(8), |_| {

@@ -55,8 +55,8 @@ impl Cluster {
 
     fn put(&mut self, node: NodeId, id: ShardId, path: &str, copies: u32) -> Reply<Committed, ChangeError> {
         self.seal_bytes(node, id, path.to_owned(), &content(path.len() as u64, 3000), false);
-        let ask = ChangeOptions { durability: Durability::Landed(copies), timeout: secs(20) };
-        self.handle(node, id).register(NewSegment::at(path), ask)
+        let options = ChangeOptions { durability: Durability::Landed(copies), timeout: secs(20) };
+        self.handle(node, id).register(NewSegment::at(path), options)
     }
 
     /// Returns an answer, and replaces no process meanwhile.

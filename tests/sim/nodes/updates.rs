@@ -19,7 +19,7 @@ use super::{millis, secs};
 const SHARD: ShardId = ShardId(0);
 const PATH: &str = "a";
 
-fn ask(durability: Durability) -> ChangeOptions {
+fn options_for(durability: Durability) -> ChangeOptions {
     ChangeOptions { durability, timeout: secs(20) }
 }
 
@@ -32,15 +32,15 @@ fn founded(seed: u64) -> Result<Cluster, Found> {
     cluster.go_on(millis(500))?;
     for node in cluster.nodes() {
         let files = vec![(format!("first-{node}"), b"a segment".to_vec())];
-        cluster.ask(node, SHARD, files, ask(Durability::Landed(3)));
+        cluster.ask(node, SHARD, files, options_for(Durability::Landed(3)));
     }
     cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty())?;
     Ok(cluster)
 }
 
 fn begin(cluster: &mut Cluster, node: NodeId, wish: Wish) {
-    let (wishes, ask) = (vec![wish], ask(Durability::Committed));
-    cluster.ledger.tasks.push(Task { node, shard: SHARD, wishes, ask, reply: None, attempts: 0 });
+    let (wishes, options) = (vec![wish], options_for(Durability::Committed));
+    cluster.ledger.tasks.push(Task { node, shard: SHARD, wishes, options, reply: None, attempts: 0 });
 }
 
 fn versions(cluster: &Cluster) -> usize {
@@ -53,7 +53,7 @@ fn restarted(seed: u64) -> Result<(), Found> {
     let mut cluster = founded(seed)?;
     let (one, other) = (NodeId(1 + seed % 3), NodeId(1 + (seed + 1) % 3));
     let files = vec![(PATH.to_owned(), content(seed, 5000).to_vec())];
-    cluster.ask(one, SHARD, files, ask(Durability::Landed(3)));
+    cluster.ask(one, SHARD, files, options_for(Durability::Landed(3)));
     cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty())?;
     let wish = cluster.seal_over(other, SHARD, PATH.to_owned());
     begin(&mut cluster, other, wish);
@@ -83,7 +83,7 @@ fn overtaken(seed: u64) -> Result<(), Found> {
     let mut cluster = founded(seed)?;
     let [leader, one, other] = leader_first(&cluster);
     let files = vec![(PATH.to_owned(), content(seed, 5000).to_vec())];
-    cluster.ask(one, SHARD, files, ask(Durability::Landed(3)));
+    cluster.ask(one, SHARD, files, options_for(Durability::Landed(3)));
     cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty())?;
     cluster.sim.partition(&[other], &[leader, one]);
     let wish = cluster.seal_over(other, SHARD, PATH.to_owned());
@@ -110,7 +110,7 @@ fn superseded_untold(seed: u64) -> Result<(), Found> {
     let mut cluster = founded(seed)?;
     let [_, one, other] = leader_first(&cluster);
     let files = vec![(PATH.to_owned(), content(seed, 5000).to_vec())];
-    cluster.ask(one, SHARD, files, ask(Durability::Landed(3)));
+    cluster.ask(one, SHARD, files, options_for(Durability::Landed(3)));
     cluster.until(secs(20), |cluster| cluster.ledger.tasks.is_empty())?;
     // The removal of the first version is still unfinished when the second one is held.
     let slow = Rule::new(Fault::Slow(millis(800))).on(OpKind::Unlink).path("digests");

@@ -32,8 +32,8 @@ struct Upgrade {
 impl Upgrade {
     /// Returns the level that a node has applied; `None` while the node does not run.
     fn level(&self, node: NodeId) -> Option<Level> {
-        let seats = self.history.cluster.host(node).seats.borrow();
-        let group = seats.iter().find_map(Seat::cluster)?;
+        let probes = self.history.cluster.host(node).probes.borrow();
+        let group = probes.iter().find_map(Seat::cluster)?;
         let level = group.machine().borrow().level();
         Some(level)
     }

@@ -46,18 +46,25 @@ impl Cluster {
             return self.begin_burst(node, shard);
         }
         if let Some(wishes) = self.wishes(node, shard) {
-            let ask = self.drawn_ask();
-            self.ledger.tasks.push(Task { node, shard, wishes, ask, reply: None, attempts: 0 });
+            let options = self.drawn_options();
+            self.ledger.tasks.push(Task { node, shard, wishes, options, reply: None, attempts: 0 });
         }
     }
 
     fn begin_burst(&mut self, node: NodeId, shard: ShardId) {
-        let ask = self.drawn_ask();
+        let options = self.drawn_options();
         for _ in 0..8 {
             let wish = self.register(node, shard);
             let (Wish::Put { path, .. } | Wish::Delete { path }) = &wish;
             self.cache(node, shard, path);
-            self.ledger.tasks.push(Task { node, shard, wishes: vec![wish], ask, reply: None, attempts: 0 });
+            self.ledger.tasks.push(Task {
+                node,
+                shard,
+                wishes: vec![wish],
+                options,
+                reply: None,
+                attempts: 0,
+            });
         }
     }
 
@@ -69,7 +76,7 @@ impl Cluster {
         host.cached_until = until;
     }
 
-    fn drawn_ask(&mut self) -> ChangeOptions {
+    fn drawn_options(&mut self) -> ChangeOptions {
         let durability = match self.sim.draw(8) {
             0 | 1 => Durability::Landed(2),
             2 => Durability::LandedQuorum,

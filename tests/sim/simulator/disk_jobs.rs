@@ -6,7 +6,7 @@ use ringway::uring::{Errno, Mapping, OpenOptions, Outcome, Taken};
 
 use super::disk::{BLOCK_BYTES, Content, Disk};
 use super::faults::Fault;
-use super::job::{Ask, Job, OpKind};
+use super::job::{Job, OpKind, Request};
 use super::node::{Node, Target};
 use super::rng::Rng;
 use super::world::{Event, World};
@@ -22,7 +22,7 @@ impl World {
     pub(super) fn ask_disk(&mut self, id: u64, mut job: Job, fault: Option<Fault>) {
         let Self { nodes, rng, now, .. } = self;
         let Some(node) = nodes.get_mut(&job.key.node) else { unreachable!("a core has a node") };
-        if let Ask::Sync { file, promise } = &mut job.ask {
+        if let Request::Sync { file, promise } = &mut job.request {
             *promise = node.inode(*file).ok().and_then(|inode| node.disk.promise(inode));
         }
         let options = node.disk.options();
@@ -79,7 +79,7 @@ impl World {
         let Self { nodes, rng, .. } = self;
         let Some(node) = nodes.get_mut(&job.key.node) else { unreachable!("a core has a node") };
         if let Some(Fault::Fail(errno)) = fault {
-            if let Ask::Sync { file, promise } = &mut job.ask {
+            if let Request::Sync { file, promise } = &mut job.request {
                 let inode = node.inode(*file)?;
                 node.disk.break_promise(inode, promise.take(), rng);
             }
@@ -95,7 +95,7 @@ impl World {
     }
 
     fn close(&mut self, job: &Job) -> Outcome {
-        let Ask::Close { raw } = job.ask else { unreachable!("a close") };
+        let Request::Close { raw } = job.request else { unreachable!("a close") };
         let (id, life) = (job.key.node, job.key.life);
         match self.node(id).descriptors.remove(&raw) {
             Some(descriptor) => self.drop_descriptor(id, life, raw, &descriptor),
@@ -139,7 +139,7 @@ impl Run<'_> {
     }
 
     fn read(&mut self, job: &mut Job, short: bool) -> Result<usize, Errno> {
-        let Ask::Read { file, offset } = job.ask else { unreachable!("a read") };
+        let Request::Read { file, offset } = job.request else { unreachable!("a read") };
         let (inode, _, direct) = self.open(file)?;
         if direct && offset < self.disk().content(inode)?.bytes() {
             Self::check_alignment(job, offset)?;
@@ -149,7 +149,7 @@ impl Run<'_> {
     }
 
     fn write(&mut self, job: &Job, fault: Option<Fault>) -> Result<usize, Errno> {
-        let Ask::Write { file, mut offset } = job.ask else { unreachable!("a write") };
+        let Request::Write { file, mut offset } = job.request else { unreachable!("a write") };
         let (inode, write, direct) = self.open(file)?;
         if !write {
             return Err(Errno::BAD_DESCRIPTOR);
@@ -190,20 +190,20 @@ impl Run<'_> {
                 self.content(job).map(|()| Outcome::Done)
             }
             OpKind::Rename | OpKind::Link | OpKind::Unlink | OpKind::RemoveDir | OpKind::MakeDir => {
-                self.names(&job.ask).map(|()| Outcome::Done)
+                self.names(&job.request).map(|()| Outcome::Done)
             }
-            _ => self.question(&job.ask),
+            _ => self.question(&job.request),
         }
     }
 
     fn opening(&mut self, job: &Job) -> Result<Outcome, Errno> {
-        let (inode, options, path) = match &job.ask {
-            Ask::OpenRoot { path } => {
+        let (inode, options, path) = match &job.request {
+            Request::OpenRoot { path } => {
                 let inode = self.disk().absolute(path)?;
                 self.disk().names(inode)?;
                 (inode, OpenOptions::default(), String::from_utf8_lossy(path).into_owned())
             }
-            Ask::Open { dir, path, options, room } => {
+            Request::Open { dir, path, options, room } => {
                 let at = self.node.inode(*dir)?;
                 let Self { node, rng, now } = self;
                 let inode = node.disk.open(at, path, *options, *now, rng)?;
@@ -222,12 +222,12 @@ impl Run<'_> {
 
     fn content(&mut self, job: &mut Job) -> Result<(), Errno> {
         let now = self.now;
-        match &mut job.ask {
-            Ask::Sync { file, promise } => {
+        match &mut job.request {
+            Request::Sync { file, promise } => {
                 let inode = self.node.inode(*file)?;
                 self.disk().keep(inode, promise.take())
             }
-            Ask::Allocate { file, offset, bytes } => {
+            Request::Allocate { file, offset, bytes } => {
                 let (inode, write, _) = self.open(*file)?;
                 if !write {
                     return Err(Errno::BAD_DESCRIPTOR);
@@ -235,14 +235,14 @@ impl Run<'_> {
                 let end = *offset + *bytes;
                 self.take_room(inode, end)
             }
-            Ask::Truncate { file, bytes } => {
+            Request::Truncate { file, bytes } => {
                 let (inode, write, _) = self.open(*file)?;
                 if !write {
                     return Err(Errno::INVALID);
                 }
                 self.disk().alter(inode, now, |content| content.truncate(*bytes))
             }
-            Ask::SetAttributes { file, mode, modified } => {
+            Request::SetAttributes { file, mode, modified } => {
                 let inode = self.node.inode(*file)?;
                 let meta = self.disk().meta_mut(inode);
                 meta.mode = *mode;
@@ -253,11 +253,11 @@ impl Run<'_> {
                 }
                 Ok(())
             }
-            Ask::Reflink { from, to } => {
+            Request::Reflink { from, to } => {
                 let (from, to) = (self.node.inode(*from)?, self.node.inode(*to)?);
                 self.reflink(from, to)
             }
-            Ask::Lock { file } => {
+            Request::Lock { file } => {
                 let inode = self.node.inode(*file)?;
                 let mine = (job.key.life, *file);
                 let meta = self.disk().meta_mut(inode);
@@ -297,15 +297,15 @@ impl Run<'_> {
     }
 
     /// Returns the file whose name an operation deletes or replaces, or that it moves to the trash.
-    fn victim_of(&mut self, ask: &Ask) -> Option<(String, Content)> {
+    fn victim_of(&mut self, request: &Request) -> Option<(String, Content)> {
         let folder = |raw: &i32| self.node.descriptors.get(raw).map(|descriptor| descriptor.path.as_str());
-        let (dir, name) = match ask {
+        let (dir, name) = match request {
             _ if self.node.deleted.is_none() => return None,
-            Ask::Unlink { dir, name } => (dir, name),
-            Ask::Rename { from_dir, from, to_dir, .. } if folder(to_dir)?.contains("/trash") => {
+            Request::Unlink { dir, name } => (dir, name),
+            Request::Rename { from_dir, from, to_dir, .. } if folder(to_dir)?.contains("/trash") => {
                 (from_dir, from)
             }
-            Ask::Rename { to_dir, to, taken: Taken::Replaced, .. } => (to_dir, to),
+            Request::Rename { to_dir, to, taken: Taken::Replaced, .. } => (to_dir, to),
             _ => return None,
         };
         let path = format!("{}/{}", folder(dir)?, String::from_utf8_lossy(name));
@@ -313,18 +313,18 @@ impl Run<'_> {
         Some((path, self.disk().content(inode).ok()?.clone()))
     }
 
-    fn names(&mut self, ask: &Ask) -> Result<(), Errno> {
-        let victim = self.victim_of(ask);
-        self.change_names(ask)?;
+    fn names(&mut self, request: &Request) -> Result<(), Errno> {
+        let victim = self.victim_of(request);
+        self.change_names(request)?;
         self.node.deleted.iter_mut().zip(victim).for_each(|(deleted, victim)| deleted.push(victim));
         Ok(())
     }
 
-    fn change_names(&mut self, ask: &Ask) -> Result<(), Errno> {
+    fn change_names(&mut self, request: &Request) -> Result<(), Errno> {
         let Self { node, rng, now } = self;
         let at = |raw: i32| node.inode(raw);
-        match ask {
-            Ask::Rename { from_dir, from, to_dir, to, taken } => {
+        match request {
+            Request::Rename { from_dir, from, to_dir, to, taken } => {
                 let (from, to) = ((at(*from_dir)?, &from[..]), (at(*to_dir)?, &to[..]));
                 match taken {
                     Taken::Replaced => node.disk.rename(from, to, rng),
@@ -332,7 +332,7 @@ impl Run<'_> {
                     Taken::Exchanged => node.disk.exchange(from, to, rng),
                 }
             }
-            Ask::Link { from_dir, from, to_dir, to } => {
+            Request::Link { from_dir, from, to_dir, to } => {
                 let (from, to) = ((at(*from_dir)?, &from[..]), (at(*to_dir)?, &to[..]));
                 if from.1.is_empty() {
                     node.disk.link_inode(from.0, to, rng)
@@ -340,15 +340,15 @@ impl Run<'_> {
                     node.disk.link(from, to, rng)
                 }
             }
-            Ask::Unlink { dir, name } => {
+            Request::Unlink { dir, name } => {
                 let dir = at(*dir)?;
                 node.disk.unlink(dir, name, rng)
             }
-            Ask::RemoveDir { dir, name } => {
+            Request::RemoveDir { dir, name } => {
                 let dir = at(*dir)?;
                 node.disk.remove_dir(dir, name, rng)
             }
-            Ask::MakeDir { dir, name } => {
+            Request::MakeDir { dir, name } => {
                 let dir = at(*dir)?;
                 node.disk.make_dir(dir, name, *now, rng).map(|_| ())
             }
@@ -356,24 +356,24 @@ impl Run<'_> {
         }
     }
 
-    fn question(&mut self, ask: &Ask) -> Result<Outcome, Errno> {
-        match ask {
-            Ask::Stat { file } => {
+    fn question(&mut self, request: &Request) -> Result<Outcome, Errno> {
+        match request {
+            Request::Stat { file } => {
                 let inode = self.node.inode(*file)?;
                 Ok(Outcome::Stat(self.disk().stat(inode)))
             }
-            Ask::StatName { dir, name } => {
+            Request::StatName { dir, name } => {
                 let dir = self.node.inode(*dir)?;
                 let inode = self.disk().named(dir, name)?;
                 Ok(Outcome::Stat(self.disk().stat(inode)))
             }
-            Ask::StatNames { dir, names } => {
+            Request::StatNames { dir, names } => {
                 let dir = self.node.inode(*dir)?;
                 let stat_of =
                     |name: &Vec<u8>| self.disk().named(dir, name).map(|inode| self.disk().stat(inode));
                 Ok(Outcome::Stats(names.iter().map(stat_of).collect()))
             }
-            Ask::List { dir, filter } => {
+            Request::List { dir, filter } => {
                 let inode = self.node.inode(*dir)?;
                 let mut names = self.disk().list(inode)?;
                 if let Some(filter) = filter {
@@ -382,23 +382,23 @@ impl Run<'_> {
                 }
                 Ok(Outcome::Names(names))
             }
-            Ask::Space { dir } => {
+            Request::Space { dir } => {
                 let inode = self.node.inode(*dir)?;
                 Ok(Outcome::Space(self.disk().space(inode)))
             }
-            Ask::Resident { .. } | Ask::Unwritten { .. } if !self.disk().options().cachestat => {
+            Request::Resident { .. } | Request::Unwritten { .. } if !self.disk().options().cachestat => {
                 Err(Errno::NOT_SUPPORTED)
             }
-            Ask::Resident { file, offset, bytes } => {
+            Request::Resident { file, offset, bytes } => {
                 let inode = self.node.inode(*file)?;
                 let resident = self.disk().content(inode)?.resident(*offset, *bytes);
                 Ok(Outcome::Count(resident as usize))
             }
-            Ask::Unwritten { file } => {
+            Request::Unwritten { file } => {
                 let inode = self.node.inode(*file)?;
                 Ok(Outcome::Count(self.disk().content(inode)?.unwritten()))
             }
-            Ask::Map { file, bytes } => {
+            Request::Map { file, bytes } => {
                 let inode = self.node.inode(*file)?;
                 let mut memory = vec![0; *bytes as usize].into_boxed_slice();
                 self.disk().content(inode)?.read(0, &mut memory, false)?;

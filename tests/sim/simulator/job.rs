@@ -25,7 +25,7 @@ pub type Path = Vec<u8>;
 
 /// A request with its handles as numbers.
 #[derive(Debug)]
-pub enum Ask {
+pub enum Request {
     OpenRoot { path: Path },
     Open { dir: i32, path: Path, options: OpenOptions, room: u64 },
     Close { raw: i32 },
@@ -134,7 +134,7 @@ pub struct Job {
     /// Token by which the core knows it.
     pub token: u64,
     /// Request.
-    pub ask: Ask,
+    pub request: Request,
     /// Kind of the request.
     pub kind: OpKind,
     /// Handles that keep the files open. They are dropped outside of the world, because the drop may submit a close.
@@ -151,47 +151,47 @@ pub struct Job {
     pub swallowed: bool,
 }
 
-type Parts = (OpKind, Ask, Vec<Rc<Handle>>, Option<(Buffer, Span)>);
+type Parts = (OpKind, Request, Vec<Rc<Handle>>, Option<(Buffer, Span)>);
 
 fn names(op: Op) -> Parts {
     let bytes = std::ffi::CString::into_bytes;
     match op {
         Op::Rename { from_dir, from, to_dir, to, taken } => {
             let (from, to) = (bytes(from), bytes(to));
-            let ask = Ask::Rename { from_dir: from_dir.raw(), from, to_dir: to_dir.raw(), to, taken };
-            (OpKind::Rename, ask, vec![from_dir, to_dir], None)
+            let request = Request::Rename { from_dir: from_dir.raw(), from, to_dir: to_dir.raw(), to, taken };
+            (OpKind::Rename, request, vec![from_dir, to_dir], None)
         }
         Op::Link { from_dir, from, to_dir, to } => {
             let (from, to) = (bytes(from), bytes(to));
-            let ask = Ask::Link { from_dir: from_dir.raw(), from, to_dir: to_dir.raw(), to };
-            (OpKind::Link, ask, vec![from_dir, to_dir], None)
+            let request = Request::Link { from_dir: from_dir.raw(), from, to_dir: to_dir.raw(), to };
+            (OpKind::Link, request, vec![from_dir, to_dir], None)
         }
-        Op::OpenRoot { path } => (OpKind::OpenRoot, Ask::OpenRoot { path: bytes(path) }, vec![], None),
+        Op::OpenRoot { path } => (OpKind::OpenRoot, Request::OpenRoot { path: bytes(path) }, vec![], None),
         Op::Open { dir, path, options } => {
-            let ask = Ask::Open { dir: dir.raw(), path: bytes(path), options, room: 0 };
-            (OpKind::Open, ask, vec![dir], None)
+            let request = Request::Open { dir: dir.raw(), path: bytes(path), options, room: 0 };
+            (OpKind::Open, request, vec![dir], None)
         }
         Op::Create { dir, name, direct, room, mode: _ } => {
             let options =
                 OpenOptions { write: true, create: true, exclusive: true, direct, ..OpenOptions::default() };
-            let ask = Ask::Open { dir: dir.raw(), path: bytes(name), options, room };
-            (OpKind::Open, ask, vec![dir], None)
+            let request = Request::Open { dir: dir.raw(), path: bytes(name), options, room };
+            (OpKind::Open, request, vec![dir], None)
         }
         Op::StatName { dir, name } => {
-            (OpKind::StatName, Ask::StatName { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
+            (OpKind::StatName, Request::StatName { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
         }
         Op::StatNames { dir, names } => {
             let names = names.iter().cloned().map(bytes).collect();
-            (OpKind::StatNames, Ask::StatNames { dir: dir.raw(), names }, vec![dir], None)
+            (OpKind::StatNames, Request::StatNames { dir: dir.raw(), names }, vec![dir], None)
         }
         Op::Unlink { dir, name } => {
-            (OpKind::Unlink, Ask::Unlink { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
+            (OpKind::Unlink, Request::Unlink { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
         }
         Op::RemoveDir { dir, name } => {
-            (OpKind::RemoveDir, Ask::RemoveDir { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
+            (OpKind::RemoveDir, Request::RemoveDir { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
         }
         Op::MakeDir { dir, name } => {
-            (OpKind::MakeDir, Ask::MakeDir { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
+            (OpKind::MakeDir, Request::MakeDir { dir: dir.raw(), name: bytes(name) }, vec![dir], None)
         }
         other => files(other),
     }
@@ -199,41 +199,43 @@ fn names(op: Op) -> Parts {
 
 fn files(op: Op) -> Parts {
     match op {
-        Op::Close { raw, .. } => (OpKind::Close, Ask::Close { raw }, vec![], None),
+        Op::Close { raw, .. } => (OpKind::Close, Request::Close { raw }, vec![], None),
         Op::Read { file, buffer, span, offset } => {
-            (OpKind::Read, Ask::Read { file: file.raw(), offset }, vec![file], Some((buffer, span)))
+            (OpKind::Read, Request::Read { file: file.raw(), offset }, vec![file], Some((buffer, span)))
         }
         Op::Write { file, buffer, span, offset, flushed } => {
             assert!(
                 !flushed,
                 "the write and its flush are two requests here, so that a fault can meet either"
             );
-            (OpKind::Write, Ask::Write { file: file.raw(), offset }, vec![file], Some((buffer, span)))
+            (OpKind::Write, Request::Write { file: file.raw(), offset }, vec![file], Some((buffer, span)))
         }
         Op::Sync { file, data_only: _ } => {
-            (OpKind::Sync, Ask::Sync { file: file.raw(), promise: None }, vec![file], None)
+            (OpKind::Sync, Request::Sync { file: file.raw(), promise: None }, vec![file], None)
         }
         Op::Allocate { file, offset, bytes } => {
-            (OpKind::Allocate, Ask::Allocate { file: file.raw(), offset, bytes }, vec![file], None)
+            (OpKind::Allocate, Request::Allocate { file: file.raw(), offset, bytes }, vec![file], None)
         }
         Op::Truncate { file, bytes } => {
-            (OpKind::Truncate, Ask::Truncate { file: file.raw(), bytes }, vec![file], None)
+            (OpKind::Truncate, Request::Truncate { file: file.raw(), bytes }, vec![file], None)
         }
         // Fault plans treat every change of an inode's metadata alike.
         Op::SetAttributes { file, mode, modified, owner: _ } => {
-            (OpKind::Truncate, Ask::SetAttributes { file: file.raw(), mode, modified }, vec![file], None)
+            (OpKind::Truncate, Request::SetAttributes { file: file.raw(), mode, modified }, vec![file], None)
         }
-        Op::Stat { file } => (OpKind::Stat, Ask::Stat { file: file.raw() }, vec![file], None),
-        Op::List { dir, filter } => (OpKind::List, Ask::List { dir: dir.raw(), filter }, vec![dir], None),
-        Op::Space { dir } => (OpKind::Space, Ask::Space { dir: dir.raw() }, vec![dir], None),
-        Op::Lock { file } => (OpKind::Lock, Ask::Lock { file: file.raw() }, vec![file], None),
+        Op::Stat { file } => (OpKind::Stat, Request::Stat { file: file.raw() }, vec![file], None),
+        Op::List { dir, filter } => (OpKind::List, Request::List { dir: dir.raw(), filter }, vec![dir], None),
+        Op::Space { dir } => (OpKind::Space, Request::Space { dir: dir.raw() }, vec![dir], None),
+        Op::Lock { file } => (OpKind::Lock, Request::Lock { file: file.raw() }, vec![file], None),
         Op::Resident { file, offset, bytes } => {
-            (OpKind::Resident, Ask::Resident { file: file.raw(), offset, bytes }, vec![file], None)
+            (OpKind::Resident, Request::Resident { file: file.raw(), offset, bytes }, vec![file], None)
         }
-        Op::Unwritten { file } => (OpKind::Resident, Ask::Unwritten { file: file.raw() }, vec![file], None),
-        Op::Map { file, bytes } => (OpKind::Map, Ask::Map { file: file.raw(), bytes }, vec![file], None),
+        Op::Unwritten { file } => {
+            (OpKind::Resident, Request::Unwritten { file: file.raw() }, vec![file], None)
+        }
+        Op::Map { file, bytes } => (OpKind::Map, Request::Map { file: file.raw(), bytes }, vec![file], None),
         Op::Reflink { from, to } => {
-            (OpKind::Reflink, Ask::Reflink { from: from.raw(), to: to.raw() }, vec![from, to], None)
+            (OpKind::Reflink, Request::Reflink { from: from.raw(), to: to.raw() }, vec![from, to], None)
         }
         other => sockets(other),
     }
@@ -242,29 +244,32 @@ fn files(op: Op) -> Parts {
 fn sockets(op: Op) -> Parts {
     match op {
         Op::Listen { address, backlog, .. } => {
-            (OpKind::Listen, Ask::Listen { address, backlog }, vec![], None)
+            (OpKind::Listen, Request::Listen { address, backlog }, vec![], None)
         }
         Op::Accept { listener } => {
-            (OpKind::Accept, Ask::Accept { listener: listener.raw() }, vec![listener], None)
+            (OpKind::Accept, Request::Accept { listener: listener.raw() }, vec![listener], None)
         }
-        Op::Connect { address, options: _ } => (OpKind::Connect, Ask::Connect { address }, vec![], None),
-        Op::Receive { socket, buffer, span, all } => {
-            (OpKind::Receive, Ask::Receive { socket: socket.raw(), all }, vec![socket], Some((buffer, span)))
-        }
+        Op::Connect { address, options: _ } => (OpKind::Connect, Request::Connect { address }, vec![], None),
+        Op::Receive { socket, buffer, span, all } => (
+            OpKind::Receive,
+            Request::Receive { socket: socket.raw(), all },
+            vec![socket],
+            Some((buffer, span)),
+        ),
         Op::Send { socket, buffer, span, more: _ } => {
-            (OpKind::Send, Ask::Send { socket: socket.raw() }, vec![socket], Some((buffer, span)))
+            (OpKind::Send, Request::Send { socket: socket.raw() }, vec![socket], Some((buffer, span)))
         }
         Op::SendZeroCopy { socket, buffer, span } => {
-            let ask = Ask::SendZeroCopy { socket: socket.raw(), loopback: false };
-            (OpKind::SendZeroCopy, ask, vec![socket], Some((buffer, span)))
+            let request = Request::SendZeroCopy { socket: socket.raw(), loopback: false };
+            (OpKind::SendZeroCopy, request, vec![socket], Some((buffer, span)))
         }
         Op::SendFile { socket, file, offset, bytes } => {
-            let ask = Ask::SendFile { socket: socket.raw(), file: file.raw(), offset, bytes };
-            (OpKind::SendFile, ask, vec![socket, file], None)
+            let request = Request::SendFile { socket: socket.raw(), file: file.raw(), offset, bytes };
+            (OpKind::SendFile, request, vec![socket, file], None)
         }
-        Op::Room { socket } => (OpKind::Room, Ask::Room { socket: socket.raw() }, vec![socket], None),
+        Op::Room { socket } => (OpKind::Room, Request::Room { socket: socket.raw() }, vec![socket], None),
         Op::Shutdown { socket } => {
-            (OpKind::Shutdown, Ask::Shutdown { socket: socket.raw() }, vec![socket], None)
+            (OpKind::Shutdown, Request::Shutdown { socket: socket.raw() }, vec![socket], None)
         }
         other => unreachable!("an operation that the simulator does not know: {other:?}"),
     }
@@ -277,13 +282,13 @@ impl Job {
     /// If the span lies outside of the buffer.
     #[must_use]
     pub fn new(key: CoreKey, token: u64, op: Op) -> Self {
-        let (kind, ask, handles, transfer) = names(op);
+        let (kind, request, handles, transfer) = names(op);
         let (buffer, span) = transfer.map_or((None, 0..0), |(buffer, span)| (Some(buffer), span));
         if let Some(buffer) = &buffer {
             let fits = span.start <= span.end && span.end <= buffer.capacity();
             assert!(fits, "{kind:?} of {span:?} in a buffer of {} bytes", buffer.capacity());
         }
-        Self { key, token, ask, kind, handles, buffer, span, moved: 0, sum: 0, swallowed: false }
+        Self { key, token, request, kind, handles, buffer, span, moved: 0, sum: 0, swallowed: false }
     }
 
     /// Returns the range of the buffer that is not transferred yet.

@@ -3,7 +3,7 @@
 use ringway::ids::{Nanos, NodeId};
 
 use super::disk::Loss;
-use super::job::{Ask, CoreKey, Job};
+use super::job::{CoreKey, Job, Request};
 use super::node::{Descriptor, Node, State, Target};
 use super::world::{CoreSide, Event, World};
 
@@ -119,40 +119,43 @@ impl Node {
     pub fn path_of(&self, job: &Job) -> String {
         let base = |raw: &i32| self.descriptors.get(raw).map_or("?", |descriptor| descriptor.path.as_str());
         let below = |dir: &i32, name: &[u8]| format!("{}/{}", base(dir), String::from_utf8_lossy(name));
-        match &job.ask {
-            Ask::OpenRoot { path } => String::from_utf8_lossy(path).into_owned(),
-            Ask::Open { dir, path, .. } if path == b"." => base(dir).to_owned(),
-            Ask::Open { dir, path, .. } => below(dir, path),
-            Ask::StatName { dir, name }
-            | Ask::Unlink { dir, name }
-            | Ask::RemoveDir { dir, name }
-            | Ask::MakeDir { dir, name } => below(dir, name),
-            Ask::Rename { from_dir, from, to_dir, to, .. } | Ask::Link { from_dir, from, to_dir, to } => {
+        match &job.request {
+            Request::OpenRoot { path } => String::from_utf8_lossy(path).into_owned(),
+            Request::Open { dir, path, .. } if path == b"." => base(dir).to_owned(),
+            Request::Open { dir, path, .. } => below(dir, path),
+            Request::StatName { dir, name }
+            | Request::Unlink { dir, name }
+            | Request::RemoveDir { dir, name }
+            | Request::MakeDir { dir, name } => below(dir, name),
+            Request::Rename { from_dir, from, to_dir, to, .. }
+            | Request::Link { from_dir, from, to_dir, to } => {
                 format!("{} {}", below(from_dir, from), below(to_dir, to))
             }
-            Ask::Reflink { to, .. } => base(to).to_owned(),
-            Ask::Close { raw } => base(raw).to_owned(),
-            Ask::Read { file, .. }
-            | Ask::Write { file, .. }
-            | Ask::Sync { file, .. }
-            | Ask::Allocate { file, .. }
-            | Ask::Truncate { file, .. }
-            | Ask::SetAttributes { file, .. }
-            | Ask::Stat { file }
-            | Ask::Lock { file }
-            | Ask::Resident { file, .. }
-            | Ask::Unwritten { file }
-            | Ask::SendFile { file, .. }
-            | Ask::Map { file, .. } => base(file).to_owned(),
-            Ask::StatNames { dir, .. } | Ask::List { dir, .. } | Ask::Space { dir } => base(dir).to_owned(),
-            Ask::Listen { .. }
-            | Ask::Accept { .. }
-            | Ask::Connect { .. }
-            | Ask::Receive { .. }
-            | Ask::Send { .. }
-            | Ask::SendZeroCopy { .. }
-            | Ask::Room { .. }
-            | Ask::Shutdown { .. } => String::new(),
+            Request::Reflink { to, .. } => base(to).to_owned(),
+            Request::Close { raw } => base(raw).to_owned(),
+            Request::Read { file, .. }
+            | Request::Write { file, .. }
+            | Request::Sync { file, .. }
+            | Request::Allocate { file, .. }
+            | Request::Truncate { file, .. }
+            | Request::SetAttributes { file, .. }
+            | Request::Stat { file }
+            | Request::Lock { file }
+            | Request::Resident { file, .. }
+            | Request::Unwritten { file }
+            | Request::SendFile { file, .. }
+            | Request::Map { file, .. } => base(file).to_owned(),
+            Request::StatNames { dir, .. } | Request::List { dir, .. } | Request::Space { dir } => {
+                base(dir).to_owned()
+            }
+            Request::Listen { .. }
+            | Request::Accept { .. }
+            | Request::Connect { .. }
+            | Request::Receive { .. }
+            | Request::Send { .. }
+            | Request::SendZeroCopy { .. }
+            | Request::Room { .. }
+            | Request::Shutdown { .. } => String::new(),
         }
     }
 }

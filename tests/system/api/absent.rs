@@ -49,14 +49,14 @@ impl Handles {
     }
 
     fn errors(&self) -> Vec<(&'static str, String)> {
-        let ask = patient(Durability::Committed);
+        let options = patient(Durability::Committed);
         vec![
             ("view.find", text(self.view.find(SegmentFilter::All, None).wait())),
             ("view.open", text(self.view.open("a").wait())),
             ("tail.wait_majority", text(self.tail.wait_majority(SHORT).wait())),
             ("tail.wait_durable", text(self.tail.wait_durable(1, SHORT).wait())),
             ("tail.cut", text(self.tail.cut(0).wait())),
-            ("tail.seal", text(self.tail.seal(NewSegment::at("t"), ask).wait())),
+            ("tail.seal", text(self.tail.seal(NewSegment::at("t"), options).wait())),
             ("log.append", text(self.log.append(b"more").wait())),
             ("log.rotate", text(self.log.rotate().wait())),
             ("log.trim", text(self.log.trim(LogPosition::default()).wait())),
@@ -70,18 +70,18 @@ fn text<T>(answer: Result<T, impl Display>) -> String {
 
 /// Makes every call of a shard that sends a request, and returns the errors.
 fn errors(engine: &Engine, shard: &Shard, cursor: EventCursor) -> Vec<(&'static str, String)> {
-    let (ask, paths) = (patient(Durability::Committed), || vec!["a".to_owned()]);
+    let (options, paths) = (patient(Durability::Committed), || vec!["a".to_owned()]);
     let (put, any) = (|| Change::register("a"), NodeId(1));
     let tails = shard.tails().wait().expect("it has no error for that");
     vec![
         ("check_open", text(shard.check_open().wait())),
-        ("register", text(shard.register_file("a", ask).wait())),
-        ("delete", text(shard.delete("a", "", ask).wait())),
-        ("apply_if", text(shard.apply_if([], [put()], ask).wait())),
-        ("apply_once", text(shard.apply_once("token", [], [put()], ask).wait())),
-        ("compact", text(shard.compact("job", Vec::new(), paths(), ask).wait())),
+        ("register", text(shard.register_file("a", options).wait())),
+        ("delete", text(shard.delete("a", "", options).wait())),
+        ("apply_if", text(shard.apply_if([], [put()], options).wait())),
+        ("apply_once", text(shard.apply_once("token", [], [put()], options).wait())),
+        ("compact", text(shard.compact("job", Vec::new(), paths(), options).wait())),
         ("are_registered", text(shard.are_registered(paths(), SHORT).wait())),
-        ("checkpoint", text(shard.checkpoint(Arc::new(Idle), PATIENCE, ask).wait())),
+        ("checkpoint", text(shard.checkpoint(Arc::new(Idle), PATIENCE, options).wait())),
         ("wait_installed", text(shard.wait_installed(LogIndex(1), SHORT).wait())),
         ("segments", text(shard.segments(None, 1).or_elsewhere().wait())),
         ("find", text(shard.find(SegmentFilter::All, None).or_elsewhere().wait())),
@@ -242,13 +242,14 @@ fn an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
     let mut adapters: Vec<_> = (1..=3).map(adapter).collect();
     set_copies(&nodes, 1);
     let away = without(&nodes, 0, 2)[1];
-    let (shard, adapter, ask) = (nodes.shard(away), &mut adapters[away - 1], patient(Durability::Committed));
+    let (shard, adapter, options) =
+        (nodes.shard(away), &mut adapters[away - 1], patient(Durability::Committed));
     until("the copy is deleted", || !shard.directory().join("a").exists());
-    let refused = block_on(adapter.commit(&shard, ask));
+    let refused = block_on(adapter.commit(&shard, options));
     assert!(matches!(refused, Err(CommitError::Change(ChangeError::Elsewhere(_)))), "{refused:?}");
     set_copies(&nodes, 3);
     until("the file is back", || {
-        let _any_outcome = block_on(adapter.commit(&shard, ask.within(SHORT)));
+        let _any_outcome = block_on(adapter.commit(&shard, options.within(SHORT)));
         shard.open_file("a").wait().is_ok()
     });
     assert_eq!(shard.are_registered(vec!["a".to_owned()], PATIENCE).wait(), Ok(vec![true]));
@@ -259,10 +260,10 @@ fn an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
 #[ignore = "CI tier"]
 fn slow_an_adapter_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {
     let mut nodes = Nodes::new(3);
-    let ask = patient(Durability::Committed);
+    let change_options = patient(Durability::Committed);
     let mut adapter = block_on(DirectoryAdapter::of(&nodes.shard(3), SealRule::All)).expect("it is open");
     seal(&nodes.shard(3), "a", b"x");
-    block_on(adapter.commit(&nodes.shard(3), ask)).expect("committed").expect("news");
+    block_on(adapter.commit(&nodes.shard(3), change_options)).expect("committed").expect("news");
     (1..=3).for_each(|node| nodes.stop(node));
     for node in [1, 2] {
         fs::remove_dir_all(nodes.root(node).join("shard-0000")).expect("it exists");
@@ -275,7 +276,7 @@ fn slow_an_adapter_registers_the_files_again_that_a_recovery_of_its_shard_has_lo
     });
     nodes.open(3);
     until("the file is registered again", || {
-        let _any_outcome = block_on(adapter.commit(&nodes.shard(3), ask.within(SHORT * 10)));
+        let _any_outcome = block_on(adapter.commit(&nodes.shard(3), change_options.within(SHORT * 10)));
         nodes.shard(1).open_file("a").wait().is_ok()
     });
 }

@@ -28,16 +28,16 @@ fn each_cut_is_one_batch_of_what_was_added_updated_and_deleted_on_every_node() {
     let nodes = Nodes::new(3);
     let shard = nodes.shard(2);
     let mut adapter = block_on(DirectoryAdapter::of(&shard, SealRule::All)).expect("it runs");
-    let ask = patient(Durability::Landed(3));
+    let options = patient(Durability::Landed(3));
     ["a", "b", "deep/c"].iter().for_each(|path| seal(&shard, path, b"first"));
-    let first = block_on(adapter.commit(&shard, ask)).expect("committed").expect("there is news");
+    let first = block_on(adapter.commit(&shard, options)).expect("committed").expect("there is news");
     assert!(first.segments.iter().all(|id| id.index == first.index), "one entry: {first:?}");
     assert_eq!((first.segments.len(), first.reached), (3, true));
-    assert!(block_on(adapter.commit(&shard, ask)).expect("still").is_none(), "nothing has changed");
+    assert!(block_on(adapter.commit(&shard, options)).expect("still").is_none(), "nothing has changed");
     seal(&shard, "a", b"second, longer");
     fs::remove_file(shard.directory().join("b")).expect("removed");
     seal(&shard, "d", b"new");
-    let second = block_on(adapter.commit(&shard, ask)).expect("committed").expect("there is news");
+    let second = block_on(adapter.commit(&shard, options)).expect("committed").expect("there is news");
     assert!(second.segments.iter().all(|id| id.index == second.index), "one entry: {second:?}");
     for node in 1..=3 {
         let replica = nodes.shard(node);
@@ -73,29 +73,29 @@ fn a_file_counts_as_sealed_only_after_the_whole_quiet_time() {
     let shard = nodes.shard(1);
     let quiet = Duration::from_millis(300);
     let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::Quiet(quiet), []);
-    let ask = patient(Durability::Committed);
+    let options = patient(Durability::Committed);
     seal(&shard, "a", b"x");
     let early = adapter.cut().expect("still");
     assert_eq!(early.changes.is_empty(), early.unsealed == ["a"], "{early:?}");
-    until("it is quiet", || block_on(adapter.commit(&shard, ask)).expect("no error").is_some());
+    until("it is quiet", || block_on(adapter.commit(&shard, options)).expect("no error").is_some());
     assert_eq!(paths(&shard), listed(&[("a", 1)]));
 }
 
 #[test]
 fn a_new_adapter_begins_with_what_the_manifest_has_and_registers_nothing_twice() {
     let mut nodes = Nodes::new(1);
-    let ask = patient(Durability::Committed);
+    let options = patient(Durability::Committed);
     let shard = nodes.shard(1);
     let mut adapter = block_on(DirectoryAdapter::of(&shard, SealRule::All)).expect("it runs");
     ["a", "b"].iter().for_each(|path| seal(&shard, path, b"same"));
-    block_on(adapter.commit(&shard, ask)).expect("committed").expect("news");
+    block_on(adapter.commit(&shard, options)).expect("committed").expect("news");
     nodes.stop(1);
     fs::remove_file(nodes.root(1).join("shard-0000/segments/b")).expect("removed while it was down");
     nodes.open(1);
     let shard = nodes.shard(1);
     until("the manifest is applied again", || paths(&shard).len() == 2);
     let mut adapter = block_on(DirectoryAdapter::of(&shard, SealRule::All)).expect("it runs");
-    block_on(adapter.commit(&shard, ask)).expect("committed").expect("news");
+    block_on(adapter.commit(&shard, options)).expect("committed").expect("news");
     assert_eq!(paths(&shard), listed(&[("a", 1)]), "the same content is the same version");
 }
 
@@ -138,19 +138,19 @@ fn a_cut_whose_batch_does_not_happen_says_why_and_comes_again_with_the_next() {
     let shard = nodes.shard(1);
     let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::All, []);
     seal(&shard, "a", b"x");
-    let mut refused = |ask| match block_on(adapter.commit(&shard, ask)) {
+    let mut refused = |options| match block_on(adapter.commit(&shard, options)) {
         Err(CommitError::Change(error)) => error,
         other => panic!("{other:?}"),
     };
     let short = patient(Durability::Committed).within(Duration::from_millis(50));
     assert_eq!(refused(short), ChangeError::NoLeader { last: None });
     nodes.engine(1).bootstrap().wait().expect("founded");
-    let ask = patient(Durability::Committed);
-    block_on(adapter.commit(&shard, ask)).expect("committed").expect("the same once more");
+    let options = patient(Durability::Committed);
+    block_on(adapter.commit(&shard, options)).expect("committed").expect("the same once more");
     assert_eq!(paths(&shard), listed(&[("a", 1)]));
     seal(&shard, "b", b"x");
     nodes.stop(1);
-    let stopped = block_on(adapter.commit(&shard, ask));
+    let stopped = block_on(adapter.commit(&shard, options));
     assert!(matches!(stopped, Err(CommitError::Change(ChangeError::Stopped))), "{stopped:?}");
 }
 
@@ -162,11 +162,11 @@ fn a_file_that_changed_after_the_cut_is_refused_and_the_next_cut_has_it() {
     seal(&shard, "a", b"as it was");
     let mut cut = adapter.cut().expect("still");
     seal(&shard, "a", b"as it became");
-    let ask = patient(Durability::Committed);
-    let refused = shard.batch(std::mem::take(&mut cut.changes), ask).wait();
+    let options = patient(Durability::Committed);
+    let refused = shard.batch(std::mem::take(&mut cut.changes), options).wait();
     assert_eq!(refused, Err(ChangeError::Changed { path: "a".to_owned() }));
     assert!(paths(&shard).is_empty());
-    block_on(adapter.commit(&shard, ask)).expect("committed").expect("news");
+    block_on(adapter.commit(&shard, options)).expect("committed").expect("news");
     assert_eq!(paths(&shard), listed(&[("a", 1)]));
 }
 
@@ -175,10 +175,10 @@ fn a_file_that_changed_after_the_cut_is_refused_and_the_next_cut_has_it() {
 #[test]
 fn a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() {
     let mut nodes = Nodes::new(3);
-    let ask = patient(Durability::Landed(3));
+    let options = patient(Durability::Landed(3));
     let mut first = block_on(DirectoryAdapter::of(&nodes.shard(1), SealRule::All)).expect("it runs");
     seal(&nodes.shard(1), "a", &[7; 20_000]);
-    block_on(first.commit(&nodes.shard(1), ask)).expect("committed").expect("news");
+    block_on(first.commit(&nodes.shard(1), options)).expect("committed").expect("news");
     let mut adapter = block_on(DirectoryAdapter::of(&nodes.shard(2), SealRule::All)).expect("it runs");
     let file = nodes.shard(2).directory().join("a");
     nodes.stop(2);
@@ -188,13 +188,13 @@ fn a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() {
     std::os::unix::fs::symlink("nowhere", file.join("link")).expect("made");
     nodes.open(2);
     let shard = nodes.shard(2);
-    assert!(block_on(adapter.commit(&shard, ask)).expect("no error").is_none());
+    assert!(block_on(adapter.commit(&shard, options)).expect("no error").is_none());
     assert_eq!(paths(&shard), listed(&[("a", 1)]));
     assert_eq!(Vec::from_iter(adapter.spared()), ["a"]);
     fs::remove_dir_all(&file).expect("removed");
     shard.sync(PATIENCE).wait().expect("the file comes");
     fs::remove_file(&file).expect("the engine removes it");
-    block_on(adapter.commit(&shard, ask)).expect("committed").expect("news");
+    block_on(adapter.commit(&shard, options)).expect("committed").expect("news");
     assert!(adapter.spared().is_empty());
     assert!(paths(&shard).is_empty());
 }

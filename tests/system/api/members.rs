@@ -89,7 +89,7 @@ fn a_leader_that_is_removed_hands_over_and_may_come_again() {
     let writer = Writer::start(nodes.shard(other));
     let gone = nodes.engine(leader).remove_member(NodeId(leader as u64), PATIENCE).wait();
     assert_eq!(gone, Ok(()), "asked of itself");
-    until("it has no seat", || member(nodes.engine(other), leader as u64).is_none());
+    until("it is no member", || member(nodes.engine(other), leader as u64).is_none());
     until("it hears of it", || {
         let status = nodes.engine(leader).status().wait().expect("it runs");
         !status.ready && status.not_ready.iter().any(|why| why.contains("removed this node"))

@@ -75,8 +75,8 @@ fn without_a_leader_nothing_is_sent_and_the_error_says_so() {
     nodes.open(1);
     let shard = nodes.shard(1);
     seal(&shard, "a", b"x");
-    let ask = ChangeOptions::default().within(Duration::from_millis(100));
-    let error = shard.register(NewSegment::at("a"), ask).wait().expect_err("nobody leads");
+    let options = ChangeOptions::default().within(Duration::from_millis(100));
+    let error = shard.register(NewSegment::at("a"), options).wait().expect_err("nobody leads");
     assert_eq!(error, ChangeError::NoLeader { last: None });
     assert!(error.is_retryable());
     nodes.engine(1).bootstrap().wait().expect("founded");
@@ -112,8 +112,8 @@ fn slow_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and_al
     register(&shard, "before", b"x");
     nodes.stop(2);
     nodes.stop(3);
-    let ask = ChangeOptions::default().within(Duration::from_millis(1_500));
-    let waiting: Vec<_> = (0..3_000).map(|_| shard.delete("none", "", ask)).collect();
+    let options = ChangeOptions::default().within(Duration::from_millis(1_500));
+    let waiting: Vec<_> = (0..3_000).map(|_| shard.delete("none", "", options)).collect();
     let errors: Vec<_> = waiting.into_iter().map(|reply| reply.wait().expect_err("no quorum")).collect();
     assert!(
         errors.iter().all(ChangeError::is_retryable),

@@ -92,9 +92,9 @@ async fn lie(secret: Vec<u8>, answers: Answers, tell: mpsc::Sender<SocketAddr>) 
     while let Some(next) = incoming.receive().await {
         let (mut stream, mut place) = (next.stream, 0_u64);
         while let Ok(message) = stream.receive().await {
-            let Ok(Body::ListPage(ask)) = message.decode() else { break };
+            let Ok(Body::ListPage(page_request)) = message.decode() else { break };
             place += 1;
-            let request = ask.request;
+            let request = page_request.request;
             let sent = match answers(place) {
                 Some((page, next)) => {
                     let (end, next) = (next.is_empty(), Cursor(&next));

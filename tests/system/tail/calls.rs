@@ -26,16 +26,16 @@ fn named(holders: Holders) -> Vec<u64> {
 #[test]
 fn every_change_is_carried_out_although_its_reply_is_dropped() {
     let nodes = Nodes::new(1);
-    let (engine, shard, ask) = (nodes.engine(1), nodes.shard(1), patient(Durability::Committed));
+    let (engine, shard, options) = (nodes.engine(1), nodes.shard(1), patient(Durability::Committed));
     ["deleted", "source", "updated"].into_iter().for_each(|path| _ = register(&shard, path, b"old"));
     let new = ["if", "merged", "once", "queued", "registered", "updated"];
     new.into_iter().for_each(|path| seal(&shard, path, b"new content"));
-    drop(shard.register_file("registered", ask));
-    drop(shard.update_file("updated", ask));
-    drop(shard.delete("deleted", "done", ask));
-    drop(shard.apply_if([Condition::not_registered("if")], [Change::register("if")], ask));
-    drop(shard.apply_once("token", [], [Change::register("once")], ask));
-    drop(shard.compact("job", vec![NewSegment::at("merged")], vec!["source".to_owned()], ask));
+    drop(shard.register_file("registered", options));
+    drop(shard.update_file("updated", options));
+    drop(shard.delete("deleted", "done", options));
+    drop(shard.apply_if([Condition::not_registered("if")], [Change::register("if")], options));
+    drop(shard.apply_once("token", [], [Change::register("once")], options));
+    drop(shard.compact("job", vec![NewSegment::at("merged")], vec!["source".to_owned()], options));
     drop(shard.enqueue(Change::register("queued")));
     until("all changes are applied", || {
         paths(&shard) == new && shard.open_file("updated").wait().is_ok_and(|found| found.bytes == 11)
@@ -46,7 +46,7 @@ fn every_change_is_carried_out_although_its_reply_is_dropped() {
     log.file.set_len(4).expect("cut");
     drop(log.tail.cut(4));
     until("the file is cut", || shard.tails().wait().expect("it runs").tails[0].place.offset == 4);
-    drop(log.tail.seal(NewSegment::at(PATH), ask));
+    drop(log.tail.seal(NewSegment::at(PATH), options));
     drop(log);
     drop(shard.open_tail("abandoned", TailOptions::default().within(PATIENCE)).wait().expect("a quorum"));
     drop(shard.remove_tail("abandoned", PATIENCE));
@@ -149,7 +149,7 @@ fn a_node_that_is_being_removed_opens_no_file_and_still_serves_readers() {
 #[test]
 fn a_reader_learns_that_its_path_is_bad_or_its_file_has_ended() {
     let nodes = Nodes::new(2);
-    let (shard, replica, ask) = (nodes.shard(1), nodes.shard(2), patient(Durability::Committed));
+    let (shard, replica, options) = (nodes.shard(1), nodes.shard(2), patient(Durability::Committed));
     for path in ["../up", "", "/etc", "a//b"] {
         let refused = block_on(replica.follow_tail(path).next(NEVER));
         assert!(matches!(refused, Err(FollowError::Path { .. })), "{path:?}: {refused:?}");
@@ -167,8 +167,8 @@ fn a_reader_learns_that_its_path_is_bad_or_its_file_has_ended() {
         let mut reader = replica.follow_tail(PATH);
         read_to(&mut reader, &mut Vec::new(), log.len);
         if is_sealed {
-            log.tail.seal(NewSegment::at(PATH), ask).wait().expect("registered");
-            shard.delete(PATH, "done", ask).wait().expect("committed");
+            log.tail.seal(NewSegment::at(PATH), options).wait().expect("registered");
+            shard.delete(PATH, "done", options).wait().expect("committed");
             replica.sync(PATIENCE).wait().expect("a leader");
             assert_eq!(block_on(reader.next(NEVER)), Err(FollowError::Removed));
         } else {

@@ -24,11 +24,11 @@ fn a_change_of_an_open_path_says_what_to_do_and_holds_no_queue_up() {
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(3);
     log.durable(2);
-    let ask = patient(Durability::Committed);
+    let options = patient(Durability::Committed);
     // Node 2 has no file under the path.
     for shard in [nodes.shard(1), nodes.shard(2)] {
         for change in [Change::register(PATH), Change::Update(PATH.into()), Change::delete(PATH, "done")] {
-            let refused = shard.apply([change.clone()], ask).wait().expect_err("the file grows");
+            let refused = shard.apply([change.clone()], options).wait().expect_err("the file grows");
             assert!(matches!(refused, ChangeError::Refused { ordinal: Some(0), .. }), "{refused:?}");
             assert!(refused.to_string().contains("seal or remove"), "{refused}");
             shard.enqueue(change).wait().expect("there is room");
@@ -41,13 +41,13 @@ fn a_change_of_an_open_path_says_what_to_do_and_holds_no_queue_up() {
         assert!(is_registered(&shard, "other"));
     }
     log.append(3);
-    log.tail.seal(NewSegment::at(PATH), ask).wait().expect("the file is unharmed");
+    log.tail.seal(NewSegment::at(PATH), options).wait().expect("the file is unharmed");
 }
 
 #[test]
 fn an_adapter_leaves_out_the_file_of_a_writer_and_of_a_former_writer() {
     let nodes = Nodes::new(2);
-    let (shard, ask) = (nodes.shard(1), patient(Durability::Landed(2)));
+    let (shard, options) = (nodes.shard(1), patient(Durability::Landed(2)));
     let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::All, []);
     let mut log = Log::open(&shard, 0);
     log.append(3);
@@ -62,10 +62,10 @@ fn an_adapter_leaves_out_the_file_of_a_writer_and_of_a_former_writer() {
     next.durable(2);
     // The former engine has not noticed the new one.
     fs::write(shard.directory().join(PATH), b"stale").expect("written");
-    let done = block_on(adapter.commit(&shard, ask)).expect("committed").expect("there is news");
+    let done = block_on(adapter.commit(&shard, options)).expect("committed").expect("there is news");
     assert_eq!(done.segments.len(), 1);
-    next.tail.seal(NewSegment::at(PATH), ask).wait().expect("registered");
-    block_on(adapter.commit(&shard, ask)).expect("the sealed file is no obstacle");
+    next.tail.seal(NewSegment::at(PATH), options).wait().expect("registered");
+    block_on(adapter.commit(&shard, options)).expect("the sealed file is no obstacle");
     assert_eq!(shard.open_file(PATH).wait().expect("landed").bytes, next.len);
 }
 

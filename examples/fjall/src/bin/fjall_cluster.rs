@@ -81,8 +81,8 @@ fn replicate(
         let began = Instant::now();
         // With all nodes up, wait until the cut has landed on all three. With one node down, two of three can still
         // commit.
-        let ask = if third.is_some() { landed(3, 10) } else { ChangeOptions::default() };
-        let cut = source.cut(load, ask)?;
+        let options = if third.is_some() { landed(3, 10) } else { ChangeOptions::default() };
+        let cut = source.cut(load, options)?;
         let (index, on) = (cut.committed.index, cut.committed.landed);
         println!("{}: log index {index}, on {on} nodes after {:?}", cut.name, began.elapsed());
         last = Some(cut);

@@ -83,9 +83,9 @@ fn a_replica_killed_under_load_comes_back_and_every_copy_opens_and_equals_the_so
     let live = base.path().join("live");
     let load = Load::new(&live).expect("a database");
     let mut source = Source::new(&live, first.shard(SHARD).expect("the shard")).expect("it runs");
-    let mut next = |ask: ChangeOptions| {
+    let mut next = |options: ChangeOptions| {
         wait_for_batches(&load, 60);
-        source.cut(&load, ask).expect("a committed cut")
+        source.cut(&load, options).expect("a committed cut")
     };
     let same = |places: &[Place], cut: &Named| {
         for place in places {

@@ -200,7 +200,7 @@ impl Run {
             return Some((node, Effect::Held(Box::new(self.handle(node, shard)?.1.pin_file(held)))));
         }
         let (number, bytes) = self.cluster.drawn_content();
-        let (path, ask) = (
+        let (path, options) = (
             format!("blocked-{number}"),
             ChangeOptions { durability: Durability::Committed, timeout: secs(5) },
         );
@@ -210,7 +210,7 @@ impl Run {
             writer,
             shard,
             vec![(path.clone(), content(number, 1 + bytes % 20_000).to_vec())],
-            ask,
+            options,
         );
         Some((node, Effect::Folder(file(shard, &path))))
     }

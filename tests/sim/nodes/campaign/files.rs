@@ -22,7 +22,7 @@ impl Run {
                 // Some requests outlast a failover.
                 let patient =
                     self.cluster.ledger.tasks.last_mut().filter(|task| task.attempts == 0 && busy == 0);
-                patient.into_iter().for_each(|task| task.ask.timeout = secs(12));
+                patient.into_iter().for_each(|task| task.options.timeout = secs(12));
             }
         }
     }

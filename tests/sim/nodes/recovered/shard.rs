@@ -52,8 +52,8 @@ impl Scene {
         let mut scene =
             Self { cluster, next: 0, kept: Files::new(), theirs: Files::new(), tail: Default::default() };
         scene.wait("the cluster is founded", |scene| {
-            let seats = scene.cluster.host(NodeId(1)).seats.borrow();
-            let group = seats.iter().find_map(|seat| seat.cluster());
+            let probes = scene.cluster.host(NodeId(1)).probes.borrow();
+            let group = probes.iter().find_map(|probe| probe.cluster());
             group.is_some_and(|group| group.machine().borrow().level() >= Level::SHARDS)
         })?;
         let (engine, mut change) = (scene.engine(NodeId(1))?, PlacementChange::default());

@@ -98,10 +98,10 @@ fn appends_that_a_registered_file_lacks_are_kept_and_reported() {
         assert_eq!(tails.cluster.answer_of(old.wait_durable(3, secs(2)))?, Ok(3));
         // The first proposal of a node waits for the record of its session.
         tails.cluster.sim.fault(first, Rule::new(Fault::Slow(secs(3))).on_durable_steps().path("session"));
-        let (new, ask) = (NewSegment::at(PATH), ChangeOptions::default().within(secs(20)));
+        let (new, options) = (NewSegment::at(PATH), ChangeOptions::default().within(secs(20)));
         let mut sealing = match seed.is_multiple_of(2) {
-            true => old.seal(new, ask),
-            false => tails.shard(first).register(new, ask),
+            true => old.seal(new, options),
+            false => tails.shard(first).register(new, options),
         };
         for _ in 0..2 {
             tails.cluster.go_on(millis(200))?;

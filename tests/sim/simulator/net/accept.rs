@@ -6,7 +6,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use ringway::ids::{Nanos, NodeId};
 use ringway::uring::{Errno, Outcome};
 
-use super::super::job::{Ask, Job};
+use super::super::job::{Job, Request};
 use super::super::node::{Node, State, Target};
 use super::super::world::{Event, World};
 use super::{Conn, End, Listener, NetEvent, Segment, Wall};
@@ -17,7 +17,7 @@ const DIAL_ATTEMPTS_MAX: u32 = 6;
 
 impl World {
     pub(super) fn listen(&mut self, job: Job) {
-        let Ask::Listen { mut address, backlog } = job.ask else { unreachable!("a listen") };
+        let Request::Listen { mut address, backlog } = job.request else { unreachable!("a listen") };
         let id = job.key.node;
         let mine = address.ip().is_unspecified() || Node::of_address(address, id) == Some(id);
         if !mine {
@@ -53,7 +53,7 @@ impl World {
     }
 
     pub(super) fn connect(&mut self, id: u64, job: Job) {
-        let Ask::Connect { address } = job.ask else { unreachable!("a connect") };
+        let Request::Connect { address } = job.request else { unreachable!("a connect") };
         let me = job.key.node;
         let Some(target) = Node::of_address(address, me) else {
             self.finish(job, Err(Errno(libc::ENETUNREACH)));

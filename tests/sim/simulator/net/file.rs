@@ -3,7 +3,7 @@
 
 use ringway::uring::{Errno, Outcome};
 
-use super::super::job::Ask;
+use super::super::job::Request;
 use super::super::world::World;
 use super::Segment;
 
@@ -14,7 +14,9 @@ impl World {
         let largest = self.options.net.segment_bytes_max;
         let Self { net, jobs, rng, nodes, .. } = self;
         let Some(job) = jobs.get(&id) else { return Err(Errno::BAD_DESCRIPTOR) };
-        let Ask::SendFile { file, offset, bytes, .. } = job.ask else { unreachable!("a send of a file") };
+        let Request::SendFile { file, offset, bytes, .. } = job.request else {
+            unreachable!("a send of a file")
+        };
         let end = &mut net.conns.get_mut(&conn).ok_or(Errno::BAD_DESCRIPTOR)?.ends[side];
         if end.reset || end.shut {
             return Err(if end.tell_reset() { Errno::RESET } else { Errno::BROKEN_PIPE });

@@ -34,7 +34,7 @@ pub struct Net {
 #[derive(Clone, Copy, Debug)]
 pub enum NetEvent {
     /// A submitted operation starts late, by plan.
-    Ask(u64),
+    Request(u64),
     /// An operation fails, by plan.
     Fail(u64, Errno),
     /// The first segment of a dial arrives at its target. The second number is the attempt.

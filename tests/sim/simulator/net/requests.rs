@@ -4,7 +4,7 @@ use ringway::ids::Nanos;
 use ringway::uring::{Errno, Outcome};
 
 use super::super::faults::Fault;
-use super::super::job::{Ask, Job, OpKind};
+use super::super::job::{Job, OpKind, Request};
 use super::super::node::Target;
 use super::super::trace::hash;
 use super::super::world::{Event, World};
@@ -21,7 +21,7 @@ impl World {
                 let delay = self.moment();
                 self.after(delay, Event::Net(NetEvent::Fail(id, errno)));
             }
-            Some(Fault::Slow(delay)) => self.after(delay, Event::Net(NetEvent::Ask(id))),
+            Some(Fault::Slow(delay)) => self.after(delay, Event::Net(NetEvent::Request(id))),
             Some(Fault::Hang) => {}
             Some(Fault::Short | Fault::Lose | Fault::Misdirect | Fault::Crash(_)) | None => self.begin(id),
         }
@@ -29,7 +29,7 @@ impl World {
 
     pub(in super::super) fn net_due(&mut self, event: NetEvent) {
         match event {
-            NetEvent::Ask(id) => self.begin(id),
+            NetEvent::Request(id) => self.begin(id),
             NetEvent::Fail(id, errno) => self.end(id, Err(errno)),
             NetEvent::Syn(conn, attempt) => self.syn(conn, attempt),
             NetEvent::Answer(conn, attempt, refused) => self.answer(conn, attempt, refused),
@@ -55,13 +55,13 @@ impl World {
     /// Returns the socket of an operation.
     fn target_of(&mut self, id: u64) -> Result<Target, Errno> {
         let Some(job) = self.jobs.get(&id) else { return Err(Errno::BAD_DESCRIPTOR) };
-        let (Ask::Accept { listener: raw }
-        | Ask::Receive { socket: raw, .. }
-        | Ask::Send { socket: raw }
-        | Ask::SendZeroCopy { socket: raw, .. }
-        | Ask::SendFile { socket: raw, .. }
-        | Ask::Room { socket: raw }
-        | Ask::Shutdown { socket: raw }) = job.ask
+        let (Request::Accept { listener: raw }
+        | Request::Receive { socket: raw, .. }
+        | Request::Send { socket: raw }
+        | Request::SendZeroCopy { socket: raw, .. }
+        | Request::SendFile { socket: raw, .. }
+        | Request::Room { socket: raw }
+        | Request::Shutdown { socket: raw }) = job.request
         else {
             return Err(Errno::BAD_DESCRIPTOR);
         };
@@ -125,7 +125,9 @@ impl World {
             end.node
         );
         end.sends.push_back(id);
-        if let Some(Ask::SendZeroCopy { loopback: known, .. }) = jobs.get_mut(&id).map(|job| &mut job.ask) {
+        if let Some(Request::SendZeroCopy { loopback: known, .. }) =
+            jobs.get_mut(&id).map(|job| &mut job.request)
+        {
             *known = loopback;
         }
     }

@@ -4,7 +4,7 @@
 use ringway::ids::Nanos;
 use ringway::uring::{Completion, Errno, Outcome};
 
-use super::super::job::{Ask, Job, OpKind};
+use super::super::job::{Job, OpKind, Request};
 use super::super::trace::hash;
 use super::super::world::{Event, Ready, World};
 use super::{Conn, NetEvent, Segment};
@@ -91,7 +91,7 @@ impl World {
     }
 
     fn is_loopback(&self, job: &Job) -> bool {
-        let Ask::SendZeroCopy { loopback, .. } = job.ask else { return false };
+        let Request::SendZeroCopy { loopback, .. } = job.request else { return false };
         loopback
     }
 
@@ -153,7 +153,7 @@ impl World {
                 ends[side].receives.pop_front();
                 continue;
             };
-            let all = matches!(job.ask, Ask::Receive { all: true, .. });
+            let all = matches!(job.request, Request::Receive { all: true, .. });
             let mut count = job.rest().len().min(ends[side].arrived.len());
             if !all && count > 1 && rng.coin() {
                 count = rng.within(1..=count as u64) as usize;

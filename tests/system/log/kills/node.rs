@@ -124,7 +124,7 @@ impl Node {
         if !self.own("holders").exists() {
             let Ok(status) = self.engine.status().wait() else { return };
             // Both groups have three voters. A node that is named as one must also act as one.
-            let is_seated = |group: &GroupStatus| {
+            let is_member = |group: &GroupStatus| {
                 let votes = ["leader", "follower"].contains(&group.role.as_str());
                 group.voters.len() == 3 && votes == group.voters.contains(&status.node)
             };
@@ -132,7 +132,7 @@ impl Node {
             let is_known =
                 own.is_some_and(|own| own.incarnation == status.incarnation && own.role == "voter");
             let is_placed = placement.shard(ShardId(0)).is_some_and(|shard| shard.replicas.len() == 3);
-            let is_fit = is_known && is_placed && status.ready && status.groups.iter().all(is_seated);
+            let is_fit = is_known && is_placed && status.ready && status.groups.iter().all(is_member);
             let told: Vec<u8> = holders.iter().filter(|_| is_fit).map(|node| node.0 as u8).collect();
             replace(&self.own("holders"), &told);
         }
