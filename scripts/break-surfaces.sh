@@ -48,7 +48,7 @@ attempt() {
     git checkout --quiet .
 }
 
-attempt API '`Shard::drain` has another name' src/engine/registrar.rs 's/pub fn drain\(/pub fn drain_all(/' \
+attempt API '`Shard::drain` has another name' src/handles/registrar.rs 's/pub fn drain\(/pub fn drain_all(/' \
     public_api::a_program_of_the_last_release_still_compiles
 attempt flags '`up --root` is `up --data`' src/cli/args.rs \
     's/long, default_value = "ringway-data"/long = "data", default_value = "ringway-data"/' \
@@ -58,7 +58,7 @@ attempt exit-codes '5 and 7 are exchanged' src/cli/exit.rs 's/DiskFull = 5/DiskF
 attempt TOML '`secret_file` is `secret`' src/daemon/file.rs \
     '/struct NodeFile/,/^}/ s/pub\(crate\) secret_file/#[serde(rename = "secret")] &/' \
     daemon::reference_tests::the_page_has_every_configuration_key --bin ringway
-attempt JSON '`not_ready` of a status is `reasons`' src/engine/types/status.rs \
+attempt JSON '`not_ready` of a status is `reasons`' src/types/status.rs \
     's/pub not_ready:/#[cfg_attr(feature = "daemon", serde(rename = "reasons"))] &/' \
     daemon::reference_tests::the_page_has_every_field_of_a_status --bin ringway
 attempt routes '`/livez` is `/alive`' src/daemon/admin.rs 's|"/livez"|"/alive"|' \
@@ -77,7 +77,7 @@ attempt log 'another mark at the start of a file' src/raft/log/record.rs 's/RING
 attempt snapshot 'another version, and the former one is not read' src/manifest/format.rs \
     's/SNAPSHOT_VERSION: u16 = 1/SNAPSHOT_VERSION: u16 = 2/' \
     released::levels::a_node_with_snapshots_pins_and_events_opens_whole --test system
-attempt root 'another mark in the file `identity`' src/engine/root/identity.rs 's/RWYIDENT/RWYROOTS/' \
+attempt root 'another mark in the file `identity`' src/root/identity.rs 's/RWYIDENT/RWYROOTS/' \
     released::levels::a_node_with_snapshots_pins_and_events_opens_whole --test system
 attempt .ringway 'the folder has another name' src/segment/path.rs 's/"\.ringway"/".ringways"/' \
     released::levels::a_pulled_directory_is_not_fetched_again_and_an_interrupted_one_is_completed --test system

@@ -202,10 +202,26 @@ mod shard;
 #[doc(hidden)]
 pub mod shard;
 
-// Row 7: the embedding API.
+// Rows 7 to 9: the values of the API, and work that needs no running node.
+mod copy;
+mod host;
+mod offline;
+mod root;
+mod types;
+
+// Rows 10 and 11: the running node, and its handles.
+mod handles;
+mod node;
+
+// Rows 12 and 13: work on top of the handles.
+#[cfg(feature = "backup")]
+mod backup;
+mod cuts;
+
+// Row 14: the embedding API.
 pub mod engine;
 
-// Row 8: the embedding API for C. Its exported symbols would make the unit tests compile code for the whole engine.
+// Row 15: the embedding API for C. Its exported symbols would make the unit tests compile code for the whole engine.
 #[cfg(all(feature = "capi", not(test)))]
 #[expect(unsafe_code, reason = "callers pass pointers")]
 pub mod capi;

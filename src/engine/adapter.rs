@@ -9,20 +9,17 @@
 //! So are the files of a `Log`, also when they are sealed.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
-use std::fs;
-use std::io;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{fmt, fs, io};
 
+use crate::copy::walk::{Facts, Skipped, Walk, walk};
+use crate::handles::engine::Shard;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BATCH_OPERATIONS_MAX, CUT_SCANS_MAX, PAGE_ENTRIES_MAX};
 use crate::tail::is_log_file;
-
-use super::handle::Shard;
-use super::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
-use super::types::reply::NoAnswer;
-use super::walk::{Facts, Skipped, Walk, walk};
+use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::types::reply::NoAnswer;
 
 /// Rule by which a file counts as sealed.
 pub enum SealRule {

@@ -2,41 +2,39 @@
 //! embedder's executor. The shards are then opened on the cores.
 
 use std::collections::BTreeMap;
-use std::fs;
-use std::io;
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use crate::auth::{Certificates, Secret, SecretSet, Tls};
 use crate::cluster::HealthRules;
 use crate::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TlsMode, TransferConfig};
+use crate::handles::engine::{Engine, Hosts};
+use crate::host::digests::kernel_of;
+use crate::host::file_owners::FileOwners;
 use crate::ids::{ClusterId, Nanos, NodeId, ShardId};
 use crate::limits::{CHUNK_BYTES, MAILBOX_MESSAGES_MAX, RING_ENTRIES, SCRUB_PERIOD, SLEEP_AFTER};
+use crate::node::open::{self, Opened};
+use crate::node::state::core_parts::{CoreParts, HOST_PINNED, shard_times};
+use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::request::Request;
 use crate::problems::Problems;
 use crate::raft::NodeSigns;
+use crate::root::boot_id::boot_id;
+use crate::root::running::Running;
 use crate::segment::{TrashIndex, TrashRules};
 use crate::shard::{OwnData, OwnDataHook};
 use crate::transfer::{Limits, Resolver};
+use crate::types::error::OpenError;
+use crate::types::presence::Presences;
+use crate::types::reply::reply;
 use crate::uring::{
     Core, KernelOptions, MailReceiver, MailSender, Pinned, Priority, RingError, WriteScheduler, mailbox,
     open_ring, pinned,
 };
-
-use super::digests::kernel_of;
-use super::duties::DutyBoard;
-use super::file_owners::FileOwners;
-use super::handle::{Engine, Hosts};
-use super::node::core_parts::{CoreParts, HOST_PINNED, shard_times};
-use super::node::open::{self, Opened};
-use super::root::boot_id::boot_id;
-use super::root::running::Running;
-use super::types::error::OpenError;
-use super::types::presence::Presences;
-use super::types::reply::reply;
-use super::types::request::Request;
 
 /// Description of a node, from which it is opened. Settings that are not given have the defaults of `NodeConfig`'s
 /// parts.

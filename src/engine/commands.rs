@@ -4,37 +4,36 @@
 //! Each function works on the calling thread, and returns when the work is done. `serve` and `pull` use further
 //! threads, and also end when the caller sets `stop`.
 
-use std::fs;
 use std::net::SocketAddr;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 use std::rc::Rc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, mpsc};
-use std::thread;
+use std::{fs, thread};
 
 use crate::config::NodeConfig;
+use crate::copy::digest_directory::{DigestProgress, Scanner};
+use crate::copy::endpoint;
+use crate::copy::helper_cores::PullCores;
+use crate::copy::live_listing::scan_when_asked;
+use crate::copy::report::{PullError, PullOptions, PullOutcome, PullProgress, PullReport, PullRequest};
+use crate::copy::run::run;
+use crate::copy::serve::{self, ServeError, Serving};
+use crate::host::capabilities;
+use crate::host::doctor::{CheckStatus, DoctorError, HostCheck, examine};
+use crate::host::run_core::{core, drive, until_done};
 use crate::ids::{GroupId, Incarnation};
+use crate::offline::adopt::{AdoptError, Adopted, adopt_root};
+use crate::offline::generation::recover::{RecoverRequest, Recovery, recover_root};
+use crate::offline::generation::recover_error::RecoverError;
+use crate::offline::rejoin::{RejoinError, Rejoining, set_aside};
+use crate::offline::seal::{SealError, seal_root, take_seal};
+use crate::offline::stopped_root::RootError;
+use crate::root::boot_id::boot_id;
+use crate::types::access::Access;
+use crate::types::error::OpenError;
 use crate::uring::mailbox;
-
-use super::access::Access;
-use super::capabilities;
-use super::doctor::{CheckStatus, DoctorError, HostCheck, examine};
-use super::generation::{RecoverError, RecoverRequest, Recovery, recover_root};
-use super::offline::adopt::{AdoptError, Adopted, adopt_root};
-use super::offline::rejoin::{RejoinError, Rejoining, set_aside};
-use super::offline::seal::{SealError, seal_root, take_seal};
-use super::offline::stopped_root::RootError;
-use super::pull::digest_directory::{DigestProgress, Scanner};
-use super::pull::endpoint;
-use super::pull::helper_cores::PullCores;
-use super::pull::live_listing::scan_when_asked;
-use super::pull::report::{PullError, PullOptions, PullOutcome, PullProgress, PullReport, PullRequest};
-use super::pull::run::run;
-use super::pull::serve::{self, ServeError, Serving};
-use super::root::boot_id::boot_id;
-use super::run_core::{core, drive, until_done};
-use super::types::error::OpenError;
 
 /// Results of scans that wait for the serving core.
 const SCANS_MAX: usize = 4;

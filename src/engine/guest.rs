@@ -2,27 +2,25 @@
 //! a baton to the next. They stop together, because a node has all of its cores or none. See
 //! kernel-notes/guest-runtimes.md.
 
-use std::fmt;
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
-
-use crate::config::NodeConfig;
-use crate::ids::Nanos;
-use crate::limits::GUEST_SLICE_DEFAULT;
-use crate::problems::Problems;
-use crate::uring::{Guest, Hosting, MailReceiver, MailSender, Priority};
+use std::{fmt, io};
 
 use super::builder::{Builder, Prepared, core_of};
-use super::duties::DutyBoard;
-use super::handle::{Engine, Hosts};
-use super::node::core_parts::CoreParts;
-use super::node::open::{self, Opened};
-use super::root::running::Running;
-use super::stop_signal::{StopOnDrop, StopSignal};
-use super::types::error::OpenError;
-use super::types::reply::{NoAnswer, Replier, Reply, reply};
-use super::types::request::Request;
+use crate::config::NodeConfig;
+use crate::handles::engine::{Engine, Hosts};
+use crate::handles::stop_signal::{StopOnDrop, StopSignal};
+use crate::ids::Nanos;
+use crate::limits::GUEST_SLICE_DEFAULT;
+use crate::node::open::{self, Opened};
+use crate::node::state::core_parts::CoreParts;
+use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::request::Request;
+use crate::problems::Problems;
+use crate::root::running::Running;
+use crate::types::error::OpenError;
+use crate::types::reply::{NoAnswer, Replier, Reply, reply};
+use crate::uring::{Guest, Hosting, MailReceiver, MailSender, Priority};
 
 /// Node prepared for executors of the embedder.
 #[derive(Debug)]

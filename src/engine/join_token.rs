@@ -17,10 +17,9 @@ use ring::rand::{SecureRandom, SystemRandom};
 use zeroize::Zeroize;
 
 use crate::auth::Secret;
+use crate::handles::engine::Engine;
 use crate::ids::{ClusterId, NodeId};
-
-use super::handle::Engine;
-use super::types::error::OpenError;
+use crate::types::error::OpenError;
 
 /// First characters of a token.
 const PREFIX: &str = "rwj1-";

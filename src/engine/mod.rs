@@ -23,67 +23,77 @@
 //! last [`Engine`]. In an asynchronous runtime, call them on a thread that may block (`spawn_blocking` in tokio). The
 //! other calls of the handles do not block.
 
-mod access;
 mod adapter;
-#[cfg(feature = "backup")]
-mod backup;
 mod builder;
-mod capabilities;
-mod checked_file;
 mod checkpoint;
 mod commands;
-#[doc(hidden)]
-pub mod cuts;
-mod digesting;
-mod digests;
-mod doctor;
-mod duties;
-mod file_calls;
-mod file_owners;
-mod generation;
 mod guest;
-mod handle;
-mod health_calls;
+mod hooks;
 mod join_token;
-mod log;
-mod membership;
-mod node;
-mod offline;
-mod open_verified;
-mod outline;
-mod placer;
-mod placing;
-mod pull;
-mod registrar;
+pub(crate) mod log;
 mod replica_data;
-mod root;
-mod run_core;
-mod segment_chunks;
-mod stop_signal;
-mod tail;
-mod token;
-mod trash;
-mod types;
-mod versioned;
-mod view;
-mod walk;
-
 #[cfg(feature = "sim")]
-#[doc(hidden)]
-pub use self::{
-    node::open::Opened,
-    node::sim::{Opening, Seat, recover_here, rejoin_here, seal_here},
-    node::test_hooks::Watch,
-};
+pub(crate) mod sim;
+pub(crate) mod token;
+mod trash;
+mod versioned;
+
 pub use crate::auth::{CertificateFacts, CertificateRole, Certificates, CertificatesError};
+#[cfg(feature = "backup")]
+pub use crate::backup::{
+    BackupCheck, BackupError, BackupGap, BackupList, BackupNote, BackupOptions, BackupReport, BackupSource,
+    BackupSummary, Backups, GapKind, GrowingFile, HeldShard, NodeError, RestoreOptions, RestoreReport,
+    RestoreTarget, ShardLeft, SourceCluster, SourceFile, SourceVersion,
+};
 pub use crate::cluster::{
     Capability, Duty, HealthRules, LeaseKind, LeaseMode, LeaseRule, MoveReason, ReplicaState,
 };
 #[doc(hidden)]
 pub use crate::cluster::{OfferedDirectory, WriterOffer};
+pub use crate::copy::digest_directory::DigestProgress;
+pub use crate::copy::left_out::{LeftOut, LeftOutReason};
+pub use crate::copy::path_filter::{PathFilter, PatternError};
+pub use crate::copy::report::{
+    FileFailure, PlannedFile, PullError, PullOptions, PullOutcome, PullPlan, PullProgress, PullReport,
+    PullRequest,
+};
+pub use crate::copy::serve::ServeError;
+pub use crate::handles::checked_file::CheckedFile;
+pub use crate::handles::engine::{Engine, PinnedSegment, Segment, Shard};
+pub use crate::handles::follower::Follower;
+pub use crate::handles::router::{Route, RouteError, Router, RouterStats, Strategy};
+pub use crate::handles::tail::Tail;
+pub use crate::handles::view::View;
+pub use crate::host::digests::{flat_digest, tree_digest};
+pub use crate::host::doctor::{CheckStatus, DoctorError, HostCheck};
+#[doc(hidden)]
+pub use crate::host::outline::{Outline, Shape};
+pub use crate::host::placer::{FilePlacer, PlaceError, Placed};
+pub use crate::host::segment_chunks::SegmentChunks;
+#[doc(hidden)]
+pub use crate::node::control::duties::sections::HandOverDelay;
+#[cfg(feature = "sim")]
+#[doc(hidden)]
+pub use crate::node::open::Opened;
+pub use crate::node::state::generation::LeftBehind;
+pub use crate::node::state::request::SegmentRef;
+#[cfg(feature = "sim")]
+#[doc(hidden)]
+pub use crate::node::state::test_hooks::Watch;
+pub use crate::offline::adopt::{AdoptError, Adopted};
+pub use crate::offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
+pub use crate::offline::generation::growing::{FurtherCopy, RecoveryFile};
+pub use crate::offline::generation::recover::{RecoverRequest, Recovery, RecoveryGroup};
+pub use crate::offline::generation::recover_error::RecoverError;
+pub use crate::offline::rejoin::{RejoinError, Rejoining};
+pub use crate::offline::seal::SealError;
+pub use crate::offline::stopped_root::RootError;
 pub use crate::problems::{Problem, ProblemKind, ProblemReporter};
 pub use crate::raft::GroupRole;
 pub use crate::repair::{ParseVersionError, VersionOrder, VersionVector};
+pub use crate::root::identity::IdentityError;
+#[doc(hidden)]
+pub use crate::root::identity::check_root;
 #[doc(hidden)]
 pub use crate::segment::{Attributes, is_cut_file};
 pub use crate::segment::{TrashCause, TrashRules, TrashStatus};
@@ -97,107 +107,83 @@ pub use crate::stats::Sent;
 #[doc(hidden)]
 pub use crate::tail::is_log_file;
 pub use crate::tail::{ParsePlaceError, TailPlace};
+pub use crate::types::access::{Access, AccessStatus, PlainConnection};
+pub use crate::types::change::{
+    Change, ChangeError, ChangeOptions, Committed, Condition, Durability, NewSegment,
+};
+pub use crate::types::checkpoint::CheckpointError;
+pub use crate::types::copies::{CopyReport, FileAtRisk, RemovalOptions};
+pub use crate::types::duties::{
+    ClusterEvent, ClusterMember, ClusterReport, DutyError, EngineRequest, EngineStats, LeaseStatus,
+    NotAllowed, PlanChange,
+};
+pub use crate::types::error::{
+    BootstrapError, EventsError, LocateError, NoSuchShard, OpenError, RatesError, TransferLeaderError,
+    WaitError,
+};
+pub use crate::types::health::{DamagedSegment, ScrubReport, ShardHealth};
+pub use crate::types::log::{LogError, LogOptions, LogPosition, LogRecord, ParsePositionError};
+pub use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
+pub use crate::types::members::{ClusterLevel, HeardStatus, LevelError, LowMember, MemberError, MemberRole};
+pub use crate::types::placement::{
+    Holders, PlacedPin, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
+};
+pub use crate::types::presence::ShardError;
+pub use crate::types::recovery::{
+    ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, ShardSurvivor, SurvivingFile,
+};
+pub use crate::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
+pub use crate::types::reply::{NoAnswer, Reply};
+pub use crate::types::status::{
+    ConnectionStatus, CoreStatus, FindingStatus, GroupStatus, MemberStatus, NodeStatus, SeatStatus,
+    SegmentPage, SegmentStatus, ShardStatus, UnavailableStatus,
+};
+pub use crate::types::status_counters::{
+    CheckpointStatus, CountStatus, HistogramStatus, LagStatus, PeerStatus, ProposalStatus, RateStatus,
+    TransferStatus, TransportStatus, WalkStatus, WorkStatus,
+};
+pub use crate::types::sync::{AllSynced, Behind, SyncError, Synced};
+pub use crate::types::trash::{
+    NotRestored, TrashError, TrashListing, TrashRestored, TrashedFile, UnaskedNode,
+};
+pub use crate::types::view_error::ViewError;
 #[doc(hidden)]
 pub use crate::uring::ProcessGroup;
 pub use crate::uring::block_on;
 #[doc(hidden)]
 pub use crate::uring::{ignore_terminal_stops, raise_open_files, sync_together};
-pub use access::{Access, AccessStatus, PlainConnection};
 pub use adapter::{CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule};
-#[cfg(feature = "backup")]
-pub use backup::{
-    BackupCheck, BackupError, BackupGap, BackupList, BackupNote, BackupOptions, BackupReport, BackupSource,
-    BackupSummary, Backups, GapKind, GrowingFile, HeldShard, NodeError, RestoreOptions, RestoreReport,
-    RestoreTarget, ShardLeft, SourceCluster, SourceFile, SourceVersion,
-};
 pub use builder::Builder;
-pub use checked_file::CheckedFile;
-pub use checkpoint::{
-    ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Checkpointed, Checkpointing, Frozen,
-};
+pub use checkpoint::{ActiveFile, ActiveFiles, CaptureMode, Checkpointed, Checkpointing, Frozen};
 pub use commands::{
     ServeOptions, adopt, doctor, pull, pull_secured, pull_with, recover, recover_secured, rejoin, seal,
     serve, serve_renewing, serve_secured, take,
 };
-pub use digests::{flat_digest, tree_digest};
-pub use doctor::{CheckStatus, DoctorError, HostCheck};
-#[doc(hidden)]
-pub use duties::HandOverDelay;
-pub use duties::{Route, RouteError, Router, RouterStats, Strategy};
-pub use generation::{
-    FurtherCopy, LeftBehind, RecoverError, RecoverRequest, Recovery, RecoveryFile, RecoveryGroup,
-    ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, ShardSurvivor, SurvivingFile,
-};
 pub use guest::{GuestCore, GuestError, GuestNode};
-pub use handle::{Engine, PinnedSegment, Segment, Shard};
+pub use hooks::{HookRunner, HookStats};
 pub use join_token::{Invitation, JoinRefused, JoinRequest, JoinToken};
-pub use log::{Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, ParsePositionError};
-pub use offline::adopt::{AdoptError, Adopted};
-pub use offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
-pub use offline::rejoin::{RejoinError, Rejoining};
-pub use offline::seal::SealError;
-pub use offline::stopped_root::RootError;
-#[doc(hidden)]
-pub use outline::{Outline, Shape};
-pub use placer::{FilePlacer, PlaceError, Placed};
-pub use placing::{HookRunner, HookStats};
-pub use pull::digest_directory::DigestProgress;
-pub use pull::left_out::{LeftOut, LeftOutReason};
-pub use pull::path_filter::{PathFilter, PatternError};
-pub use pull::report::{
-    FileFailure, PlannedFile, PullError, PullOptions, PullOutcome, PullPlan, PullProgress, PullReport,
-    PullRequest,
-};
-pub use pull::serve::ServeError;
+pub use log::{Log, LogReader};
 pub use replica_data::{DataError, DataStatus, FetchedData, ReplicaData, SyncManager, SyncedData};
-pub use root::identity::IdentityError;
+#[cfg(feature = "sim")]
 #[doc(hidden)]
-pub use root::identity::check_root;
-pub use segment_chunks::SegmentChunks;
-pub use tail::{Follower, Tail};
+pub use sim::{Opening, Seat, recover_here, rejoin_here, seal_here};
 pub use token::{
     TokenError, TokenRight, admin_token, limited_token, new_cluster_id, new_secret, same_token, token_right,
 };
-pub use trash::{
-    NotRestored, TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashedFile,
-    UnaskedNode,
-};
-pub use types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, Durability, NewSegment};
-pub use types::copies::{CopyReport, FileAtRisk, RemovalOptions};
-pub use types::duties::{
-    ClusterEvent, ClusterMember, ClusterReport, DutyError, EngineRequest, EngineStats, LeaseStatus,
-    NotAllowed, PlanChange,
-};
-pub use types::error::{
-    BootstrapError, EventsError, LocateError, NoSuchShard, OpenError, RatesError, TransferLeaderError,
-    WaitError,
-};
-pub use types::health::{DamagedSegment, ScrubReport, ShardHealth};
-pub use types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
-pub use types::members::{ClusterLevel, HeardStatus, LevelError, LowMember, MemberError, MemberRole};
-pub use types::placement::{
-    Holders, PlacedPin, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
-};
-pub use types::presence::ShardError;
-pub use types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
-pub use types::reply::{NoAnswer, Reply};
-pub use types::request::SegmentRef;
-pub use types::status::{
-    ConnectionStatus, CoreStatus, FindingStatus, GroupStatus, MemberStatus, NodeStatus, SeatStatus,
-    SegmentPage, SegmentStatus, ShardStatus, UnavailableStatus,
-};
-pub use types::status_counters::{
-    CheckpointStatus, CountStatus, HistogramStatus, LagStatus, PeerStatus, ProposalStatus, RateStatus,
-    TransferStatus, TransportStatus, WalkStatus, WorkStatus,
-};
-pub use types::sync::{AllSynced, Behind, SyncError, Synced};
-pub use types::view_error::ViewError;
+pub use trash::{TrashSelection, TrashSource};
 pub use versioned::{VERSION_LABEL, VersionedUpdate};
-pub use view::View;
 // Public in the first release without being meant for embedders.
-pub use offline::verify::{Damage, Damaged, Verified, is_root, segment_bytes, shards_of, verify_segments};
 #[doc(hidden)]
-pub use walk::{Facts, Found, SkipReason, Skipped, Walk, walk, walk_folders, walk_readable};
+pub use crate::copy::walk::{Facts, Found, SkipReason, Skipped, Walk, walk, walk_folders, walk_readable};
+pub use crate::offline::verify::{
+    Damage, Damaged, Verified, is_root, segment_bytes, shards_of, verify_segments,
+};
+
+/// Replication of an unchanged engine's directory, for the program `ringway`.
+#[doc(hidden)]
+pub mod cuts {
+    pub use crate::cuts::*;
+}
 
 /// Former names of types. Programs that use them keep compiling.
 mod former_names {

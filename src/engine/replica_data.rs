@@ -3,11 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::error::Error;
-use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, Weak};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fmt, thread};
 
 use crate::ids::{NodeId, ShardId};
 use crate::repair::{VersionOrder, VersionVector};

@@ -6,8 +6,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::auth::Secret;
 use crate::ids::ClusterId;
-
-use super::types::error::OpenError;
+use crate::types::error::OpenError;
 
 /// Message that is signed with the secret to make the token.
 const MESSAGE: &[u8] = b"ringway admin v1";

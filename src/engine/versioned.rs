@@ -4,13 +4,12 @@
 //! The manifest keeps the version as a label of the segment. Each update has the condition that the segment is still
 //! the one that it was compared with. So every order of the same updates leads to the same content.
 
+use crate::handles::engine::{Segment, Shard};
 use crate::limits::OPEN_ATTEMPTS_MAX;
+use crate::node::state::request::SegmentRef;
 use crate::repair::{VersionOrder, VersionVector};
-
-use super::handle::{Segment, Shard};
-use super::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment};
-use super::types::lookup::{SegmentFilter, SegmentInfo};
-use super::types::request::SegmentRef;
+use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment};
+use crate::types::lookup::{SegmentFilter, SegmentInfo};
 
 /// Name of the label with the version of a segment's content.
 pub const VERSION_LABEL: &str = "version";

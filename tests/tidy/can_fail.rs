@@ -13,8 +13,8 @@ const TABLE: &str = "\
 | 1 | `wire/` | frames |
 | 1 | `uring/` | the outside |
 | 2 | `segment/` | files |
-| 7 | `engine/` | the door |
-| 8 | `cli/` `main.rs` | commands |
+| 14 | `engine/` | the door |
+| 15 | `cli/` `main.rs` | commands |
 ";
 
 fn source(path: &str, text: &str) -> Source {
@@ -31,7 +31,7 @@ fn import(path: &str, text: &str, expected: usize) {
 fn the_table_gives_each_room_its_row_and_column() {
     let rooms = rooms(TABLE);
     assert_eq!(rooms.len(), 8);
-    assert_eq!((rooms["limits"], rooms["uring"], rooms["main"]), ((0, 1), (1, 1), (8, 1)));
+    assert_eq!((rooms["limits"], rooms["uring"], rooms["main"]), ((0, 1), (1, 1), (15, 1)));
 }
 
 #[test]

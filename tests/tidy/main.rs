@@ -25,7 +25,7 @@ const LINE_CHARACTERS_MAX: usize = 120;
 const NOTE_LINES_MAX: usize = 80;
 /// Rows in which a room may use those to its left: single files, and the parts of one binary.
 const ROW_OF_VALUES: u32 = 0;
-const ROW_OF_BINARY: u32 = 8;
+const ROW_OF_BINARY: u32 = 15;
 const UNSAFE_ROOMS: [&str; 6] = [
     "src/capi/",
     "src/uring/",

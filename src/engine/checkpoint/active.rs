@@ -6,8 +6,7 @@ use std::path::PathBuf;
 
 use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::SafePath;
-
-use super::error::CheckpointError;
+use crate::types::checkpoint::CheckpointError;
 
 /// Engine whose files change, as a checkpoint sees it. Both methods are called on threads that belong to the
 /// checkpoint.

@@ -8,16 +8,15 @@ use std::task::{Context, Poll};
 use std::thread;
 use std::time::Duration;
 
-use crate::engine::handle::Shard;
-use crate::engine::types::change::{ChangeOptions, Committed};
-use crate::engine::types::reply::{Reply, reply};
-use crate::engine::types::request::{CheckpointRequest, ShardRequest};
-use crate::ids::Nanos;
-
 use super::active::ActiveFiles;
 use super::capture::Capture;
-use super::error::CheckpointError;
 use super::lease::{Lease, Over};
+use crate::handles::engine::Shard;
+use crate::ids::Nanos;
+use crate::node::state::request::{CheckpointRequest, ShardRequest};
+use crate::types::change::{ChangeOptions, Committed};
+use crate::types::checkpoint::CheckpointError;
+use crate::types::reply::{Reply, reply};
 
 /// Outcome of a checkpoint that is registered.
 #[derive(Clone, PartialEq, Eq, Debug)]

@@ -8,13 +8,12 @@ use std::path::{Path, PathBuf};
 use std::process;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use crate::engine::walk::Facts;
+use super::active::{ActiveFile, CaptureMode, Frozen};
+use crate::copy::walk::Facts;
 use crate::limits::CHECKPOINT_PIECE_BYTES;
 use crate::segment::captured_name;
 use crate::shard::Captured;
-
-use super::active::{ActiveFile, CaptureMode, Frozen};
-use super::error::CheckpointError;
+use crate::types::checkpoint::CheckpointError;
 
 /// Number of files that this process has captured, as a part of their names. Names are not reused, because a hung copy
 /// may still write to one.

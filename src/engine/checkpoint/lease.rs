@@ -7,12 +7,11 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use crate::engine::types::reply::Replier;
-use crate::stats::CheckpointStats;
-
 use super::active::{ActiveFiles, Frozen};
 use super::ask::Checkpointed;
-use super::error::CheckpointError;
+use crate::stats::CheckpointStats;
+use crate::types::checkpoint::CheckpointError;
+use crate::types::reply::Replier;
 
 /// Freeze of one checkpoint, and the reply to its caller.
 pub(super) struct Lease {
@@ -211,7 +210,7 @@ mod tests {
     use std::sync::atomic::{AtomicU32, Ordering};
 
     use super::*;
-    use crate::engine::types::reply::reply;
+    use crate::types::reply::reply;
 
     #[derive(Default)]
     struct Counted(AtomicU32);

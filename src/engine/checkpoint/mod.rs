@@ -9,9 +9,7 @@
 mod active;
 mod ask;
 mod capture;
-mod error;
 mod lease;
 
 pub use active::{ActiveFile, ActiveFiles, CaptureMode, Frozen};
 pub use ask::{Checkpointed, Checkpointing};
-pub use error::CheckpointError;

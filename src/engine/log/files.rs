@@ -4,18 +4,17 @@ use std::collections::BTreeMap;
 use std::future::Future;
 
 use crate::cluster::Holders;
+use crate::handles::engine::Shard;
 use crate::ids::Nanos;
 use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::{SafePath, State};
+use crate::node::state::request::ShardRequest;
 use crate::shard::{self, TailError};
 use crate::tail::{log_path, log_prefix, parse_log_path};
+use crate::types::change::{Change, ChangeOptions};
+use crate::types::log::LogError;
+use crate::types::reply::{Replier, Reply};
 use crate::uring::Core;
-
-use crate::engine::handle::Shard;
-use crate::engine::log::types::LogError;
-use crate::engine::types::change::{Change, ChangeOptions};
-use crate::engine::types::reply::{Replier, Reply};
-use crate::engine::types::request::ShardRequest;
 
 /// Work of a log for the shard's core. The argument is the shard, or the nodes that hold it instead.
 pub(crate) type LogWork = Box<dyn FnOnce(Result<shard::Shard, Holders>) + Send>;

@@ -12,10 +12,8 @@ mod files;
 mod open;
 mod reader;
 mod rotate;
-mod types;
 mod writer;
 
 pub(crate) use files::LogWork;
 pub use reader::LogReader;
-pub use types::{LogError, LogOptions, LogPosition, LogRecord, ParsePositionError};
 pub use writer::Log;

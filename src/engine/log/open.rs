@@ -5,17 +5,16 @@
 
 use std::collections::BTreeMap;
 
+use super::files::{ANCHOR, Files, left};
+use super::rotate::{check, spawn_rotation, spawn_seal};
+use super::writer::Log;
+use crate::handles::engine::Shard;
+use crate::handles::tail::Tail;
 use crate::ids::Nanos;
 use crate::shard::{self, CheckedLog, TailError, TailOptions};
+use crate::types::log::{LogError, LogOptions, LogPosition};
+use crate::types::reply::Reply;
 use crate::uring::Core;
-
-use crate::engine::handle::Shard;
-use crate::engine::log::files::{ANCHOR, Files, left};
-use crate::engine::log::rotate::{check, spawn_rotation, spawn_seal};
-use crate::engine::log::types::{LogError, LogOptions, LogPosition};
-use crate::engine::log::writer::Log;
-use crate::engine::tail::Tail;
-use crate::engine::types::reply::Reply;
 
 impl Shard {
     /// Makes this node the writer of the log `name`, and creates the log if there is none. The name is a folder in the

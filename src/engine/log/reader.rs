@@ -2,14 +2,13 @@
 
 use std::fmt;
 
+use super::files::{ANCHOR, Files, gave_up, left};
+use crate::handles::engine::Shard;
 use crate::ids::Nanos;
 use crate::shard::{self, FollowError, FollowRequest, LogUnchecked};
 use crate::tail::{LOG_HEADER_BYTES, Records, RecordsStop, TailPlace, first_log_record};
+use crate::types::log::{LogError, LogPosition, LogRecord};
 use crate::uring::{Core, deadline};
-
-use crate::engine::handle::Shard;
-use crate::engine::log::files::{ANCHOR, Files, gave_up, left};
-use crate::engine::log::types::{LogError, LogPosition, LogRecord};
 
 /// Longest wait for the bytes of one file. The file may be trimmed meanwhile, or turn out to have no sound copy.
 const LOOK_AGAIN: Nanos = Nanos::from_millis(500);

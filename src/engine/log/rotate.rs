@@ -7,19 +7,18 @@ use std::mem;
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::writer::{Held, Shared};
+use crate::handles::tail::Tail;
 use crate::ids::Nanos;
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::problems::{Problem, ProblemKind};
 use crate::shard::{self, CheckedLog, LogUnchecked, TailError, TailOptions};
 use crate::tail::encode_log_end;
+use crate::types::change::{ChangeOptions, NewSegment};
+use crate::types::log::{LogError, LogPosition};
+use crate::types::presence::AbsenceWatch;
+use crate::types::reply::reply;
 use crate::uring::{sleep, timeout};
-
-use crate::engine::log::types::{LogError, LogPosition};
-use crate::engine::log::writer::{Held, Shared};
-use crate::engine::tail::Tail;
-use crate::engine::types::change::{ChangeOptions, NewSegment};
-use crate::engine::types::presence::AbsenceWatch;
-use crate::engine::types::reply::reply;
 
 /// Interval at which held appends are compared with their time-out.
 const TICK: Nanos = Nanos::from_millis(20);

@@ -4,16 +4,15 @@ use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use super::files::{ANCHOR, Files};
+use super::reader::LogReader;
+use crate::handles::tail::Tail;
 use crate::limits::{WAL_HELD_BYTES_MAX, WAL_RECORD_BYTES_MAX};
 use crate::shard;
 use crate::tail::encode_log_record;
+use crate::types::log::{LogError, LogOptions, LogPosition};
+use crate::types::reply::{NoAnswer, Replier, Reply, reply};
 use crate::uring::{Core, deadline};
-
-use crate::engine::log::files::{ANCHOR, Files};
-use crate::engine::log::reader::LogReader;
-use crate::engine::log::types::{LogError, LogOptions, LogPosition};
-use crate::engine::tail::Tail;
-use crate::engine::types::reply::{NoAnswer, Replier, Reply, reply};
 
 /// Writer of a replicated log of records. Any number of threads may share it. Dropping the value ends the writer after
 /// its last appends, and any node may open the log again.

@@ -2,17 +2,16 @@
 
 use std::collections::BTreeMap;
 
-use crate::ids::{Digest, Nanos, NodeId, SegmentId, ShardId};
-use crate::segment::{SegmentVersion, TrashCause, TrashNote, TrashState, TrashStatus};
-
-use super::answer::TrashRequest;
-use super::question::{Page, TrashQuestion};
 use super::source::TrashSource;
-use super::types::{TrashError, TrashListing, TrashedFile, UnaskedNode};
-use crate::engine::cuts::saved::real_path;
-use crate::engine::handle::Engine;
-use crate::engine::types::reply::Reply;
-use crate::engine::types::request::{Request, ask};
+use crate::cuts::saved::real_path;
+use crate::handles::engine::Engine;
+use crate::ids::{Digest, Nanos, NodeId, SegmentId, ShardId};
+use crate::node::calls::trash::TrashRequest;
+use crate::node::calls::trash_question::{Page, TrashQuestion};
+use crate::node::state::request::{Request, ask};
+use crate::segment::{SegmentVersion, TrashCause, TrashNote, TrashState, TrashStatus};
+use crate::types::reply::Reply;
+use crate::types::trash::{TrashError, TrashListing, TrashedFile, UnaskedNode};
 
 impl Engine {
     /// Returns the size of this node's trash. [`Builder::trash`](crate::engine::Builder::trash) switches it on.

@@ -6,18 +6,17 @@ use std::io::Read;
 use std::os::unix::fs::DirBuilderExt;
 use std::time::{Duration, Instant};
 
-use crate::ids::{Nanos, ShardId};
-use crate::segment::{PRIVATE_FOLDER, SegmentVersion, TRASH_FOLDER, TrashCause, is_cut_file};
-
 use super::selection::TrashSelection;
 use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place};
-use super::types::{TrashError, TrashListing, TrashRestored, TrashedFile};
-use crate::engine::cuts::has_cuts;
-use crate::engine::handle::{Engine, Shard};
-use crate::engine::placer::{FilePlacer, Placed};
-use crate::engine::root::layout::beside;
-use crate::engine::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
-use crate::engine::types::lookup::{SegmentFilter, SegmentInfo};
+use crate::cuts::has_cuts;
+use crate::handles::engine::{Engine, Shard};
+use crate::host::placer::{FilePlacer, Placed};
+use crate::ids::{Nanos, ShardId};
+use crate::root::layout::beside;
+use crate::segment::{PRIVATE_FOLDER, SegmentVersion, TRASH_FOLDER, TrashCause, is_cut_file};
+use crate::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
+use crate::types::lookup::{SegmentFilter, SegmentInfo};
+use crate::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 
 /// Number of files that are registered at once.
 const BATCH: usize = 256;

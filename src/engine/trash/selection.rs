@@ -3,8 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::segment::TrashCause;
-
-use super::types::TrashedFile;
+use crate::types::trash::TrashedFile;
 
 /// Files of the trash to list or to restore. A file has to meet every condition that is set.
 ///

@@ -5,12 +5,11 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
+use super::selection::TrashSelection;
+use crate::host::placer::{FilePlacer, PlaceError, Placed};
 use crate::ids::{Digest, SegmentId, ShardId};
 use crate::segment::Attributes;
-
-use super::selection::TrashSelection;
-use super::types::{TrashError, TrashListing, TrashRestored, TrashedFile};
-use crate::engine::placer::{FilePlacer, PlaceError, Placed};
+use crate::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 
 /// Longest wait for files that nodes are still to move to their trash. That takes half a second by default.
 const PENDING_TIME: Duration = Duration::from_secs(5);

@@ -1,0 +1,114 @@
+//! Node that a restore fills: an engine in this process, or another process on this host.
+
+use std::collections::BTreeMap;
+
+use super::error::NodeError;
+use super::source::{unavailable, unreachable};
+use crate::config::NodeConfig;
+use crate::handles::engine::Engine;
+use crate::ids::{Digest, Nanos, ShardId};
+use crate::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
+use crate::types::lookup::SegmentFilter;
+use crate::types::placement::PlacementReport;
+
+/// Time-out of one registration.
+const REGISTER_TIME: Nanos = Nanos::from_secs(60);
+
+/// Running node whose shards' directories this process can write. [`Engine`] is one; the command line has another one
+/// for the admin endpoint.
+pub trait RestoreTarget {
+    /// Returns the configuration of the node.
+    fn node_config(&self) -> &NodeConfig;
+
+    /// Returns the placement of the shards.
+    ///
+    /// # Errors
+    /// The node does not answer.
+    fn placed_shards(&self) -> Result<PlacementReport, NodeError>;
+
+    /// Returns the paths of a shard, each with the root of its digest tree in hexadecimal.
+    ///
+    /// # Errors
+    /// The node cannot read the shard.
+    fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError>;
+
+    /// Returns the paths of a shard's growing files. A restore puts no file at these paths.
+    ///
+    /// # Errors
+    /// The node cannot read the shard.
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError>;
+
+    /// Registers files of a shard's directory: all of them, or none.
+    ///
+    /// # Errors
+    /// The node refuses the files, or cannot commit them now. A message about one file names that file.
+    fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError>;
+
+    /// Makes a file of a shard's directory a growing file that is durable on a majority, and has no writer. If the path
+    /// has a growing file already, returns whether that one begins with this content.
+    ///
+    /// # Errors
+    /// The node refuses the file, or no majority has it yet.
+    fn reopen_restored(
+        &self,
+        shard: ShardId,
+        path: &str,
+        bytes: u64,
+        root: Digest,
+    ) -> Result<bool, NodeError> {
+        let _unused = (shard, path, bytes, root);
+        Err(NodeError::Refused("the target restores no growing files".to_owned()))
+    }
+}
+
+impl RestoreTarget for Engine {
+    fn node_config(&self) -> &NodeConfig {
+        self.config()
+    }
+
+    fn placed_shards(&self) -> Result<PlacementReport, NodeError> {
+        self.placement().wait().map_err(unreachable)
+    }
+
+    fn registered(&self, shard: ShardId) -> Result<BTreeMap<String, String>, NodeError> {
+        let shard = self.shard(shard).map_err(unavailable)?;
+        let (mut all, mut after) = (BTreeMap::new(), None);
+        loop {
+            let page = shard.find(SegmentFilter::All, after).wait().map_err(unavailable)?;
+            all.extend(page.segments.into_iter().map(|found| (found.path, found.root.to_string())));
+            after = page.next;
+            if after.is_none() {
+                return Ok(all);
+            }
+        }
+    }
+
+    fn growing(&self, shard: ShardId) -> Result<Vec<String>, NodeError> {
+        let tails = self.shard(shard).map_err(unavailable)?.tails().wait().map_err(unavailable)?;
+        Ok(tails.tails.into_iter().map(|tail| tail.path).collect())
+    }
+
+    fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
+        let shard = self.shard(shard).map_err(unavailable)?;
+        let options = ChangeOptions::default().within(REGISTER_TIME);
+        match shard.apply(files.iter().cloned().map(Change::Register), options).wait() {
+            Ok(_) => Ok(()),
+            Err(ChangeError::Refused { ordinal: Some(at), why }) => {
+                let path = files.get(at as usize).map_or("", |file| &file.path);
+                Err(NodeError::Refused(format!("{path}: {why}")))
+            }
+            Err(error) if error.is_retryable() || error == ChangeError::Stopped => Err(unavailable(error)),
+            Err(error) => Err(NodeError::Refused(error.to_string())),
+        }
+    }
+
+    fn reopen_restored(
+        &self,
+        shard: ShardId,
+        path: &str,
+        bytes: u64,
+        root: Digest,
+    ) -> Result<bool, NodeError> {
+        self.shard(shard).map_err(unavailable)?.reopen_restored(path, bytes, root)
+    }
+}

@@ -1,0 +1,169 @@
+//! Catalog of a served directory. It returns the list of entries page by page, in all formats (docs/formats.md,
+//! section 16).
+
+use super::left_out::{LeftOutReason, Omitted};
+use super::listing::{Ask, Listed, Row};
+use crate::copy::archive::entry::Entries;
+use crate::copy::listing;
+use crate::limits::{FRAME_BODY_BYTES_MAX, PAGE_ENTRIES_MAX};
+use crate::manifest::SafePath;
+use crate::segment::Attributes;
+use crate::transfer::{Page, Served};
+
+/// Size after which a page takes no further row, so that it fits a frame.
+const PAGE_BYTES: usize = FRAME_BODY_BYTES_MAX / 2;
+
+/// Rows of a served directory in format 3, in the order of their paths.
+#[derive(Debug, Default)]
+pub(crate) struct Catalog {
+    rows: Vec<Row>,
+    /// Number of rows that format 1 does not list.
+    skipped: u32,
+}
+
+impl Catalog {
+    pub(crate) fn new(files: &[(Served, Attributes)], entries: Entries, left_out: Vec<Omitted>) -> Self {
+        let listed = |(served, attributes): &(Served, Attributes)| {
+            let (bytes, root) = (served.chunks.len(), served.chunks.root());
+            Row::File(Listed { path: served.path.clone(), bytes, root, attributes: Some(*attributes) })
+        };
+        let mut rows: Vec<Row> = files.iter().map(listed).collect();
+        // A link is also among those left out. The first row of a path stays.
+        rows.extend(entries.into_iter().map(|(path, entry)| Row::Entry(path, entry)));
+        rows.extend(left_out.into_iter().map(Row::LeftOut));
+        rows.sort_by(|one, other| one.path().cmp(other.path()));
+        rows.dedup_by(|later, kept| later.path() == kept.path());
+        let skipped = rows.iter().filter(|row| !is_in_format_1(row) && in_format_2(row).is_some()).count();
+        Self { rows, skipped: u32::try_from(skipped).unwrap_or(u32::MAX) }
+    }
+
+    /// Returns the page that follows a path, of at most `limit` rows.
+    pub(crate) fn page(&self, ask: Ask<'_>, limit: usize) -> Page {
+        let limit = limit.clamp(1, PAGE_ENTRIES_MAX);
+        match ask {
+            Ask::Files(after) => self.files(after, limit),
+            Ask::Rows(after) | Ask::Name(after) => {
+                page_of(self.after(after).iter().filter_map(in_format_2), limit, |last| Ask::Rows(last))
+            }
+            Ask::Archive(after) => {
+                page_of(self.after(after).iter().cloned(), limit, |last| Ask::Archive(last))
+            }
+        }
+    }
+
+    fn after(&self, path: &[u8]) -> &[Row] {
+        &self.rows[self.rows.partition_point(|row| row.path() <= path)..]
+    }
+
+    /// Returns a page of format 1. A file that is changing now is listed by its last digest. So a pull of release 0.1.0
+    /// keeps the copy that it has.
+    fn files(&self, after: &[u8], limit: usize) -> Page {
+        let mut rest = self.after(after).iter().filter(|row| is_in_format_1(row)).peekable();
+        let (mut entries, mut next) = (listing::begin_files(self.skipped), Vec::new());
+        for row in rest.by_ref().take(limit) {
+            let (bytes, root) = match row {
+                Row::File(file) => (file.bytes, file.root),
+                Row::LeftOut(omitted) => omitted.last.expect("else it is not in format 1"),
+                Row::Entry(..) => unreachable!("format 1 has no folders and links"),
+            };
+            listing::put_file(row.path(), bytes, root, &mut entries).expect("a surveyed path fits");
+            next = row.path().to_vec();
+        }
+        if rest.peek().is_none() {
+            next.clear();
+        }
+        Page { entries, next }
+    }
+}
+
+/// Returns a page of the first rows. `after` makes the request for the next page.
+fn page_of(rows: impl Iterator<Item = Row>, limit: usize, after: fn(&[u8]) -> Ask<'_>) -> Page {
+    let (mut rows, mut entries) = (rows.zip(1..), listing::begin_rows());
+    let last = rows.find(|(row, count)| {
+        listing::put_row(row, &mut entries).expect("a surveyed path fits");
+        *count == limit || entries.len() >= PAGE_BYTES
+    });
+    let next = last.filter(|_| rows.next().is_some()).map(|(row, _)| after(row.path()).encode());
+    Page { entries, next: next.unwrap_or_default() }
+}
+
+fn in_format_2(row: &Row) -> Option<Row> {
+    match row {
+        Row::File(file) => Some(Row::File(Listed { attributes: None, ..file.clone() })),
+        Row::LeftOut(_) => Some(row.clone()),
+        Row::Entry(_, entry) if entry.is_folder() => None,
+        Row::Entry(..) => Some(Row::LeftOut(Omitted {
+            path: row.path().to_vec(),
+            reason: LeftOutReason::Symlink,
+            last: None,
+        })),
+    }
+}
+
+fn is_in_format_1(row: &Row) -> bool {
+    let is_listed = match row {
+        Row::File(_) => true,
+        Row::LeftOut(omitted) => omitted.last.is_some(),
+        Row::Entry(..) => false,
+    };
+    is_listed && SafePath::parse_bytes(row.path()).is_ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::copy::archive::entry::Entry;
+    use crate::copy::listing::{Answer, decode};
+    use crate::digest::{Kernel, VerifiedChunks, chunk_digest, root_digest};
+    use crate::ids::{Digest, UnixNanos};
+    use crate::transfer::Stamp;
+
+    fn served(path: &str) -> Served {
+        let root = root_digest(1, &[chunk_digest(Kernel::Ring, b"x")]);
+        let chunks = VerifiedChunks::of_content(Kernel::Ring, b"x", root).expect("its own root").into();
+        let stamp = Stamp { bytes: 1, inode: 1, modified: UnixNanos(1), changed: UnixNanos(1) };
+        Served { path: path.to_owned(), chunks, stamp }
+    }
+
+    /// Reads all pages, from the first one on.
+    fn all(catalog: &Catalog, first: Ask<'_>, limit: usize) -> (Vec<String>, Option<u32>) {
+        let (mut paths, mut skipped, mut cursor) = (Vec::new(), None, first.encode());
+        loop {
+            let page = catalog.page(Ask::decode(&cursor), limit);
+            let rows = match decode(&page.entries).expect("it reads back") {
+                Answer::Files(count, rows) => {
+                    skipped = Some(count);
+                    rows
+                }
+                Answer::Rows(rows) => rows,
+                Answer::Wait(_) | Answer::Name(_) => panic!("a page of rows was asked for"),
+            };
+            paths.extend(rows.iter().map(|row| row.path().escape_ascii().to_string()));
+            if page.next.is_empty() {
+                return (paths, skipped);
+            }
+            cursor = page.next;
+        }
+    }
+
+    /// The released pull fails as a whole on a path that begins with a letter and a colon.
+    #[test]
+    fn format_1_lists_what_the_released_pull_takes_and_format_2_everything() {
+        let omitted =
+            |path: &[u8], last| Omitted { path: path.to_vec(), reason: LeftOutReason::Changing, last };
+        let attributes = Attributes { mode: 0, modified: 0 };
+        let files = ["a", "b/c", "x:1", "z"].map(|path| (served(path), attributes));
+        let folders = ["b", "zz"].map(|path| (path.to_owned(), Entry { target: None, attributes }));
+        let left_out = vec![omitted(b"busy", Some((1, Digest([1; 32])))), omitted(b"link\xff", None)];
+        let catalog = Catalog::new(&files, folders.into(), left_out);
+        for limit in [1, 2, 3, 100] {
+            let (paths, skipped) = all(&catalog, Ask::Files(b""), limit);
+            assert_eq!((paths, skipped), (["a", "b/c", "busy", "z"].map(str::to_owned).to_vec(), Some(2)));
+            let (paths, _) = all(&catalog, Ask::Rows(b""), limit);
+            assert_eq!(paths, ["a", "b/c", "busy", "link\\xff", "x:1", "z"]);
+            let (paths, _) = all(&catalog, Ask::Archive(b""), limit);
+            assert_eq!(paths, ["a", "b", "b/c", "busy", "link\\xff", "x:1", "z", "zz"]);
+        }
+        assert_eq!(all(&Catalog::default(), Ask::Files(b""), 9), (vec![], Some(0)));
+    }
+}

@@ -1,0 +1,260 @@
+//! The destination of a pull: its store, and how the files in it compare with the source's list.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::rc::Rc;
+use std::{fmt, fs};
+
+use super::delete::{Deletion, Gone, keep_left_out, take_in_the_way};
+use super::fetch::Files;
+use super::listing::Listed;
+use super::other_file_systems::{PART, Place};
+use super::path_filter::PathFilter;
+use super::remote_listing::Listing;
+use super::report::PullError;
+use crate::copy::archive::entry::{Entries, Entry, ROOT, folders_above};
+use crate::copy::archive::record::Record;
+use crate::copy::archive::tree::Tree;
+use crate::host::digests::kernel;
+use crate::ids::{Digest, LogIndex, SegmentId};
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::segment::{DiskError, Ownership, PRIVATE_FOLDER, RelativePath, Store, StoreOptions, Want};
+use crate::uring::WriteScheduler;
+
+/// A place of the destination, compared with the list.
+pub(crate) struct Destination {
+    /// Path relative to the whole destination, with a `/` at its end. All other paths here are relative to the place.
+    pub(crate) prefix: String,
+    pub(crate) store: Rc<Store>,
+    /// Files that are complete.
+    pub(crate) have: Files,
+    /// Files to fetch.
+    pub(crate) want: Files,
+    /// Files that an earlier pull created and the source no longer has.
+    pub(crate) gone: Gone,
+    /// Paths of the source that cannot be created, because files of `gone` are in the way and must not be deleted.
+    pub(crate) blocked: Vec<String>,
+    /// Folders and links, if this pull or an earlier one has `archive`.
+    pub(crate) tree: Option<Tree>,
+}
+
+impl Destination {
+    /// Compares a place with the selected files, folders and links that the source lists there.
+    pub(crate) async fn compare(
+        store: &Rc<Store>,
+        Place { root, prefix }: Place,
+        (listed, entries): (Vec<Listed>, Entries),
+        (listing, filter): (&Listing, &PathFilter),
+    ) -> Result<Self, PullError> {
+        let archive = !listing.entries.is_empty();
+        if archive {
+            store.leave_folders_alone();
+            store.forget_unnamed().await.map_err(|error| refused(&error))?;
+        }
+        let (mut have, mut want, gone) = sort_out(store, listed);
+        recognise(store, &mut have, &mut want).await?;
+        let mut dest =
+            Self { prefix, store: Rc::clone(store), have, want, gone, blocked: Vec::new(), tree: None };
+        dest.compare_tree(root, entries, archive).await?;
+        let Self { prefix, gone, .. } = &mut dest;
+        keep_left_out(gone, prefix, &listing.left_out);
+        let whole = |path: &str| format!("{prefix}{}", path.trim_end_matches('/'));
+        gone.retain(|path, _| filter.selects(&whole(path)));
+        if archive {
+            // A folder goes with its last entry, unless the source has the folder.
+            let mut folders = BTreeSet::new();
+            folders.extend(
+                gone.keys().flat_map(|path| folders_above(path).skip(1)).map(|path| format!("{path}/")),
+            );
+            gone.extend(folders.into_iter().map(|path| (path, None)));
+            // A listed link replaces a file or another link without a deletion.
+            gone.retain(|path, _| {
+                listing.entries.get(&whole(path)).map(Entry::is_folder) != Some(path.ends_with('/'))
+            });
+        }
+        Ok(dest)
+    }
+
+    /// Compares folders and links, and adds those of earlier pulls to `gone` unless a file replaces them.
+    async fn compare_tree(
+        &mut self,
+        root: PathBuf,
+        entries: Entries,
+        archive: bool,
+    ) -> Result<(), PullError> {
+        let Some(record) = Record::load(&root).or_else(|| archive.then(Record::default)) else {
+            return Ok(());
+        };
+        let tree = Tree::compare((root, &self.store), record, entries, &self.have).await?;
+        // Without `archive`, the list does not tell which folders the source has.
+        let ours = tree.ours.iter().filter(|(path, entry)| *path != ROOT && (archive || !entry.is_folder()));
+        self.gone.extend(ours.map(|(path, entry)| (entry.marked(path), None)));
+        for file in self.want.values() {
+            self.gone.remove(&file.path);
+        }
+        self.tree = Some(tree);
+        Ok(())
+    }
+
+    /// Removes what was fetched of files that are not wanted any more.
+    pub(crate) async fn discard_unwanted(&self) -> Result<(), PullError> {
+        discard_unwanted(&self.store, &self.want).await
+    }
+
+    /// Deletes the files of `gone` that are in the way of the source's files. Without a deletion the blocked files are
+    /// not fetched. Then creates the folders. Returns the number of deleted files.
+    pub(crate) async fn make_way(&mut self, deletion: Option<&Deletion>) -> Result<u64, PullError> {
+        let files = || self.want.values().map(|file| file.path.as_str());
+        if let Some(tree) = &mut self.tree {
+            let deleted = self.gone.keys().filter(|_| deletion.is_some()).map(String::as_str);
+            let mut changed: Vec<&str> = deleted.collect();
+            changed.extend(self.want.values().map(|file| file.path.as_str()));
+            tree.begin(changed).await?;
+            for path in files() {
+                if tree.ours.get(path).is_some_and(|ours| !ours.is_folder()) {
+                    tree.remove(path).await;
+                }
+            }
+        }
+        let entries: Vec<String> = self.tree.iter().flat_map(Tree::to_create).collect();
+        let (in_the_way, mut blocked) =
+            take_in_the_way(files().chain(entries.iter().map(String::as_str)), &mut self.gone);
+        let mut removed = 0;
+        if let Some(deletion) = deletion {
+            removed = deletion.delete((&self.store, self.tree.as_mut()), &self.prefix, &in_the_way).await?;
+            blocked.clear();
+        }
+        self.want.retain(|_, file| !blocked.contains(&file.path));
+        if let Some(tree) = &mut self.tree {
+            tree.wanted.retain(|path, entry| !blocked.contains(&entry.marked(path)));
+            tree.make_folders().await;
+        }
+        self.blocked = blocked.into_iter().map(|path| format!("{}{path}", self.prefix)).collect();
+        Ok(removed)
+    }
+}
+
+/// Moves files from `want` to `have` whose content is right already, although no pull created them.
+async fn recognise(store: &Store, have: &mut Files, want: &mut Files) -> Result<(), PullError> {
+    let mut known = Vec::new();
+    let mut wants = want
+        .iter()
+        .filter_map(|(id, file)| {
+            Some(Want {
+                id: *id,
+                path: RelativePath::parse(&file.path).ok()?,
+                len: file.bytes,
+                root: file.root,
+            })
+        })
+        .peekable();
+    while wants.peek().is_some() {
+        for wanted in store.occupied(&Vec::from_iter(wants.by_ref().take(PAGE_ENTRIES_MAX))).await {
+            if store.recognise_wanted(wanted).await.map_err(|error| refused(&error))? {
+                known.push(wanted.id);
+            }
+        }
+    }
+    have.extend(known.into_iter().filter_map(|id| want.remove_entry(&id)));
+    Ok(())
+}
+
+fn refused(error: &DiskError) -> PullError {
+    if error.is_disk_full() { PullError::DiskFull } else { PullError::Dest { why: error.to_string() } }
+}
+
+/// Returns the file mode creation mask of the process. If the kernel does not tell it, only the owner can access new
+/// files.
+fn umask() -> u32 {
+    let status = fs::read_to_string("/proc/self/status").unwrap_or_default();
+    let mask = status.lines().find_map(|line| line.strip_prefix("Umask:"));
+    mask.and_then(|mask| u32::from_str_radix(mask.trim(), 8).ok()).unwrap_or(0o077)
+}
+
+/// Opens the store of a place. Files of a replica that was moved, restored or copied are recognised by their content.
+pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store>, PullError> {
+    let root = &place.root;
+    let bad = |why: &dyn fmt::Display| PullError::Dest { why: format!("{}: {why}", root.display()) };
+    let dest = root.to_str().ok_or_else(|| bad(&"the path is not UTF-8"))?.to_owned();
+    let store = StoreOptions {
+        segments_root: dest.clone(),
+        private: dest,
+        ownership: Ownership::Ours,
+        direct: true,
+        kernel: kernel(),
+        boot,
+        gate: WriteScheduler::new(),
+        removes_engine_files: false,
+        is_owned: |_| false,
+        looks_first: usize::MAX,
+        may_have_engine: false,
+        keeps_replaced: false,
+    };
+    let (store, recovery) = Store::open(store)
+        .await
+        .map_err(|error| if error.is_disk_full() { PullError::DiskFull } else { bad(&error) })?;
+    tracing::debug!(?recovery, "the destination's state");
+    if let Some(cut) = &recovery.inventory_cut {
+        tracing::warn!(%cut, "the destination's inventory is damaged; what it lost is hashed again");
+    }
+    store.follow_umask(umask()).await;
+    if !place.prefix.is_empty() {
+        let part = root.join(PRIVATE_FOLDER).join(PART);
+        fs::write(part, "").map_err(|error| bad(&error))?;
+    }
+    store.recognise_recorded().await.map_err(|error| refused(&error))?;
+    Ok(Rc::new(store))
+}
+
+/// Compares the destination with the list: returns files that are complete, files to fetch, and files that the source
+/// no longer lists. New ids are above all old ones, because a later version of a path supersedes an earlier one.
+fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
+    let mut held: BTreeMap<String, (SegmentId, Digest)> = BTreeMap::new();
+    // A record whose file changed keeps its id, so it counts here too.
+    let known = |path: &str| RelativePath::parse(path).ok().and_then(|path| store.id_at(&path));
+    let mut generation = listed.iter().filter_map(|file| known(&file.path)).max().unwrap_or_default().index;
+    for segment in store.held() {
+        generation = generation.max(segment.id.index);
+        if let Some(record) = store.record(segment.id) {
+            held.insert(record.path.as_str().to_owned(), (segment.id, segment.root));
+        }
+    }
+    for staged in store.staged() {
+        generation = generation.max(staged.id.index);
+    }
+    let staged: BTreeMap<_, _> = store.staged().into_iter().map(|stem| (stem.root, stem.id)).collect();
+    let (mut have, mut want) = (Files::new(), Files::new());
+    for (ordinal, file) in listed.into_iter().enumerate() {
+        match held.remove(&file.path) {
+            Some((id, root)) if root == file.root => drop(have.insert(id, file)),
+            _ => {
+                let new = SegmentId {
+                    index: LogIndex(generation.0 + 1),
+                    ordinal: u32::try_from(ordinal).unwrap_or(u32::MAX),
+                };
+                // A partly staged file keeps its id, so that the fetch resumes, unless a later pull has replaced
+                // the path.
+                let superseded = known(&file.path);
+                let is_free = |id: &SegmentId| {
+                    !want.contains_key(id)
+                        && store.record(*id).is_none()
+                        && superseded.is_none_or(|by| by < *id)
+                };
+                let id = staged.get(&file.root).copied().filter(is_free).unwrap_or(new);
+                want.insert(id, file);
+            }
+        }
+    }
+    (have, want, held.into_iter().map(|(path, (id, _))| (path, Some(id))).collect())
+}
+
+/// Removes staged files that an interrupted pull left and this one does not need.
+async fn discard_unwanted(store: &Store, want: &Files) -> Result<(), PullError> {
+    for stem in store.staged() {
+        if want.get(&stem.id).is_none_or(|file| file.root != stem.root) {
+            let discarded = store.discard_staged(stem.id).await;
+            discarded.map_err(|error| PullError::Dest { why: error.to_string() })?;
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,217 @@
+//! The fetching part of a pull: keeps the transfer plan filled until every wanted file has landed or was given up.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::endpoint::SOURCE;
+use super::listing::Listed;
+use super::remote_listing::Busy;
+use super::report::{FileFailure, PullError, PullOptions, PullProgress};
+use crate::config::Work;
+use crate::ids::{GroupId, SegmentId};
+use crate::limits::{FETCH_ATTEMPTS_MAX, SOURCE_BUSY_MAX};
+use crate::segment::Store;
+use crate::stats::TransferStats;
+use crate::transfer::{Driver, Failure, Fetcher, Helpers, Pacer, Plan, Unavailable, Want};
+use crate::transport::{Peer, Transport};
+use crate::uring::{Core, Notify, Priority};
+
+/// Files by the id that they land under.
+pub(crate) type Files = BTreeMap<SegmentId, Listed>;
+
+/// Files that could not be fetched, with the reason.
+pub(crate) type Losses = Vec<(Listed, FileFailure)>;
+
+/// Fetches files into one store.
+pub(crate) struct Fetching {
+    options: PullOptions,
+    /// Whether the source digests changed files by itself: then one refusal of a file is enough to list it again.
+    is_live: bool,
+    store: Rc<Store>,
+    stats: Rc<TransferStats>,
+    pacer: Pacer,
+    listed: Files,
+    /// Files that failed in `FETCH_ATTEMPTS_MAX` attempts.
+    lost: RefCell<BTreeMap<SegmentId, FileFailure>>,
+    /// Whether a fetch has failed, so that the plan is searched for files to give up.
+    has_failed: Cell<bool>,
+    progress: Cell<PullProgress>,
+    changed: Rc<Notify>,
+    full: Cell<bool>,
+    busy: Cell<Busy>,
+}
+
+impl Fetching {
+    pub(crate) fn new(
+        (options, is_live): (&PullOptions, bool),
+        store: &Rc<Store>,
+        listed: Files,
+        (progress, stats): (PullProgress, &Rc<TransferStats>),
+        pacer: Pacer,
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            options: options.clone(),
+            is_live,
+            store: Rc::clone(store),
+            stats: Rc::clone(stats),
+            pacer,
+            listed,
+            lost: RefCell::default(),
+            has_failed: Cell::new(false),
+            progress: Cell::new(progress),
+            changed: Rc::default(),
+            full: Cell::new(false),
+            busy: Cell::default(),
+        })
+    }
+
+    /// Progress of the pull so far.
+    pub(crate) fn progress(&self) -> PullProgress {
+        self.progress.get()
+    }
+
+    /// Fetches all files. Returns those that were given up.
+    pub(crate) async fn run(
+        self: Rc<Self>,
+        (transport, peer): (Transport, Peer),
+        helpers: Option<Rc<Helpers>>,
+        tell: Rc<dyn Fn(PullProgress)>,
+    ) -> Result<Losses, PullError> {
+        tell(self.progress.get());
+        let me = Rc::downgrade(&self);
+        self.store.find_attributes_by(move |id| me.upgrade()?.listed.get(&id)?.attributes);
+        let (store, stats) = (Rc::clone(&self.store), Rc::clone(&self.stats));
+        let fetcher = Fetcher::new(transport, store, GroupId::CLUSTER, stats);
+        let fetcher = fetcher.with_helpers(helpers).with_pacer(self.pacer.clone());
+        let (me, changed) = (Rc::clone(&self), Rc::clone(&self.changed));
+        let hook = Box::new(move |id, done| {
+            me.heard(id, done);
+            tell(me.progress.get());
+            changed.notify();
+        });
+        let driver = Driver::new(fetcher, Box::new(move |_| Some(peer)), hook, Rc::clone(&self.stats));
+        driver.set_sources([SOURCE]);
+        let _descriptors = driver.widen();
+        let running = Core::current().spawn(Priority::Bulk, Rc::clone(&driver).run());
+        let mut left = self.listed.iter().peekable();
+        let done = loop {
+            let changed = self.changed.notified();
+            self.give_up(&driver);
+            // Files that do not fit the plan stay in `left`.
+            let _has_room = driver.take_overflow();
+            while let Some((id, file)) = left.peek() {
+                if !driver.want(wanted(**id, file)) {
+                    break;
+                }
+                left.next();
+            }
+            if let Some(done) = self.verdict(&driver, left.peek().is_some()) {
+                break done;
+            }
+            changed.await;
+        };
+        driver.stop();
+        running.abort();
+        done
+    }
+
+    /// Records the end of one fetch.
+    fn heard(&self, id: SegmentId, done: Result<(), Failure>) {
+        let mut progress = self.progress.get();
+        let (bytes, now) = (self.stats.bytes_fetched.get(), Core::current().now());
+        let is_busy = done == Err(Failure::Busy);
+        self.busy.set(if is_busy { self.busy.get().again(bytes, now) } else { Busy::default() });
+        progress.waits_for_source = is_busy;
+        match done {
+            Ok(()) => {
+                progress.segments_done += 1;
+                progress.bytes_done += self.listed.get(&id).map_or(0, |file| file.bytes);
+                progress.waits_for_space = false;
+            }
+            Err(Failure::DiskFull) => {
+                progress.waits_for_space = true;
+                self.full.set(true);
+            }
+            Err(_) => self.has_failed.set(true),
+        }
+        self.progress.set(progress);
+    }
+
+    /// Returns the result of the pull if it is over.
+    fn verdict(&self, driver: &Driver, more: bool) -> Option<Result<Losses, PullError>> {
+        if self.full.get() && !self.options.wait_for_space {
+            return Some(Err(PullError::DiskFull));
+        }
+        if self.busy.get().length >= SOURCE_BUSY_MAX {
+            return Some(Err(PullError::Busy { address: self.options.address }));
+        }
+        if driver.with_plan(Plan::is_empty) && !more {
+            let lost = self.lost.borrow();
+            let of = |(id, why): (&SegmentId, &FileFailure)| Some((self.listed.get(id)?.clone(), *why));
+            return Some(Ok(lost.iter().filter_map(of).collect()));
+        }
+        match self.has_failed.get() {
+            true => driver.with_plan(|plan| self.lost_source(plan)).map(Err),
+            false => None,
+        }
+    }
+
+    /// Removes files that failed too often from the plan, because other files wait for its space.
+    fn give_up(&self, driver: &Driver) {
+        if !self.has_failed.get() {
+            return;
+        }
+        let of = |failed: Unavailable| Some((failed.id, lost(failed.failure)?));
+        let given_up: Vec<_> = driver.with_plan(|plan| self.hopeless(plan).filter_map(of).collect());
+        for (id, _) in &given_up {
+            driver.forget(*id);
+        }
+        self.lost.borrow_mut().extend(given_up);
+    }
+
+    /// Planned files that failed too often.
+    fn hopeless<'p>(&self, plan: &'p Plan) -> impl Iterator<Item = Unavailable> + use<'p> {
+        let is_live = self.is_live;
+        plan.unavailable().filter(move |failed| {
+            failed.attempts >= FETCH_ATTEMPTS_MAX || (is_live && failed.failure == Failure::NotHere)
+        })
+    }
+
+    /// Returns why the source is lost, if every planned file failed too often.
+    fn lost_source(&self, plan: &Plan) -> Option<PullError> {
+        let first = self.hopeless(plan).next()?;
+        if self.hopeless(plan).count() < plan.len() {
+            return None;
+        }
+        if first.failure == Failure::NotAllowed {
+            return Some(PullError::Refused { why: "the source refuses to serve".to_owned() });
+        }
+        Some(PullError::Unreachable { why: format!("{}: the connection is lost", self.options.address) })
+    }
+}
+
+/// Reason for which one file is given up; none if the failure concerns the source, the network or the whole disk.
+fn lost(failure: Failure) -> Option<FileFailure> {
+    match failure {
+        Failure::NotHere => Some(FileFailure::Changed),
+        Failure::Corrupt => Some(FileFailure::Damaged),
+        Failure::Disk => Some(FileFailure::Disk),
+        Failure::NotAllowed
+        | Failure::Unreachable
+        | Failure::NoProgress
+        | Failure::Busy
+        | Failure::DiskFull => None,
+    }
+}
+
+fn wanted(id: SegmentId, file: &Listed) -> Want {
+    Want {
+        id,
+        path: file.path.as_str().into(),
+        bytes: file.bytes,
+        root: file.root,
+        origin: SOURCE,
+        work: Work::Live,
+    }
+}

@@ -1,0 +1,193 @@
+//! Keeps the list of a served directory up to date while it is served.
+//!
+//! The first page of a list is answered after a scan that began when the page was requested. The scan runs on a thread
+//! of its own, because it reads files. While the scan lasts, a pull that knows format 2 is told to ask again. A pull of
+//! release 0.1.0 waits for a limited time, and then gets the previous list.
+
+use std::cell::{Cell, RefCell};
+use std::rc::Rc;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender};
+use std::time::Duration;
+
+use super::catalog::Catalog;
+use super::digest_directory::{DigestProgress, Scan, Scanner};
+use super::listing::Ask;
+use crate::copy::listing;
+use crate::ids::Nanos;
+use crate::limits::ANSWER_TIMEOUT;
+use crate::transfer::{Directory, Page, Pages};
+use crate::uring::{Dir, Errno, FileKind, MailReceiver, MailSender, Notify, block_on, timeout};
+
+/// Time for which a pull waits for one answer while files are digested.
+const ROWS_WAIT: Nanos = Nanos::from_secs(2);
+/// Time for which a pull of release 0.1.0 waits. It cannot be told to ask again.
+const FILES_WAIT: Nanos = Nanos::from_secs(10);
+const _: () = assert!(ROWS_WAIT.0 < FILES_WAIT.0 && FILES_WAIT.0 < ANSWER_TIMEOUT.0);
+
+/// Interval at which the scanning thread checks whether `serve` is over.
+const OVER_INTERVAL: Duration = Duration::from_millis(100);
+
+/// Number of a requested scan. A scan answers every number up to the one that it began with.
+type Ticket = u64;
+
+/// Result of a scan; `None` if nothing changed.
+pub(crate) type Scanned = (Ticket, Option<Scan>);
+
+/// Served directory as its peers see it.
+pub(crate) struct Live {
+    directory: Rc<Directory>,
+    catalog: RefCell<Rc<Catalog>>,
+    asked: Cell<Ticket>,
+    done: Cell<Ticket>,
+    news: Notify,
+    requests: Sender<Ticket>,
+    /// Number of bytes digested by the scan under way.
+    bytes_done: Arc<AtomicU64>,
+}
+
+impl Live {
+    pub(crate) fn new(
+        directory: &Rc<Directory>,
+        catalog: Catalog,
+        (requests, bytes_done): (Sender<Ticket>, Arc<AtomicU64>),
+    ) -> Rc<Self> {
+        Rc::new(Self {
+            directory: Rc::clone(directory),
+            catalog: RefCell::new(Rc::new(catalog)),
+            asked: Cell::new(0),
+            done: Cell::new(0),
+            news: Notify::default(),
+            requests,
+            bytes_done,
+        })
+    }
+
+    /// Requests a scan that begins after this call.
+    fn ask(&self) -> Ticket {
+        let ticket = self.asked.get() + 1;
+        self.asked.set(ticket);
+        // The thread ends only with `serve`.
+        let _is_over = self.requests.send(ticket);
+        ticket
+    }
+
+    /// Requests a scan whenever a peer was refused a file because it had changed. The scan digests such files.
+    pub(crate) async fn heed_stale(self: Rc<Self>) {
+        loop {
+            self.directory.stale().await;
+            self.ask();
+        }
+    }
+
+    /// Takes the results of scans.
+    pub(crate) async fn take_scans(self: Rc<Self>, root: String, mut scans: MailReceiver<Scanned>) {
+        while let Some((ticket, scan)) = scans.receive().await {
+            if let Some(Scan { catalog, files }) = scan {
+                // Another file system may be mounted there by now.
+                match Dir::open_root(&root).await {
+                    Ok(dir) => {
+                        self.directory.replace(dir, files);
+                        *self.catalog.borrow_mut() = Rc::new(catalog);
+                    }
+                    Err(error) => tracing::warn!(%error, root, "the served directory cannot be opened"),
+                }
+            }
+            self.done.set(ticket);
+            self.news.notify();
+        }
+    }
+
+    /// Returns the function that answers one stream's requests for pages. All pages of a list come from the catalog of
+    /// its first page.
+    pub(crate) fn pages(self: &Rc<Self>) -> Pages {
+        let lister = Rc::new(Lister {
+            live: Rc::clone(self),
+            shown: RefCell::new(Rc::clone(&self.catalog.borrow())),
+            awaited: Cell::new(None),
+        });
+        Rc::new(move |cursor, limit| {
+            let lister = Rc::clone(&lister);
+            Box::pin(async move { lister.page(Ask::decode(&cursor), limit).await })
+        })
+    }
+}
+
+/// View of one stream on the list.
+struct Lister {
+    live: Rc<Live>,
+    shown: RefCell<Rc<Catalog>>,
+    /// The scan that the first page waits for.
+    awaited: Cell<Option<Ticket>>,
+}
+
+impl Lister {
+    async fn page(&self, ask: Ask<'_>, limit: usize) -> Page {
+        let wait = match ask {
+            Ask::Name(path) => {
+                let exists = exists(&self.live.directory.root(), path).await;
+                return Page { entries: listing::name(exists), next: Vec::new() };
+            }
+            Ask::Rows(b"") | Ask::Archive(b"") => Some(ROWS_WAIT),
+            Ask::Files(b"") => Some(FILES_WAIT),
+            Ask::Rows(_) | Ask::Archive(_) | Ask::Files(_) => None,
+        };
+        if let Some(wait) = wait {
+            let live = &self.live;
+            let ticket = self.awaited.get().unwrap_or_else(|| live.ask());
+            self.awaited.set(Some(ticket));
+            let done = live.news.until(|| (live.done.get() >= ticket).then_some(()));
+            if timeout(wait, done).await.is_err() && !matches!(ask, Ask::Files(_)) {
+                let entries = listing::wait(live.bytes_done.load(Ordering::Relaxed));
+                return Page { entries, next: Vec::new() };
+            }
+            self.awaited.set(None);
+            *self.shown.borrow_mut() = Rc::clone(&live.catalog.borrow());
+        }
+        let shown = Rc::clone(&self.shown.borrow());
+        shown.page(ask, limit)
+    }
+}
+
+/// Returns whether a name exists below the root and is no folder. A name that cannot be looked at counts as existing.
+async fn exists(root: &Dir, path: &[u8]) -> bool {
+    let Ok(path) = std::str::from_utf8(path) else { return true };
+    let (folder, name) = path.rsplit_once('/').unwrap_or(("", path));
+    let stat = async {
+        let folder = if folder.is_empty() { root.clone() } else { root.open_dir(folder).await? };
+        folder.stat_name(name).await
+    };
+    match stat.await {
+        Ok(stat) => stat.kind != FileKind::Directory,
+        Err(errno) => !matches!(errno, Errno::NOT_FOUND | Errno::NOT_A_DIRECTORY),
+    }
+}
+
+/// Scans whenever a scan is requested, until `is_over` returns true. This runs on a thread of its own.
+pub(crate) fn scan_when_asked(
+    mut scanner: Scanner,
+    requests: &Receiver<Ticket>,
+    scans: &MailSender<Scanned>,
+    (bytes_done, is_over): (&AtomicU64, &(dyn Fn() -> bool + Sync)),
+) {
+    let tell = |progress: DigestProgress| bytes_done.store(progress.bytes_done, Ordering::Relaxed);
+    while !is_over() {
+        let ticket = match requests.recv_timeout(OVER_INTERVAL) {
+            Ok(ticket) => requests.try_iter().last().unwrap_or(ticket),
+            Err(RecvTimeoutError::Timeout) => continue,
+            Err(RecvTimeoutError::Disconnected) => return,
+        };
+        let scan = match scanner.scan_changes(is_over, &tell) {
+            Ok(Some(scan)) => scan,
+            Ok(None) => return,
+            Err(error) => {
+                tracing::warn!(%error, "the served directory cannot be read; the list stays as it was");
+                None
+            }
+        };
+        if block_on(scans.send((ticket, scan))).is_err() {
+            return;
+        }
+    }
+}

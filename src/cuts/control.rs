@@ -1,0 +1,127 @@
+//! Handle by which other threads ask the keeper of a directory, and tell it about the engine.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::task::Waker;
+
+use crate::handles::engine::Shard;
+use crate::ids::NodeId;
+use crate::types::reply::{NoAnswer, Replier, Reply, reply};
+
+/// Most requests that wait for a keeper.
+const REQUESTS_MAX: usize = 1024;
+
+/// Committed cut.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct CutSummary {
+    /// Number of the cut in its shard, from 1.
+    pub number: u64,
+    /// Node that has made the cut.
+    pub node: NodeId,
+    /// Time of the cut by that node's clock, in nanoseconds since 1970.
+    pub time: i128,
+}
+
+/// State of a directory on this node.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+pub struct CutStatus {
+    /// Last cut that this node knows.
+    pub last: Option<CutSummary>,
+    /// Cut that the directory has, or from which its engine has gone on.
+    pub landed: Option<CutSummary>,
+    /// Whether the directory has had the last cut at some time since the start, or the shard had none.
+    pub has_caught_up: bool,
+    /// Whether this node makes the cuts.
+    pub is_writer: bool,
+    /// Time since which the directory has commits that are in no cut, in nanoseconds since 1970.
+    pub uncut_since: Option<i128>,
+    /// Files whose deletion waits for an operator, with their sizes.
+    pub held: Arc<BTreeMap<String, u64>>,
+}
+
+/// Request to a keeper.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum CutRequest {
+    /// Answers when a majority has everything that the directory had before the request.
+    Wait,
+    /// Accepts the directory as it is: held deletions, folders without their disks, and files that no node has.
+    Confirm,
+    /// Brings the files of the last cut back that the directory lacks.
+    Discard,
+}
+
+/// Answer of a keeper: the last cut, or the reason why the request cannot be met.
+pub type CutAnswer = Result<Option<CutSummary>, String>;
+pub(super) type Waiting = (CutRequest, Replier<Result<CutAnswer, NoAnswer>>);
+
+/// Handle of the keeper of one shard's directory.
+#[derive(Clone)]
+pub struct CutControl {
+    pub(super) shard: Shard,
+    shared: Arc<Mutex<Shared>>,
+}
+
+#[derive(Default)]
+pub(super) struct Shared {
+    pub(super) status: CutStatus,
+    /// Epoch of the lease under which an engine may write, and the number of that permission.
+    pub(super) permit: Option<(u64, u64)>,
+    pub(super) runners: usize,
+    pub(super) requests: Vec<Waiting>,
+    pub(super) is_stopped: bool,
+    pub(super) waker: Option<Waker>,
+}
+
+/// Sign that a process is ready to run the engine on this node. Such a node comes first for the lease.
+pub struct Runner(CutControl);
+
+impl CutControl {
+    /// Creates the handle for a shard.
+    #[must_use]
+    pub fn new(shard: Shard) -> Self {
+        Self { shard, shared: Arc::default() }
+    }
+
+    /// Sends a request. The reply has no time-out.
+    pub fn ask(&self, request: CutRequest) -> Reply<CutAnswer> {
+        let (mut shared, (replier, answer)) = (self.lock(), reply());
+        shared.requests.retain(|(_, replier)| !replier.is_abandoned());
+        if shared.is_stopped || shared.requests.len() >= REQUESTS_MAX {
+            return Reply::none(if shared.is_stopped { NoAnswer::Stopped } else { NoAnswer::Busy });
+        }
+        shared.requests.push((request, replier));
+        shared.waker.take().into_iter().for_each(Waker::wake);
+        answer
+    }
+
+    /// Tells that a process is ready to run the engine, for as long as the value exists.
+    #[must_use]
+    pub fn attach(&self) -> Runner {
+        self.lock().runners += 1;
+        Runner(self.clone())
+    }
+
+    /// Returns the state of the directory.
+    #[must_use]
+    pub fn status(&self) -> CutStatus {
+        self.lock().status.clone()
+    }
+
+    /// Returns the number of the present permission to write, or `None` if no engine may run. An engine has to stop
+    /// when the number changes. Its starter first makes `Host::has_engine` true, and then asks again.
+    #[must_use]
+    pub fn permit(&self) -> Option<u64> {
+        let (epoch, number) = self.lock().permit?;
+        (self.shard.writer() == Some(epoch)).then_some(number)
+    }
+
+    pub(super) fn lock(&self) -> MutexGuard<'_, Shared> {
+        self.shared.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Runner {
+    fn drop(&mut self) {
+        self.0.lock().runners -= 1;
+    }
+}

@@ -1,0 +1,122 @@
+//! File system, clock and notifications of the host, as the cuts use them. The daemon and the simulator each have one.
+
+use std::collections::BTreeSet;
+use std::io;
+use std::ops::Range;
+use std::path::Path;
+
+use crate::copy::path_filter::PathFilter;
+use crate::ids::Nanos;
+
+/// Path below one of the two folders of a shard. The empty path is the folder itself. No call follows a link in it.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum At<'a> {
+    /// Path in the shard's directory.
+    Directory(&'a str),
+    /// Path in the shard's `.ringway`, which is on the same file system.
+    Private(&'a str),
+}
+
+/// Kind of an entry of a folder.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Kind {
+    /// A regular file.
+    File,
+    /// A folder.
+    Folder {
+        /// Whether a file system is mounted on the folder.
+        is_mount: bool,
+    },
+    /// A symbolic link, with its target.
+    Link(Box<[u8]>),
+    /// A FIFO, socket or device.
+    Special,
+}
+
+/// Metadata of an entry of a folder.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct Stat {
+    /// Kind of the entry.
+    pub kind: Kind,
+    /// Number of the inode.
+    pub inode: u64,
+    /// Size in bytes.
+    pub bytes: u64,
+    /// Time of the last modification, in nanoseconds since 1970.
+    pub modified: i128,
+    /// Bits of the permissions, at most 0o777.
+    pub mode: u32,
+}
+
+/// Blocking calls of a file system. Only `sync` makes anything durable. Each call fails as its system call does.
+pub trait Disk {
+    /// Regular file that is open for reading.
+    type File;
+
+    /// Returns the metadata of a path.
+    fn stat(&mut self, at: At<'_>) -> io::Result<Stat>;
+    /// Returns the names in a folder.
+    fn list(&mut self, at: At<'_>) -> io::Result<Vec<Vec<u8>>>;
+    /// Opens a regular file.
+    fn open(&mut self, at: At<'_>) -> io::Result<(Self::File, Stat)>;
+    /// Opens a file of the shard's store by its whole path.
+    fn open_stored(&mut self, path: &Path) -> io::Result<(Self::File, Stat)>;
+    /// Reads a range. Fails with `UnexpectedEof` if the file is shorter.
+    fn read(&mut self, file: &Self::File, range: Range<u64>) -> io::Result<Vec<u8>>;
+    /// Appends bytes to a file, and creates it if there is none.
+    fn append(&mut self, at: At<'_>, bytes: &[u8]) -> io::Result<()>;
+    /// Gives an open file a further name.
+    fn link(&mut self, file: &Self::File, to: At<'_>) -> io::Result<()>;
+    /// Creates a symbolic link.
+    fn symlink(&mut self, target: &str, at: At<'_>) -> io::Result<()>;
+    /// Creates one folder.
+    fn make_folder(&mut self, at: At<'_>) -> io::Result<()>;
+    /// Sets mode and time of a file or a folder, and the configured owner.
+    fn set_attributes(&mut self, at: At<'_>, mode: u32, modified: i128) -> io::Result<()>;
+    /// Renames a path, and replaces a file that has the new name.
+    fn rename(&mut self, from: At<'_>, to: At<'_>) -> io::Result<()>;
+    /// Removes a file, a link or an empty folder.
+    fn remove(&mut self, at: At<'_>) -> io::Result<()>;
+    /// Flushes a file or a folder.
+    fn sync(&mut self, at: At<'_>) -> io::Result<()>;
+}
+
+/// Changes of a directory since the last question.
+#[derive(Default, Debug)]
+pub struct Changes {
+    /// Whether anything may have changed, so that the whole directory has to be read.
+    pub is_unknown: bool,
+    /// Paths that were created, removed, renamed, written to, or given other metadata.
+    pub paths: BTreeSet<String>,
+    /// Files that were written to, and folders that were created or renamed.
+    pub written: BTreeSet<String>,
+}
+
+/// Surroundings of one shard's directory.
+pub trait Host {
+    /// File system of the directory.
+    type Disk: Disk;
+
+    /// Returns the file system.
+    fn disk(&mut self) -> &mut Self::Disk;
+    /// Asks for the changes of a folder from now on. The call comes before the folder is listed.
+    fn watch(&mut self, folder: &str);
+    /// Returns whether `take_changes` has anything. Changes of paths that the filter excludes need not count.
+    fn has_changes(&mut self, filter: &PathFilter) -> bool;
+    /// Takes the changes, with every one whose system call has returned.
+    fn take_changes(&mut self, filter: &PathFilter) -> Changes;
+    /// Returns whether a process has just written to a file and has not closed it, if the host can tell.
+    fn is_open(&self, _path: &str) -> bool {
+        false
+    }
+    /// Returns whether a process of an engine that `ringway run` has started still exists.
+    fn has_engine(&mut self) -> bool;
+    /// Returns the time of a clock that never goes back.
+    fn now(&self) -> Nanos;
+    /// Returns the nanoseconds since 1970.
+    fn wall(&self) -> i128;
+    /// Returns a random number.
+    fn random(&mut self) -> u64;
+    /// Asks the host to poll the keeper again at this time, or with `on_change` when the directory changes before it.
+    fn wake_at(&mut self, time: Nanos, on_change: bool);
+}

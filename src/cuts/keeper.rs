@@ -1,0 +1,547 @@
+//! Keeper of one directory: follows the directory and the manifest, and decides whether to land cuts or to make them.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::future::{pending, poll_fn};
+use std::io::Write;
+use std::pin::Pin;
+use std::rc::Rc;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use super::control::{CutAnswer, CutControl, CutRequest, CutStatus, Waiting};
+use super::files::present;
+use super::format::{Basis, Content, Head, Record};
+use super::garbage::{DELETED, OVERWRITTEN, REPLACED};
+use super::host::{At, Disk, Host, Kind};
+use super::land::Staged;
+use super::listing::{Listing, Seen};
+use super::memory::{Memory, Position};
+use super::rules::{Patterns, Rules};
+use super::tree::Tree;
+use super::trouble::{Trouble, on};
+use crate::cluster::{Level, OfferedDirectory, WriterOffer};
+use crate::handles::engine::{Engine, Shard};
+use crate::ids::Nanos;
+use crate::limits::{ENTRY_BYTES_MAX, GENERATION_INDEX_LEAP, PROPOSE_TIMEOUT};
+use crate::node::control::duties::sections::HandOverDelay;
+use crate::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::segment::is_cut_file;
+use crate::shard::{Event, EventKind};
+use crate::types::error::EventsError;
+use crate::types::lookup::SegmentFilter;
+use crate::types::presence::ShardError;
+use crate::types::reply::Reply;
+
+/// Longest time between two checks of the lease and of the engine.
+pub(super) const TICK: Nanos = Nanos::from_millis(100);
+/// Pause after a failed attempt.
+pub(super) const RETRY: Nanos = Nanos::from_millis(250);
+/// Shortest time between two rounds. An engine that writes without a pause would otherwise keep a core busy.
+pub(super) const BREATH: Nanos = Nanos::from_millis(5);
+/// Further looks before a directory counts as one that has lost its markers.
+const BARE_LOOKS: usize = 2;
+/// Interval of the checks for which no notification comes.
+const CHECK: Nanos = Nanos::from_secs(2);
+
+/// Failed rounds after which a node that cannot begin a tenure lets the lease go. Its directory stays as it is.
+const FAILED_ROUNDS_MAX: u64 = 40;
+
+/// Configuration of a node whose engine may write the directory.
+#[derive(Debug)]
+pub struct Section {
+    /// Patterns of the engine's files.
+    pub rules: Rules,
+    /// Whether a mass deletion waits for an operator.
+    pub holds_deletions: bool,
+}
+
+pub(super) struct Keeper<H> {
+    pub(super) host: H,
+    pub(super) engine: Engine,
+    pub(super) shard: Shard,
+    pub(super) control: CutControl,
+    /// Patterns of the section, and whether it holds deletions.
+    pub(super) section: Option<(Patterns, bool)>,
+    /// Rules of the listing: those of the section for an engine on this node, and otherwise those of the cut.
+    pub(super) rules: Rc<Rules>,
+    pub(super) listing: Listing,
+    pub(super) tree: Tree,
+    pub(super) memory: Memory,
+    /// Paths at which the listing and the tree differ.
+    pub(super) differing: BTreeSet<String>,
+    /// Paths of earlier cuts, with the times of their removal.
+    pub(super) leaving: BTreeMap<String, Nanos>,
+    /// Time before which no log gets further bytes.
+    pub(super) logs_wait_until: Nanos,
+    /// Time of the next search for rotten files.
+    pub(super) verify_at: Nanos,
+    /// Whether the manifest may have another head, and whether it may have files under their own names.
+    pub(super) has_news: bool,
+    pub(super) has_plain: bool,
+    /// Whether somebody else has deleted a hidden segment.
+    pub(super) has_losses: bool,
+    /// Whether the disk may have captured pieces. A power cut can bring removed ones back.
+    pub(super) has_captures: bool,
+    /// Whether segments were deleted since the last sweep, and the earliest time of the next one.
+    pub(super) has_deletions: bool,
+    pub(super) sweep_at: Nanos,
+    /// Entries that an attempt has staged before its cut was outdated.
+    pub(super) staged: BTreeMap<String, Staged>,
+    /// Delay of a hand-over until the next tenure. The directory may have commits that are in no cut.
+    pub(super) starting: Option<HandOverDelay>,
+    pub(super) status: CutStatus,
+    pub(super) requests: Vec<Waiting>,
+    /// Reporters for the present attempt, for what a cut leaves out, and for the quarantine.
+    failure: ProblemReporter,
+    pub(super) left_out: ProblemReporter,
+    pub(super) set_aside: ProblemReporter,
+    /// Next events of the shard. `None` until the shard is open, and its manifest is current.
+    events: Option<Reply<Vec<Event>, EventsError>>,
+    pub(super) offered: OfferedDirectory,
+    /// Lost pieces that an operator has given up.
+    pub(super) given_up: BTreeSet<String>,
+    /// Inode of the directory, and the time of the next check.
+    root: Option<u64>,
+    check_at: Nanos,
+    failed_rounds: u64,
+    /// Number that rises with each recovery of the shard or the cluster, because the log indexes leap.
+    pub(super) generation: u64,
+    /// Epoch in which this node has made its last cut for a hand-over.
+    pub(super) released: Option<u64>,
+}
+
+/// Looks after the directory of a shard until the future is dropped. Without a section, the node only lands cuts.
+pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>, host: impl Host) {
+    let mut keeper = Box::new(Keeper {
+        host,
+        shard: control.shard.clone(),
+        starting: section.as_ref().map(|_| control.shard.delay_hand_over()),
+        control,
+        section: section.as_ref().map(|one| (one.rules.patterns().clone(), one.holds_deletions)),
+        rules: Rc::new(
+            section.map_or_else(|| Rules::new(Patterns::default()).expect("no pattern"), |one| one.rules),
+        ),
+        listing: Listing::default(),
+        tree: Tree::default(),
+        memory: Memory::default(),
+        differing: BTreeSet::new(),
+        leaving: BTreeMap::new(),
+        logs_wait_until: Nanos::default(),
+        verify_at: Nanos::default(),
+        has_news: true,
+        has_plain: true,
+        has_losses: false,
+        has_captures: true,
+        has_deletions: true,
+        sweep_at: Nanos::default(),
+        staged: BTreeMap::new(),
+        status: CutStatus::default(),
+        requests: Vec::new(),
+        failure: engine.problem_reporter(),
+        left_out: engine.problem_reporter(),
+        set_aside: engine.problem_reporter(),
+        engine,
+        events: None,
+        offered: OfferedDirectory::Unknown,
+        given_up: BTreeSet::new(),
+        root: None,
+        failed_rounds: 0,
+        generation: 0,
+        check_at: Nanos::default(),
+        released: None,
+    });
+    loop {
+        match Box::pin(keeper.round()).await {
+            Ok(()) => {
+                keeper.failed_rounds = 0;
+                keeper.report(None);
+                keeper.rest(if keeper.section.is_some() { TICK } else { RETRY }).await;
+            }
+            Err(Trouble::Outdated) => {
+                keeper.has_news = true;
+                keeper.sleep(BREATH).await;
+            }
+            Err(trouble) => {
+                (keeper.has_news, keeper.offered) = (true, OfferedDirectory::Unknown);
+                keeper.starting.take_if(|delay| delay.is_asked() && keeper.failed_rounds > FAILED_ROUNDS_MAX);
+                keeper.failed_rounds += 1;
+                keeper.report(Some(&trouble));
+                keeper.sleep(RETRY).await;
+            }
+        }
+    }
+}
+
+impl<H: Host> Keeper<H> {
+    async fn round(&mut self) -> Result<(), Trouble> {
+        self.take_requests();
+        if self.events.is_none() && !self.open().await? {
+            self.answer(|_| true, &Err("this node does not hold the shard".to_owned()));
+            return Ok(());
+        }
+        if self.memory.position.writer.is_none() {
+            self.starting = None;
+        }
+        self.check().await?;
+        self.remove_captures()?;
+        let epoch = self.shard.writer().filter(|_| self.section.is_some());
+        if epoch.is_some() {
+            self.barrier().await?;
+        }
+        if self.has_news || epoch.is_some() {
+            self.load().await?;
+        }
+        let Some(head) = self.tree.head else { return self.round_without_cut(epoch).await };
+        if self.memory.position.has(&head) {
+            Box::pin(self.mend(epoch.is_some())).await?;
+        } else {
+            Box::pin(self.land(head)).await?;
+        }
+        (self.status.landed, self.status.has_caught_up) = (Some(head.summary), true);
+        self.offered = OfferedDirectory::Replica;
+        let _repeated_later = self.sweep_if_due().await;
+        match epoch {
+            Some(epoch) => Box::pin(self.write(epoch)).await,
+            None => self.answer_without_lease(),
+        }
+    }
+
+    async fn round_without_cut(&mut self, epoch: Option<u64>) -> Result<(), Trouble> {
+        (self.status.landed, self.status.has_caught_up) = (None, true);
+        if let Some((patterns, _)) = self.section.clone() {
+            self.follow(&patterns)?;
+            self.look()?;
+            let has_files = self.listing.entries.values().any(|stat| !stat.is_folder());
+            self.offered = if has_files { OfferedDirectory::HasFiles } else { OfferedDirectory::Empty };
+        }
+        match epoch {
+            Some(epoch) => Box::pin(self.write(epoch)).await,
+            None => self.answer_without_lease(),
+        }
+    }
+
+    /// Begins to follow the shard. Returns false if other nodes hold it.
+    async fn open(&mut self) -> Result<bool, Trouble> {
+        match self.shard.check_open().await {
+            Err(ShardError::Elsewhere(holders)) if holders.is_away() => {
+                (self.status.has_caught_up, self.starting) = (true, None);
+                self.look()?;
+                let remedy = "let the readers use another node, and remove the files";
+                let why = format!("{holders}, so {} stays as it was", self.shard.directory().display());
+                let is_empty = self.listing.entries.values().all(|stat| stat.is_folder());
+                // The shard comes to a node with the first files.
+                let has_first_files = self.status.last.is_none() && !is_empty;
+                self.offered =
+                    if has_first_files { OfferedDirectory::HasFiles } else { OfferedDirectory::Empty };
+                let stale = Trouble::new(why, remedy).problem(false).filter(|_| !is_empty);
+                self.left_out.set(stale.map(|problem| problem.in_shard(self.shard.id())));
+                return Ok(false);
+            }
+            open => open.map_err(Trouble::of_shard)?,
+        }
+        // After a start, the manifest goes through earlier cuts again.
+        self.barrier().await?;
+        if self.section.is_some()
+            && self.engine.level().await.map_err(Trouble::of_shard)?.level < Level::CUTS.0
+        {
+            self.status.has_caught_up = true;
+            let why = format!("cuts need level {} of the cluster, so nothing is replicated", Level::CUTS);
+            return Err(Trouble::new(why, "upgrade all members, and raise the level"));
+        }
+        let cursor = self.shard.events_now().await.map_err(Trouble::of_shard)?;
+        self.memory = Memory::load(self.host.disk()).map_err(on(".ringway/cuts"))?;
+        self.begin_anew();
+        (self.events, self.has_news, self.has_plain) = (Some(self.shard.events(cursor)), true, true);
+        Ok(true)
+    }
+
+    /// Checks now and then that the directory is the same, and what the quarantine has.
+    pub(super) async fn check(&mut self) -> Result<(), Trouble> {
+        if self.events.is_none() {
+            return Err(Trouble::Outdated);
+        }
+        let root = present(self.host.disk().stat(At::Directory(""))).map_err(on(""))?;
+        if root.as_ref().is_some_and(|stat| stat.kind != Kind::Folder { is_mount: false }) {
+            let remedy = "unmount it; mount a disk on the folder above the directory";
+            return Err(Trouble::new("another file system covers the directory", remedy));
+        }
+        let root = root.map(|stat| stat.inode);
+
+        if root.is_none() || root != self.root {
+            // The store opens a directory that was made again. With any path, it also makes a missing one.
+            self.shard
+                .restore_missing_files(vec![Head::prefix()], PROPOSE_TIMEOUT)
+                .await
+                .map_err(Trouble::of_shard)?;
+            (self.root, self.listing.is_whole) = (root, false);
+        }
+        if self.host.now() >= self.check_at {
+            (self.check_at, self.has_news) = (self.host.now().plus(CHECK), true);
+            self.report_quarantine();
+        }
+        Ok(())
+    }
+
+    /// Waits until the manifest has every committed change.
+    pub(super) async fn barrier(&mut self) -> Result<(), Trouble> {
+        self.shard.are_registered(Vec::new(), PROPOSE_TIMEOUT).await.map(drop).map_err(Trouble::of_shard)
+    }
+
+    pub(super) async fn last_head(&mut self) -> Result<Option<Head>, Trouble> {
+        let found =
+            self.shard.find(SegmentFilter::prefix(Head::prefix()), None).await.map_err(Trouble::of_shard)?;
+        let head = found.segments.iter().rev().find_map(|segment| Head::parse(&segment.path));
+        self.generation = found.index.0 / GENERATION_INDEX_LEAP;
+        self.status.last = head.map(|head| head.summary);
+        Ok(head)
+    }
+
+    /// Makes the last cut the tree.
+    async fn load(&mut self) -> Result<(), Trouble> {
+        self.has_news = false;
+        let (mut head, number) =
+            (self.last_head().await?, |head: Option<Head>| head.map(|one| one.summary.number));
+        if head != self.tree.head && number(head) <= number(self.tree.head) {
+            // Only a recovery or a restore leads back. A shard that has just opened again merely seems to.
+            self.barrier().await?;
+            head = self.last_head().await?;
+        }
+        if head == self.tree.head {
+            return Ok(());
+        }
+        let Some(head) = head else {
+            self.tree = Tree::default();
+            self.begin_anew();
+            return Ok(());
+        };
+        let (mut records, mut next, mut read) = (Vec::new(), Some(head.record), BTreeSet::new());
+        while let Some(id) = next.filter(|id| self.tree.chain.last() != Some(id)) {
+            let path = id.record_path();
+            let bad = |why: String| Trouble::at(&path, why, "restore the shard from a backup");
+            let stored = self.await_segment(head, &path).await?.ok_or_else(|| bad("it is lost".into()))?;
+            let (mut bytes, range) = (Vec::new(), 0..stored.stat.bytes.min(ENTRY_BYTES_MAX as u64));
+            self.read_stored(&stored, range, &mut |_, chunk| bytes.write_all(chunk)).await?;
+            let record = Record::decode(&bytes).map_err(bad)?;
+            if !read.insert(id) {
+                return Err(bad("the records form a circle".into()));
+            }
+            next = if let Basis::After(before) = record.basis { Some(before) } else { None };
+            records.push((id, record));
+        }
+        records.reverse();
+        self.tree.advance(head, records).into_iter().for_each(|path| self.compare(path));
+        Ok(())
+    }
+
+    /// Records that the directory has the cut of the tree.
+    pub(super) fn store_position(&mut self, writer: Option<u64>) -> Result<(), Trouble> {
+        let (landed, number) = self.tree.head.map(|head| (head.record, head.summary.number)).unzip();
+        let position = Position { landed, number: number.unwrap_or(0), generation: self.generation, writer };
+        self.memory.move_to(self.host.disk(), position).map_err(on(".ringway/cuts"))
+    }
+
+    /// Makes the listing obey other patterns.
+    pub(super) fn follow(&mut self, patterns: &Patterns) -> Result<(), Trouble> {
+        if self.rules.patterns() != patterns {
+            let rules = Rules::new(patterns.clone()).map_err(|why| Trouble::new(why, "upgrade this node"))?;
+            self.rules = Rc::new(rules);
+            self.begin_anew();
+        }
+        Ok(())
+    }
+
+    /// Makes the next look compare every path.
+    pub(super) fn begin_anew(&mut self) {
+        (self.listing, self.differing) = (Listing::default(), self.tree.entries.keys().cloned().collect());
+        self.leaving.clear();
+    }
+
+    /// Brings the listing up to date, and returns its changes.
+    pub(super) fn look(&mut self) -> Result<BTreeMap<String, Seen>, Trouble> {
+        let mut changes = self.look_once()?;
+        // A look during a compaction may miss both the old markers and the new one.
+        for _ in 0..BARE_LOOKS {
+            if changes.is_empty() || !self.is_bare() {
+                break;
+            }
+            for (path, seen) in self.look_once()? {
+                changes.entry(path).and_modify(|before| *before = seen.max(*before)).or_insert(seen);
+            }
+        }
+        Ok(changes)
+    }
+
+    fn look_once(&mut self) -> Result<BTreeMap<String, Seen>, Trouble> {
+        let changes = self.listing.look(&mut self.host, &self.rules)?;
+        for (path, seen) in &changes {
+            if let Some(stat) = self.listing.entries.get(path).filter(|_| *seen == Seen::Written) {
+                self.memory.note(path, stat, None);
+            }
+            self.compare(path.clone());
+        }
+        Ok(changes)
+    }
+
+    /// Notes whether the listing and the tree differ at a path. The node's user always gets its rights.
+    pub(super) fn compare(&mut self, path: String) {
+        let is_same = match (self.listing.entries.get(&path), self.tree.entries.get(&path)) {
+            (Some(stat), Some(entry)) => match &entry.content {
+                Content::File { lineage, .. } => {
+                    (stat.bytes, stat.mode | 0o400) == (entry.bytes(), entry.mode | 0o400)
+                        && self.memory.known(&path, stat).is_some_and(|known| known.lineage == *lineage)
+                }
+                Content::Folder => {
+                    stat.is_folder()
+                        && stat.mode | 0o700 == entry.mode | 0o700
+                        && self.memory.known(&path, stat).is_some()
+                }
+                Content::Link(target) => stat.kind == Kind::Link(target.as_bytes().into()),
+            },
+            (stat, entry) => stat.is_none() && entry.is_none(),
+        };
+        if is_same {
+            self.differing.remove(&path);
+        } else {
+            self.differing.insert(path);
+        }
+    }
+
+    /// Reports the changes that no cut takes, because this node lacks the lease. A wait for them goes on.
+    fn answer_without_lease(&mut self) -> Result<(), Trouble> {
+        let is_change = |path: &&String| {
+            !self.leaving.contains_key(*path)
+                && !self.listing.is_folder(path)
+                && !self.tree.held.contains_key(*path)
+        };
+        let first = self.differing.iter().find(is_change).cloned();
+        self.status.uncut_since = first.as_ref().map(|_| self.status.uncut_since.unwrap_or(self.host.wall()));
+        self.left_out.set(first.as_ref().map(|path| {
+            let message = format!("the directory has changes, such as {path:?}, and this node lacks the writer lease");
+            let remedy = "stop the engine here, or give this node the lease with `ringway cluster hand-over writer \
+                          --shard N`; the next cut of another node moves the changes to the quarantine";
+            Problem::new(ProblemKind::NotRegistered, message, remedy).in_shard(self.shard.id())
+        }));
+        if first.is_none() && self.memory.position.writer.is_some() {
+            self.answer(|request| request == CutRequest::Wait, &Ok(self.status.landed));
+        }
+        let waits = first.is_some() && self.section.is_some();
+        let refusal = Err("this node does not hold the shard's writer lease".to_owned());
+        self.answer(|request| request != CutRequest::Wait || !waits, &refusal);
+        self.memory.store(self.host.disk()).map_err(on(".ringway/cuts"))
+    }
+
+    /// Takes the new requests. A look has to follow before a wait is answered.
+    pub(super) fn take_requests(&mut self) {
+        self.requests.retain(|(_, replier)| !replier.is_abandoned());
+        self.requests.append(&mut self.control.lock().requests);
+    }
+
+    pub(super) fn is_asked(&self, request: CutRequest) -> bool {
+        self.requests.iter().any(|(asked, _)| *asked == request)
+    }
+
+    pub(super) fn answer(&mut self, is_due: impl Fn(CutRequest) -> bool, answer: &CutAnswer) {
+        self.publish();
+        for (_, replier) in self.requests.extract_if(.., |(request, _)| is_due(*request)) {
+            replier.answer(Ok(answer.clone()));
+        }
+    }
+
+    pub(super) fn report(&self, trouble: Option<&Trouble>) {
+        let problem = trouble.and_then(|trouble| trouble.problem(self.status.is_writer));
+        self.failure.set(problem.map(|problem| problem.in_shard(self.shard.id())));
+    }
+
+    pub(super) fn publish(&mut self) {
+        self.status.held = if self.status.is_writer { Arc::clone(&self.tree.held) } else { Arc::default() };
+        if self.offered != OfferedDirectory::Unknown && self.status.last.is_some() && self.events.is_some() {
+            self.offered = OfferedDirectory::Replica;
+        } else if self.status.is_writer && self.listing.entries.values().any(|stat| !stat.is_folder()) {
+            self.offered = OfferedDirectory::HasFiles;
+        }
+        let has_runner = {
+            let mut shared = self.control.lock();
+            shared.status = self.status.clone();
+            shared.runners > 0
+        };
+        if self.section.is_some() {
+            self.shard.offer_writer(WriterOffer { directory: self.offered, has_runner });
+        }
+    }
+
+    /// Waits for a future, at most for some time.
+    pub(super) async fn within<F: Future + Unpin>(
+        &mut self,
+        time: Nanos,
+        future: &mut F,
+    ) -> Option<F::Output> {
+        self.publish();
+        let until = self.host.now().plus(time);
+        poll_fn(|context| {
+            self.take_events(context);
+            self.host.wake_at(until, false);
+            let polled = Pin::new(&mut *future).poll(context).map(Some);
+            if polled.is_pending() && self.host.now() >= until { Poll::Ready(None) } else { polled }
+        })
+        .await
+    }
+
+    pub(super) async fn sleep(&mut self, time: Nanos) {
+        self.within(time, &mut pending::<()>()).await;
+    }
+
+    /// Waits until the directory or the head may have changed, or a request has come.
+    pub(super) async fn rest(&mut self, time: Nanos) {
+        self.publish();
+        let (now, is_looking) = (self.host.now(), self.listing.is_whole);
+        poll_fn(|context| {
+            self.take_events(context);
+            let is_changed = is_looking && self.host.has_changes(self.rules.filter());
+            let mut shared = self.control.lock();
+            shared.waker = Some(context.waker().clone());
+            let is_due =
+                is_changed || (self.has_news && self.events.is_some()) || !shared.requests.is_empty();
+            let until = now.plus(if is_due { BREATH } else { time });
+            self.host.wake_at(until, is_looking && !is_due);
+            if self.host.now() >= until { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+    }
+
+    fn take_events(&mut self, context: &mut Context<'_>) {
+        while let Some(Poll::Ready(events)) = self.events.as_mut().map(|next| Pin::new(next).poll(context)) {
+            let cursor = match &events {
+                Ok(events) => events.last().map(|last| last.cursor),
+                Err(EventsError::Gap { now }) => {
+                    self.has_deletions = true;
+                    (self.has_news, self.has_plain, self.verify_at) = (true, true, Nanos::default());
+                    Some(*now)
+                }
+                Err(_) => None,
+            };
+            self.events = cursor.map(|cursor| self.shard.events(cursor));
+            for Event { segment, what, .. } in events.unwrap_or_default() {
+                let Some(path) = segment.map(|segment| segment.path) else { continue };
+                self.has_news |= what == EventKind::Registered && path.starts_with(&Head::prefix());
+                self.has_plain |= what == EventKind::Registered && !is_cut_file(&path);
+                if let EventKind::Deleted { reason } = &what {
+                    self.has_deletions = true;
+                    self.has_losses |=
+                        is_cut_file(&path) && ![DELETED, OVERWRITTEN, REPLACED].contains(&reason.as_str());
+                }
+                if what == EventKind::Repaired {
+                    self.verify_at = Nanos::default();
+                }
+            }
+        }
+    }
+}
+
+impl<H> Drop for Keeper<H> {
+    fn drop(&mut self) {
+        self.shard.offer_writer(WriterOffer::default());
+        let mut shared = self.control.lock();
+        (shared.is_stopped, shared.permit) = (true, None);
+        shared.requests.clear();
+    }
+}

@@ -1,0 +1,155 @@
+//! Reads the hidden segments of a cut from the shard's store.
+
+use std::io;
+use std::ops::Range;
+
+use super::control::CutRequest;
+use super::files::{present, reads};
+use super::format::{Entry, Head};
+use super::host::{At, Disk, Host, Stat};
+use super::keeper::{BREATH, Keeper, TICK};
+use super::trouble::{Trouble, on};
+use crate::cluster::OfferedDirectory;
+use crate::ids::{Nanos, SegmentId};
+use crate::journal::Facts;
+use crate::node::state::request::ShardRequest;
+use crate::problems::{Problem, ProblemKind};
+use crate::types::error::LocateError;
+
+/// Open file of a segment.
+pub(super) struct Stored<D: Disk> {
+    id: SegmentId,
+    path: String,
+    pub(super) file: D::File,
+    pub(super) stat: Stat,
+}
+
+/// Receiver of verified bytes.
+type Sink<'a, D> = &'a mut dyn FnMut(&mut D, &[u8]) -> io::Result<()>;
+
+impl Stat {
+    pub(super) fn facts(&self) -> Facts {
+        Facts { bytes: self.bytes, inode: self.inode, modified: self.modified }
+    }
+}
+
+impl<H: Host> Keeper<H> {
+    /// Opens the file that the store has verified.
+    pub(super) async fn open_segment(&mut self, path: &str) -> Result<Stored<H::Disk>, LocateError> {
+        let located = self.shard.ask(|replier| ShardRequest::Locate(path.into(), replier)).await?;
+        let mut why = "it is not the verified file".to_owned();
+        for place in &located.places {
+            let is_verified = |stat: &Stat| {
+                located.identity.is_none_or(|of| stat.facts().describes(of.bytes, of.inode, of.modified))
+            };
+            match self.host.disk().open_stored(place) {
+                Ok((file, stat)) if is_verified(&stat) => {
+                    return Ok(Stored { id: located.id, path: located.path, file, stat });
+                }
+                Ok(_) => {}
+                Err(error) => why = error.to_string(),
+            }
+        }
+        self.shard.look_again(located.id).await?;
+        Err(LocateError::File { why })
+    }
+
+    /// Waits for a segment of a cut, also while later cuts come: a slow replica would otherwise never land one. Returns
+    /// `None` if the segment is lost, and an operator has accepted that.
+    pub(super) async fn await_segment(
+        &mut self,
+        head: Head,
+        path: &str,
+    ) -> Result<Option<Stored<H::Disk>>, Trouble> {
+        let (since, mut has_waited) = (self.host.now(), false);
+        loop {
+            let error = match self.open_segment(path).await {
+                Ok(stored) => {
+                    // A holder keeps the lease for as long as its landing advances.
+                    if has_waited && self.shard.writer().is_some() {
+                        self.offered = OfferedDirectory::Replica;
+                    }
+                    return Ok(Some(stored));
+                }
+                Err(error @ (LocateError::Elsewhere(_) | LocateError::Stopped)) => {
+                    return Err(Trouble::of_shard(error));
+                }
+                Err(error) => error,
+            };
+            let is_about =
+                |one: &Problem| one.kind == ProblemKind::FileLost && one.path.as_deref() == Some(path);
+            let is_lost = error == LocateError::NotFound || self.engine.problems().iter().any(is_about);
+            if self.last_head().await? != Some(head) && is_lost {
+                return Err(Trouble::Outdated);
+            }
+            self.take_requests();
+            if is_lost && (self.is_asked(CutRequest::Confirm) || self.given_up.contains(path)) {
+                tracing::warn!(shard = %self.shard.id(), path, "the cut lands without this lost file");
+                self.given_up.insert(path.to_owned());
+                return Ok(None);
+            }
+            let remedy = "start the nodes that are down; if the file is lost, `ringway deletions confirm --shard N` \
+                          on this node lands the cut without it";
+            let waited = self.host.now().since(since);
+            if waited > Nanos::SECOND {
+                self.offered = OfferedDirectory::Unknown;
+                self.check().await?;
+                // The segment may wait for this space.
+                self.remove_due(false)?;
+            }
+            self.report(Some(&Trouble::at(path, error, remedy)));
+            has_waited = true;
+            self.sleep(Nanos(waited.0 / 4).clamp(BREATH, TICK)).await;
+        }
+    }
+
+    /// Reads a range of a segment, and verifies each chunk. A copy of rotten bytes would escape every scrub.
+    pub(super) async fn read_stored(
+        &mut self,
+        stored: &Stored<H::Disk>,
+        wanted: Range<u64>,
+        sink: Sink<'_, H::Disk>,
+    ) -> Result<(), Trouble> {
+        let (chunks, disk) =
+            (self.shard.chunks(stored.id).await.map_err(Trouble::of_shard)?, self.host.disk());
+        for (index, chunk) in (0..).zip(reads(0..chunks.bytes())) {
+            let (start, end) = (wanted.start.max(chunk.start), wanted.end.min(chunk.end));
+            if start >= end {
+                continue;
+            }
+            let Some(bytes) =
+                disk.read(&stored.file, chunk.clone()).ok().filter(|bytes| chunks.is_chunk(index, bytes))
+            else {
+                drop(self.shard.scrub_segment(stored.id));
+                return Err(Trouble::at(&stored.path, "it is damaged", "the node fetches it again"));
+            };
+            sink(disk, &bytes[(start - chunk.start) as usize..(end - chunk.start) as usize])
+                .map_err(on(&stored.path))?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the file at a path has the content of an entry, or the beginning of it.
+    pub(super) async fn is_part_of(&mut self, path: &str, entry: &Entry) -> Result<bool, Trouble> {
+        let Ok(Some((file, stat))) = present(self.host.disk().open(At::Directory(path))) else {
+            return Ok(false);
+        };
+        let (mut at, mut is_equal) = (0, stat.bytes <= entry.bytes());
+        for piece in entry.pieces() {
+            if is_equal && at < stat.bytes {
+                let stored = self.open_segment(&piece.path(path)).await.map_err(Trouble::of_shard)?;
+                if stored.stat.is_same_file(&stat) {
+                    return Ok(true);
+                }
+                let range = 0..stat.bytes - at;
+                let mut compare = |disk: &mut H::Disk, bytes: &[u8]| {
+                    is_equal &= disk.read(&file, at..at + bytes.len() as u64).is_ok_and(|own| own == bytes);
+                    at += bytes.len() as u64;
+                    Ok(())
+                };
+                self.read_stored(&stored, range, &mut compare).await?;
+            }
+        }
+        Ok(is_equal)
+    }
+}

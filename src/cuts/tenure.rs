@@ -1,0 +1,314 @@
+//! Work of the node with the writer lease: lets the engine run, and decides when to make a cut.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::capture::{CAPTURED, Captured};
+use super::control::CutRequest;
+use super::files::empty_private;
+use super::format::Id;
+use super::garbage::Garbage;
+use super::host::Host;
+use super::keeper::{Keeper, RETRY, TICK};
+use super::listing::UNREADABLE;
+use super::rules::Class;
+use super::trouble::{EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
+use crate::broken::{self, Broken};
+use crate::cluster::LeaseId;
+use crate::ids::Nanos;
+use crate::node::control::duties::sections::HandOverDelay;
+use crate::problems::{Problem, ProblemKind};
+
+/// Data and deletions without a new marker wait until the directory has been quiet for so long, but not for ever.
+const DATA_QUIET: Nanos = Nanos::from_secs(1);
+const DATA_WAIT_MAX: Nanos = Nanos::from_secs(30);
+/// Pause after a cut, which limits their rate.
+const PAUSE: Nanos = Nanos::from_millis(20);
+/// Longest lapse of the lease that a cut on its way outlasts. A later cut takes the same files again.
+const LAPSE_MAX: Nanos = Nanos::from_secs(30);
+
+pub(super) struct Tenure {
+    epoch: u64,
+    /// Last time at which this node had the lease.
+    held_at: Nanos,
+    /// Number of the engine's permission to write.
+    permit: u64,
+    hand_over: HandOverDelay,
+    last_id: Id,
+    pub(super) captured: BTreeMap<String, Captured>,
+    /// Inode of each appended file, and the checksum of its ends, as of the last cut.
+    pub(super) appended: BTreeMap<String, (u64, u32)>,
+    pub(super) unreadable: BTreeSet<String>,
+    pub(super) garbage: BTreeSet<Garbage>,
+    /// Hidden files that no replica can use. They may be registered.
+    pub(super) useless: BTreeSet<String>,
+    /// Times of the last change in the directory, and of the last cut that has left no data out.
+    pub(super) changed_at: Nanos,
+    whole_at: Nanos,
+    /// Bytes that cuts have deleted since the engine's last commit.
+    pub(super) vanished: u128,
+    /// Whether the directory has been without markers since the last cut.
+    pub(super) was_bare: bool,
+    /// Whether an operator accepts the directory as it is.
+    pub(super) is_confirmed: bool,
+}
+
+impl Tenure {
+    pub(super) fn next_id(&mut self) -> Id {
+        self.last_id.serial += 1;
+        self.last_id
+    }
+}
+
+impl<H: Host> Keeper<H> {
+    /// Makes cuts for as long as this node holds the lease. The directory has the last cut, or has gone on from it.
+    pub(super) async fn write(&mut self, epoch: u64) -> Result<(), Trouble> {
+        let Some(mut tenure) = self.take_over(epoch).await? else { return Ok(()) };
+        tracing::info!(shard = %self.shard.id(), epoch, "this node makes the cuts of the directory");
+        (self.status.is_writer, self.starting, self.released) = (true, None, None);
+        self.left_out.clear();
+        loop {
+            match Box::pin(self.turn(&mut tenure)).await {
+                Ok(()) => {
+                    self.report(None);
+                    self.rest(TICK).await;
+                }
+                Err(Trouble::Outdated) => break,
+                Err(trouble) => {
+                    self.report(Some(&trouble));
+                    if matches!(trouble, Trouble::Failed { remedy: IN_PLACE, .. }) {
+                        self.rest(TICK).await;
+                    } else {
+                        self.sleep(RETRY).await;
+                    }
+                }
+            }
+        }
+        (self.status.is_writer, self.control.lock().permit) = (false, None);
+        tracing::info!(shard = %self.shard.id(), epoch, "this node makes no more cuts");
+        self.starting = self.released.is_none().then_some(tenure.hand_over);
+        self.left_out.clear();
+        Err(Trouble::Outdated)
+    }
+
+    async fn take_over(&mut self, epoch: u64) -> Result<Option<Tenure>, Trouble> {
+        let hand_over = self.shard.delay_hand_over();
+
+        let Some((patterns, _)) = self.section.clone() else { return Ok(None) };
+        if hand_over.is_asked() && self.released == Some(epoch) {
+            return Ok(None);
+        }
+        if !self.leaving.is_empty() {
+            self.sleep(self.engine.config().transfer.delete_grace.min(Nanos::SECOND)).await;
+            self.look()?;
+            self.remove_due(true)?;
+        }
+        self.follow(&patterns)?;
+
+        self.sweep(false).await?;
+        let (now, writer) = (
+            self.host.now(),
+            self.memory
+                .position
+                .writer
+                .unwrap_or_else(|| self.host.random() << 32 | u64::from(self.writer_tag())),
+        );
+        let mut tenure = Tenure {
+            epoch,
+            held_at: now,
+            permit: self.host.random(),
+            hand_over,
+            last_id: Id { writer, serial: self.host.random() >> 1 },
+            captured: BTreeMap::new(),
+            appended: BTreeMap::new(),
+            unreadable: BTreeSet::new(),
+            garbage: BTreeSet::new(),
+            useless: BTreeSet::new(),
+            changed_at: now,
+            whole_at: now,
+            vanished: 0,
+            was_bare: false,
+            is_confirmed: false,
+        };
+        self.take_stock(&mut tenure).await?;
+        if self.shard.writer() != Some(epoch) || self.last_head().await? != self.tree.head {
+            return Err(Trouble::Outdated);
+        }
+        self.store_position(Some(writer))?;
+        Ok(Some(tenure))
+    }
+
+    /// Checks the lease while a cut is on its way. The cut outlasts a lapse: on an overloaded host, a large one would
+    /// otherwise begin anew for ever. An engine that a hand-over has stopped stays so: this may be the last cut.
+    pub(super) fn check_lease(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
+        self.control.lock().permit.take_if(|_| tenure.hand_over.is_asked());
+        self.status.is_writer = self.shard.writer() == Some(tenure.epoch);
+        if self.status.is_writer {
+            tenure.held_at = self.host.now();
+        }
+        let is_granted = self.shard.duties.tenure(LeaseId::writer(self.shard.id())).epoch == tenure.epoch;
+        if is_granted && self.host.now().since(tenure.held_at) < LAPSE_MAX {
+            Ok(())
+        } else {
+            Err(Trouble::Outdated)
+        }
+    }
+
+    async fn turn(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
+        self.check_lease(tenure)?;
+        if !self.status.is_writer {
+            return Err(Trouble::Outdated);
+        }
+        let is_stopped = tenure.hand_over.is_asked();
+        self.control.lock().permit = (!is_stopped).then_some((tenure.epoch, tenure.permit));
+        let is_last = is_stopped && (!self.host.has_engine() || broken::is(Broken::CutHandedEarly));
+        self.check().await?;
+        if std::mem::take(&mut self.has_news) && self.last_head().await? != self.tree.head {
+            return Err(Trouble::Outdated);
+        }
+        if self.has_losses {
+            self.take_stock(tenure).await?;
+        }
+        self.take_requests();
+        if self.is_asked(CutRequest::Discard) || self.host.now() >= self.verify_at {
+            tenure.captured.clear();
+            self.look()?;
+            match self.tree.head.filter(|_| self.is_asked(CutRequest::Discard)) {
+                Some(_) if tenure.was_bare || self.is_bare() => return self.land_anew(),
+                Some(head) => self.bring_back(head, false).await?,
+                None => self.verify(false).await?,
+            }
+        }
+        tenure.is_confirmed = self.is_asked(CutRequest::Confirm);
+        let cut = self.cut(tenure, is_last || !self.requests.is_empty()).await;
+        self.report_left_out(tenure);
+        let is_whole = cut.is_ok() && self.first_unreadable(tenure).is_none();
+        if is_last
+            && tenure.hand_over.is_asked()
+            && (is_whole || self.is_bare() || (self.listing.is_whole && self.listing.markers == 0))
+        {
+            self.released = Some(tenure.epoch);
+            return Err(Trouble::Outdated);
+        }
+        if matches!(cut, Err(Trouble::Outdated)) {
+            return cut;
+        }
+        cut.and(self.collect(tenure).await)
+    }
+
+    /// Makes a cut if one is due, and answers the requests.
+    async fn cut(&mut self, tenure: &mut Tenure, is_asked: bool) -> Result<(), Trouble> {
+        let changes = self.look()?;
+        self.forget_captured(tenure, changes, false)?;
+        let (mut has_any, mut has_commit, mut has_log, now) =
+            (self.tree.is_broken, false, false, self.host.now());
+        for path in self.differing.iter().chain(self.tree.held.keys()) {
+            let (stat, class) = (self.listing.entries.get(path), self.rules.class(path));
+            has_any |= stat.is_some() || !self.tree.held.contains_key(path) || tenure.is_confirmed;
+            let has_grown =
+                |inode| class == Class::Log && tenure.appended.get(path).is_some_and(|was| was.0 == inode);
+            match stat.filter(|_| class != Class::Data) {
+                Some(stat) if has_grown(stat.inode) => has_log = true,
+                Some(_) => has_commit = true,
+                None => {}
+            }
+        }
+        let since = self.status.uncut_since.unwrap_or(self.host.wall());
+        self.status.uncut_since = (has_commit || has_log).then_some(since);
+        let is_quiet = now.since(tenure.changed_at.max(tenure.whole_at)) >= DATA_QUIET;
+        let takes_data = is_asked || has_commit || is_quiet || now.since(tenure.whole_at) >= DATA_WAIT_MAX;
+        if !has_any || !self.has_markers(tenure)? {
+            (tenure.whole_at, tenure.was_bare) = (now, false);
+            tenure.unreadable.clear();
+            tenure.captured.clear();
+            self.remove_captures()?;
+        } else if takes_data || has_log {
+            self.make_cut(tenure, takes_data, has_commit).await?;
+        }
+        if is_asked {
+            if let Some(path) = self.first_unreadable(tenure) {
+                let refusal = Err(format!("the cut lacks {path:?}: {UNREADABLE}"));
+                self.answer(|request| request == CutRequest::Wait, &refusal);
+            }
+            self.answer(|_| true, &Ok(self.status.landed));
+        }
+        Ok(())
+    }
+
+    async fn make_cut(
+        &mut self,
+        tenure: &mut Tenure,
+        takes_data: bool,
+        has_commit: bool,
+    ) -> Result<(), Trouble> {
+        if tenure.captured.is_empty() {
+            empty_private(self.host.disk(), CAPTURED).map_err(on(CAPTURED))?;
+        }
+        self.has_captures = true;
+        if takes_data {
+            tenure.unreadable.clear();
+        }
+        // Captures of an attempt that has failed may have markers.
+        let takes_data = takes_data || !tenure.captured.is_empty();
+        let has_data = self.capture(tenure, takes_data)?;
+        if !self.has_markers(tenure)? {
+            return Ok(());
+        }
+        let (deletions, bytes) = if has_data { self.deletions(tenure)? } else { Default::default() };
+        self.leave_unfinished(tenure)?;
+        let has_steps = !deletions.is_empty() || !tenure.captured.is_empty() || self.tree.is_broken;
+        if has_steps {
+            self.store_position(Some(tenure.last_id.writer))?;
+            Box::pin(self.commit(tenure, deletions)).await?;
+            self.store_position(Some(tenure.last_id.writer))?;
+        }
+        if has_data {
+            let vanished = if has_commit || tenure.is_confirmed { 0 } else { tenure.vanished + bytes };
+            (tenure.whole_at, tenure.was_bare, tenure.vanished) = (self.host.now(), false, vanished);
+        }
+        self.status.uncut_since = None;
+        if has_steps && self.requests.is_empty() {
+            self.sleep(PAUSE).await;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the directory can give a cut. One that has never had a file needs none.
+    fn has_markers(&self, tenure: &mut Tenure) -> Result<bool, Trouble> {
+        if self.is_bare() && !tenure.is_confirmed {
+            tenure.was_bare = true;
+            return Err(Trouble::new("it has lost its markers", RESTORE));
+        }
+        if self.listing.markers > 0 || tenure.is_confirmed {
+            return Ok(true);
+        }
+        match self.listing.entries.iter().find(|(_, stat)| !stat.is_folder()) {
+            Some(_) => Err(Trouble::new(
+                "it has no marker yet",
+                "let the engine commit, or correct `engine` and `markers`",
+            )),
+            None => Ok(false),
+        }
+    }
+
+    fn first_unreadable<'a>(&'a self, tenure: &'a Tenure) -> Option<&'a String> {
+        let skipped = self.listing.skipped.iter().find(|(_, why)| **why == UNREADABLE);
+        tenure.unreadable.first().or(skipped.map(|(path, _)| path))
+    }
+
+    fn report_left_out(&self, tenure: &Tenure) {
+        let unreadable = tenure.unreadable.iter().map(|path| (path, &UNREADABLE));
+        let skipped = self.listing.skipped.iter().chain(unreadable).map(|(path, why)| {
+            let path =
+                if path.contains(char::is_control) { path.escape_debug().to_string() } else { path.clone() };
+            Problem::new(ProblemKind::NotRegistered, format!("not registered: {why}"), EXCLUDE).at_path(path)
+        });
+        let held = self.tree.held.keys().next().map(|first| {
+            let count = self.tree.held.len();
+            let message = format!(
+                "files have vanished from the directory, and stay in the cuts: {count}, such as {first:?}"
+            );
+            Problem::new(ProblemKind::DeletionsHeld, message, RESTORE)
+        });
+        self.left_out.set(skipped.chain(held).map(|problem| problem.in_shard(self.shard.id())));
+    }
+}

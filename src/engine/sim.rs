@@ -1,0 +1,210 @@
+//! A node without threads, for the simulator. The simulator makes and drives the node's cores, and everything that runs
+//! on them is the code of the product.
+
+use std::rc::{Rc, Weak};
+use std::sync::Arc;
+
+use crate::auth::{Secret, SecretSet};
+use crate::cluster::ClusterState;
+use crate::config::NodeConfig;
+use crate::digest::Kernel;
+use crate::handles::engine::{Engine, Hosts};
+use crate::host::digests::kernel_of;
+use crate::host::file_owners::FileOwners;
+use crate::ids::{GroupId, Incarnation, Nanos, ShardId};
+use crate::limits::{MAILBOX_MESSAGES_MAX, SCRUB_PERIOD};
+use crate::node::open::{self, Opened};
+use crate::node::state::core_node::CoreNode;
+use crate::node::state::core_parts::{CoreParts, shard_times};
+use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::request::Request;
+use crate::node::state::test_hooks::{Hooks, Watch};
+use crate::offline::generation::recover::{RecoverRequest, Recovery, recover_root};
+use crate::offline::generation::recover_error::RecoverError;
+use crate::offline::rejoin::{RejoinError, Rejoining, set_aside};
+use crate::offline::seal::{SealError, seal_root, take_seal};
+use crate::problems::Problems;
+use crate::raft::{Group, NodeSigns};
+use crate::segment::{TrashIndex, TrashRules};
+use crate::shard::Shard;
+use crate::transfer::Limits;
+use crate::transport::Transport;
+use crate::types::error::OpenError;
+use crate::types::presence::Presences;
+use crate::types::reply::{Reply, reply};
+use crate::uring::{Core, MailReceiver, MailSender, Priority, WriteScheduler, mailbox};
+
+/// Time without a change after which a group sleeps. It is short, so that the groups of every test sleep and wake.
+const SLEEP_AFTER: Nanos = Nanos::from_millis(400);
+
+/// Node that is being opened, core by core.
+pub struct Opening {
+    config: Arc<NodeConfig>,
+    secrets: SecretSet,
+    boot: [u8; 16],
+    gate: WriteScheduler,
+    limits: Limits,
+    kernel: Kernel,
+    senders: Vec<MailSender<Request>>,
+    receivers: std::vec::IntoIter<MailReceiver<Request>>,
+    hooks: Hooks,
+    duties: Arc<DutyBoard>,
+    signs: Arc<NodeSigns>,
+    problems: Problems,
+    presences: Presences,
+    trash: Option<TrashIndex>,
+    next: u16,
+}
+
+impl Opening {
+    /// Begins to open a node of this configuration. The node's directories must exist.
+    ///
+    /// # Errors
+    /// The configuration or the secret is not valid.
+    pub fn new(
+        config: NodeConfig,
+        secret: &str,
+        boot: [u8; 16],
+        watch: Rc<dyn Watch>,
+    ) -> Result<Self, OpenError> {
+        config.check().map_err(OpenError::Config)?;
+        let secret = Secret::parse(secret.as_bytes());
+        let secret = secret.map_err(|error| OpenError::Secret { why: error.to_string() })?;
+        let (senders, receivers): (Vec<_>, Vec<_>) =
+            (0..config.cores.count).map(|_| mailbox(MAILBOX_MESSAGES_MAX)).unzip();
+        let signs = NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER);
+        Ok(Self {
+            kernel: kernel_of(config.digest)?,
+            limits: Limits::new(&config.transfer.rates, config.shards),
+            presences: Presences::new(config.shards),
+            config: Arc::new(config),
+            secrets: SecretSet::new(secret, None),
+            boot,
+            gate: WriteScheduler::new(),
+            senders,
+            receivers: receivers.into_iter(),
+            hooks: Hooks { watch: Some(watch) },
+            duties: Arc::new(DutyBoard::simulated()),
+            signs: Arc::new(signs),
+            problems: Problems::default(),
+            trash: None,
+            next: 0,
+        })
+    }
+
+    /// Gives the node a trash. Call this before the first core starts.
+    pub fn use_trash(&mut self, rules: TrashRules) {
+        self.trash = Some(TrashIndex::new(rules));
+    }
+
+    /// Gives the node sections, as `Builder::cut_shards` does. Call this before the first core starts.
+    pub fn cut_shards(&mut self, shards: impl IntoIterator<Item = ShardId>) {
+        self.duties.add_sections(shards);
+    }
+
+    /// Starts the next core, after the core before it has answered. Returns `None` when all cores are started.
+    pub fn start(&mut self, core: &Core) -> Option<Reply<Opened, OpenError>> {
+        let mail = self.receivers.next()?;
+        let parts = CoreParts {
+            config: Arc::clone(&self.config),
+            index: self.next,
+            secrets: self.secrets.clone(),
+            boot: self.boot,
+            gate: self.gate.clone(),
+            limits: self.limits.clone(),
+            resolver: None,
+
+            scrub_period: Some(SCRUB_PERIOD),
+            own_data: None,
+            removes_deleted: false,
+            may_have_engine: true,
+            owners: FileOwners::default(),
+            duties: Arc::clone(&self.duties),
+            signs: Arc::clone(&self.signs),
+            problems: self.problems.clone(),
+            presences: self.presences.clone(),
+            trash: self.trash.clone(),
+            kernel: self.kernel,
+            cores: self.senders.clone(),
+            host: "simulator",
+        };
+        self.next += 1;
+        let (replier, waiting) = reply();
+        let run = open::run_watched(parts, self.hooks.clone(), mail, replier);
+        drop(core.spawn(Priority::Urgent, run));
+        Some(waiting)
+    }
+
+    /// Returns the number of the core that is started next.
+    #[must_use]
+    pub fn next_core(&self) -> Option<u16> {
+        (self.next < self.config.cores.count).then_some(self.next)
+    }
+
+    /// Returns the node's handle, as an embedder has it. `first` is the answer of the first core.
+    #[must_use]
+    pub fn engine(self, first: Opened) -> Engine {
+        Engine::new(self.config, first, (self.senders, self.duties, self.problems), Hosts::Pinned(Vec::new()))
+    }
+}
+
+/// Sets groups of a stopped node aside, as `ringway rejoin` does, on the core that runs this.
+///
+/// # Errors
+/// `RejoinError`.
+pub async fn rejoin_here(config: &NodeConfig, groups: &[GroupId]) -> Result<Rejoining, RejoinError> {
+    set_aside(config, groups).await
+}
+
+/// Seals the root of a stopped node, or removes the seal with `take`, as `ringway seal` and `ringway take --undo` do.
+/// The work is done on the calling core. A node does not start in between.
+///
+/// # Errors
+/// `SealError`.
+pub async fn seal_here(config: &NodeConfig, take: bool) -> Result<Incarnation, SealError> {
+    if take { take_seal(config, true).await } else { seal_root(config).await }
+}
+
+/// Recovers a cluster on the root of a stopped node, as `ringway recover` does, on the core that runs this.
+///
+/// # Errors
+/// `RecoverError`.
+pub async fn recover_here(request: RecoverRequest, secret: &str) -> Result<Recovery, RecoverError> {
+    let secret = Secret::parse(secret.as_bytes());
+    let secret = secret.map_err(|error| RecoverError::Secret { why: error.to_string() })?;
+    recover_root(request, SecretSet::new(secret, None)).await
+}
+
+/// Access to everything that runs on one core of a node, for inspection. It keeps nothing alive.
+#[derive(Clone)]
+pub struct Seat(Weak<CoreNode>);
+
+impl Seat {
+    pub(crate) fn new(node: &Rc<CoreNode>) -> Self {
+        Self(Rc::downgrade(node))
+    }
+
+    /// Returns the shards of the core. There are none after the core's process has ended.
+    #[must_use]
+    pub fn shards(&self) -> Vec<Shard> {
+        self.0.upgrade().map(|node| node.shards.values().collect()).unwrap_or_default()
+    }
+
+    /// Returns the cluster group, if this is core 0.
+    #[must_use]
+    pub fn cluster(&self) -> Option<Group<ClusterState>> {
+        Some(self.0.upgrade()?.cluster.as_ref()?.group().clone())
+    }
+
+    /// Returns the limits of the node's bytes per second.
+    #[must_use]
+    pub fn limits(&self) -> Option<Limits> {
+        Some(self.0.upgrade()?.parts.limits.clone())
+    }
+
+    /// Returns the connections of the core.
+    #[must_use]
+    pub fn transport(&self) -> Option<Transport> {
+        Some(self.0.upgrade()?.transport.clone())
+    }
+}

@@ -1,0 +1,201 @@
+//! Calls of the engine about duties, leases and the cluster as a whole.
+
+use super::engine::{Engine, Shard};
+use super::router::RouteError;
+use crate::cluster::{Capability, LeaseId, LeaseKind, LeaseRule};
+use crate::ids::{Nanos, NodeId, ShardId};
+use crate::node::state::request::{ClusterRequest, DutyRequest, Preconditions, Request, ShardRequest, ask};
+use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::types::duties::{
+    ClusterEvent, ClusterReport, DutyChange, DutyError, EngineRequest, EngineStats, NotAllowed, PlanChange,
+    SendError,
+};
+use crate::types::reply::Reply;
+
+impl Engine {
+    /// Returns the epoch under which this node is the primary writer, or `None` if it is not.
+    ///
+    /// The answer may be outdated when the caller uses it: the process may be paused in between. The manifest refuses
+    /// the changes of a node that has lost the lease. A job with effects outside of Ringway has to pass the epoch on,
+    /// so that its target can refuse an older one.
+    ///
+    /// Where shards are placed, the primary writes the shards that it holds. [`Shard::writer`] answers for one shard.
+    #[must_use]
+    pub fn primary_writer(&self) -> Option<u64> {
+        self.duties().held(LeaseKind::Writer.into())
+    }
+
+    /// Returns the epoch under which this node is the one that compacts, or `None` if it is not.
+    #[must_use]
+    pub fn active_compactor(&self) -> Option<u64> {
+        self.duties().held(LeaseKind::Compactor.into())
+    }
+
+    /// Checks that the duty of this node's engine includes some work.
+    ///
+    /// # Errors
+    /// The duty does not include the work.
+    pub fn check_duty(&self, work: Capability) -> Result<(), NotAllowed> {
+        let duty = self.duties().duty();
+        if duty.can(work) { Ok(()) } else { Err(NotAllowed { duty, work }) }
+    }
+
+    /// Tells the other nodes the address at which clients reach this node's engine.
+    pub fn tell_client_address(&self, address: impl Into<String>) {
+        self.duties().tell_address(address.into());
+    }
+
+    /// Tells the other nodes the statistics of this node's engine. Call this now and then.
+    pub fn tell_stats(&self, stats: EngineStats) {
+        self.duties().tell_stats(stats);
+    }
+
+    /// Gathers a report on the whole cluster: members, health, duties and leases. The node asks every member; those
+    /// that do not answer within a moment are in the report too.
+    pub fn cluster(&self) -> Reply<ClusterReport> {
+        self.ask_duties(DutyRequest::Report)
+    }
+
+    /// Returns whether a member answers within this time.
+    pub fn check_member(&self, member: NodeId, timeout: impl Into<Nanos>) -> Reply<bool> {
+        let timeout = timeout.into();
+        self.ask_duties(|replier| DutyRequest::Check(member, timeout, replier))
+    }
+
+    /// Returns the first event after number `after`, with its own number, and waits until there is one. Begin with 0.
+    /// The node keeps the last 1024 events since its start, and eight more for each shard.
+    pub fn cluster_event(&self, after: u64) -> Reply<(u64, ClusterEvent)> {
+        self.ask_duties(|replier| DutyRequest::Event(after, replier))
+    }
+
+    /// Changes the plan for a member: its duty, its priority, whether it is drained, or its zone.
+    pub fn plan_member(
+        &self,
+        member: NodeId,
+        change: PlanChange,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), DutyError> {
+        self.change_duties(DutyChange::Plan(member, change), timeout.into())
+    }
+
+    /// Switches a lease on or off, and sets its times.
+    ///
+    /// With a writer lease, only the primary writer may change the manifests. If it falls silent, an automatic lease
+    /// gets another holder; its silence, and the election of new leaders, take less than three seconds together.
+    pub fn set_lease(
+        &self,
+        lease: LeaseKind,
+        rule: LeaseRule,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), DutyError> {
+        self.change_duties(DutyChange::Rule(lease.into(), rule), timeout.into())
+    }
+
+    /// Hands a lease over to a member, or to the best one. The present holder first completes the changes that it has
+    /// begun. The call answers when the next holder has the lease, also in the shards that it holds.
+    pub fn hand_lease_over(
+        &self,
+        lease: LeaseKind,
+        to: Option<NodeId>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), DutyError> {
+        self.change_duties(DutyChange::HandOver(lease.into(), to), timeout.into())
+    }
+
+    /// Gives the lease of one shard a rule of its own, whether the cluster's lease is on or off. With the mode `Off`,
+    /// the shard has the cluster's rule again. Needs level 11 of the cluster.
+    pub fn set_shard_lease(
+        &self,
+        shard: ShardId,
+        lease: LeaseKind,
+        rule: LeaseRule,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), DutyError> {
+        self.change_duties(DutyChange::Rule(LeaseId::of_shard(lease, shard), rule), timeout.into())
+    }
+
+    /// Hands the lease of one shard over to another of its holders, or to the best one. The lease stays there, even if
+    /// the primary holds the shard too. The shard must be placed, or have a rule of its own. Needs level 11.
+    pub fn hand_shard_lease_over(
+        &self,
+        shard: ShardId,
+        lease: LeaseKind,
+        to: Option<NodeId>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), DutyError> {
+        self.change_duties(DutyChange::HandOver(LeaseId::of_shard(lease, shard), to), timeout.into())
+    }
+
+    /// Returns the next request that a [`Router`](crate::engine::Router) on another node has sent to this node's
+    /// engine, and waits until there is one. A dropped reply takes no further request. If it has one already, the
+    /// sender of that request is told that the engine has refused it.
+    pub fn next_request(&self) -> Reply<EngineRequest> {
+        self.ask_duties(DutyRequest::Next)
+    }
+
+    /// Sends a request to the program that runs another member, which gets it from [`next_read`](Self::next_read). The
+    /// request may only read. `ringway node` reads the shards of other nodes this way. Needs level 6 of the cluster.
+    pub fn read_at(
+        &self,
+        member: NodeId,
+        request: Vec<u8>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<Vec<u8>, RouteError> {
+        let timeout = timeout.into();
+        let sent: Reply<_, SendError> =
+            self.ask_duties(|replier| DutyRequest::ReadAt(member, request, timeout, replier));
+        Reply::of(async move { sent.await.map_err(RouteError::from) })
+    }
+
+    /// Returns the next request that another node has sent by [`read_at`](Self::read_at), and waits until there is one.
+    /// Dropping the reply has the same effect as for [`next_request`](Self::next_request).
+    pub fn next_read(&self) -> Reply<EngineRequest> {
+        self.ask_duties(DutyRequest::NextRead)
+    }
+
+    fn change_duties(&self, change: DutyChange, timeout: Nanos) -> Reply<(), DutyError> {
+        self.ask_duties(|replier| DutyRequest::Change(change, timeout, replier))
+    }
+
+    pub(super) fn ask_duties<T, E: From<crate::types::reply::NoAnswer>>(
+        &self,
+        make: impl FnOnce(crate::types::reply::Replier<Result<T, E>>) -> DutyRequest,
+    ) -> Reply<T, E> {
+        ask(self.first_core(), |replier| Request::Cluster(ClusterRequest::Duties(make(replier))))
+    }
+}
+
+impl Shard {
+    /// Returns the epoch under which this node holds the writer lease in this shard. Returns `None` if it does not, or
+    /// if the lease is off. The node has applied every change of the earlier writers by then.
+    ///
+    /// The answer may be outdated, as that of [`Engine::primary_writer`]. The events
+    /// [`ClusterEvent::ShardLeaseGained`] and [`ClusterEvent::ShardLeaseLost`] report its changes.
+    #[must_use]
+    pub fn writer(&self) -> Option<u64> {
+        self.duties.held(LeaseId::of_shard(LeaseKind::Writer, self.id()))
+    }
+
+    /// Returns the epoch under which this node holds the compactor lease in this shard, or `None` if it does not.
+    #[must_use]
+    pub fn compactor(&self) -> Option<u64> {
+        self.duties.held(LeaseId::of_shard(LeaseKind::Compactor, self.id()))
+    }
+
+    /// Replaces segments by their compaction: registers the new files and deletes the sources, as one log entry. The
+    /// reason of the deletions is `compaction:` and the job. The call answers after the commit.
+    ///
+    /// While the compactor lease is on, only its holder may compact.
+    pub fn compact(
+        &self,
+        job: &str,
+        outputs: Vec<NewSegment>,
+        sources: Vec<String>,
+        ask: ChangeOptions,
+    ) -> Reply<Committed, ChangeError> {
+        let reason = format!("compaction:{job}");
+        let deleted = sources.into_iter().map(|path| Change::delete(path, reason.clone()));
+        let changes = outputs.into_iter().map(Change::Register).chain(deleted).collect();
+        self.ask(|replier| ShardRequest::Compact(Preconditions::default(), changes, ask, replier))
+    }
+}

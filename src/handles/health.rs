@@ -1,0 +1,141 @@
+//! Calls about the health of a shard's segments on this node, and calls that bring a segment before they open it.
+
+use std::time::{Duration, Instant};
+
+use super::checked_file::CheckedFile;
+use super::engine::{Segment, Shard};
+use super::open_verified::open_verified;
+use crate::ids::{Nanos, SegmentId};
+use crate::journal::Facts;
+use crate::node::state::request::{HealthRequest, Located, SegmentRef, ShardRequest};
+use crate::shard::MissingFiles;
+use crate::types::error::LocateError;
+use crate::types::health::{ScrubReport, ShardHealth};
+use crate::types::reply::Reply;
+
+impl Shard {
+    /// Returns the health of the shard's segments on this node.
+    pub fn health(&self) -> Reply<ShardHealth> {
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Figures(replier)))
+    }
+
+    /// Returns the time in seconds since 1970 at which this node last verified each path's segment, or `None` for a
+    /// path whose segment is not here.
+    pub fn verified_at(&self, paths: Vec<String>) -> Reply<Vec<Option<u64>>> {
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Verified(paths, replier)))
+    }
+
+    /// Returns for each path whether the metadata is that of the file which this node has verified, or `None` for a
+    /// path whose segment is not here. The call reads no file, and begins no repair.
+    #[doc(hidden)]
+    pub fn are_stored_files(&self, files: Vec<(String, Facts)>) -> Reply<Vec<Option<bool>>> {
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Stored(files, replier)))
+    }
+
+    /// Reads every segment on this node again, from the disk, and repairs those that are damaged. Answers when all of
+    /// them are read and repaired, or after the time limit. The scrub goes on in that case.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use ringway::engine::{LocateError, Shard};
+    /// # fn scrub(shard: &Shard) -> Result<(), LocateError> {
+    /// let report = shard.scrub(Duration::from_secs(3600)).wait()?;
+    /// report.damaged.iter().for_each(|found| println!("{} had {} damaged chunks", found.path, found.chunks));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn scrub(&self, timeout: impl Into<Nanos>) -> Reply<ScrubReport, LocateError> {
+        let timeout = timeout.into();
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Scrub(None, timeout, replier)))
+    }
+
+    /// Reads the segments at these paths again, as [`scrub`](Self::scrub) does with all.
+    pub fn scrub_paths(
+        &self,
+        paths: impl IntoIterator<Item = String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<ScrubReport, LocateError> {
+        let (which, timeout) = (paths.into_iter().map(SegmentRef::Path).collect(), timeout.into());
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Scrub(Some(which), timeout, replier)))
+    }
+
+    pub(crate) fn scrub_segment(&self, id: SegmentId) -> Reply<ScrubReport, LocateError> {
+        let which = vec![SegmentRef::Id(id)];
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Scrub(Some(which), Nanos::default(), replier)))
+    }
+
+    /// Gives a file of this node's engine the content that was registered under its path. What has the name now is
+    /// moved to the folder `.ringway/quarantine`. Returns false if the file has that content already.
+    pub fn restore_file(&self, path: impl Into<String>) -> Reply<bool, LocateError> {
+        let path = path.into();
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Restore(path, replier)))
+    }
+
+    /// Brings back files that somebody has removed from the shard's directory, and that the manifest still has. They
+    /// come from this node's own second names of them, or from other nodes. A file that exists is never replaced.
+    ///
+    /// If the directory itself was removed, the call makes it again. If somebody else has made it again, the node uses
+    /// the new one from this call on, even without any path.
+    pub fn restore_missing_files(
+        &self,
+        paths: Vec<String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<MissingFiles, LocateError> {
+        let timeout = timeout.into();
+        self.ask(|replier| ShardRequest::Health(HealthRequest::RestoreMissing(paths, timeout, replier)))
+    }
+
+    /// Opens the verified file of a segment, by its path or its id. A segment that is not here yet, or that is damaged,
+    /// is fetched first.
+    ///
+    /// `NotFound` means that the manifest does not have the segment, as of this call. A node that cannot find that out
+    /// in time answers `Behind`.
+    ///
+    /// If the reply is dropped, the fetch goes on, and the file is not opened.
+    pub fn open_within(
+        &self,
+        which: impl Into<SegmentRef>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<Segment, LocateError> {
+        let (shard, which) = (self.clone(), which.into());
+        let mut left = Duration::from_nanos(timeout.into().0);
+        let until = Instant::now().checked_add(left);
+        let mut brought = self.bring(which.clone(), left);
+        Reply::of(async move {
+            loop {
+                let located = brought.await?;
+                match open_verified(&located) {
+                    Ok(file) => return Ok(Segment::new(located, file)),
+                    Err(why) if left.is_zero() => return Err(LocateError::File { why }),
+                    Err(_) => shard.look_again(located.id).await?,
+                }
+                left = until.map_or(Duration::MAX, |until| until.saturating_duration_since(Instant::now()));
+                brought = shard.bring(which.clone(), left);
+            }
+        })
+    }
+
+    /// Opens a segment like [`open_within`](Self::open_within), for reads that verify every chunk.
+    pub fn open_checked(
+        &self,
+        which: impl Into<SegmentRef>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<CheckedFile, LocateError> {
+        let (shard, opened) = (self.clone(), self.open_within(which, timeout));
+        Reply::of(async move {
+            let segment = opened.await?;
+            let chunks = shard.chunks(segment.id).await?;
+            Ok(CheckedFile::new(segment, chunks, shard))
+        })
+    }
+
+    fn bring(&self, which: SegmentRef, within: Duration) -> Reply<Located, LocateError> {
+        let within = Nanos::from(within);
+        self.ask(|replier| ShardRequest::Health(HealthRequest::Bring(which, within, replier)))
+    }
+
+    /// Makes the node look at a file that could not be opened, so that it is repaired.
+    pub(crate) fn look_again(&self, id: SegmentId) -> Reply<(), LocateError> {
+        self.ask(|replier| ShardRequest::Health(HealthRequest::LookAgain(id, replier)))
+    }
+}

@@ -1,0 +1,19 @@
+//! Handles of a running node, and their calls. All of this runs on the caller's thread, except the closures of calls.
+//!
+//! `engine` has the handle of a node and `shard` that of a shard. The other files add the calls of one topic each.
+//! A call is one method, which sends a closure to a core: `Shard::ask` for a shard, `ask_control` for the control
+//! plane, and `ask_core` for the core itself.
+
+pub(crate) mod checked_file;
+mod duties;
+pub(crate) mod engine;
+pub(crate) mod follower;
+mod health;
+mod open_verified;
+mod placement;
+pub(crate) mod registrar;
+pub(crate) mod router;
+mod shard;
+pub(crate) mod stop_signal;
+pub(crate) mod tail;
+pub(crate) mod view;

@@ -1,0 +1,94 @@
+//! The registrar's interface for embedders. It queues changes durably on this node and registers them later, for
+//! storage engines that cannot wait for a quorum.
+
+use super::engine::Shard;
+use crate::ids::Nanos;
+use crate::node::state::request::{RegistrarRequest, ShardRequest};
+use crate::shard::Shard as Served;
+use crate::types::change::Change;
+use crate::types::presence::ShardFailure;
+use crate::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
+use crate::types::reply::{Replier, Reply};
+use crate::uring::Core;
+
+impl Shard {
+    /// Queues a change, and answers when it is durable on this node. The change is registered later and once, in the
+    /// order of the queue. Neither a missing leader nor a crash or a power cut prevents this. Waiting changes are
+    /// registered together, up to 256 in one log entry.
+    ///
+    /// The change's file must stay as it is until the change has left the queue (`registrar`, `drain`, events). Only
+    /// then is the file digested, and checked against `NewSegment::flat` and `NewSegment::facts` if they were given.
+    ///
+    /// A change that can never be applied leaves the queue, and `refused` has the reason. Either the manifest refuses
+    /// the change, or its file is gone or another one. The changes after it continue. A change that others have
+    /// registered meanwhile counts as applied.
+    ///
+    /// # Errors
+    /// - `Full` at once, if the queue holds 65,536 changes or 8 MiB
+    /// - `Invalid` for a path, label or reason that no manifest accepts
+    /// - `NotHolder` if the writer lease is on, and this node does not hold it for the shard
+    /// - `Disk` if this node's disk refuses
+    pub fn enqueue(&self, change: Change) -> Reply<Ticket, EnqueueError> {
+        self.registrar_ask(|replier| RegistrarRequest::Enqueue(change, None, replier))
+    }
+
+    /// Queues a change like `enqueue`, and waits for space in the queue for this time. Callers get space in the order
+    /// in which they came.
+    ///
+    /// # Errors
+    /// As `enqueue`. `Full` also means that the time has run out, or that 1024 callers wait already.
+    pub fn enqueue_waiting(&self, change: Change, within: impl Into<Nanos>) -> Reply<Ticket, EnqueueError> {
+        let within = within.into();
+        self.registrar_ask(|replier| RegistrarRequest::Enqueue(change, Some(within), replier))
+    }
+
+    /// Returns the state of the registrar on this node.
+    pub fn registrar(&self) -> Reply<RegistrarStatus> {
+        self.registrar_ask(RegistrarRequest::Status)
+    }
+
+    /// Returns the refused changes after a ticket, in order. Only the latest 1024 are kept, also over restarts.
+    /// `Ticket(0)` is before the first.
+    pub fn refused(&self, after: Ticket) -> Reply<Vec<RefusedChange>> {
+        self.registrar_ask(|replier| RegistrarRequest::Refused(after, replier))
+    }
+
+    /// Waits until the queue is empty, at most for this time, and returns the number of changes that are left. These
+    /// changes stay queued on this disk, for later or for the next start. A node that shuts down does the same by
+    /// itself for up to two seconds.
+    ///
+    /// Within the same time, the call also waits until this node's manifest shows the changes that this process has
+    /// settled. Only [`sync`](Self::sync) tells whether a node has caught up.
+    pub fn drain(&self, within: impl Into<Nanos>) -> Reply<u64> {
+        let within = within.into();
+        self.registrar_ask(|replier| RegistrarRequest::Drain(within, replier))
+    }
+
+    fn registrar_ask<T, E: ShardFailure>(
+        &self,
+        make: impl FnOnce(Replier<Result<T, E>>) -> RegistrarRequest,
+    ) -> Reply<T, E> {
+        self.ask(|replier| ShardRequest::Registrar(make(replier)))
+    }
+}
+
+/// Answers one request.
+pub(crate) async fn answer(shard: &Served, request: RegistrarRequest) {
+    let until = |within| Core::current().now().plus(within);
+    match request {
+        RegistrarRequest::Enqueue(change, within, replier) => {
+            let enqueued = shard.enqueue(&change, within.map(until)).await;
+            replier.answer(enqueued.map(Ticket));
+        }
+        RegistrarRequest::Status(replier) => replier.answer(Ok(shard.registrar(Core::current().wall()))),
+        RegistrarRequest::Refused(after, replier) => {
+            let refused = shard.refused_after(after.0).into_iter().map(|refused| RefusedChange {
+                ticket: Ticket(refused.number),
+                path: refused.path,
+                why: refused.why,
+            });
+            replier.answer(Ok(refused.collect()));
+        }
+        RegistrarRequest::Drain(within, replier) => replier.answer(Ok(shard.drain(until(within)).await)),
+    }
+}

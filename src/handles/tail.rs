@@ -1,0 +1,216 @@
+//! Handle with which an engine appends to a growing file.
+
+use std::sync::Arc;
+
+use super::engine::Shard;
+use crate::ids::Nanos;
+use crate::node::calls::tail::TailRequest;
+use crate::node::state::request::ShardRequest;
+use crate::shard::{Advanced, OpenedTail, ShardTails, TailError, TailOptions};
+use crate::tail::TailPlace;
+use crate::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
+use crate::types::reply::Reply;
+
+/// Growing file that this node's engine appends to, and that the other members copy meanwhile. Dropping the value ends
+/// the writer. The file and its copies stay, and any node may open it again.
+#[derive(Debug)]
+pub struct Tail {
+    shard: Shard,
+    path: String,
+    epoch: u64,
+    start: TailPlace,
+    advanced: Arc<Advanced>,
+}
+
+impl Shard {
+    /// Makes this node the writer of a growing file, which is at `path` in the shard's directory afterwards. The file
+    /// begins with every byte that an earlier writer, on any node, had made durable on enough replicas. Earlier writers
+    /// are refused from then on.
+    ///
+    /// If the writer lease is on, the call waits until this node holds it. The engine opens the tail before it reads or
+    /// repairs the file. If it then cuts off the end, it calls [`Tail::cut`]. If the reply is dropped, no writer
+    /// stays.
+    ///
+    /// ```no_run
+    /// # use std::io::Write;
+    /// # use std::time::Duration;
+    /// # use ringway::engine::{ChangeOptions, NewSegment, Shard, TailOptions};
+    /// # fn append(shard: &Shard) -> Result<(), Box<dyn std::error::Error>> {
+    /// let tail = shard.open_tail("wal/000007.log", TailOptions::default()).wait()?;
+    /// let mut file = std::fs::File::options().append(true).open(shard.directory().join(tail.path()))?;
+    /// file.write_all(b"record")?;
+    /// tail.advance(file.metadata()?.len());
+    /// tail.wait_majority(Duration::from_secs(1)).wait()?;
+    /// tail.seal(NewSegment::at(tail.path()), ChangeOptions::default()).wait()?;
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn open_tail(&self, path: impl Into<String>, options: TailOptions) -> Reply<Tail, TailError> {
+        let (shard, path) = (self.clone(), path.into());
+        let opening =
+            self.ask(|replier| ShardRequest::Tail(TailRequest::Open(path.clone(), options, replier)));
+        Reply::of(async move {
+            let OpenedTail { epoch, place, advanced } = opening.await?;
+            Ok(Tail { shard, path, epoch, start: place, advanced })
+        })
+    }
+
+    /// Ends a growing file without a segment, with or without a writer. Every node gives its copy up. If this node's
+    /// engine has the file, it deletes that by itself. Returns false if the shard has no such file. Needs level 10.
+    pub fn remove_tail(&self, path: impl Into<String>, timeout: impl Into<Nanos>) -> Reply<bool, TailError> {
+        self.ask(|replier| {
+            ShardRequest::Tail(TailRequest::Remove(path.into(), true, timeout.into(), replier))
+        })
+    }
+
+    /// Ends a growing file as [`remove_tail`](Self::remove_tail) does, for an operator. No engine deletes the file of
+    /// a former writer on this node then, so it goes to the quarantine.
+    #[doc(hidden)]
+    pub fn discard_tail(&self, path: &str, timeout: Nanos) -> Reply<bool, TailError> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::Remove(path.to_owned(), false, timeout, replier)))
+    }
+
+    /// Returns the paths of the shard's growing files, as the leader knows them. Needs level 10.
+    pub fn growing_files(&self, timeout: impl Into<Nanos>) -> Reply<Vec<String>, TailError> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::List(timeout.into(), replier)))
+    }
+
+    /// Waits until this node's copy of a growing file has every append that was acknowledged before the call. Returns
+    /// the end of the copy, up to which a follower then reads without waiting. Needs level 10.
+    pub fn catch_up_tail(
+        &self,
+        path: impl Into<String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<TailPlace, TailError> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::CatchUp(path.into(), timeout.into(), replier)))
+    }
+
+    /// Lets a growing file go on with the copies that answer, although too many voters are gone. Its acknowledged
+    /// appends may then be lost. This ends the problem `growing_file_behind`. Below level 10, it lets the voters change
+    /// although the new ones lack a file that has no writer.
+    ///
+    /// The acceptance counts for ten minutes, or until the file is opened again. It removes no copy. Returns false if
+    /// no member that answers has such a file.
+    pub fn accept_tail_loss(&self, path: impl Into<String>) -> Reply<bool> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::AcceptLoss(path.into(), replier)))
+    }
+
+    /// Returns the shard's growing files as this node knows them, and their readers. A node without the shard names the
+    /// holders in [`ShardTails::elsewhere`].
+    pub fn tails(&self) -> Reply<ShardTails> {
+        self.ask(|replier| ShardRequest::Tail(TailRequest::Status(replier)))
+    }
+}
+
+impl Tail {
+    /// Returns the path of the file in the shard's directory.
+    #[must_use]
+    pub fn path(&self) -> &str {
+        &self.path
+    }
+
+    /// Returns the place at which this writer has begun. The file may have more bytes after it: the engine had appended
+    /// them and not given them to its replicas before it ended.
+    #[must_use]
+    pub fn start(&self) -> TailPlace {
+        self.start
+    }
+
+    /// Returns the number of bytes that the engine has given.
+    #[must_use]
+    pub fn len(&self) -> u64 {
+        self.advanced.get()
+    }
+
+    /// Returns whether the engine has given no bytes.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.len() == 0
+    }
+
+    /// Returns the reason why this writer has ended, such as [`TailError::Superseded`]. Returns `None` while this node
+    /// knows of none. A seal that fails for that reason has it as a text only.
+    #[must_use]
+    pub fn ended(&self) -> Option<TailError> {
+        self.advanced.ended.get().cloned()
+    }
+
+    /// Gives the first `len` bytes of the file to the replicas and to readers. The engine never changes them again.
+    /// `len` is the end of a record, so that readers and later writers never end inside of one. The call does not wait.
+    /// If the file is shorter, the next wait or seal fails with [`TailError::Short`].
+    pub fn advance(&self, len: u64) {
+        if self.advanced.raise(len) {
+            let told = self.shard.tell(ShardRequest::Tail(TailRequest::Advanced(self.id())));
+            if !told {
+                self.advanced.is_untold(); // The core looks by itself within half a second.
+            }
+        }
+    }
+
+    /// Waits until all bytes that were given before this call are durable on a majority of the voters, however these
+    /// change. Every later writer then has the bytes. Returns the number of voters that have them.
+    pub fn wait_majority(&self, timeout: impl Into<Nanos>) -> Reply<usize, TailError> {
+        self.wait(None, timeout.into())
+    }
+
+    /// Waits until all bytes that were given before this call are durable on so many replicas, this node included.
+    /// Returns the number of replicas that have them.
+    pub fn wait_durable(&self, replicas: u32, timeout: impl Into<Nanos>) -> Reply<usize, TailError> {
+        self.wait(Some(replicas as usize), timeout.into())
+    }
+
+    /// Returns the epoch in which this writer has begun.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn epoch(&self) -> u64 {
+        self.epoch
+    }
+
+    /// Appends bytes to an owned file, in the order of the calls. Returns the offset after them once a majority has
+    /// them durably. An append that is answered with `Busy` is not in the file. One whose time is over stays in it.
+    #[doc(hidden)]
+    pub fn append(&self, bytes: Vec<u8>, timeout: impl Into<Nanos>) -> Reply<u64, TailError> {
+        let timeout = timeout.into();
+        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Append(self.id(), bytes, timeout, replier)))
+    }
+
+    /// Tells that the engine has cut its file to `len` bytes, which may be 0 if it uses the file again. Flush the
+    /// file first, and call this before the next append. Readers that had read more are told.
+    pub fn cut(&self, len: u64) -> Reply<TailPlace, TailError> {
+        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Cut(self.id(), len, replier)))
+    }
+
+    /// Registers the file as a segment, once a majority has all of it. No bytes move: the
+    /// replicas have the file and its digests. The engine has given all of the file, and does not write to it any more.
+    /// A repeated call is safe. The seal goes on if its reply or this value is dropped.
+    ///
+    /// The seal fails if a later writer has opened the file. It fails with [`ChangeError::NoLeader`] if no majority of
+    /// the voters gets every byte in time.
+    pub fn seal(&self, mut new: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
+        new.path.clone_from(&self.path);
+        let (handle, new) = (Arc::clone(&self.advanced), Box::new(new));
+        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Seal(self.epoch, handle, new, ask, replier)))
+    }
+
+    fn wait(&self, replicas: Option<usize>, timeout: Nanos) -> Reply<usize, TailError> {
+        // The node forgets a writer with its copy.
+        if let Some(why @ (TailError::Removed | TailError::Superseded { .. })) = self.ended() {
+            return Reply::of(std::future::ready(Err(why)));
+        }
+        let len = self.advanced.get();
+        self.shard.ask(|replier| {
+            ShardRequest::Tail(TailRequest::WaitDurable(self.id(), len, replicas, timeout, replier))
+        })
+    }
+
+    fn id(&self) -> (String, u64) {
+        (self.path.clone(), self.epoch)
+    }
+}
+
+impl Drop for Tail {
+    fn drop(&mut self) {
+        // If the core is busy, it notices by itself within half a second that the handle is gone.
+        let _told = self.shard.tell(ShardRequest::Tail(TailRequest::Close(self.id())));
+    }
+}

@@ -1,0 +1,179 @@
+//! Views: complete versions of a shard's manifest, whose files are all on this node. A partial view may lack files
+//! that are lost or blocked, and names them.
+
+use std::sync::Arc;
+
+use futures_util::stream::{self, Stream};
+
+use super::engine::{Segment, Shard};
+use crate::ids::{LogIndex, Nanos};
+use crate::node::state::request::{SegmentRef, ShardRequest, ViewRequest, Wanted};
+use crate::shard::{AbsentFile, GrowingEnd, HeldVersion};
+use crate::types::error::LocateError;
+use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter};
+use crate::types::presence::ShardFailure;
+use crate::types::reply::Reply;
+use crate::types::view_error::ViewError;
+
+/// Time-out of `Shard::view`, which waits only on a node that has just started.
+const VIEW_TIMEOUT: Nanos = Nanos::from_secs(5);
+/// Time for which a stream of views waits before it asks again.
+const NEXT_TIMEOUT: Nanos = Nanos::from_secs(60);
+/// Time in which a leader has to tell a backup what is committed. It covers an election.
+const LEADER_TIME: Nanos = Nanos::from_secs(5);
+/// Time in which the node gets the files that are on their way, for a backup.
+const CATCH_UP_TIME: Nanos = Nanos::from_secs(20);
+
+/// Version of a shard's manifest of which this node has every file. The files stay for as long as the view exists, and
+/// later changes do not appear in it. Only a view from [`Shard::partial_view_from`] or [`Shard::current_partial_view`]
+/// may lack files.
+///
+/// Open the files through the view. Under the same names, the shard's directory may have newer files, and more of them.
+#[derive(Clone, Debug)]
+pub struct View {
+    shard: Shard,
+    version: Arc<HeldVersion>,
+    growing: Arc<[String]>,
+}
+
+impl Shard {
+    /// Returns the newest version of the manifest of which this node has every file. On a replica that is fetching
+    /// segments, the manifest itself is ahead of it.
+    ///
+    /// ```no_run
+    /// # use ringway::engine::{SegmentFilter, Shard, block_on};
+    /// # fn read(shard: &Shard) -> Result<(), Box<dyn std::error::Error>> {
+    /// let view = shard.view().wait()?;
+    /// let tables = view.find(SegmentFilter::prefix("tables/"), None).wait()?;
+    /// for table in tables.segments {
+    ///     let file = block_on(view.open(table.id))?.file;
+    /// #   drop(file);
+    /// }
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn view(&self) -> Reply<View, ViewError> {
+        self.view_from(LogIndex(0), VIEW_TIMEOUT)
+    }
+
+    /// Returns a view whose log index is at least `index`, such as that of a change that the reader has to see. Waits
+    /// until this node has the files.
+    pub fn view_from(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
+        self.hold(Wanted::Complete(index), timeout.into())
+    }
+
+    /// Returns a view whose log index is at least `index`, and that may lack files. The call waits for the files that
+    /// are on their way, but not for those that are lost, blocked or unavailable. [`View::absent`] names these.
+    ///
+    /// Use it for a reader that can do without single files and says so, such as a backup. A query over the other files
+    /// may give a wrong result: an absent file may have had the latest value of a key, or its deletion.
+    pub fn partial_view_from(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
+        self.hold(Wanted::Partial(index), timeout.into())
+    }
+
+    /// Returns a view like [`partial_view_from`](Self::partial_view_from), with every change that any node has
+    /// acknowledged before the call. The shard needs a leader.
+    pub fn current_partial_view(&self, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
+        self.hold(Wanted::CurrentPartial, timeout.into())
+    }
+
+    /// Returns the view that a backup reads, and the ends of its growing files. The call blocks.
+    ///
+    /// # Errors
+    /// The node has no such view.
+    #[doc(hidden)]
+    pub fn view_for_backup(&self, stale: bool) -> Result<(View, Vec<GrowingEnd>), ViewError> {
+        let hold = |within| self.view_ask(|replier| ViewRequest::HoldWithEnds(stale, within, replier)).wait();
+        let (version, growing, ends) = match hold(LEADER_TIME) {
+            Err(ViewError::NotReadable { .. }) if !stale => hold(CATCH_UP_TIME)?,
+            held => held?,
+        };
+        Ok((View { shard: self.clone(), version, growing: growing.into() }, ends))
+    }
+
+    fn hold(&self, wanted: Wanted, timeout: Nanos) -> Reply<View, ViewError> {
+        let shard = self.clone();
+        self.view_ask(|replier| {
+            let on_held = move |held: Result<(Vec<String>, _), ViewError>| {
+                replier.answer(held.map(|(growing, version)| View {
+                    shard,
+                    version,
+                    growing: growing.into(),
+                }));
+            };
+            ViewRequest::Hold(wanted, timeout, Box::new(on_held))
+        })
+    }
+
+    /// Returns the present view, and each newer one as soon as its files are here. A reader that is slower than the
+    /// changes misses views, but gets the newest. The stream ends after the first error.
+    pub fn views(&self) -> impl Stream<Item = Result<View, ViewError>> + Send + Unpin + 'static {
+        let shard = self.clone();
+        let next = stream::unfold(Some(LogIndex(0)), move |from| {
+            let shard = shard.clone();
+            async move {
+                let from = from?;
+                loop {
+                    match shard.view_from(from, NEXT_TIMEOUT).await {
+                        Ok(view) => {
+                            let next = LogIndex(view.index().0 + 1);
+                            return Some((Ok(view), Some(next)));
+                        }
+                        Err(ViewError::NotReadable { .. } | ViewError::Busy) => {}
+                        Err(error) => return Some((Err(error), None)),
+                    }
+                }
+            }
+        });
+        Box::pin(next)
+    }
+
+    fn view_ask<T, E: ShardFailure>(
+        &self,
+        make: impl FnOnce(crate::types::reply::Replier<Result<T, E>>) -> ViewRequest,
+    ) -> Reply<T, E> {
+        self.ask(|replier| ShardRequest::View(make(replier)))
+    }
+}
+
+impl View {
+    /// Returns the log index of the version. A later version has a higher one.
+    #[must_use]
+    pub fn index(&self) -> LogIndex {
+        self.version.index()
+    }
+
+    /// Returns the files of the version that were not on this node when the view was made, in the order of their paths.
+    /// Only a partial view has any. [`find`](Self::find) lists them too.
+    #[must_use]
+    pub fn absent(&self) -> &[AbsentFile] {
+        self.version.absent()
+    }
+
+    /// Returns the sorted paths of the growing files that the manifest had when the view was made. Their bytes are not
+    /// in the view: read them with [`Shard::follow_tail`]. A file that was sealed after the view's version counts too.
+    #[must_use]
+    pub fn growing(&self) -> &[String] {
+        &self.growing
+    }
+
+    /// Returns a page of the segments that a filter selects. Pass the cursor of a page to get the next one. All pages
+    /// belong to this version.
+    pub fn find(&self, filter: SegmentFilter, after: Option<FindCursor>) -> Reply<FoundSegments, ViewError> {
+        let version = Arc::clone(&self.version);
+        self.shard.view_ask(|replier| ViewRequest::Find(version, filter, after, replier))
+    }
+
+    /// Opens the file of a segment in this version, by its path or its id. The file is opened when the reply is
+    /// awaited, so a dropped reply does nothing.
+    ///
+    /// # Errors
+    /// The version does not have the segment, the view has ended, or the file is absent or cannot be opened.
+    pub fn open(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
+        let (shard, version, which) = (self.shard.clone(), Arc::clone(&self.version), which.into());
+        self.shard.open_located(move || {
+            let (version, which) = (Arc::clone(&version), which.clone());
+            shard.view_ask(|replier| ViewRequest::Locate(version, which, replier))
+        })
+    }
+}

@@ -1,0 +1,81 @@
+//! Digests of files, read by ordinary system calls. The command line uses them, and engines that need a digest before
+//! they register a file.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read};
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::Path;
+use std::sync::OnceLock;
+use std::time::Instant;
+
+use crate::config::DigestConfig;
+use crate::digest::{FlatHasher, Kernel, TreeHasher, UnknownKernel};
+use crate::ids::{Digest, Nanos};
+use crate::limits::CHUNK_BYTES;
+use crate::types::error::OpenError;
+
+/// Returns the fastest digest kernel on this machine. The first call of a process measures all of them, in about 2 ms.
+pub(crate) fn kernel() -> Kernel {
+    static FASTEST: OnceLock<Kernel> = OnceLock::new();
+    *FASTEST.get_or_init(|| {
+        let begun = Instant::now();
+        Kernel::fastest(|| Nanos(u64::try_from(begun.elapsed().as_nanos()).unwrap_or(u64::MAX)))
+    })
+}
+
+/// Returns the digest kernel of a node: the one that its configuration names, or the fastest.
+pub(crate) fn kernel_of(config: DigestConfig) -> Result<Kernel, OpenError> {
+    let Some(name) = config.kernel else { return Ok(kernel()) };
+    let bad = |why: String| OpenError::Core { why };
+    let kernel: Kernel = name.parse().map_err(|error: UnknownKernel| bad(error.to_string()))?;
+    kernel.require().map_err(|error| bad(error.to_string()))
+}
+
+/// Returns the root of a file's digest tree and the file's size in bytes, as a manifest has them for a segment.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn tree_digest(path: &Path) -> io::Result<(Digest, u64)> {
+    tree_digest_of(open_regular(path)?)
+}
+
+pub(crate) fn tree_digest_of(mut content: impl Read) -> io::Result<(Digest, u64)> {
+    let mut hasher = TreeHasher::new(kernel());
+    each_chunk_of(&mut content, |bytes| hasher.update(bytes))?;
+    let tree = hasher.finish();
+    Ok((tree.root, tree.len))
+}
+
+/// Returns the SHA-256 of a file, as `sha256sum` prints it, and the file's size in bytes.
+///
+/// # Errors
+/// The file cannot be read.
+pub fn flat_digest(path: &Path) -> io::Result<(Digest, u64)> {
+    let (mut hasher, mut count) = (FlatHasher::new(), 0);
+    each_chunk_of(&mut open_regular(path)?, |bytes| {
+        count += bytes.len() as u64;
+        hasher.update(bytes);
+    })?;
+    Ok((hasher.finish(), count))
+}
+
+pub(crate) fn open_regular(path: &Path) -> io::Result<File> {
+    // Without `O_NONBLOCK`, opening a FIFO would wait for its other end. A device has no end.
+    let file = OpenOptions::new().read(true).custom_flags(libc::O_NONBLOCK).open(path)?;
+    if !file.metadata()?.is_file() {
+        return Err(io::Error::new(io::ErrorKind::InvalidInput, "not a regular file"));
+    }
+    Ok(file)
+}
+
+pub(crate) fn each_chunk_of(file: &mut impl Read, mut take: impl FnMut(&[u8])) -> io::Result<()> {
+    let mut buffer = vec![0; CHUNK_BYTES];
+    loop {
+        match file.read(&mut buffer) {
+            Ok(0) => return Ok(()),
+            Ok(count) => take(&buffer[..count]),
+            Err(error) if error.kind() == io::ErrorKind::Interrupted => {}
+            Err(error) => return Err(error),
+        }
+    }
+}

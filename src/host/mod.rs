@@ -1,0 +1,16 @@
+//! Work on this host that needs no node: checks, digests and plain files, by ordinary system calls.
+//!
+//! - `doctor` tries what the host can do, and `capabilities` logs the features that a core lacks.
+//! - `run_core` drives a core on the calling thread.
+//! - `digests` hashes files, and `segment_chunks` verifies parts of them.
+//! - `placer` puts restored files into a directory, with the folders and links of an `outline`.
+//! - `file_owners` checks that the process can give files away.
+
+pub(crate) mod capabilities;
+pub(crate) mod digests;
+pub(crate) mod doctor;
+pub(crate) mod file_owners;
+pub(crate) mod outline;
+pub(crate) mod placer;
+pub(crate) mod run_core;
+pub(crate) mod segment_chunks;

@@ -1,0 +1,443 @@
+//! Puts restored files into a directory, by ordinary system calls.
+//!
+//! A file is written below `.ringway`, verified and flushed before it gets its name. No file is replaced and no link is
+//! followed: root may restore into a directory that another user controls.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::fs::{File, Metadata, Permissions, TryLockError};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
+use std::path::Path;
+
+use rustix::fs::{
+    AtFlags, Dir, FileType, Gid, Mode, OFlags, RenameFlags, Timespec, Timestamps, UTIME_OMIT, Uid, chownat,
+    futimens, mkdirat, openat, readlinkat, renameat, renameat_with, statat, symlinkat, unlinkat,
+};
+use rustix::io::Errno;
+
+use super::digests::{kernel, tree_digest_of};
+use super::outline::Shape;
+use crate::digest::TreeHasher;
+use crate::engine::token::new_cluster_id;
+use crate::ids::{Digest, Nanos};
+use crate::limits::CHUNK_BYTES;
+use crate::manifest::{RESERVED_COMPONENT, SafePath};
+use crate::segment::{Attributes, CUTS_FOLDER};
+
+/// Beginning of the name of a file that is being written.
+const UNFINISHED: &str = "restoring-";
+/// Flags that open a file for reading. Opening a FIFO would otherwise wait for a writer.
+const READ: OFlags = OFlags::RDONLY.union(OFlags::NOFOLLOW).union(OFlags::NONBLOCK).union(OFlags::CLOEXEC);
+
+/// Root of the digest tree of a file, and its attributes.
+type Wanted = (Digest, Option<Attributes>);
+
+/// Writer of restored files into one directory. New files and folders get the owner, the group and the permissions of
+/// that directory, as far as this process and the file system can give them. The calls block.
+#[derive(Debug)]
+pub struct FilePlacer {
+    top: File,
+    facts: Metadata,
+    /// Folders with new names since the last flush. The empty path is the directory itself.
+    changed: BTreeSet<String>,
+    buffer: Vec<u8>,
+}
+
+/// Result of placing a file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum Placed {
+    /// The file was written.
+    Written,
+    /// The path had this content already.
+    Present,
+}
+
+/// Reason why a file was not placed. The path is as it was before.
+#[derive(Debug)]
+#[non_exhaustive]
+pub enum PlaceError {
+    /// A manifest would not accept the path.
+    Path {
+        /// Reason.
+        why: String,
+    },
+    /// Another file has the path, or the name of one of its folders.
+    Occupied,
+    /// The content does not have its digest.
+    Damaged,
+    /// The content cannot be read.
+    Read(io::Error),
+    /// The directory refuses the file.
+    Write(io::Error),
+}
+
+impl FilePlacer {
+    /// Opens a directory that exists, and removes the unfinished files of earlier placers.
+    ///
+    /// # Errors
+    /// The directory cannot be opened.
+    pub fn open(directory: &Path) -> io::Result<Self> {
+        let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
+        let top = File::from(rustix::fs::open(directory, flags, Mode::empty())?);
+        let placer =
+            Self { facts: top.metadata()?, top, changed: BTreeSet::new(), buffer: vec![0; CHUNK_BYTES] };
+        if let Ok(private) = open_folder(&placer.top, RESERVED_COMPONENT) {
+            remove_unfinished(&private)?;
+        }
+        Ok(placer)
+    }
+
+    /// Gives `path` the content, whose digest tree must have this root. The content is not read if the path has it.
+    ///
+    /// # Errors
+    /// [`PlaceError`].
+    pub fn place(&mut self, path: &str, root: Digest, content: &mut dyn Read) -> Result<Placed, PlaceError> {
+        self.place_with(path, (root, None), content)
+    }
+
+    /// Gives `path` the content like `place`. A new file gets the attributes.
+    pub(crate) fn place_with(
+        &mut self,
+        path: &str,
+        wanted: Wanted,
+        content: &mut dyn Read,
+    ) -> Result<Placed, PlaceError> {
+        SafePath::parse(path).map_err(|error| PlaceError::Path { why: error.to_string() })?;
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        match self.folder(above, false).and_then(|folder| Ok(openat(&folder, name, READ, Mode::empty())?)) {
+            Ok(found) => return self.compare(File::from(found), above, wanted.0),
+            Err(error) if error.kind() == io::ErrorKind::NotFound => {}
+            Err(error) => return Err(refused(error)),
+        }
+        self.write_and_name(path, wanted, content, false)
+    }
+
+    /// Gives `path` the content like `place`, and replaces the file that has the path.
+    pub(crate) fn replace(
+        &mut self,
+        path: &str,
+        wanted: Wanted,
+        content: &mut dyn Read,
+    ) -> Result<Placed, PlaceError> {
+        match self.place_with(path, wanted, content) {
+            Err(PlaceError::Occupied) => self.write_and_name(path, wanted, content, true),
+            placed => placed,
+        }
+    }
+
+    /// Returns whether `path` names something that `replace` can replace: no folder, and nothing below a file.
+    pub(crate) fn has_file(&self, path: &str) -> bool {
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let found = self
+            .folder(above, false)
+            .and_then(|folder| Ok(statat(&folder, name, AtFlags::SYMLINK_NOFOLLOW)?));
+        found.is_ok_and(|found| FileType::from_raw_mode(found.st_mode) != FileType::Directory)
+    }
+
+    fn write_and_name(
+        &mut self,
+        path: &str,
+        wanted: Wanted,
+        content: &mut dyn Read,
+        replaces: bool,
+    ) -> Result<Placed, PlaceError> {
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let private = self.make_folder(&self.top, RESERVED_COMPONENT).map_err(PlaceError::Write)?;
+        let unfinished = format!("{UNFINISHED}{}", new_cluster_id());
+        let placed = self.write(&private, &unfinished, wanted, content).and_then(|_locked| {
+            let folder = self.folder(above, true).map_err(refused)?;
+            match replaces {
+                true => renameat(&private, &unfinished, &folder, name).map_err(|errno| refused(errno.into())),
+                false => rename_new((&private, &unfinished), (&folder, name)).map_err(refused),
+            }
+        });
+        if placed.is_err() {
+            let _removed_by_the_next_placer = unlinkat(&private, &unfinished, AtFlags::empty());
+        }
+        placed?;
+        self.note_changed(above);
+        Ok(Placed::Written)
+    }
+
+    /// Gives `path` a folder or a link. An entry for which `is_outdated` holds gets the new mode or target.
+    ///
+    /// # Errors
+    /// [`PlaceError`].
+    #[doc(hidden)]
+    pub fn place_shape(
+        &mut self,
+        path: &str,
+        shape: &Shape,
+        is_outdated: &dyn Fn(&Shape) -> bool,
+    ) -> Result<(), PlaceError> {
+        if !shape.is_allowed_at(path) {
+            return Err(PlaceError::Path { why: "it leads out of the directory".to_owned() });
+        }
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let place = || {
+            let folder = self.folder(above, true)?;
+            match (shape, shape_at(&folder, name)?) {
+                (Shape::Link(_), Some(found)) if found == *shape => return Ok(false),
+                (Shape::Folder(mode), Some(Shape::Folder(found)))
+                    if found == mode | 0o700 || !is_outdated(&Shape::Folder(found)) =>
+                {
+                    return Ok(false);
+                }
+                (Shape::Folder(mode), _) => self.hand_over(
+                    &self.make_folder(&folder, name)?,
+                    mode | 0o700 | (self.facts.mode() & 0o2000),
+                ),
+                (Shape::Link(target), Some(found @ Shape::Link(_))) if is_outdated(&found) => {
+                    let private = self.make_folder(&self.top, RESERVED_COMPONENT)?;
+                    let unfinished = format!("{UNFINISHED}{}", new_cluster_id());
+                    self.make_link(target, &private, &unfinished)?;
+                    renameat(&private, &unfinished, &folder, name)?;
+                }
+                (Shape::Link(target), _) => {
+                    // Deleted files may have left their folder behind.
+                    let _no_empty_folder = unlinkat(&folder, name, AtFlags::REMOVEDIR);
+                    self.make_link(target, &folder, name)?;
+                }
+            }
+            Ok(true)
+        };
+        if place().map_err(refused)? {
+            self.note_changed(above);
+        }
+        Ok(())
+    }
+
+    /// Removes an empty folder, or a link with this very target. Returns whether the path is free.
+    ///
+    /// # Errors
+    /// The directory refuses the removal.
+    #[doc(hidden)]
+    pub fn remove_shape(&mut self, path: &str, shape: &Shape) -> io::Result<bool> {
+        let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
+        let removed = self.folder(above, false).and_then(|folder| {
+            match shape {
+                Shape::Folder(_) => unlinkat(&folder, name, AtFlags::REMOVEDIR)?,
+                Shape::Link(_) if shape_at(&folder, name)?.is_some_and(|found| found != *shape) => {
+                    return Ok(false);
+                }
+                Shape::Link(_) => unlinkat(&folder, name, AtFlags::empty())?,
+            }
+            flush_folder(&folder).map(|()| true)
+        });
+        removed.or_else(|error| match Errno::from_io_error(&error) {
+            Some(Errno::NOENT) => Ok(true),
+            Some(Errno::NOTEMPTY | Errno::EXIST | Errno::NOTDIR | Errno::LOOP | Errno::BUSY) => Ok(false),
+            _ => Err(error),
+        })
+    }
+
+    /// Sets the time of a folder whose entries are complete.
+    #[cfg(feature = "backup")]
+    pub(crate) fn date_folder(&self, path: &str, modified: i128) -> io::Result<()> {
+        set_modified(&self.folder(path, false)?, modified)
+    }
+
+    fn make_link(&self, target: &str, folder: &File, name: &str) -> io::Result<()> {
+        symlinkat(target, folder, name)?;
+        let (user, group) = (Uid::from_raw(self.facts.uid()), Gid::from_raw(self.facts.gid()));
+        let _grants_nothing = chownat(folder, name, Some(user), Some(group), AtFlags::SYMLINK_NOFOLLOW);
+        Ok(())
+    }
+
+    /// Makes the names of the placed files durable.
+    ///
+    /// # Errors
+    /// A folder cannot be flushed.
+    pub fn flush(&mut self) -> io::Result<()> {
+        let changed = std::mem::take(&mut self.changed);
+        changed.iter().try_for_each(|path| flush_folder(&self.folder(path, false)?))
+    }
+
+    /// Compares an existing file with the content that it should have. An interrupted run may not have flushed it.
+    fn compare(&mut self, found: File, above: &str, root: Digest) -> Result<Placed, PlaceError> {
+        let is_file = found.metadata().map_err(PlaceError::Write)?.is_file();
+        if !is_file || tree_digest_of(&found).map_err(PlaceError::Write)?.0 != root {
+            return Err(PlaceError::Occupied);
+        }
+        self.note_changed(above);
+        Ok(Placed::Present)
+    }
+
+    fn note_changed(&mut self, mut folder: &str) {
+        while self.changed.insert(folder.to_owned()) && !folder.is_empty() {
+            folder = folder.rsplit_once('/').map_or("", |(above, _)| above);
+        }
+    }
+
+    /// Writes a new file, and returns it. Its lock keeps other placers from removing it.
+    fn write(
+        &mut self,
+        folder: &File,
+        name: &str,
+        (root, attributes): Wanted,
+        content: &mut dyn Read,
+    ) -> Result<File, PlaceError> {
+        let flags = OFlags::WRONLY | OFlags::CREATE | OFlags::EXCL | OFlags::CLOEXEC;
+        let mode = attributes.map_or(self.facts.mode() & 0o664, Attributes::mode_of_copy);
+        let created = openat(folder, name, flags, Mode::from_raw_mode(mode));
+        let mut file = File::from(created.map_err(|errno| PlaceError::Write(errno.into()))?);
+        // Without locks another placer may remove the file. The rename then fails, which is safe.
+        let _unsupported = file.try_lock();
+        let mut hasher = TreeHasher::new(kernel());
+        loop {
+            let bytes = match content.read(&mut self.buffer) {
+                Ok(0) => break,
+                Ok(count) => &self.buffer[..count],
+                Err(error) if error.kind() == io::ErrorKind::Interrupted => continue,
+                Err(error) => return Err(PlaceError::Read(error)),
+            };
+            hasher.update(bytes);
+            file.write_all(bytes).map_err(PlaceError::Write)?;
+        }
+        if hasher.finish().root != root {
+            return Err(PlaceError::Damaged);
+        }
+        self.hand_over(&file, mode);
+        if let Some(Attributes { modified, .. }) = attributes {
+            set_modified(&file, modified).map_err(PlaceError::Write)?;
+        }
+        file.sync_all().map_err(PlaceError::Write)?;
+        Ok(file)
+    }
+
+    /// Opens a folder below the directory.
+    fn folder(&self, path: &str, creates: bool) -> io::Result<File> {
+        let mut names = path.split('/').filter(|name| !name.is_empty());
+        names.try_fold(self.top.try_clone()?, |above, name| match creates {
+            true => self.make_folder(&above, name),
+            false => open_folder(&above, name),
+        })
+    }
+
+    fn make_folder(&self, above: &File, name: &str) -> io::Result<File> {
+        let mode = if name == CUTS_FOLDER { 0o700 } else { self.facts.mode() & 0o3777 };
+        let is_new = match mkdirat(above, name, Mode::from_raw_mode(mode)) {
+            Ok(()) => true,
+            Err(Errno::EXIST) => false,
+            Err(errno) => return Err(errno.into()),
+        };
+        let folder = open_folder(above, name)?;
+        if is_new {
+            self.hand_over(&folder, mode);
+        }
+        Ok(folder)
+    }
+
+    /// Gives a new file the owner of the directory. Only root may do that, and some file systems have neither owners
+    /// nor permissions. A node that cannot read the file refuses its registration.
+    fn hand_over(&self, file: &File, mode: u32) {
+        let (user, group) = (Some(self.facts.uid()), Some(self.facts.gid()));
+        let _refused = fchown(file, user, group).or_else(|_| fchown(file, None, group));
+        let _refused = file.set_permissions(Permissions::from_mode(mode));
+    }
+}
+
+impl Drop for FilePlacer {
+    fn drop(&mut self) {
+        let _not_empty = unlinkat(&self.top, RESERVED_COMPONENT, AtFlags::REMOVEDIR);
+    }
+}
+
+/// Returns the folder or link that has a name. Fails with `EEXIST` for any other entry.
+fn shape_at(folder: &File, name: &str) -> io::Result<Option<Shape>> {
+    let mode = match statat(folder, name, AtFlags::SYMLINK_NOFOLLOW) {
+        Err(Errno::NOENT) => return Ok(None),
+        found => found?.st_mode,
+    };
+    if FileType::from_raw_mode(mode) == FileType::Directory {
+        return Ok(Some(Shape::Folder(mode & 0o777)));
+    }
+    let target = readlinkat(folder, name, Vec::new())
+        .map_err(|errno| if errno == Errno::INVAL { Errno::EXIST } else { errno })?;
+    Ok(Some(Shape::Link(target.to_string_lossy().into_owned())))
+}
+
+/// Sets the time of a file, if its file system lets this process.
+fn set_modified(file: &File, nanos: i128) -> io::Result<()> {
+    let second = i128::from(Nanos::SECOND.0);
+    let last_modification = Timespec {
+        tv_sec: nanos.div_euclid(second).try_into().map_err(io::Error::other)?,
+        tv_nsec: nanos.rem_euclid(second).try_into().map_err(io::Error::other)?,
+    };
+    match futimens(
+        file,
+        &Timestamps { last_access: Timespec { tv_sec: 0, tv_nsec: UTIME_OMIT }, last_modification },
+    ) {
+        Err(Errno::PERM | Errno::OPNOTSUPP) => Ok(()),
+        set => Ok(set?),
+    }
+}
+
+fn open_folder(above: &File, name: &str) -> io::Result<File> {
+    Ok(File::from(openat(above, name, READ | OFlags::DIRECTORY, Mode::empty())?))
+}
+
+fn remove_unfinished(private: &File) -> io::Result<()> {
+    for entry in Dir::read_from(private)? {
+        let entry = entry?;
+        let name = entry.file_name();
+        if !name.to_bytes().starts_with(UNFINISHED.as_bytes()) {
+            continue;
+        }
+        let file = openat(private, name, READ, Mode::empty()).map(File::from);
+        if !file.is_ok_and(|file| matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock))) {
+            let _harmless = unlinkat(private, name, AtFlags::empty());
+        }
+    }
+    Ok(())
+}
+
+/// Renames a file unless the new name exists.
+fn rename_new((from, old): (&File, &str), (to, new): (&File, &str)) -> io::Result<()> {
+    match renameat_with(from, old, to, new, RenameFlags::NOREPLACE) {
+        // Network file systems do not know the flag.
+        Err(Errno::INVAL | Errno::NOSYS | Errno::OPNOTSUPP) => {
+            match statat(to, new, AtFlags::SYMLINK_NOFOLLOW) {
+                Ok(_) => Err(Errno::EXIST.into()),
+                Err(Errno::NOENT) => Ok(renameat(from, old, to, new)?),
+                Err(errno) => Err(errno.into()),
+            }
+        }
+        done => Ok(done?),
+    }
+}
+
+/// Flushes a folder. Some network file systems have no such call, because their server stores each name at once.
+pub(crate) fn flush_folder(folder: &File) -> io::Result<()> {
+    match folder.sync_all() {
+        Err(error) if matches!(error.kind(), io::ErrorKind::InvalidInput | io::ErrorKind::Unsupported) => {
+            Ok(())
+        }
+        done => done,
+    }
+}
+
+fn refused(error: io::Error) -> PlaceError {
+    match Errno::from_io_error(&error) {
+        Some(Errno::EXIST | Errno::NOTDIR | Errno::LOOP) => PlaceError::Occupied,
+        _ => PlaceError::Write(error),
+    }
+}
+
+impl fmt::Display for PlaceError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Path { why } => write!(f, "the path is not valid: {why}"),
+            Self::Occupied => {
+                f.write_str("another file is in its place; move that away, or restore elsewhere")
+            }
+            Self::Damaged => f.write_str("the stored content is damaged"),
+            Self::Read(error) => write!(f, "the stored content cannot be read: {error}"),
+            Self::Write(error) => write!(f, "it cannot be written: {error}"),
+        }
+    }
+}
+
+impl std::error::Error for PlaceError {}

@@ -1,0 +1,106 @@
+//! Changes the access to a core while it runs, and watches the end of the node's certificate.
+
+use std::collections::BTreeSet;
+
+use crate::auth::CertificateRole;
+use crate::config::TlsMode;
+use crate::ids::{Nanos, NodeId};
+use crate::node::state::core_node::CoreNode;
+use crate::problems::{Problem, ProblemKind, ProblemReporter};
+use crate::root::tls_peers;
+use crate::transport::Transport;
+use crate::types::access::{AccessRequest, AccessStatus, PlainConnection, replace_secrets};
+use crate::uring::{Core, Dir, Priority};
+
+/// Handles a request about the access to the core.
+pub(super) fn answer_access(node: &CoreNode, request: AccessRequest) {
+    match request {
+        AccessRequest::Set(secrets, replier) => {
+            let before = node.transport.tls();
+            replace_secrets(&node.transport, &secrets);
+            if before.is_none() && node.cluster.is_some() {
+                let (root, transport) = (node.generation.root.clone(), node.transport.clone());
+                let remember = async move { remember_tls_peers(&root, &transport).await };
+                drop(Core::current().spawn(Priority::Urgent, remember));
+            }
+            replier.answer(Ok(()));
+        }
+        AccessRequest::Timeouts(timeouts, replier) => {
+            node.transport.set_timeouts(&timeouts);
+            replier.answer(Ok(()));
+        }
+        AccessRequest::Status(replier) => replier.answer(Ok(status(node))),
+    }
+}
+
+fn status(node: &CoreNode) -> AccessStatus {
+    let Some(tls) = node.transport.tls() else { return AccessStatus::default() };
+    let connections = node.transport.connections().into_iter();
+    let plain = connections.filter(|connection| !connection.is_encrypted).map(|connection| PlainConnection {
+        node: connection.peer.node.map(|node| node.0),
+        address: connection.address.to_string(),
+        dialled: connection.peer.dialled,
+    });
+    let mode = match tls.mode {
+        TlsMode::Accept => "accept",
+        TlsMode::Require => "require",
+    };
+    let first = tls.certificates.first_to_end();
+    AccessStatus {
+        tls: Some(mode.to_owned()),
+        certificate_ends: Some(first.map_or(tls.certificates.own().ends_at, |first| first.ends_at)),
+        plain: plain.collect(),
+    }
+}
+
+/// Returns a problem if the node's certificate ends soon, or if peers refuse it.
+pub(super) fn certificate_problem(node: &CoreNode) -> Option<Problem> {
+    let role = CertificateRole::Node(node.parts.config.node);
+    node.transport.tls()?.certificates.problem(role, Core::current().wall().0 / Nanos::SECOND.0)
+}
+
+/// Remembers the peers that had used TLS before this start, so that the node never dials them without it.
+pub(super) async fn remember_tls_peers(root: &Dir, transport: &Transport) {
+    if let Some(tls) = transport.tls()
+        && let Err(error) = tls_peers::load(root, &tls).await
+    {
+        tracing::warn!(%error, "the list of peers that use TLS cannot be read");
+    }
+}
+
+/// Stores which peers use TLS, if these are others than the `stored` ones.
+pub(super) async fn store_tls_peers(
+    node: &CoreNode,
+    stored: &mut BTreeSet<NodeId>,
+    reporter: &ProblemReporter,
+) {
+    let Some(nodes) = node.transport.tls().map(|tls| tls.seen_nodes()).filter(|nodes| nodes != stored) else {
+        return reporter.clear();
+    };
+    match tls_peers::store(&node.generation.root, &nodes).await {
+        Ok(()) => *stored = nodes,
+        Err(error) => reporter.set([Problem::unwritable("the list of peers that use TLS", &error)]),
+    }
+}
+
+/// Returns the problems of a node that has or had a certificate, and whose traffic is plain all the same. `had_tls`
+/// keeps between the calls whether the node has had one.
+pub(super) async fn plain_traffic(node: &CoreNode, had_tls: &mut bool) -> Vec<Problem> {
+    let problem = |message, remedy| Problem::new(ProblemKind::TlsUnused, message, remedy);
+    let has_tls = node.transport.tls().is_some();
+    *had_tls |= has_tls || node.parts.secrets.tls().is_some();
+    if has_tls {
+        let plain = node.transport.connections().into_iter().filter(|connection| !connection.is_encrypted);
+        let of_peer =
+            problem("traffic with this node is not encrypted", "set `tls` and its certificates there");
+        return plain.filter_map(|connection| Some(of_peer.clone().of_node(connection.peer.node?))).collect();
+    }
+    // The removal of this file is the last step of a deliberate return to plain connections.
+    if !*had_tls || node.generation.root.stat_name(tls_peers::NAME).await.is_err() {
+        return Vec::new();
+    }
+    vec![problem(
+        "traffic is not encrypted any more: the node's new access has no certificate",
+        "set `tls` again (`Access::with_tls` in a program), or remove the file `tls-peers` from the data root",
+    )]
+}

@@ -1,0 +1,178 @@
+//! Answers look-ups in the manifest of a shard, and in the versions that views hold.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::host::segment_chunks::SegmentChunks;
+use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::manifest::Entry;
+use crate::node::state::request::{Located, SegmentRef, VersionWithEnds, ViewRequest, Wanted};
+use crate::shard::{HeldVersion, Shard, SyncError, TailError, VersionPage};
+use crate::types::error::LocateError;
+use crate::types::lookup::{After, FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
+use crate::types::view_error::ViewError;
+use crate::uring::Core;
+
+/// Time after which a caller should ask again for a segment that is not here yet.
+pub(crate) const RETRY_AFTER_MILLIS: u64 = 500;
+
+/// Returns a page of the segments that a filter selects.
+pub(crate) fn find(shard: &Shard, filter: &SegmentFilter, after: Option<FindCursor>) -> FoundSegments {
+    // Every entry of the manifest belongs to the version of its last applied log entry.
+    let index = shard.group().machine().borrow().applied();
+    find_in(shard, index, filter, after)
+}
+
+fn find_in(
+    shard: &Shard,
+    index: LogIndex,
+    filter: &SegmentFilter,
+    after: Option<FindCursor>,
+) -> FoundSegments {
+    let (after_path, after_id) = match after.map(|cursor| cursor.0) {
+        Some(After::Path(path)) => (Some(path), None),
+        Some(After::Id(id)) => (None, Some(id)),
+        None => (None, None),
+    };
+    let (VersionPage { entries, has_more }, after): (_, fn(&Entry) -> After) = match filter {
+        SegmentFilter::Label { name, value } => {
+            (shard.version_labelled(index, (name, value), after_id), |entry| After::Id(entry.id))
+        }
+        SegmentFilter::All | SegmentFilter::Prefix(_) => {
+            let prefix = if let SegmentFilter::Prefix(prefix) = filter { prefix.as_str() } else { "" };
+            let page = shard.version_paths(index, prefix, after_path.as_deref());
+            (page, |entry| After::Path(entry.path().as_str().to_owned()))
+        }
+    };
+    debug_assert!(entries.len() <= PAGE_ENTRIES_MAX);
+    let next = entries.last().filter(|_| has_more).map(|last| FindCursor(after(last)));
+    let info = |entry: &Rc<Entry>| SegmentInfo {
+        id: entry.id,
+        path: entry.path().as_str().to_owned(),
+        bytes: entry.bytes,
+        root: entry.root,
+        sha256: entry.flat(),
+        tier: entry.tier.0,
+        labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+        version: entry.version,
+        origin: entry.origin,
+        sealed_at: entry.sealed_at,
+        here: shard.is_here(entry) || shard.store().place_of_kept(entry.id, entry.root).is_some(),
+        verified_at: shard.verified_at(entry.id),
+    };
+    FoundSegments { index, segments: entries.iter().map(info).collect(), next }
+}
+
+/// Answers a request of a view.
+pub(crate) async fn answer_view(shard: &Shard, request: ViewRequest) {
+    match request {
+        ViewRequest::Hold(wanted, within, on_held) => {
+            let held = hold(shard, wanted, Core::current().now().plus(within)).await;
+            on_held(held.map(|version| (shard.growing_since(version.index()), version)));
+        }
+        ViewRequest::HoldWithEnds(is_stale, within, replier) => {
+            replier
+                .answer(Box::pin(hold_with_ends(shard, is_stale, Core::current().now().plus(within))).await);
+        }
+        ViewRequest::Find(version, filter, after, replier) => {
+            find_replaced(shard).await;
+            replier.answer(match version.has_ended() {
+                true => Err(ViewError::Ended),
+                false => Ok(find_in(shard, version.index(), &filter, after)),
+            });
+        }
+        ViewRequest::Locate(version, which, replier) => {
+            find_replaced(shard).await;
+            replier.answer(locate_in(shard, &version, &which));
+        }
+    }
+}
+
+async fn hold_with_ends(shard: &Shard, is_stale: bool, until: Nanos) -> Result<VersionWithEnds, ViewError> {
+    let growing = shard.growing_now(is_stale, until).await;
+    let growing = growing.map_err(|error| {
+        if error == TailError::Stopped { ViewError::Stopped } else { ViewError::NoLeader }
+    })?;
+    let version = hold(shard, Wanted::Partial(growing.index()), until).await?;
+    let (paths, ends) = shard.growing_ends(growing, version.index()).await;
+    Ok((version, paths, ends))
+}
+
+async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<Arc<HeldVersion>, ViewError> {
+    let held = match wanted {
+        Wanted::Complete(index) => shard.hold_version(index, until).await,
+        Wanted::Partial(index) => shard.hold_partial_version(index, until).await,
+        Wanted::CurrentPartial => match shard.due(until).await {
+            Ok(index) => shard.hold_partial_version(index, until).await,
+            Err(SyncError::Stopped) => return Err(ViewError::Stopped),
+            Err(_) => return Err(ViewError::NoLeader),
+        },
+    };
+    held.map_err(|readable| ViewError::NotReadable { readable })
+}
+
+/// Waits for the list of pins if files of a view may have been replaced. Only their pins keep such files.
+async fn find_replaced(shard: &Shard) {
+    if shard.store().knows_pins() || shard.leaving() == 0 {
+        return;
+    }
+    // Without the list, a replaced file counts as not here yet.
+    let _logged_by_the_shard = shard.store().list_pins().await;
+}
+
+fn locate_in(shard: &Shard, version: &Arc<HeldVersion>, which: &SegmentRef) -> Result<Located, LocateError> {
+    if version.has_ended() {
+        return Err(LocateError::File { why: ViewError::Ended.to_string() });
+    }
+    let entry = match which {
+        SegmentRef::Id(id) => shard.version_entry(version.index(), *id),
+        SegmentRef::Path(path) => shard.version_path(version.index(), path),
+    };
+    let entry = entry.ok_or(LocateError::NotFound)?;
+    located(shard, &entry).map_err(|not_here| match version.absent_file(&entry) {
+        Some(file) => LocateError::Absent { path: file.path.clone(), why: file.why },
+        None => not_here,
+    })
+}
+
+/// Returns the location of a segment's file in the present manifest.
+pub(crate) fn locate(shard: &Shard, which: &SegmentRef) -> Result<Located, LocateError> {
+    let machine = shard.group().machine();
+    let entry = match which {
+        SegmentRef::Id(id) => find_id(shard, *id),
+        SegmentRef::Path(path) => machine.borrow().by_path(path).cloned(),
+    };
+    let entry = entry.ok_or(LocateError::NotFound)?;
+    located(shard, &entry)
+}
+
+fn find_id(shard: &Shard, id: SegmentId) -> Option<Rc<Entry>> {
+    shard.group().machine().borrow().entry(&id).cloned()
+}
+
+fn located(shard: &Shard, entry: &Entry) -> Result<Located, LocateError> {
+    let (places, identity) = match shard.store().places_of(entry.id, entry.root) {
+        Some((places, identity)) => (places, Some(identity)),
+        // Only Ringway writes to the folder of such a file.
+        None => match shard.store().place_of_kept(entry.id, entry.root) {
+            Some(place) => (vec![place], None),
+            None => return Err(LocateError::NotHere { retry_after_millis: RETRY_AFTER_MILLIS }),
+        },
+    };
+    Ok(Located {
+        id: entry.id,
+        path: entry.path().as_str().to_owned(),
+        bytes: entry.bytes,
+        places: places.into_iter().map(Into::into).collect(),
+        identity,
+    })
+}
+
+/// Returns the digests of a segment's chunks.
+pub(crate) async fn chunks(shard: &Shard, which: &SegmentRef) -> Result<SegmentChunks, LocateError> {
+    let id = locate(shard, which)?.id;
+    let list = shard.store().chunk_list(id).await;
+    let list = list.map_err(|error| LocateError::File { why: error.to_string() })?;
+    Ok(SegmentChunks::new(id, list))
+}

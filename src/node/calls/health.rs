@@ -1,0 +1,144 @@
+//! Answers the requests about a shard's health, and those that bring a segment before it is opened.
+
+use super::find::{RETRY_AFTER_MILLIS, locate};
+use crate::ids::Nanos;
+use crate::journal::Facts;
+use crate::node::state::request::{HealthRequest, Located, SegmentRef};
+use crate::segment::Identity;
+use crate::shard::Shard;
+use crate::types::error::LocateError;
+use crate::types::health::{DamagedSegment, ScrubReport, ShardHealth};
+use crate::uring::{Core, deadline};
+
+pub(crate) async fn answer_health(shard: &Shard, request: HealthRequest) {
+    match request {
+        HealthRequest::Figures(replier) => replier.answer(Ok(figures(shard))),
+        HealthRequest::Verified(paths, replier) => {
+            let machine = shard.group().machine();
+            let state = machine.borrow();
+            let verified = |path: &String| shard.verified_at(state.by_path(path)?.id);
+            replier.answer(Ok(paths.iter().map(verified).collect()));
+        }
+        HealthRequest::Stored(files, replier) => {
+            let machine = shard.group().machine();
+            let state = machine.borrow();
+            let is_stored = |(path, facts): &(String, Facts)| {
+                let Identity { bytes, inode, modified, .. } =
+                    shard.store().record(state.by_path(path)?.id)?.identity;
+                Some(facts.describes(bytes, inode, modified))
+            };
+            replier.answer(Ok(files.iter().map(is_stored).collect()));
+        }
+        HealthRequest::Scrub(which, within, replier) => {
+            replier.answer(scrub(shard, which.as_deref(), within).await);
+        }
+        HealthRequest::Bring(which, within, replier) => replier.answer(bring(shard, &which, within).await),
+        HealthRequest::LookAgain(id, replier) => {
+            shard.look_again(id).await;
+            replier.answer(Ok(()));
+        }
+        HealthRequest::RestoreMissing(paths, within, replier) => {
+            let done = Box::pin(shard.restore_missing(paths, Core::current().now().plus(within))).await;
+            replier.answer(done.map_err(|error| LocateError::File { why: error.to_string() }));
+        }
+        HealthRequest::Restore(path, replier) => {
+            let restored = match locate(shard, &SegmentRef::Path(path)) {
+                Ok(located) => shard.restore_file(located.id).await.map_err(|why| LocateError::File { why }),
+                Err(error) => Err(error),
+            };
+            replier.answer(restored);
+        }
+    }
+}
+
+fn figures(shard: &Shard) -> ShardHealth {
+    let figures = shard.health();
+    ShardHealth {
+        shard: shard.id().0,
+        oldest_verification: figures.oldest,
+        scrubbed: figures.answered,
+        waiting: figures.asked - figures.answered,
+        bytes_scrubbed: figures.bytes,
+        damaged_chunks: figures.damaged_chunks,
+        damaged_segments: figures.damaged,
+        repaired_segments: figures.repaired,
+        changed_files: shard.changed_files(),
+        parted: shard.parted().into_iter().map(|parted| parted.node.0).collect(),
+        readable: shard.readable().map(|index| index.0),
+    }
+}
+
+async fn scrub(
+    shard: &Shard,
+    which: Option<&[SegmentRef]>,
+    within: Nanos,
+) -> Result<ScrubReport, LocateError> {
+    let ids = match which {
+        Some(which) => Some(which.iter().map(|one| find(shard, one)).collect::<Result<Vec<_>, _>>()?),
+        None => None,
+    };
+    let before = shard.health();
+    let until = shard.scrub(ids);
+    let is_over = || {
+        shard.health().answered >= until
+            && !shard.is_checking()
+            && shard.findings(before.damaged).iter().all(|found| found.is_over)
+    };
+    let done = async {
+        while !is_over() {
+            shard.changed().await;
+        }
+    };
+    // After the time limit the report has what is known by then.
+    let _in_time = deadline(Core::current().now().plus(within), done).await;
+    let damaged = shard.findings(before.damaged).into_iter().map(|found| DamagedSegment {
+        segment: found.id.to_string(),
+        path: found.path,
+        chunks: found.chunks,
+        repaired: found.is_over,
+    });
+    Ok(ScrubReport {
+        segments: until - before.asked,
+        unread: until.saturating_sub(shard.health().answered),
+        damaged: damaged.collect(),
+    })
+}
+
+/// Returns the id of a segment of the manifest, whether its file is here or not.
+fn find(shard: &Shard, which: &SegmentRef) -> Result<crate::ids::SegmentId, LocateError> {
+    let machine = shard.group().machine();
+    let state = machine.borrow();
+    let entry = match which {
+        SegmentRef::Id(id) => state.entry(id),
+        SegmentRef::Path(path) => state.by_path(path),
+    };
+    entry.map(|entry| entry.id).ok_or(LocateError::NotFound)
+}
+
+/// Waits until the file of a segment is here. A segment counts as unknown only once this node has applied everything
+/// that was committed when the request came.
+async fn bring(shard: &Shard, which: &SegmentRef, within: Nanos) -> Result<Located, LocateError> {
+    let until = Core::current().now().plus(within);
+    let (mut is_caught_up, mut is_hurried) = (false, false);
+    loop {
+        let found = locate(shard, which);
+        match &found {
+            Err(LocateError::NotFound) if !is_caught_up => {
+                let left = until.since(Core::current().now());
+                if shard.group().read_barrier(left).await.is_err() {
+                    return Err(LocateError::Behind { retry_after_millis: RETRY_AFTER_MILLIS });
+                }
+                is_caught_up = true;
+            }
+            Err(LocateError::NotHere { .. }) => {
+                if !std::mem::replace(&mut is_hurried, true) {
+                    shard.hurry(find(shard, which)?);
+                }
+                if deadline(until, shard.changed()).await.is_err() {
+                    return found;
+                }
+            }
+            _ => return found,
+        }
+    }
+}

@@ -1,0 +1,188 @@
+//! Changes of duties and leases by an operator or an engine.
+
+use super::send::check_member;
+use crate::cluster::{
+    CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, LeaseMode, Level, NodePlan, Outcome, Refusal,
+    Unfit, Way,
+};
+use crate::ids::{Nanos, NodeId, ShardId};
+use crate::node::control::cluster_rpc::NoOutcome;
+use crate::node::control::level::reach_level;
+use crate::node::control::question::{lease_command, propose_as};
+use crate::node::state::core_node::CoreNode;
+use crate::raft::CommandFormat;
+use crate::types::duties::{DutyChange, DutyError, PlanChange};
+use crate::uring::{Core, deadline};
+use crate::wire::ValueBytes;
+
+/// Time within which the next writer of a directory has to answer, before the present one stops its engine.
+const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
+
+/// Commits a change. After a switchover the new holder has the lease.
+pub(crate) async fn change_duties(
+    node: &CoreNode,
+    change: DutyChange,
+    within: Nanos,
+) -> Result<(), DutyError> {
+    let until = Core::current().now().plus(within);
+    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
+    let shard = match change {
+        DutyChange::Rule(lease, _) | DutyChange::HandOver(lease, _) => lease.shard,
+        DutyChange::Plan(..) | DutyChange::Depart(_) => None,
+    };
+    if let Some(shard) = shard.filter(|shard| shard.0 >= node.parts.config.shards) {
+        return Err(DutyError::Refused { why: format!("there is no shard {shard}") });
+    }
+    reach_level(seat, if shard.is_some() { Level::SHARDS } else { Level::DUTIES }, until).await?;
+    let v5 = |command: CommandV5| (CommandFormat::V5, command.encode());
+    match change {
+        DutyChange::Plan(of, change) => {
+            let planned = || {
+                let machine = seat.group().machine();
+                let (plan, seen) = machine.borrow().duties().plan(of);
+                v5(CommandV5::SetPlan { node: of, plan: with(plan, &change), seen })
+            };
+            commit(node, &planned, until).await
+        }
+        DutyChange::Depart(of) => {
+            let planned = || {
+                let (plan, seen) = seat.group().machine().borrow().duties().plan(of);
+                v5(CommandV5::SetPlan { node: of, plan: plan.departing(), seen })
+            };
+            commit(node, &planned, until).await
+        }
+        DutyChange::Rule(id, rule)
+            if rule.mode == LeaseMode::Off && seat.group().machine().borrow().has_implied_rule(id) =>
+        {
+            let why =
+                "the lease stays on while a node has a section with `engine` or `markers` for the shard";
+            Err(DutyError::Refused { why: why.to_owned() })
+        }
+        DutyChange::Rule(LeaseId { kind, shard }, rule) => {
+            let ruled = || match shard {
+                None => v5(CommandV5::SetLease { lease: kind, rule }),
+                Some(shard) => (
+                    CommandFormat::V11,
+                    CommandV11::Leases(LeaseCommand::SetRule { kind, shard, rule }).encode(),
+                ),
+            };
+            commit(node, &ruled, until).await
+        }
+        DutyChange::HandOver(lease, to) => hand_over(node, lease, to, until).await,
+    }
+}
+
+fn with(plan: NodePlan, change: &PlanChange) -> NodePlan {
+    match change {
+        PlanChange::Duty(duty) => NodePlan { duty: *duty, ..plan },
+        PlanChange::Priority(priority) => NodePlan { priority: *priority, ..plan },
+        PlanChange::Drained(is_drained) => plan.drained(*is_drained),
+        PlanChange::Zone(zone) => NodePlan { zone: zone.clone(), ..plan },
+    }
+}
+
+/// Asks the holder to hand its lease over, and waits until another node has it. The shards that go along with the
+/// cluster's lease are waited for too.
+async fn hand_over(
+    node: &CoreNode,
+    lease: LeaseId,
+    to: Option<NodeId>,
+    until: Nanos,
+) -> Result<(), DutyError> {
+    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
+    let (group, machine) = (seat.group(), seat.group().machine());
+    let cut = machine.borrow().cut_shard(lease);
+    if let Some(shard) = cut {
+        return Box::pin(choose_writer(node, shard, to, until)).await;
+    }
+    let to = match to {
+        Some(to) => to,
+        None => match seat.duties().best_successors(&[lease], false).await.pop() {
+            Some(change) => change.to,
+            None if lease.shard.is_some() && machine.borrow().follows_cluster(lease) => {
+                return Err(DutyError::Refused { why: Unfit::NotPrimary.to_string() });
+            }
+            None => return Err(DutyError::NoSuccessor),
+        },
+    };
+    let (seen, holder) = (machine.borrow().lease(lease).epoch, machine.borrow().holder(lease));
+    if holder == Some(to) {
+        return Ok(());
+    }
+    let is_fit = machine.borrow().unfit(to, lease).is_none();
+    if let Some(shard) = lease.shard.filter(|_| is_fit) {
+        let report = seat.duties().reports(|node| node == to).await.remove(&to);
+        if report.is_some_and(|report| report.groups.iter().all(|one| one.group != shard.group().0)) {
+            return Err(DutyError::Refused { why: format!("node {to} has not opened shard {shard}") });
+        }
+    }
+    let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
+    commit(node, &|| lease_command(vec![change]), until).await?;
+    let is_done = || {
+        let state = machine.borrow();
+        let is_coming = |id| lease.shard.is_none() && state.successor(id) == Some(to);
+        (state.lease(lease).epoch > seen && !state.shard_leases(lease.kind).any(is_coming)).then_some(())
+    };
+    deadline(until, group.changed().until(is_done)).await.map_err(|_| DutyError::OutcomeUnknown)
+}
+
+/// Names the writer of a shard with sections, and waits until it has the lease. Naming the holder ends a hand-over.
+async fn choose_writer(
+    node: &CoreNode,
+    shard: ShardId,
+    to: Option<NodeId>,
+    until: Nanos,
+) -> Result<(), DutyError> {
+    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
+    let (group, machine, lease) = (seat.group(), seat.group().machine(), LeaseId::writer(shard));
+    let catch_up = || group.read_barrier(until.since(Core::current().now()));
+    let refused = |why: String| DutyError::Refused { why };
+    let to = match to {
+        Some(to) => to,
+        None => {
+            let offers = seat.duties().gather_offers(|_| true).await;
+            let best = seat.duties().choice(&machine.borrow(), shard, &offers).best();
+            best.map_err(|why| refused(format!("{why}; {}", why.remedy(shard))))?
+        }
+    };
+    let is_member = machine.borrow().node(to).is_some();
+    if is_member && !check_member(node, to, ANSWER_TIMEOUT).await {
+        return Err(refused(format!("node {to} does not answer")));
+    }
+    let _else_the_commit_fails = catch_up().await;
+    let seen = machine.borrow().lease(lease).epoch;
+    let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
+    commit(node, &|| lease_command(vec![change]), until).await?;
+    catch_up().await.map_err(|_| DutyError::OutcomeUnknown)?;
+    let has_ended = || (machine.borrow().next_writer(shard) != Some(to)).then_some(());
+    deadline(until, group.changed().until(has_ended)).await.map_err(|_| DutyError::HandOverWaits)?;
+    let has_lease = machine.borrow().holder(lease) == Some(to);
+    has_lease.then_some(()).ok_or_else(|| refused(format!("the hand-over to node {to} was withdrawn")))
+}
+
+async fn commit(
+    node: &CoreNode,
+    make: &dyn Fn() -> (CommandFormat, ValueBytes),
+    until: Nanos,
+) -> Result<(), DutyError> {
+    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
+    loop {
+        let (format, command) = make();
+        return match propose_as(seat.group(), (format, &command), until).await {
+            Ok(Outcome::Applied | Outcome::Unchanged) => Ok(()),
+            Ok(Outcome::Refused(Refusal::Stale { changed })) => {
+                let applied = || (seat.group().machine().borrow().applied() >= changed).then_some(());
+                let applied = seat.group().changed().until(applied);
+                deadline(until, applied).await.map_err(|_| DutyError::OutcomeUnknown)?;
+                continue;
+            }
+            Ok(Outcome::Refused(Refusal::Unfit { node, reason: Unfit::Unknown })) => {
+                Err(DutyError::Unknown { node })
+            }
+            Ok(Outcome::Refused(why)) => Err(DutyError::Refused { why: why.to_string() }),
+            Err(NoOutcome::NoLeader { last }) => Err(DutyError::NoLeader { last }),
+            Err(NoOutcome::Unknown) => Err(DutyError::OutcomeUnknown),
+            Err(NoOutcome::Stopped) => Err(DutyError::Stopped),
+        };
+    }
+}

@@ -1,0 +1,189 @@
+//! Keeper of the leases and of the members' health, on the core of the cluster group.
+//!
+//! - On the leader of the cluster group it judges the members by the answers to the heartbeats that Raft sends in any
+//!   case, and grants each lease (`lead.rs`).
+//! - On every node it notes which leases the node holds, and hands them over when the cluster asks for that
+//!   (`hold.rs`).
+//!
+//! While no lease is on, the keeper only looks at the members now and then.
+
+use std::cell::{Cell, RefCell};
+use std::collections::{BTreeSet, VecDeque};
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::hold::Holding;
+use super::lead::Leading;
+use super::placed::PlacementSeen;
+use crate::cluster::{ClusterState, Level, Offers};
+use crate::config::NodeConfig;
+use crate::ids::{Incarnation, Nanos, NodeId, UnixNanos};
+use crate::node::control::question::Verdict;
+use crate::node::control::serve::RequestQueue;
+use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::request::Request;
+use crate::problems::Problems;
+use crate::raft::{Group, GroupRole};
+use crate::types::duties::ClusterEvent;
+use crate::uring::{Core, Dir, MailSender, Notify, Priority, deadline};
+
+/// Interval between two looks while no lease is on.
+const LOOK_INTERVAL: Nanos = Nanos::from_millis(500);
+/// Longest interval between two looks while a lease is on.
+const LEASE_INTERVAL: Nanos = Nanos::from_millis(50);
+/// Number of events that are kept for consumers.
+const EVENTS_MAX: usize = 1024;
+/// Number of events that are kept in addition for each shard. One failover changes the leases of all shards.
+const SHARD_EVENTS_MAX: usize = 8;
+
+/// Returns the time of the next look at the leases. All tasks share it, so that an idle core wakes once for them.
+pub(super) fn next_lease_look() -> Nanos {
+    Nanos((Core::current().now().0 + 1).next_multiple_of(LEASE_INTERVAL.0))
+}
+
+/// Keeper of this node's leases.
+pub(crate) struct DutyKeeper {
+    pub(crate) group: Group<ClusterState>,
+    pub(crate) root: Dir,
+    pub(super) incarnation: Incarnation,
+    pub(crate) board: Arc<DutyBoard>,
+    pub(crate) cores: Vec<MailSender<Request>>,
+    pub(crate) problems: Problems,
+    pub(crate) started: UnixNanos,
+    /// Judgement of the members, if this node leads.
+    pub(crate) verdicts: RefCell<Vec<Verdict>>,
+    /// Latest offers of the members, if this node leads.
+    pub(super) offers: RefCell<Offers>,
+    /// Whether this node is telling the cluster its sections.
+    pub(super) tells_sections: Cell<bool>,
+    pub(crate) requests: RequestQueue,
+    /// Requests to read, for the program that runs this node.
+    pub(crate) reads: RequestQueue,
+    pub(crate) config: Arc<NodeConfig>,
+    events: RefCell<VecDeque<ClusterEvent>>,
+    /// Number of events that are no longer kept.
+    events_gone: Cell<u64>,
+    has_events: Notify,
+    known: RefCell<BTreeSet<NodeId>>,
+    pub(super) placement: RefCell<PlacementSeen>,
+    pub(super) holding: Holding,
+}
+
+/// Arguments of `DutyKeeper::begin`.
+pub(crate) struct KeeperParts {
+    pub(crate) group: Group<ClusterState>,
+    pub(crate) root: Dir,
+    pub(crate) incarnation: Incarnation,
+    pub(crate) board: Arc<DutyBoard>,
+    pub(crate) cores: Vec<MailSender<Request>>,
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) problems: Problems,
+}
+
+impl DutyKeeper {
+    /// Begins to keep the leases, until the group stops.
+    pub(crate) fn begin(parts: KeeperParts) -> Rc<Self> {
+        let KeeperParts { group, root, incarnation, board, cores, config, problems } = parts;
+        let keeper = Rc::new(Self {
+            group,
+            root,
+            incarnation,
+            board,
+            cores,
+            problems,
+            started: Core::current().wall(),
+            verdicts: RefCell::default(),
+            offers: RefCell::default(),
+            tells_sections: Cell::default(),
+            requests: RequestQueue::default(),
+            reads: RequestQueue::default(),
+            config,
+            events: RefCell::default(),
+            events_gone: Cell::default(),
+            has_events: Notify::default(),
+            known: RefCell::default(),
+            placement: RefCell::default(),
+            holding: Holding::default(),
+        });
+        let answering = Rc::downgrade(&keeper);
+        keeper.group.serve_questions(Rc::new(move |peer, bytes| {
+            let keeper = answering.upgrade();
+            Box::pin(async move { keeper.ok_or("the node stops")?.answer(peer, &bytes).await })
+        }));
+        drop(Core::current().spawn(Priority::Urgent, Rc::clone(&keeper).watch()));
+        drop(Core::current().spawn(Priority::Urgent, Rc::clone(&keeper).hold_leases()));
+        keeper
+    }
+
+    async fn watch(self: Rc<Self>) {
+        let mut leading: Option<Leading> = None;
+        loop {
+            let changed = self.group.changed().notified();
+            let role = self.group.watermarks().role;
+            if role == GroupRole::Stopped {
+                return;
+            }
+            let (level, has_leases) = {
+                let machine = self.group.machine();
+                let state = machine.borrow();
+                (state.level(), state.duties().has_leases())
+            };
+            if level < Level::DUTIES {
+                changed.await;
+                continue;
+            }
+            self.note_members();
+            self.note_placement();
+            self.tell_sections();
+            if role == GroupRole::Leader {
+                let (now, rules) = (Core::current().now(), self.board.health_rules());
+                Box::pin(self.lead(leading.get_or_insert_with(|| Leading::new(rules, now)))).await;
+            } else {
+                leading = None;
+                self.verdicts.take();
+                self.board.set_leavers(Vec::new());
+            }
+            let rest = if has_leases { next_lease_look() } else { Core::current().now().plus(LOOK_INTERVAL) };
+            let _either = deadline(rest, changed).await;
+        }
+    }
+
+    /// Reports the nodes that have joined or left, and notes the duty of this node.
+    fn note_members(&self) {
+        let now: BTreeSet<NodeId> = {
+            let machine = self.group.machine();
+            let state = machine.borrow();
+            self.board.has_duty(state.duties().plan(self.group.node()).0.duty);
+            state.nodes().map(|node| node.record.id).collect()
+        };
+        let before = self.known.replace(now.clone());
+        if before.is_empty() {
+            return;
+        }
+        now.difference(&before).for_each(|node| self.tell(ClusterEvent::Joined(*node)));
+        before.difference(&now).for_each(|node| self.tell(ClusterEvent::Left(*node)));
+    }
+
+    /// Reports an event.
+    pub(super) fn tell(&self, event: ClusterEvent) {
+        let mut events = self.events.borrow_mut();
+        if events.len() == EVENTS_MAX + SHARD_EVENTS_MAX * self.config.shards as usize {
+            events.pop_front();
+            self.events_gone.set(self.events_gone.get() + 1);
+        }
+        events.push_back(event);
+        drop(events);
+        self.has_events.notify();
+    }
+
+    /// Returns the first event after number `after`, with its own number. Waits until there is one.
+    pub(crate) async fn event_after(&self, after: u64) -> (u64, ClusterEvent) {
+        let next = || {
+            let (events, gone) = (self.events.borrow(), self.events_gone.get());
+            let place = after.max(gone) - gone;
+            let event = *events.get(usize::try_from(place).ok()?)?;
+            Some((gone + place + 1, event))
+        };
+        self.has_events.until(next).await
+    }
+}

@@ -1,0 +1,130 @@
+//! Offers to write the shards with sections. The leader of the cluster group gathers them, and moves the writer leases.
+
+use std::collections::BTreeMap;
+
+use super::keeper::DutyKeeper;
+use super::lead::{ANSWER_TIMEOUT, ANSWERS_WITHIN};
+use crate::cluster::{
+    ClusterState, HealthMonitor, LeaseChange, LeaseId, OfferedDirectory, Offers, ReplicaState, WriterChoice,
+    WriterOffer, WriterSigns,
+};
+use crate::ids::{Nanos, NodeId, ShardId};
+use crate::node::control::question::Question;
+use crate::uring::{Core, Priority};
+use crate::wire::decode_value;
+
+/// Interval between two looks at the offers.
+const LOOK_INTERVAL: Nanos = Nanos::from_millis(200);
+
+/// Observations of one leader about the writers.
+#[derive(Default)]
+pub(super) struct Writers {
+    again: Nanos,
+    seen: BTreeMap<ShardId, Seen>,
+}
+
+/// Epoch of a lease, and the times at which the leader first saw it, and last saw its holder ready and with a runner.
+#[derive(Clone, Copy)]
+struct Seen {
+    epoch: u64,
+    first: Nanos,
+    ready: Nanos,
+    running: Nanos,
+}
+
+impl Writers {
+    /// Notes the holder's offer, and completes the signs of a choice.
+    fn observe(&mut self, choice: &mut WriterChoice<'_>, monitor: &HealthMonitor, own: NodeId, now: Nanos) {
+        let WriterChoice { state, shard, offers, signs } = choice;
+        let id = LeaseId::writer(*shard);
+        let lease = state.lease(id);
+        let is_silent = |node: &NodeId| *node != own && monitor.is_silent(*node, now, lease.rule.silence());
+        signs.silent = state.sections(*shard).iter().copied().filter(is_silent).collect();
+        let new = Seen { epoch: lease.epoch, first: now, ready: now, running: now };
+        let seen = self.seen.entry(*shard).or_insert(new);
+        if seen.epoch != lease.epoch {
+            *seen = new;
+        }
+        let holder = state.holder(id).filter(|node| !signs.silent.contains(node));
+        let offer = holder.and_then(|node| offers.get(&node)?.get(shard));
+        // A holder that returns has the whole time again.
+        if holder.is_none() || offer.is_some_and(|offer| offer.directory != OfferedDirectory::Unknown) {
+            seen.ready = now;
+        }
+        if holder.is_none() || offer.is_some_and(|offer| offer.has_runner) {
+            seen.running = now;
+        }
+        [signs.held_for, signs.unknown_for, signs.idle_for] =
+            [seen.first, seen.ready, seen.running].map(|time| now.since(time));
+    }
+}
+
+impl DutyKeeper {
+    /// Takes the steps that the writer leases of the shards with sections need. `monitor` has observed at `now`.
+    pub(super) async fn lead_writers(&self, writers: &mut Writers, monitor: &HealthMonitor, now: Nanos) {
+        let machine = self.group.machine();
+        if now < writers.again || machine.borrow().cut_shards().next().is_none() {
+            return;
+        }
+        writers.again = now.plus(LOOK_INTERVAL);
+        let offers = self.gather_offers(|node| !monitor.is_silent(node, now, ANSWERS_WITHIN)).await;
+        let change = |shard| {
+            let (state, lease) = (machine.borrow(), LeaseId::writer(shard));
+            let mut choice = self.choice(&state, shard, &offers);
+            writers.observe(&mut choice, monitor, self.group.node(), now);
+            let (to, way) = choice.due()?;
+            tracing::info!(%shard, %to, ?way, "the writer of a directory is to change");
+            Some(LeaseChange { lease, to, seen: state.lease(lease).epoch, way })
+        };
+        let changes: Vec<LeaseChange> = machine.borrow().cut_shards().filter_map(change).collect();
+        self.offers.replace(offers);
+        if !changes.is_empty() {
+            self.take(changes).await;
+        }
+    }
+
+    /// Returns the choice of a shard's writer, without the times that the leader measures.
+    pub(super) fn choice<'a>(
+        &self,
+        state: &'a ClusterState,
+        shard: ShardId,
+        offers: &'a Offers,
+    ) -> WriterChoice<'a> {
+        let leaving =
+            self.board.leavers().into_iter().filter(|one| one.0 == shard).map(|one| one.1).collect();
+        WriterChoice { state, shard, offers, signs: WriterSigns { leaving, ..WriterSigns::default() } }
+    }
+
+    /// Returns the offers of this node and of the members that `is_asked`. No node is asked while none has a section.
+    pub(super) async fn gather_offers(&self, is_asked: impl Fn(NodeId) -> bool) -> Offers {
+        let (own, is_used) = (self.group.node(), self.group.machine().borrow().cut_shards().next().is_some());
+        let others =
+            self.members().into_iter().filter(|(node, _)| is_used && *node != own && is_asked(*node));
+        let ask = |(node, member)| {
+            let group = self.group.clone();
+            Core::current().spawn(Priority::Urgent, async move {
+                let answer = group.ask((node, &member), Question::Offers.encode(), ANSWER_TIMEOUT).await;
+                let offers: Vec<(ShardId, WriterOffer)> = decode_value(&answer.ok()?).ok()?;
+                Some((node, BTreeMap::from_iter(offers)))
+            })
+        };
+        let asked: Vec<_> = others.map(ask).collect();
+        let mut offers = Offers::new();
+        for one in asked {
+            offers.extend(one.await.flatten());
+        }
+        offers.insert(own, self.own_offers().into_iter().collect());
+        offers
+    }
+
+    /// Returns the offers of this node. It offers nothing for a copy that it has not opened.
+    pub(crate) fn own_offers(&self) -> Vec<(ShardId, WriterOffer)> {
+        let offer = |shard: ShardId| {
+            let copy = self.group.machine().borrow().copy(self.group.node(), shard);
+            let is_closed = copy.is_some_and(ReplicaState::is_open) && !self.board.is_open(shard);
+            let offer = self.board.with_section(shard, |section, _| section.offer);
+            (shard, offer.filter(|_| !is_closed).unwrap_or_default())
+        };
+        self.board.sections().into_iter().filter(|shard| shard.0 < self.config.shards).map(offer).collect()
+    }
+}

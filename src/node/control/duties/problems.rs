@@ -1,0 +1,130 @@
+//! Problems of a member, as it tells them to another one from level 9 on.
+
+use std::collections::BTreeMap;
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::keeper::DutyKeeper;
+use crate::cluster::Level;
+use crate::ids::{Nanos, NodeId};
+use crate::node::control::question::Question;
+use crate::problems::{Problem, ProblemKind};
+use crate::uring::{Core, Priority};
+use crate::wire::{DecodeError, decode_value, encode_value};
+
+/// Time-out of a member's answer.
+const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
+/// Size of the texts from which an answer only counts further problems.
+const TEXT_BYTES_MAX: usize = 128 * 1024;
+
+/// Problem on the wire. The kind travels by its name, so a later version may add kinds.
+#[derive(Archive, Serialize, Deserialize)]
+struct Told {
+    kind: String,
+    shard: Option<u32>,
+    node: Option<u64>,
+    path: Option<String>,
+    message: String,
+    remedy: String,
+    seconds: u64,
+    count: u64,
+}
+
+impl DutyKeeper {
+    /// Asks these members for their problems. Below level 9, only this node tells them.
+    pub(super) async fn problems_of(
+        &self,
+        nodes: impl Iterator<Item = NodeId>,
+    ) -> BTreeMap<NodeId, Vec<Problem>> {
+        let (own, level) = (self.group.node(), self.group.machine().borrow().level());
+        let mut members = self.group.agreed_members();
+        let others = nodes.filter(|node| *node != own && level >= Level::PROBLEMS);
+        let ask = |(node, member)| {
+            let group = self.group.clone();
+            Core::current().spawn(Priority::Urgent, async move {
+                let answer = group.ask((node, &member), Question::Problems.encode(), ANSWER_TIMEOUT).await;
+                Some((node, decode(&answer.ok()?).ok()?))
+            })
+        };
+        let asked: Vec<_> = others.filter_map(|node| members.remove_entry(&node)).map(ask).collect();
+        let mut told = BTreeMap::from([(own, self.problems.list())]);
+        for one in asked {
+            told.extend(one.await.flatten());
+        }
+        told
+    }
+}
+
+/// Returns the answer to `Question::Problems`.
+pub(crate) fn encode(problems: Vec<Problem>) -> Vec<u8> {
+    let (mut told, mut bytes) = (Vec::new(), 0);
+    let mut rest: Vec<Problem> = Vec::new();
+    for problem in problems {
+        bytes += problem.message.len() + problem.remedy.len() + problem.path.as_ref().map_or(0, String::len);
+        bytes += size_of::<Told>();
+        match rest.iter_mut().find(|rest| rest.kind == problem.kind) {
+            _ if bytes <= TEXT_BYTES_MAX => told.push(problem),
+            Some(rest) => rest.count += problem.count,
+            None => {
+                let remedy = "`ringway status` on that node names them";
+                rest.push(Problem { count: problem.count, ..Problem::new(problem.kind, "", remedy) });
+            }
+        }
+    }
+    let counted =
+        |rest: Problem| Problem { message: format!("{} more of the kind {}", rest.count, rest.kind), ..rest };
+    let told = told.into_iter().chain(rest.into_iter().map(counted)).map(|problem| {
+        let Problem { kind, shard, node, path, message, remedy, seconds, count } = problem;
+        Told { kind: kind.name().to_owned(), shard, node, path, message, remedy, seconds, count }
+    });
+    encode_value(&told.collect::<Vec<_>>()).to_vec()
+}
+
+/// Reads the answer to `Question::Problems`.
+fn decode(bytes: &[u8]) -> Result<Vec<Problem>, DecodeError> {
+    let problem = |Told { kind, shard, node, path, message, remedy, seconds, count }| Problem {
+        kind: ProblemKind::named(&kind),
+        shard,
+        node,
+        path,
+        message,
+        remedy,
+        seconds,
+        count,
+    };
+    decode_value(bytes).map(|told: Vec<Told>| told.into_iter().map(problem).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::ids::ShardId;
+
+    fn problems(count: u32) -> Vec<Problem> {
+        let problem = |number: u32| {
+            let kind = ProblemKind::ALL[number as usize % ProblemKind::ALL.len()];
+            let problem = Problem::new(kind, "what", "remedy").at_path("p".repeat(number as usize % 900));
+            Problem { seconds: 7, ..problem.in_shard(ShardId(number)).of_node(NodeId(2)) }
+        };
+        (0..count).map(problem).collect()
+    }
+
+    #[test]
+    fn problems_read_back_and_no_changed_byte_makes_a_panic() {
+        assert_eq!(size_of::<rkyv::Archived<Told>>(), 80, "the size is part of the format");
+        let bytes = encode(problems(20));
+        assert_eq!(decode(&bytes), Ok(problems(20)));
+        for place in 0..bytes.len() {
+            let mut changed = bytes.clone();
+            changed[place] ^= 1 << (place % 8);
+            let _either = decode(&changed);
+        }
+    }
+
+    #[test]
+    fn a_long_answer_is_bounded_and_counts_every_problem() {
+        let bytes = encode(problems(5000));
+        assert!(bytes.len() < 2 * TEXT_BYTES_MAX, "{}", bytes.len());
+        assert_eq!(decode(&bytes).expect("it is whole").iter().map(|told| told.count).sum::<u64>(), 5000);
+    }
+}

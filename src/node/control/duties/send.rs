@@ -1,0 +1,90 @@
+//! Sends requests of this node's engine to the engines of other nodes.
+
+use crate::cluster::{Capability, ClusterState};
+use crate::ids::{Nanos, NodeId};
+use crate::node::control::question::{Question, report_of};
+use crate::node::control::serve::CAPABILITIES;
+use crate::node::state::core_node::CoreNode;
+use crate::raft::{CallError, Group};
+use crate::types::duties::SendError;
+use crate::uring::{Core, sleep};
+
+/// Pause before the second attempt. It doubles with each further one.
+const FIRST_PAUSE: Nanos = Nanos::from_millis(20);
+/// Longest pause between two attempts.
+const PAUSE_MAX: Nanos = Nanos::from_millis(500);
+
+/// Sends a request to the first of these nodes whose engine takes it, and returns the answer. A node that may have done
+/// the work is not followed by another one, except for queries, which change nothing.
+pub(crate) async fn send(
+    node: &CoreNode,
+    work: Capability,
+    (targets, bytes): (Vec<NodeId>, Vec<u8>),
+    within: Nanos,
+) -> Result<(NodeId, Vec<u8>), SendError> {
+    let until = Core::current().now().plus(within);
+    let Some(seat) = &node.cluster else { return Err(SendError::NotTaken { why: String::new() }) };
+    let number = CAPABILITIES.iter().position(|one| *one == work).unwrap_or_default();
+    let question = Question::Request { work: number as u8, bytes }.encode();
+    let (mut pause, mut why) = (FIRST_PAUSE, "there is no such node".to_owned());
+    for (attempt, to) in targets.into_iter().enumerate() {
+        if attempt > 0 {
+            sleep(pause).await;
+            pause = Nanos(pause.0 * 2).min(PAUSE_MAX);
+        }
+        let left = until.since(Core::current().now());
+        if left == Nanos(0) {
+            break;
+        }
+        let Some(member) = seat.group().agreed_members().remove(&to) else { continue };
+        match seat.group().ask((to, &member), question.clone(), left).await {
+            Ok(answer) => return Ok((to, answer)),
+            Err(CallError::Refused { text }) => why = text,
+            Err(error) if work == Capability::Query || !may_have_come(&error) => why = error.to_string(),
+            Err(_) => return Err(SendError::Unknown),
+        }
+    }
+    Err(SendError::NotTaken { why })
+}
+
+/// Returns whether the member may have received the request of a failed call.
+fn may_have_come(error: &CallError) -> bool {
+    !matches!(error, CallError::Refused { .. } | CallError::Dial(_))
+}
+
+/// Sends a request that only reads to the program that runs another member, and returns the answer.
+pub(crate) async fn read_at(
+    node: &CoreNode,
+    member: NodeId,
+    bytes: Vec<u8>,
+    within: Nanos,
+) -> Result<Vec<u8>, SendError> {
+    let not_taken = |why: String| SendError::NotTaken { why };
+    let group = node.cluster.as_ref().ok_or_else(|| not_taken(String::new()))?.group();
+    let known = group.agreed_members().remove(&member);
+    let known = known.ok_or_else(|| not_taken("there is no such node".to_owned()))?;
+    let answer = group.ask_for_content((member, &known), Question::Read(bytes).encode(), within).await;
+    answer.map_err(|error| not_taken(error.to_string()))
+}
+
+/// Puts a question to a member about its trash, and returns the answer.
+pub(crate) async fn ask_about_trash(
+    group: &Group<ClusterState>,
+    member: NodeId,
+    bytes: Vec<u8>,
+    within: Nanos,
+) -> Result<Vec<u8>, String> {
+    let known = group.agreed_members().remove(&member).ok_or("there is no such node")?;
+    let answer = group.ask_for_content((member, &known), Question::Trash(bytes).encode(), within).await;
+    answer.map_err(|error| error.to_string())
+}
+
+/// Returns whether a member answers within this time.
+pub(crate) async fn check_member(node: &CoreNode, member: NodeId, within: Nanos) -> bool {
+    let Some(seat) = &node.cluster else { return false };
+    if member == node.parts.config.node {
+        return true;
+    }
+    let Some(known) = seat.group().agreed_members().remove(&member) else { return false };
+    report_of(seat.group(), (member, &known), within).await.is_ok()
+}

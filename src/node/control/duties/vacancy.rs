@@ -1,0 +1,152 @@
+//! Reasons why no node can use a lease, for the report on the cluster and for the problems.
+
+use super::keeper::DutyKeeper;
+use crate::cluster::{
+    ClusterState, Health, LeaseId, LeaseKind, LeaseMode, Level, NoWriter, Offers, ReplicaState, WriterChoice,
+    WriterSigns,
+};
+use crate::ids::{NodeId, ShardId};
+use crate::problems::{Problem, ProblemKind};
+use crate::raft::GroupRole;
+
+const PLAN: &str = "give a node the duty and a priority above 0 with `ringway cluster plan`";
+
+/// Returns the shards' leases that are on and may differ from the cluster's in holder or in use.
+pub(super) fn shown_leases(state: &ClusterState) -> Vec<(LeaseId, ShardId)> {
+    let is_shown =
+        |id: &LeaseId| state.lease(*id).is_on() && (state.is_separate(*id) || state.placements().is_in_use());
+    let all = LeaseKind::ALL.into_iter().flat_map(|kind| state.shard_leases(kind));
+    all.filter(is_shown).filter_map(|id| Some((id, id.shard?))).collect()
+}
+
+/// Returns why no node can use a shard's lease, and what helps. `answers` tells whether a node answers.
+pub(super) fn vacancy(
+    state: &ClusterState,
+    (id, shard): (LeaseId, ShardId),
+    offers: &Offers,
+    answers: &dyn Fn(NodeId) -> bool,
+) -> Option<(String, String)> {
+    let has_copy =
+        |node| matches!(state.copy(node, shard), Some(ReplicaState::Copying | ReplicaState::Present));
+    let state_of_holder = match state.holder(id) {
+        Some(holder) if has_copy(holder) && answers(holder) => return None,
+        Some(holder) if has_copy(holder) => format!("node {holder} holds the lease and does not answer"),
+        Some(holder) if state.level() < Level::SHARDS => {
+            let level = Level::SHARDS.0;
+            let why = format!(
+                "node {holder} holds the lease and has no copy of the shard; leases of single shards need level {level}"
+            );
+            return Some((
+                why,
+                "upgrade all members and raise the level, or run `ringway cluster replicas all`".to_owned(),
+            ));
+        }
+        Some(holder) => format!("node {holder} holds the lease and has no copy of the shard"),
+        None => "no node holds the lease".to_owned(),
+    };
+    if state.cut_shard(id).is_some()
+        && let Err(why) = (WriterChoice { state, shard, offers, signs: WriterSigns::default() }).best()
+    {
+        return Some((format!("{state_of_holder}; {why}"), why.remedy(shard)));
+    }
+    let fit: Vec<NodeId> = state
+        .replicas(shard)
+        .map(|node| node.record.id)
+        .filter(|node| state.unfit(*node, id).is_none())
+        .collect();
+    let (more, remedy) = if fit.is_empty() {
+        ("; no node with a complete copy may hold it", PLAN)
+    } else if !fit.into_iter().any(answers) {
+        ("; no node that may hold it answers", "start the nodes that hold the shard")
+    } else if state.lease(id).rule.mode == LeaseMode::Manual {
+        ("; the lease is manual", "hand the lease over with `ringway cluster hand-over`")
+    } else {
+        (
+            "",
+            "the leader grants the lease to a node that has opened the shard; see the problems of its holders",
+        )
+    };
+    Some((state_of_holder + more, remedy.to_owned()))
+}
+
+/// Returns the problem of a shard with sections whose writer should change, and does not.
+fn waiting_hand_over(choice: &WriterChoice<'_>) -> Option<Problem> {
+    let WriterChoice { state, shard, .. } = *choice;
+    let id = LeaseId::writer(shard);
+    let (why, remedy) = match (state.holder(id), state.next_writer(shard)) {
+        (_, Some(to)) if state.successor(id).is_none() => {
+            (format!("node {to} has no complete copy yet"), "see `ringway cluster shards`".to_owned())
+        }
+        (Some(holder), Some(to)) => (
+            format!("node {holder} has to stop its engine and commit a last cut, before node {to} follows"),
+            format!(
+                "see the engine and the problems of node {holder}; a hand-over to that node ends the wait"
+            ),
+        ),
+        (Some(holder), None) if choice.has_to_go(holder) => {
+            let why = choice.best().err()?;
+            (format!("node {holder} has to give the lease up; {why}"), why.remedy(shard))
+        }
+        (None, _) | (_, None) => return None,
+    };
+    let what = format!("the hand-over of the writer lease waits: {why}");
+    Some(Problem::new(ProblemKind::HandOverWaits, what, remedy).in_shard(shard))
+}
+
+impl DutyKeeper {
+    /// Returns the leases that no node can use. The leader of the cluster group judges those of the shards, and each
+    /// holder tells of the fences that it waits for.
+    pub(crate) fn vacancies(&self) -> Vec<Problem> {
+        let machine = self.group.machine();
+        let state = machine.borrow();
+        let mut problems = self.untold_sections();
+        let is_vacant =
+            |kind: &&LeaseKind| state.duties().lease(**kind).is_on() && state.holder(**kind).is_none();
+        let vacant: Vec<_> = LeaseKind::ALL.iter().filter(is_vacant).map(ToString::to_string).collect();
+        if !vacant.is_empty() {
+            let what = format!("no node holds the {} lease", vacant.join(" and the "));
+            problems.push(Problem::new(ProblemKind::LeaseVacant, what, PLAN));
+        }
+        let mut add = |kind: LeaseKind, shard, why: &str, remedy: &str| {
+            let what = format!("the shard has no {kind}: {why}");
+            problems.push(Problem::new(ProblemKind::LeaseVacant, what, remedy).in_shard(shard));
+        };
+        // A shard has one problem of a kind, and the last one counts. That should be the writer's.
+        for id in self.unfenced().into_iter().rev() {
+            let is_here = |shard: &ShardId| state.copy(self.group.node(), *shard).is_some();
+            if let Some(shard) = id.shard.filter(is_here) {
+                let why = "this node has the lease, and the shard has not applied its fence here";
+                add(
+                    id.kind,
+                    shard,
+                    why,
+                    "the shard must be open here and have a majority; see its other problems",
+                );
+            }
+        }
+        if self.group.watermarks().role == GroupRole::Leader {
+            let (verdicts, offers) = (self.verdicts.borrow(), self.offers.borrow());
+            let answers = |node: NodeId| {
+                !verdicts.iter().any(|one| one.node == node.0 && one.health > Health::Healthy as u8)
+            };
+            for (id, shard) in shown_leases(&state).into_iter().rev() {
+                // Nothing waits for the lease of a directory that no engine has used yet.
+                let is_unused = || {
+                    state.cut_shard(id).is_some()
+                        && self.choice(&state, shard, &offers).best() == Err(NoWriter::Unused)
+                };
+                if let Some((why, remedy)) = vacancy(&state, (id, shard), &offers, &answers)
+                    && !is_unused()
+                {
+                    add(id.kind, shard, &why, &remedy);
+                }
+            }
+            problems.extend(
+                state
+                    .cut_shards()
+                    .filter_map(|shard| waiting_hand_over(&self.choice(&state, shard, &offers))),
+            );
+        }
+        problems
+    }
+}

@@ -1,0 +1,101 @@
+//! Commits the pins of an operator, and keeps the pins that this node has requested equal to its configuration.
+
+use std::rc::Rc;
+
+use super::change::no_outcome;
+use crate::cluster::{ClusterState, CommandV11, Level, Outcome, PinCommand, Refusal};
+use crate::ids::{Nanos, NodeId, ShardId};
+use crate::node::control::cluster_group::ClusterSeat;
+use crate::node::control::level::reach_level;
+use crate::node::control::question::propose_v11;
+use crate::node::state::core_node::CoreNode;
+use crate::problems::{Problem, ProblemKind};
+use crate::raft::Group;
+use crate::types::duties::DutyError;
+use crate::uring::{Core, sleep};
+
+/// Time-out of a request's commit, and of the wait until this node has applied a pin.
+const COMMIT_TIMEOUT: Nanos = Nanos::from_secs(2);
+/// Pause after a request.
+const RETRY: Nanos = Nanos::from_secs(1);
+
+/// Sets or removes an operator's pin.
+pub(crate) async fn set_pin(
+    seat: &ClusterSeat,
+    (shard, node): (ShardId, NodeId),
+    is_pinned: bool,
+    until: Nanos,
+) -> Result<(), DutyError> {
+    reach_level(seat, Level::SHARDS, until).await.map_err(|error| match error == DutyError::LevelTooLow {
+        true => refused("pins need level 11; upgrade all members, then raise the level"),
+        false => error,
+    })?;
+    commit(seat.group(), PinCommand::Set { shard, node, is_pinned }, until).await
+}
+
+/// Requests and withdraws this node's pins until the node stops.
+pub(crate) async fn request_pins(node: Rc<CoreNode>) {
+    let Some(group) = node.cluster.as_ref().map(ClusterSeat::group) else { return };
+    let (own, reporter) = (group.node(), node.parts.problems.reporter());
+    let configured = node.parts.duties.placing.pinned();
+    let problem = |shard: &ShardId, why: &str, remedy: &str| {
+        let message = format!("this node asks to keep the shard, and {why}");
+        Problem::new(ProblemKind::PinWaits, message, remedy).in_shard(*shard)
+    };
+    while !node.is_stopping() {
+        let applied = group.machine().borrow().applied();
+        let (shards, is_due, waiting) = {
+            let machine = group.machine();
+            let state = machine.borrow();
+            let is_low = state.level() < Level::SHARDS;
+            let is_unknown = |shard: &ShardId| shard.0 as usize >= state.shards().count();
+            let waiting = configured.iter().filter_map(|shard| match state.cluster() {
+                Some(_) if is_unknown(shard) => {
+                    Some(problem(shard, "it does not exist", "correct the number"))
+                }
+                Some(_) if is_low && state.placements().is_in_use() => {
+                    let remedy = "upgrade all members, then run `ringway members raise-level`";
+                    Some(problem(shard, "its pin waits for level 11 of the cluster", remedy))
+                }
+                Some(_) | None => None,
+            });
+            let waiting: Vec<Problem> = waiting.collect();
+            let shards: Vec<ShardId> = state.shards().filter(|shard| configured.contains(shard)).collect();
+            let requested = state.pins().iter().filter(|pin| pin.node == own && pin.is_requested);
+            let differs = !requested.map(|pin| pin.shard).eq(shards.iter().copied());
+            (shards, differs && !is_low && state.node(own).is_some(), waiting)
+        };
+        if !is_due {
+            reporter.set(waiting);
+            group.changed().until(|| (group.machine().borrow().applied() != applied).then_some(())).await;
+            continue;
+        }
+        let (command, until) =
+            (PinCommand::Request { node: own, shards }, Core::current().now().plus(COMMIT_TIMEOUT));
+        if let Err(error) = Box::pin(commit(group, command, until)).await {
+            let why = format!("the request has failed: {error}");
+            reporter
+                .set(configured.iter().map(|shard| problem(shard, &why, "the node asks again by itself")));
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// Commits a change of the pins, and waits a moment until this node has applied it.
+async fn commit(group: &Group<ClusterState>, command: PinCommand, until: Nanos) -> Result<(), DutyError> {
+    match propose_v11(group, &CommandV11::Pins(command), until).await.map_err(no_outcome)? {
+        Outcome::Applied | Outcome::Unchanged => {
+            let _committed_anyway = group.read_barrier(COMMIT_TIMEOUT).await;
+            Ok(())
+        }
+        Outcome::Refused(Refusal::Unfit { node, .. }) => Err(DutyError::Unknown { node }),
+        Outcome::Refused(Refusal::ShardCount { shards }) => {
+            Err(refused(&format!("there is no shard {shards}")))
+        }
+        Outcome::Refused(why) => Err(refused(&why.to_string())),
+    }
+}
+
+fn refused(why: &str) -> DutyError {
+    DutyError::Refused { why: why.to_owned() }
+}

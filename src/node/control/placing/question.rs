@@ -1,0 +1,194 @@
+//! Questions about the moves and the leaders of the shards, which members ask each other from level 11 on.
+//!
+//! The archived types never change: an archived value is found from its end, by the size of its type.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::leaders::Offer;
+use crate::cluster::{ClusterState, Conditions, Stall};
+use crate::ids::{Nanos, NodeId, ShardId};
+use crate::node::control::question::Question;
+use crate::node::state::core_node::CoreNode;
+use crate::node::state::request::{ClusterRequest, PlacementRequest, Request, ask};
+use crate::problems::ProblemKind;
+use crate::raft::{Group, Member};
+use crate::shard::Shard;
+use crate::types::reply::NoAnswer;
+use crate::uring::{MailSender, timeout};
+use crate::wire::{decode_value, encode_value};
+
+/// Problems that keep a new copy from becoming complete.
+const STALLS: [(ProblemKind, Stall); 8] = [
+    (ProblemKind::DiskFull, Stall::DiskFull),
+    (ProblemKind::LogFull, Stall::DiskFull),
+    (ProblemKind::ShardUnopened, Stall::Blocked),
+    (ProblemKind::GroupStopped, Stall::Blocked),
+    (ProblemKind::FileBlocked, Stall::Blocked),
+    (ProblemKind::TooManyFiles, Stall::Blocked),
+    (ProblemKind::FileUnavailable, Stall::FileUnavailable),
+    (ProblemKind::FileLost, Stall::FileLost),
+];
+
+/// Question to a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(crate) enum PlacingQuestion {
+    /// Asks the member about its shards.
+    Shards,
+    /// Asks the cluster's leader for the conditions by which it plans.
+    Conditions,
+    /// Asks the leader of a shard's group to hand it to this node.
+    Offer(ShardId, NodeId),
+    /// Tells the member that an operator has made it the leader of a shard's group.
+    Chosen(ShardId),
+}
+
+/// Answer of a member.
+#[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(crate) enum PlacingAnswer {
+    Shards(MemberShards),
+    Conditions(Option<Conditions>),
+    Offer(Offer),
+    Noted,
+}
+
+/// Shards of one member.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
+pub(crate) struct MemberShards {
+    pub(super) is_full: bool,
+    /// Members with which this one has no connection.
+    pub(crate) lost: Vec<NodeId>,
+    /// State of each shard of the cluster, by its number.
+    shards: Vec<MemberShard>,
+}
+
+/// State of a shard on one member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
+pub(crate) struct MemberShard {
+    pub(crate) is_open: bool,
+    pub(crate) leads: bool,
+    /// Whether an operator has made the member the leader.
+    pub(super) is_chosen: bool,
+    /// Whether the member lacks files of the entries that it knows as committed.
+    pub(super) fetches: bool,
+    /// Number of bytes that the member has fetched since it opened the shard.
+    pub(super) fetched: u64,
+    pub(super) stall: Option<Stall>,
+}
+
+impl MemberShards {
+    pub(super) fn of(&self, shard: ShardId) -> MemberShard {
+        self.shards.get(shard.0 as usize).copied().unwrap_or_default()
+    }
+}
+
+/// Asks a member, which may be this node. Returns `None` without an answer.
+pub(super) async fn ask_member(
+    (node, group): (&CoreNode, &Group<ClusterState>),
+    member: (NodeId, &Member),
+    question: PlacingQuestion,
+    within: Nanos,
+) -> Option<PlacingAnswer> {
+    if member.0 == group.node() {
+        return timeout(within, Box::pin(answer(node, question))).await.ok()?.ok();
+    }
+    let bytes = Question::Placing(encode_value(&question).to_vec()).encode();
+    decode_value(&group.ask(member, bytes, within).await.ok()?).ok()
+}
+
+/// Passes the question of another member to the first core, and returns the bytes of the answer.
+pub(crate) async fn answer_placing(first: &MailSender<Request>, bytes: &[u8]) -> Result<Vec<u8>, String> {
+    let question: PlacingQuestion = decode_value(bytes).map_err(|error| error.to_string())?;
+    let request =
+        |replier| Request::Cluster(ClusterRequest::Placing(PlacementRequest::Question(question, replier)));
+    let answer = ask(first, request).await.map_err(|error| error.to_string())?;
+    Ok(encode_value(&answer).to_vec())
+}
+
+/// Answers a question on the first core.
+pub(super) async fn answer(node: &CoreNode, question: PlacingQuestion) -> Result<PlacingAnswer, NoAnswer> {
+    let (board, config) = (&node.parts.duties.placing, &node.parts.config);
+    Ok(match question {
+        PlacingQuestion::Shards => PlacingAnswer::Shards(own_shards(node).await?),
+        PlacingQuestion::Conditions => PlacingAnswer::Conditions(board.conditions()),
+        PlacingQuestion::Offer(shard, _) | PlacingQuestion::Chosen(shard) if shard.0 >= config.shards => {
+            PlacingAnswer::Offer(Offer::Declined)
+        }
+        PlacingQuestion::Offer(shard, to) => {
+            let core = &node.parts.cores[usize::from(config.core_of(shard.group()))];
+            PlacingAnswer::Offer(ask(core, |replier| Request::OfferLead(shard, to, replier)).await?)
+        }
+        PlacingQuestion::Chosen(shard) => {
+            board.choose(shard);
+            PlacingAnswer::Noted
+        }
+    })
+}
+
+/// Returns the state of the shards that are open on one core.
+pub(crate) fn open_shards(node: &CoreNode) -> Vec<(ShardId, MemberShard)> {
+    let state = |shard: Shard| {
+        let (marks, fetched) = (shard.watermarks(), shard.stats().bytes_fetched.get());
+        let leads = shard.group().live_leader() == Some(node.parts.config.node);
+        let fetches = marks.installed < marks.committed;
+        (shard.id(), MemberShard { is_open: true, leads, fetches, fetched, ..MemberShard::default() })
+    };
+    node.shards.values().map(state).collect()
+}
+
+async fn own_shards(node: &CoreNode) -> Result<MemberShards, NoAnswer> {
+    let mut shards = vec![MemberShard::default(); node.parts.config.shards as usize];
+    for core in &node.parts.cores {
+        for (id, open) in ask(core, Request::OpenShards).await? {
+            shards.get_mut(id.0 as usize).into_iter().for_each(|shard| *shard = open);
+        }
+    }
+    for chosen in node.parts.duties.placing.chosen(|shard| shards[shard.0 as usize].leads) {
+        shards[chosen.0 as usize].is_chosen = true;
+    }
+    let (mut is_full, mut lost) = (false, Vec::new());
+    for problem in node.parts.problems.list() {
+        lost.extend(problem.node.filter(|_| problem.kind == ProblemKind::MemberLost).map(NodeId));
+        let Some((_, stall)) = STALLS.into_iter().find(|(kind, _)| *kind == problem.kind) else { continue };
+        is_full |= stall == Stall::DiskFull;
+        if let Some(shard) = problem.shard.and_then(|shard| shards.get_mut(shard as usize)) {
+            shard.stall = Some(shard.stall.map_or(stall, |known| known.min(stall)));
+        }
+    }
+    Ok(MemberShards { is_full, lost, shards })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn answers_read_back_and_no_changed_byte_makes_a_panic() {
+        let shard = MemberShard { is_open: true, stall: Some(Stall::FileLost), ..MemberShard::default() };
+        let stalls = vec![(ShardId(3), NodeId(2), Stall::Idle)];
+        let answers = [
+            PlacingAnswer::Shards(MemberShards {
+                is_full: true,
+                lost: vec![NodeId(2)],
+                shards: vec![shard; 3],
+            }),
+            PlacingAnswer::Conditions(Some(Conditions {
+                away: vec![NodeId(1)],
+                stalls,
+                ..Conditions::default()
+            })),
+            PlacingAnswer::Offer(Offer::Failed),
+        ];
+        for answer in answers {
+            let bytes = encode_value(&answer).to_vec();
+            assert_eq!(decode_value(&bytes), Ok(answer));
+            for bit in 0..bytes.len() * 8 {
+                let mut changed = bytes.clone();
+                changed[bit / 8] ^= 1 << (bit % 8);
+                let _either = decode_value::<PlacingAnswer>(&changed);
+            }
+        }
+        let sizes =
+            [size_of::<rkyv::Archived<PlacingQuestion>>(), size_of::<rkyv::Archived<PlacingAnswer>>()];
+        assert_eq!(sizes, [16, 48], "the sizes are part of the format");
+    }
+}

@@ -1,0 +1,99 @@
+//! Report on the placement of the shards, from the state that this node has applied.
+
+use std::collections::BTreeSet;
+
+use super::change::changed;
+use crate::cluster::{ClusterState, CommandV6, Conditions, ReplicaState, Role, ShardPin, Targets};
+use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
+use crate::node::state::core_node::CoreNode;
+use crate::types::placement::{
+    PlacedPin, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
+};
+use crate::uring::Core;
+
+/// Returns the report. With a change, its plan has the moves that would follow from the change.
+pub(crate) fn report(node: &CoreNode, change: Option<PlacementChange>) -> PlacementReport {
+    let Some(seat) = &node.cluster else { return PlacementReport::default() };
+    let machine = seat.group().machine();
+    let state = machine.borrow();
+    let (rules, _) = state.placements().rules();
+    let conditions = conditions(node, &state);
+    let moves = node.parts.duties.placing.plan(&state, &conditions);
+    let shards = state.shards().map(|shard| PlacedShard {
+        shard: shard.0,
+        replicas: replicas(&state, shard),
+        waits_for: moves.waits.get(&shard).map(ToString::to_string),
+        pins: state.pins_of(shard).iter().map(|pin| placed_pin(pin, &moves.targets)).collect(),
+    });
+    PlacementReport {
+        copies: Some(rules.copies).filter(|copies| *copies > 0),
+        moves: rules.moves,
+        held: rules.is_held,
+        replace_after_seconds: rules.replace_after,
+        shards: shards.collect(),
+        plan: change
+            .map_or_else(|| plan(&state, &moves.targets), |change| tried(&state, change, &conditions)),
+    }
+}
+
+fn placed_pin(pin: &ShardPin, targets: &Targets) -> PlacedPin {
+    let obstacle = targets.obstacles.iter().find(|one| (one.0, one.1) == (pin.shard, pin.node));
+    let by = if pin.is_requested { "node" } else { "operator" };
+    PlacedPin { node: pin.node.0, by: by.to_owned(), obstacle: obstacle.map(|one| one.2.to_string()) }
+}
+
+fn replicas(state: &ClusterState, shard: ShardId) -> Vec<PlacedReplica> {
+    let placed = |node: NodeId, state: &str| PlacedReplica { node: node.0, state: state.to_owned() };
+    if let Some(replicas) = state.placements().shards().get(&shard) {
+        return replicas.iter().map(|(node, one)| placed(*node, &one.state.to_string())).collect();
+    }
+    let all = state.nodes().map(|node| match node.record.role {
+        Role::Promotable => placed(node.record.id, "copying"),
+        Role::Voter | Role::NonVoter => placed(node.record.id, "present"),
+    });
+    all.collect()
+}
+
+/// Returns the moves that would follow from a change of the rules.
+fn tried(state: &ClusterState, change: PlacementChange, conditions: &Conditions) -> Vec<PlannedMove> {
+    let mut state = state.clone();
+    let (rules, seen) = state.placements().rules();
+    let command = CommandV6::SetRules { rules: changed(rules, change), seen };
+    let next = LogIndex(state.applied().0 + 1);
+    state.apply_v6(next, &command.encode());
+    plan(&state, &state.plan_moves(conditions).targets)
+}
+
+/// Returns the moves that lead to these targets.
+fn plan(state: &ClusterState, targets: &Targets) -> Vec<PlannedMove> {
+    let holds = |shard: &ShardId| -> BTreeSet<NodeId> {
+        let replicas = &state.placements().shards()[shard];
+        let is_in = |state| matches!(state, ReplicaState::Copying | ReplicaState::Present);
+        replicas.iter().filter(|(_, replica)| is_in(replica.state)).map(|(node, _)| *node).collect()
+    };
+    let number = |nodes: &BTreeSet<NodeId>, others: &BTreeSet<NodeId>| -> Vec<u64> {
+        nodes.difference(others).map(|node| node.0).collect()
+    };
+    let moves = targets.nodes.iter().map(|(shard, target)| {
+        let now = holds(shard);
+        PlannedMove { shard: shard.0, to: number(target, &now), from: number(&now, target) }
+    });
+    moves.filter(|one| !one.to.is_empty() || !one.from.is_empty()).collect()
+}
+
+/// Returns the conditions that the cluster's leader has observed. Without them, this node's connections decide.
+pub(crate) fn conditions(node: &CoreNode, state: &ClusterState) -> Conditions {
+    node.parts.duties.placing.conditions().unwrap_or_else(|| {
+        let (now, heard) = (Core::current().now(), node.heard.borrow());
+        let unheard = |limit: Nanos| {
+            let unheard = heard.iter().filter(|(_, one)| !one.is_heard && now.since(one.since) >= limit);
+            unheard.map(|(node, _)| *node).collect()
+        };
+        let away = match state.placements().rules().0.replace_after {
+            0 => Vec::new(),
+            seconds => unheard(Nanos::from_secs(seconds.into())),
+        };
+        let silent = unheard(node.parts.duties.health_rules().unhealthy_after);
+        Conditions { away, silent, ..Conditions::default() }
+    })
+}

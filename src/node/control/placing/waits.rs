@@ -1,0 +1,69 @@
+//! Problems of the placement: shards whose copies are not where the rules want them, and a removal that has begun.
+
+use super::report::conditions;
+use crate::cluster::{Level, PinObstacle, Wait};
+use crate::ids::{NodeId, ShardId};
+use crate::node::state::core_node::CoreNode;
+use crate::problems::{Problem, ProblemKind};
+use crate::raft::GroupRole;
+
+/// Returns the shards that wait and the pins that are not obeyed. Only the cluster group's leader has these problems.
+pub(crate) fn placement_problems(node: &CoreNode) -> Vec<Problem> {
+    let leads = node.cluster.as_ref().filter(|seat| seat.group().watermarks().role == GroupRole::Leader);
+    let Some(seat) = leads else { return Vec::new() };
+    let machine = seat.group().machine();
+    let state = machine.borrow();
+    if !state.placements().is_in_use() {
+        return Vec::new();
+    }
+    let plan = node.parts.duties.placing.plan(&state, &conditions(node, &state));
+    let waits = plan.waits.iter().map(|(shard, wait)| wait_problem(*shard, wait, state.level()));
+    waits.chain(plan.targets.obstacles.iter().map(pin_problem)).collect()
+}
+
+fn wait_problem(shard: ShardId, wait: &Wait, level: Level) -> Problem {
+    let remedy = match wait {
+        Wait::NoMajority(_) => {
+            let remedy = match level >= Level::SHARDS {
+                true => format!("run `ringway cluster recover --shard {shard}`"),
+                false => "stop every node and run `ringway recover`".to_owned(),
+            };
+            let remedy = format!("start the shard's nodes; if a majority of them is lost for good, {remedy}");
+            return Problem::new(ProblemKind::NoMajority, wait.to_string(), remedy).in_shard(shard);
+        }
+        Wait::Held => "let the moves go on with `ringway cluster replicas --hold false`",
+        Wait::NoNode => "add a node, or lower the number of copies with `ringway cluster replicas`",
+        Wait::Away(_) => "start that node, or remove it with `ringway members remove` if it is gone for good",
+        Wait::Stalled(..) => {
+            "`ringway cluster` shows the problems of that node; the move goes on when they end"
+        }
+        Wait::Turn | Wait::Copying(_) | Wait::Spare(_) | Wait::Leaving(_) | Wait::Deleting(_) => {
+            "`ringway cluster shards` shows the moves, and `ringway cluster` the problems of their nodes"
+        }
+    };
+    let what = format!("the copies are not where the rules want them: {wait}");
+    Problem::new(ProblemKind::PlacementWaits, what, remedy).in_shard(shard)
+}
+
+fn pin_problem((shard, node, obstacle): &(ShardId, NodeId, PinObstacle)) -> Problem {
+    let remedy = match obstacle {
+        PinObstacle::TooMany => "raise the number of copies with `ringway cluster replicas`",
+        PinObstacle::Replaced | PinObstacle::Silent => "start the node",
+        PinObstacle::DiskFull => "free some space on the node",
+        PinObstacle::Drained => "complete the node's removal, or run `ringway drain --undo` there",
+        PinObstacle::Excluded => "change the node's plan",
+        PinObstacle::SharesZone => "correct the zones with `ringway cluster plan`",
+    };
+    let remedy = format!("{remedy}, or remove a pin: `ringway cluster unpin`, or a node's `[register.N]`");
+    Problem::new(ProblemKind::PinWaits, obstacle.to_string(), remedy).in_shard(*shard).of_node(*node)
+}
+
+/// Returns the problem of a node whose removal has begun. It lasts until that is completed or cancelled.
+pub(crate) fn removal_problem(node: &CoreNode) -> Option<Problem> {
+    node.admission.placement()?.departing.contains_key(&node.parts.config.node).then(|| {
+        let message = "the removal of this node has begun; it takes no changes of the shards that it gives up";
+        let remedy = "`ringway cluster leave` completes the removal, and shows what it waits for; `ringway drain \
+                      --undo` cancels it";
+        Problem::new(ProblemKind::BeingRemoved, message, remedy)
+    })
+}

@@ -1,0 +1,270 @@
+//! Questions that members ask each other from level 5 of the cluster on, and the answers.
+//!
+//! The archived types never change: an archived value is found from its end, by the size of its type. A new question is
+//! a new variant, and an older build refuses it.
+
+use rkyv::{Archive, Deserialize, Serialize};
+
+use super::cluster_rpc::NoOutcome;
+use crate::cluster::{
+    ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Outcome, Way,
+};
+use crate::ids::{Nanos, NodeId, ShardId};
+use crate::limits::PROPOSE_TIMEOUT;
+use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
+use crate::shard::Attempt;
+use crate::types::duties::GroupReport;
+use crate::uring::{Core, sleep};
+use crate::wire::{DecodeError, ProposeReply, ValueBytes, decode_value, encode_value};
+
+/// Pause between attempts to reach a leader.
+const RETRY: Nanos = Nanos::from_millis(50);
+/// Time-out of one answer of a leader.
+const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
+
+/// Question to a member.
+#[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+pub(crate) enum Question {
+    /// Asks the leader to commit a `CommandV5`.
+    Propose(Vec<u8>),
+    /// Asks the member about itself. The answer is a `MemberReport`.
+    Report,
+    /// Request for the member's engine. The member never passes it on.
+    Request {
+        /// Number of the work: the place of the capability in `CAPABILITIES`.
+        work: u8,
+        /// Request of the engine.
+        bytes: Vec<u8>,
+    },
+    /// Asks the leader to commit a `CommandV6`. Exists from level 6 on.
+    ProposeV6(Vec<u8>),
+    /// Request to the program that runs the member, which only reads. Exists from level 6 on.
+    Read(Vec<u8>),
+    /// Asks the member for its problems. Exists from level 9 on.
+    Problems,
+    /// Asks a holder of a shard whether a node's copy may go. Exists from level 9 on.
+    Copies(Vec<u8>),
+    /// Question about the member's trash, which only reads. Exists from level 9 on.
+    Trash(Vec<u8>),
+    /// Asks the leader to commit a `CommandV11`. Exists from level 11 on.
+    ProposeV11(Vec<u8>),
+    /// Asks the member for its log of a shard. Exists from level 11 on.
+    ShardLog(ShardId),
+    /// Question about the moves and the leaders of the shards. Exists from level 11 on.
+    Placing(Vec<u8>),
+    /// Asks the member for its offers to write shards. Exists from level 12 on.
+    Offers,
+}
+
+/// Facts that a member tells of itself, and its judgement of the others if it leads the cluster group.
+#[derive(Clone, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
+pub(crate) struct MemberReport {
+    pub(crate) version: String,
+    /// Start of the process, in seconds since 1970.
+    pub(crate) started_at: u64,
+    pub(crate) disk_free: u64,
+    pub(crate) disk_total: u64,
+    pub(crate) client_address: String,
+    /// Statistics of the engine, in the order of the fields of `EngineStats`.
+    pub(crate) stats: [u64; 8],
+    pub(crate) groups: Vec<GroupReport>,
+    pub(crate) verdicts: Vec<Verdict>,
+}
+
+/// Judgement of a leader about a member.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
+pub(crate) struct Verdict {
+    pub(crate) node: u64,
+    /// 0 unknown, 1 healthy, 2 unhealthy, 3 dead.
+    pub(crate) health: u8,
+    /// Time since the health last changed.
+    pub(crate) since_millis: u64,
+    /// Time since the member last answered.
+    pub(crate) silent_millis: u64,
+}
+
+impl Question {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        encode_value(self).to_vec()
+    }
+
+    pub(crate) fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        decode_value(bytes)
+    }
+}
+
+impl MemberReport {
+    pub(crate) fn encode(&self) -> Vec<u8> {
+        encode_value(self).to_vec()
+    }
+
+    /// Sum of the indexes up to which the member has installed the shards.
+    pub(super) fn installed(&self) -> u64 {
+        self.groups.iter().filter(|group| group.group > 0).map(|group| group.installed).sum()
+    }
+}
+
+/// Asks a member about itself.
+pub(super) async fn report_of(
+    group: &Group<ClusterState>,
+    target: (NodeId, &Member),
+    within: Nanos,
+) -> Result<MemberReport, String> {
+    let answer = group.ask(target, Question::Report.encode(), within).await;
+    decode_value(&answer.map_err(|error| error.to_string())?).map_err(|error| error.to_string())
+}
+
+/// Lets a holder of a shard ask whether a node's copy may go. Returns the bytes of the verdict.
+pub(crate) async fn ask_about_copy(
+    group: &Group<ClusterState>,
+    holder: (NodeId, &Member),
+    question: &[u8],
+    within: Nanos,
+) -> Option<Vec<u8>> {
+    group.ask_for_content(holder, Question::Copies(question.to_vec()).encode(), within).await.ok()
+}
+
+/// Asks a member for its log of a shard. Returns the bytes of the answer.
+pub(crate) async fn ask_about_log(
+    group: &Group<ClusterState>,
+    member: (NodeId, &Member),
+    shard: ShardId,
+    within: Nanos,
+) -> Option<Vec<u8>> {
+    group.ask_for_content(member, Question::ShardLog(shard).encode(), within).await.ok()
+}
+
+/// Commits a command as the leader, and returns the bytes of the answer.
+pub(super) async fn commit(group: &Group<ClusterState>, command: &[u8]) -> Attempt {
+    commit_as(group, (CommandFormat::V5, command)).await
+}
+
+/// Commits a command of this format as the leader.
+pub(crate) async fn commit_as(
+    group: &Group<ClusterState>,
+    (format, command): (CommandFormat, &[u8]),
+) -> Attempt {
+    let command = CommandBytes::copy_of(command).in_format(format);
+    Attempt::of(group.propose(command, PROPOSE_TIMEOUT).await)
+}
+
+/// Returns the command for changes of leases: of one lease of the cluster, or of any number of shards.
+pub(super) fn lease_command(changes: Vec<LeaseChange>) -> (CommandFormat, ValueBytes) {
+    let [LeaseChange { lease: LeaseId { kind: lease, shard: None }, to, seen, way }] = changes[..] else {
+        return (CommandFormat::V11, CommandV11::Leases(LeaseCommand::Change(changes)).encode());
+    };
+    let command = match way {
+        Way::Grant { by_silence } => CommandV5::Grant { lease, to, seen, by_silence },
+        Way::HandOver { .. } => CommandV5::HandOver { lease, to: Some(to), seen },
+    };
+    (CommandFormat::V5, command.encode())
+}
+
+/// Makes the leader commit a command of level 6, as `propose_as` does.
+pub(crate) async fn propose_v6(
+    group: &Group<ClusterState>,
+    command: &CommandV6,
+    until: Nanos,
+) -> Result<Outcome, NoOutcome> {
+    propose_as(group, (CommandFormat::V6, &command.encode()), until).await
+}
+
+/// Makes the leader commit a command of level 11, as `propose_as` does.
+pub(crate) async fn propose_v11(
+    group: &Group<ClusterState>,
+    command: &CommandV11,
+    until: Nanos,
+) -> Result<Outcome, NoOutcome> {
+    propose_as(group, (CommandFormat::V11, &command.encode()), until).await
+}
+
+/// Makes the leader commit a command, and returns its outcome. The command may be committed twice, and allows that.
+pub(super) async fn propose_as(
+    group: &Group<ClusterState>,
+    command: (CommandFormat, &[u8]),
+    until: Nanos,
+) -> Result<Outcome, NoOutcome> {
+    let (mut was_sent, mut last) = (false, None);
+    loop {
+        let marks = group.watermarks();
+        last = marks.leader.or(last);
+        let attempt = match marks.leader {
+            _ if marks.role == GroupRole::Stopped => return Err(NoOutcome::Stopped),
+            None => Attempt::NotTaken(None),
+            Some(leader) if leader == group.node() => commit_as(group, command).await,
+            Some(leader) => ask_leader(group, leader, command).await,
+        };
+        match attempt {
+            Attempt::Applied(_, outcome) => {
+                return Outcome::decode(&outcome).map_err(|_| NoOutcome::Unknown);
+            }
+            Attempt::Unknown => was_sent = true,
+            Attempt::Stopped | Attempt::NotTaken(_) | Attempt::Foreign => {}
+        }
+        if Core::current().now() >= until {
+            return Err(if was_sent { NoOutcome::Unknown } else { NoOutcome::NoLeader { last } });
+        }
+        sleep(RETRY).await;
+    }
+}
+
+async fn ask_leader(
+    group: &Group<ClusterState>,
+    leader: NodeId,
+    (format, command): (CommandFormat, &[u8]),
+) -> Attempt {
+    let Some(member) = group.agreed_members().remove(&leader) else { return Attempt::NotTaken(None) };
+    let question = match format {
+        CommandFormat::V6 => Question::ProposeV6(command.to_vec()),
+        CommandFormat::V11 => Question::ProposeV11(command.to_vec()),
+        CommandFormat::V1
+        | CommandFormat::V2
+        | CommandFormat::V3
+        | CommandFormat::V5
+        | CommandFormat::V7
+        | CommandFormat::V9
+        | CommandFormat::V9Inline
+        | CommandFormat::V10 => Question::Propose(command.to_vec()),
+    };
+    let question = question.encode();
+    match group.ask((leader, &member), question, ANSWER_TIMEOUT).await {
+        Ok(answer) => match answer.split_first() {
+            Some((status, bytes)) => Attempt::read(&ProposeReply { id: 0, status: *status, bytes }),
+            None => Attempt::Unknown,
+        },
+        Err(CallError::Refused { .. }) => Attempt::NotTaken(None),
+        Err(_) => Attempt::Unknown,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn questions_and_reports_read_back_and_nothing_cut_does() {
+        let questions = [
+            Question::Propose(vec![1, 2, 3]),
+            Question::Report,
+            Question::Request { work: 2, bytes: b"select".to_vec() },
+            Question::ProposeV6(vec![4, 5]),
+            Question::Read(b"/v1/view".to_vec()),
+            Question::Trash(vec![6]),
+        ];
+        for question in questions {
+            let bytes = question.encode();
+            assert_eq!(Question::decode(&bytes), Ok(question));
+            assert!(Question::decode(&bytes[1..]).is_err());
+        }
+        let groups = vec![
+            GroupReport { group: 0, leads: true, committed: 9, installed: 9 },
+            GroupReport { group: 1, leads: false, committed: 7, installed: 5 },
+        ];
+        let verdicts = vec![Verdict { node: 2, health: 1, since_millis: 5, silent_millis: 6 }];
+        let report =
+            MemberReport { version: "0.1.0".to_owned(), groups, verdicts, ..MemberReport::default() };
+        assert_eq!((decode_value(&report.encode()), report.installed()), (Ok(report.clone()), 5));
+        let sizes = [size_of::<rkyv::Archived<Question>>(), size_of::<rkyv::Archived<MemberReport>>()];
+        assert_eq!(sizes, [12, 120], "the sizes are part of the format");
+    }
+}

@@ -1,0 +1,135 @@
+//! Compares this node's generation with that of members that it does not hear.
+//!
+//! A node that finds a later generation was left behind: what it would still take could never reach the others. It
+//! stops serving at once, and joins that generation when it starts again.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use crate::cluster::{Generation, Lineage, Relation, Standing};
+use crate::ids::{GroupId, Nanos, NodeId, Term};
+use crate::node::state::core_node::CoreNode;
+use crate::node::state::generation::LeftBehind;
+use crate::node::state::request::Request;
+use crate::offline::generation::ask::{TAKEN, ask, ask_growing, asking_transport};
+use crate::raft::GroupRole;
+use crate::root::generation::{Phase, RootGeneration};
+use crate::transport::{Peer, Transport};
+use crate::uring::{Core, sleep};
+
+/// Interval between two looks.
+const LOOK_INTERVAL: Nanos = Nanos::from_secs(1);
+/// Time without a connection after which a member is asked.
+const ASK_AFTER: Nanos = Nanos::from_secs(2);
+/// Time-out of one question.
+const ASK_TIMEOUT: Nanos = Nanos::from_millis(700);
+
+/// Asks members that are not heard, until the cluster group stops or this node is left behind.
+pub(crate) async fn watch(node: Rc<CoreNode>) {
+    let Some(seat) = &node.cluster else { return };
+    let transport = asking_transport(node.transport.secrets());
+    let mut unheard: BTreeMap<NodeId, Nanos> = BTreeMap::new();
+    while seat.group().watermarks().role != GroupRole::Stopped && node.generation.left_behind().is_none() {
+        sleep(LOOK_INTERVAL).await;
+        let now = Core::current().now();
+        let connected: BTreeSet<NodeId> =
+            node.transport.connections().into_iter().filter_map(|info| info.peer.node).collect();
+        let own = node.parts.config.node;
+        let addresses = node.addresses.borrow().clone();
+        let is_other = |member: &NodeId| *member != own && !connected.contains(member);
+        unheard.retain(|member, _| addresses.contains_key(member) && is_other(member));
+        node.generation.others.borrow_mut().retain(|member, _| is_other(member));
+        for (member, address) in addresses.into_iter().filter(|(member, _)| is_other(member)) {
+            let since = unheard.entry(member).or_insert(now);
+            if now.since(*since) < ASK_AFTER {
+                continue;
+            }
+            *since = now;
+            let until = Core::current().now().plus(ASK_TIMEOUT);
+            let peer = Peer { node: Some(member), address };
+            if let Ok(standing) = ask(&transport, peer, until).await {
+                judge(&node, (member, &transport, peer), standing).await;
+            }
+        }
+    }
+    transport.shut_down();
+}
+
+async fn judge(
+    node: &Rc<CoreNode>,
+    (member, transport, peer): (NodeId, &Transport, Peer),
+    standing: Standing,
+) {
+    let (seat, cluster) = (&node.generation, node.parts.config.cluster);
+    if standing.cluster != cluster {
+        return;
+    }
+    let told = match seat.lineage.compare(&standing.lineage, cluster) {
+        // Without a majority nobody can admit a node that has lost its disk, and its own files know no voters.
+        Relation::Same if has_log(&standing) && is_outside(node) => format!(
+            "that node has data of the cluster, and this node has none. If the others do not admit this node, a \
+             majority of the voters may have lost its data: then stop every node, and run `ringway recover --config \
+             FILE` on node {member}"
+        ),
+        Relation::Same => {
+            seat.others.borrow_mut().remove(&member);
+            return;
+        }
+        Relation::Later(next) => {
+            // Without the list, the node does not join by itself if it has any bytes of a growing file.
+            let until = Core::current().now().plus(ASK_AFTER);
+            if let Some(taken) = ask_growing(transport, peer, TAKEN, until).await {
+                let _reported_by_the_next_start = taken.store(&seat.root).await;
+            }
+            return leave(node, member, &next, standing.lineage).await;
+        }
+        Relation::Earlier => {
+            "that node still runs as before the cluster was recovered; it stops when it hears of the recovery"
+                .to_owned()
+        }
+        Relation::Parted => {
+            "that node goes on from another recovery of the cluster; stop it, and start it with an empty root"
+                .to_owned()
+        }
+    };
+    seat.others.borrow_mut().insert(member, told);
+}
+
+/// Whether a node has entries of the cluster group.
+fn has_log(standing: &Standing) -> bool {
+    standing.ends.iter().any(|end| end.group == GroupId::CLUSTER && end.term > Term(0))
+}
+
+/// Whether this node has not heard yet what the cluster has agreed on.
+fn is_outside(node: &CoreNode) -> bool {
+    node.cluster.as_ref().is_some_and(|seat| seat.group().machine().borrow().cluster().is_none())
+}
+
+/// Stops serving, and has the next start join the later generation.
+async fn leave(node: &Rc<CoreNode>, member: NodeId, next: &Generation, lineage: Lineage) {
+    let seat = &node.generation;
+    let told = LeftBehind { generation: lineage.number(), node: next.node };
+    let stored = RootGeneration {
+        phase: Phase::Next,
+        incarnation: node.identity.incarnation,
+        logs: seat.lineage.wire_id(node.parts.config.cluster),
+        lineage,
+    };
+    if let Err(errno) = stored.store(&seat.root).await {
+        let told =
+            format!("that node knows of a recovery, which this node cannot store in its root: {errno}");
+        seat.others.borrow_mut().insert(member, told);
+        return;
+    }
+    tracing::error!(
+        generation = told.generation,
+        node = %told.node,
+        "the cluster was recovered without this node; the node stops serving and joins when it is restarted"
+    );
+    seat.left_behind.set(Some(told));
+    for core in &node.parts.cores {
+        // A full mailbox is waited for: the core would go on serving.
+        let _stopped_already = core.send(Request::Leave).await;
+    }
+    seat.waiting.take().into_iter().for_each(|replier| replier.answer(Ok(told)));
+}

@@ -1,0 +1,27 @@
+//! Running node: everything that its cores do around the shards. The folders are layers, from the bottom up:
+//!
+//! 1. `state` has the state of a core, and the messages that reach it.
+//! 2. `calls` has the longer work behind the calls of the handles.
+//! 3. `control` is the control plane: members, leases and placement.
+//! 4. `shards` opens, closes and deletes a core's shards as the control plane has decided.
+//!
+//! `open` starts a core with its tasks, and reads its mailbox. `accept` takes the streams of peers. `status_report`
+//! describes the core, `observe` logs changes, and `generation` stops a node that a recovery has left behind.
+
+mod accept;
+mod access;
+pub(crate) mod calls;
+pub(crate) mod control;
+mod dispatch;
+mod generation;
+mod links;
+mod observe;
+mod one_way;
+pub(crate) mod open;
+mod own_problems;
+mod shards;
+mod sleeping;
+pub(crate) mod state;
+pub(crate) mod status_gather;
+mod status_report;
+mod trash_keeper;

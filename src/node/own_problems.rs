@@ -1,0 +1,193 @@
+//! Problems that follow from the state of a core: its groups, its members and its shards. The observer looks for them
+//! regularly. Tasks that get stuck tell their problems themselves.
+
+use std::collections::BTreeSet;
+
+use super::access::certificate_problem;
+use super::one_way::undialled;
+use super::status_report::other_shards;
+use crate::cluster::Role;
+use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::node::state::core_node::CoreNode;
+use crate::problems::{Problem, ProblemKind};
+use crate::raft::{Group, Machine, MemberState};
+use crate::shard::Shard;
+use crate::uring::Core;
+
+/// Remedy for a cluster group without a majority.
+const CLUSTER_LOST: &str = "start them again. If a majority is lost for good, stop every node and run `ringway recover \
+                            --config FILE` on one that has its data";
+/// Remedy for a shard without a majority.
+const SHARD_LOST: &str = "start them again. If a majority is lost for good, run `ringway cluster recover --shard N`, \
+                          or `ringway recover --config FILE` if the cluster group has no leader either";
+
+/// Time without a leader, or without a connection to a member, after which that is a problem. An election and a restart
+/// of a node are shorter.
+pub(super) const LOST_AFTER: Nanos = Nanos::from_secs(3);
+const SECRETS_DIFFER: &str = "Their secrets differ: compare the files that `secret_file` names";
+
+/// Looks for the problems of a core, and tells them to the node's list. Returns those that are also warnings.
+pub(crate) fn look_for_problems(node: &CoreNode) -> Vec<Problem> {
+    let warnings = warnings(node);
+    let mut problems = warnings.clone();
+    let is_member = warnings.iter().all(|problem| problem.kind != ProblemKind::NotAMember);
+    if node.cluster.is_some() && is_member {
+        of_members(node, &mut problems);
+        of_cluster(node, &mut problems);
+    }
+    problems.extend(undialled(node));
+    node.shards.values().for_each(|shard| of_shard(&shard, &mut problems));
+    node.reporter.set(problems);
+    warnings
+}
+
+/// Returns the problems that `Engine::warnings` shows too.
+fn warnings(node: &CoreNode) -> Vec<Problem> {
+    let now = Core::current().now();
+    let mut unproven = node.transport.unproven();
+    // A failed dial is remembered, even if the member has connected by itself since.
+    unproven.retain(|member| node.heard.borrow().get(member).is_some_and(|known| !known.is_heard));
+    let since = node.leaderless.borrow();
+    let is_due = |group: GroupId| since.get(&group).is_some_and(|since| now.since(*since) >= LOST_AFTER);
+    let cluster = node.cluster.iter().filter(|_| is_due(GroupId::CLUSTER));
+    let mut problems: Vec<_> = cluster.map(|seat| leaderless(node, seat.group(), &unproven)).collect();
+    let shards = node.shards.values().filter(|shard| is_due(shard.id().group()));
+    problems.extend(shards.map(|shard| leaderless(node, shard.group(), &unproven)));
+    if !problems.is_empty() && is_no_member(node) {
+        let (what, remedy) = (
+            "this node was removed from the cluster, or is not added yet",
+            "stop it, or run `ringway members add`",
+        );
+        problems = vec![Problem::new(ProblemKind::NotAMember, what, remedy)];
+    }
+    if problems.is_empty() && !unproven.is_empty() {
+        let what = format!(
+            "this node rejects these members, or they reject it: {}. {SECRETS_DIFFER}",
+            list(&unproven)
+        );
+        problems.push(Problem::new(ProblemKind::SecretsDiffer, what, ""));
+    }
+    problems.extend(node.generation.problems());
+    problems.extend(node.cluster.as_ref().and_then(|_| certificate_problem(node)));
+    problems
+}
+
+/// Describes a group without a leader: which of its voters are lost, and what to do.
+fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet<NodeId>) -> Problem {
+    let own = node.parts.config.node;
+    let connections = node.transport.connections().into_iter();
+    let connected: BTreeSet<(NodeId, Incarnation)> =
+        connections.filter_map(|info| Some((info.peer.node?, info.peer.incarnation))).collect();
+    let lost_logs = group.lost_logs();
+    let is_lost = |voter: &&MemberState| match voter.node == own {
+        true => group.is_log_lost(),
+        false => {
+            lost_logs.contains(&voter.node) || !connected.contains(&(voter.node, voter.member.incarnation))
+        }
+    };
+    let voters: Vec<MemberState> = group.members().into_iter().filter(|member| member.voter).collect();
+    let lost: BTreeSet<NodeId> = voters.iter().filter(is_lost).map(|voter| voter.node).collect();
+    let voters = list(&voters.iter().map(|voter| voter.node).collect());
+    let name = if group.id() == GroupId::CLUSTER { "the cluster's group" } else { "the group" };
+    let (what, remedy) = if voters.is_empty() {
+        let remedy = "check that the other nodes run and reach this one, and look at their problems";
+        (format!("{name} has no leader here, and this node does not know its voters yet"), remedy)
+    } else if lost.is_empty() {
+        let remedy = "check the load of their disks and processors, and the network between them";
+        (format!("{name} has no leader, although its voters {voters} answer"), remedy)
+    } else if lost.is_subset(unproven) {
+        let lost = list(&lost);
+        (
+            format!(
+                "{name} has no leader here: this node rejects these, or they reject it: {lost}. {SECRETS_DIFFER}"
+            ),
+            "",
+        )
+    } else {
+        let lost = list(&lost);
+        (
+            format!(
+                "{name} has no leader: of the voters {voters}, these do not answer or have lost their log: {lost}"
+            ),
+            if group.id().shard().is_some() { SHARD_LOST } else { CLUSTER_LOST },
+        )
+    };
+    let problem = Problem::new(ProblemKind::NoLeader, what, remedy);
+    match group.id().shard() {
+        Some(shard) => problem.in_shard(shard),
+        None => problem,
+    }
+}
+
+/// Returns whether the cluster's state, as this node knows it, lacks this node. A node that was removed while it was
+/// down learns that only from the refusals of the others.
+fn is_no_member(node: &CoreNode) -> bool {
+    let own = node.parts.config.node;
+    let Some(placement) = node.admission.placement() else { return false };
+    let is_alone = || node.transport.connections().iter().all(|info| info.peer.node.is_none());
+    !placement.nodes.contains_key(&own) || (!node.transport.disowning().is_empty() && is_alone())
+}
+
+fn of_members(node: &CoreNode, problems: &mut Vec<Problem>) {
+    let now = Core::current().now();
+    let heard = node.heard.borrow();
+    let lost = heard.iter().filter(|(_, known)| !known.is_heard && now.since(known.since) >= LOST_AFTER);
+    problems.extend(lost.map(|(member, _)| {
+        let remedy =
+            "start it on its host, or remove it with `ringway members remove` if it is gone for good";
+        Problem::new(ProblemKind::MemberLost, "a member does not answer", remedy).of_node(*member)
+    }));
+    let differs = |what| Problem::new(ProblemKind::ConfigNotInForce, what, "");
+    problems.extend(other_shards(node).map(differs));
+}
+
+fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
+    let Some(seat) = &node.cluster else { return };
+    let machine = seat.group().machine();
+    let state = machine.borrow();
+    if state.cluster().is_none() {
+        let remedy = "start the other members, and one node with `--bootstrap`; in a running cluster, run `ringway \
+                      members add`";
+        problems.push(Problem::new(ProblemKind::NotFounded, "this node is in no cluster yet", remedy));
+    }
+    let own = node.parts.config.node;
+    if state.nodes().any(|member| member.record.id == own && member.record.role == Role::Promotable) {
+        let what = "this node does not vote yet, so the cluster survives fewer failures";
+        let remedy =
+            "it votes when it has caught up; the problems of the leaders tell what else they wait for";
+        problems.push(Problem::new(ProblemKind::NotVoting, what, remedy));
+    }
+    problems.extend(seat.duties().vacancies());
+}
+
+fn of_shard(shard: &Shard, problems: &mut Vec<Problem>) {
+    let mut add = |problem: Problem| problems.push(problem.in_shard(shard.id()));
+    if let Some(missing) = shard.overdue().map(|overdue| overdue.missing).filter(|missing| *missing > 0) {
+        let what = format!("this node lags behind; missing files: {missing}");
+        let remedy =
+            "it fetches them; if the number does not fall, check the rate limits and the other problems";
+        add(Problem::new(ProblemKind::ShardBehind, what, remedy));
+    }
+    for path in shard.changed_files() {
+        let remedy = "restore it or register it again with `ringway repair`";
+        add(Problem::new(ProblemKind::FileChanged, "a registered file was changed", remedy).at_path(path));
+    }
+    for (path, error) in shard.unread_files() {
+        let what = format!("the scrub cannot read the file: {error}");
+        let remedy =
+            "check the rights of the node's user and its limit of open files, then run `ringway scrub`";
+        add(Problem::new(ProblemKind::FileUnchecked, what, remedy).at_path(path));
+    }
+    for parted in shard.parted() {
+        let what = format!("the manifest of that node differs from this node's at index {}", parted.index);
+        let remedy = "run `ringway rejoin` on the node that differs from all others";
+        add(Problem::new(ProblemKind::ManifestDiffers, what, remedy).of_node(parted.node));
+    }
+    if let Err(full) = shard.store().check_pins_have_room() {
+        add(Problem::new(ProblemKind::TooManyFiles, full.to_string(), ""));
+    }
+}
+
+fn list(nodes: &BTreeSet<NodeId>) -> String {
+    nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
+}

@@ -1,0 +1,35 @@
+//! Lets the idle groups of a core sleep, and notes that the core runs.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use crate::cluster::Level;
+use crate::node::state::core_node::CoreNode;
+use crate::uring::{Core, Priority, sleep};
+
+/// Number of looks at a sleeping group for each look at one that is awake.
+const ROUNDS: u64 = 10;
+
+/// Looks after the sleep of the shards' groups until the node stops. The cluster group never sleeps.
+pub(crate) async fn look_after_sleep(node: Rc<CoreNode>) {
+    let signs = Arc::clone(&node.parts.signs);
+    if let Some(seat) = &node.cluster {
+        let exchange = seat.group().clone().exchange_signs(Arc::clone(&signs));
+        drop(Core::current().spawn(Priority::Urgent, exchange));
+    }
+    for round in 1_u64.. {
+        sleep(signs.interval()).await;
+        if node.is_stopping() {
+            return;
+        }
+        signs.core_runs(node.parts.index, Core::current().now());
+        let level = node.admission.placement().map(|placement| placement.level);
+        if level < Some(Level::PLACEMENT) {
+            continue;
+        }
+        signs.switch_on();
+        for shard in node.shards.values() {
+            shard.group().look_after_sleep(&signs, round.is_multiple_of(ROUNDS));
+        }
+    }
+}

@@ -1,0 +1,140 @@
+//! Arguments of a node's cores, and what follows from the configuration.
+
+use std::rc::Rc;
+use std::sync::Arc;
+
+use super::duty_board::DutyBoard;
+use super::request::Request;
+use crate::auth::SecretSet;
+use crate::config::{CONGESTION_AUTO, NodeConfig, RaftConfig};
+use crate::digest::Kernel;
+use crate::host::file_owners::FileOwners;
+use crate::ids::Nanos;
+use crate::limits::{CORE_GROUPS_UNSTRETCHED, CORE_HEARTBEAT_GAP, LOG_ENTRIES_KEPT};
+use crate::problems::Problems;
+use crate::raft::{GroupConfig, NodeSigns, Resolve};
+use crate::segment::TrashIndex;
+use crate::shard::{Addresses, OwnDataHook};
+use crate::transfer::{Limits, Resolver};
+use crate::types::presence::Presences;
+use crate::uring::{Congestion, MailSender, WriteScheduler};
+
+/// Name in `status` of a core that has its own thread.
+pub(crate) const HOST_PINNED: &str = "pinned";
+
+/// Arguments for opening a core.
+pub(crate) struct CoreParts {
+    pub(crate) config: Arc<NodeConfig>,
+    pub(crate) index: u16,
+    pub(crate) secrets: SecretSet,
+    pub(crate) boot: [u8; 16],
+    pub(crate) kernel: Kernel,
+    /// Write gate of the root's device.
+    pub(crate) gate: WriteScheduler,
+    /// Limits in bytes per second, shared by all cores.
+    pub(crate) limits: Limits,
+    /// The embedder's choice of source nodes.
+    pub(crate) resolver: Option<Resolver>,
+    /// Period in which every segment is read again. `None` if only requested scrubs run.
+    pub(crate) scrub_period: Option<Nanos>,
+    /// The engine's part in the comparison of replicas.
+    pub(crate) own_data: Option<OwnDataHook>,
+    /// Whether the node removes the engine's own files once their segments are deleted.
+    pub(crate) removes_deleted: bool,
+    /// Whether a storage engine may write to the segments' folders.
+    pub(crate) may_have_engine: bool,
+    /// Owners of the files that land with attributes.
+    pub(crate) owners: FileOwners,
+    /// Leases that the node holds, shared by all cores.
+    pub(crate) duties: Arc<DutyBoard>,
+    /// Signs of life that stand for the heartbeats of sleeping groups, shared by all cores.
+    pub(crate) signs: Arc<NodeSigns>,
+    /// Problems of the node, shared by all cores.
+    pub(crate) problems: Problems,
+    /// Notes on the shards that are not open, shared by all cores.
+    pub(crate) presences: Presences,
+    /// Table of the trash, shared by all cores. `None` if the node has no trash.
+    pub(crate) trash: Option<TrashIndex>,
+    pub(crate) cores: Vec<MailSender<Request>>,
+    /// Name in `status` of the host that runs the core.
+    pub(crate) host: &'static str,
+}
+
+/// Returns the congestion control with which connections begin.
+pub(crate) fn congestion(config: &NodeConfig) -> Option<Congestion> {
+    let named = |name| match name {
+        CONGESTION_AUTO => Congestion::Cubic,
+        name => Congestion::named(name).expect("the configuration was checked"),
+    };
+    config.transfer.congestion.map(named)
+}
+
+/// Returns a function that looks up a member's address, first in this node's address book and then in the group's
+/// membership.
+pub(crate) fn resolver(addresses: &Addresses) -> Resolve {
+    let addresses = Rc::clone(addresses);
+    Rc::new(move |node, member| {
+        let known = addresses.borrow().get(&node).copied();
+        known.or_else(|| member.address.parse().ok())
+    })
+}
+
+/// Returns the times of the shards' groups. With many groups on a core they are longer than the configured ones.
+///
+/// All groups are awake after a start and after the loss of a node. If their heartbeats take the whole core, elections
+/// time out and begin again, and no group ever sleeps.
+pub(crate) fn shard_times(config: &NodeConfig) -> RaftConfig {
+    stretched(config.raft, config.shards.div_ceil(config.cores.count.max(1).into()))
+}
+
+fn stretched(times: RaftConfig, groups: u32) -> RaftConfig {
+    if groups <= CORE_GROUPS_UNSTRETCHED {
+        return times;
+    }
+    let factor = (u64::from(groups) * CORE_HEARTBEAT_GAP.0).div_ceil(times.heartbeat.0.max(1));
+    let [heartbeat, election_min, election_max] = [times.heartbeat, times.election_min, times.election_max]
+        .map(|time| Nanos(time.0.saturating_mul(factor)));
+    RaftConfig { heartbeat, election_min, election_max, ..times }
+}
+
+/// Returns a group's times and limits from the configuration.
+pub(crate) fn group_config(raft: &RaftConfig) -> GroupConfig {
+    GroupConfig {
+        heartbeat: raft.heartbeat,
+        election_min: raft.election_min,
+        election_max: raft.election_max,
+        snapshot_log_entries: raft.snapshot_entries,
+        log_entries_kept: LOG_ENTRIES_KEPT.min(raft.snapshot_entries / 4),
+        ..GroupConfig::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::config::CONGESTION_CONTROLS;
+
+    #[test]
+    fn only_many_groups_on_a_core_stretch_the_times() {
+        let times = RaftConfig::default();
+        assert_eq!(stretched(times, 256), times);
+        let slow = stretched(times, 1024);
+        assert_eq!(
+            [slow.heartbeat, slow.election_min, slow.election_max],
+            [800, 1600, 3200].map(Nanos::from_millis)
+        );
+        assert_eq!(stretched(slow, 1024), slow, "times that are long enough stay");
+    }
+
+    #[test]
+    fn every_congestion_control_that_a_configuration_may_name_is_one() {
+        assert_eq!(CONGESTION_CONTROLS, Congestion::ALL.map(Congestion::name));
+    }
+
+    /// Regression test: a node had other times than the group in the failover test, and a new leader took more than a
+    /// second.
+    #[test]
+    fn r4_a_node_that_is_not_told_otherwise_has_the_times_of_the_failover_test() {
+        assert_eq!(group_config(&RaftConfig::default()), GroupConfig::default());
+    }
+}

@@ -1,0 +1,62 @@
+//! Versions and disks of the members, for `status`. Each node asks all other members, and answers their questions.
+
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use crate::cluster::ClusterState;
+use crate::ids::{Nanos, NodeId};
+use crate::raft::{CallError, Group, GroupRole, MemberFacts};
+use crate::uring::{Core, Dir, Priority, sleep};
+
+/// Interval between two questions to the members.
+const ASK_INTERVAL: Nanos = Nanos::from_secs(10);
+/// Time after the start until the first one: members that start together have to find each other.
+const FIRST_AFTER: Nanos = Nanos::from_secs(1);
+/// Time-out of one member's answer.
+const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
+
+/// Latest answers of the other members.
+#[derive(Clone, Default)]
+pub(crate) struct FactsHeard(Rc<RefCell<BTreeMap<NodeId, MemberFacts>>>);
+
+impl FactsHeard {
+    /// Answers the other members with the room on the disk of `root`, and asks them until the group stops.
+    pub(crate) fn begin(group: &Group<ClusterState>, root: Dir) -> Self {
+        group.serve_facts(Rc::new(move || {
+            let root = root.clone();
+            Box::pin(async move {
+                let space = root.space().await.map_err(|errno| errno.to_string())?;
+                let version = env!("CARGO_PKG_VERSION").to_owned();
+                Ok(MemberFacts { version, disk_free: space.available, disk_total: space.total })
+            })
+        }));
+        let heard = Self::default();
+        drop(Core::current().spawn(Priority::Urgent, heard.clone().ask_forever(group.clone())));
+        heard
+    }
+
+    /// Returns the latest answer of a member.
+    pub(crate) fn of(&self, member: NodeId) -> Option<MemberFacts> {
+        self.0.borrow().get(&member).cloned()
+    }
+
+    async fn ask_forever(self, group: Group<ClusterState>) {
+        let mut pause = FIRST_AFTER;
+        while group.watermarks().role != GroupRole::Stopped {
+            sleep(pause).await;
+            let mut is_complete = true;
+            let members = group.agreed_members();
+            self.0.borrow_mut().retain(|node, _| members.contains_key(node));
+            for (node, member) in members.iter().filter(|(node, _)| **node != group.node()) {
+                match group.facts_of(*node, member, ANSWER_TIMEOUT).await {
+                    Ok(facts) => drop(self.0.borrow_mut().insert(*node, facts)),
+                    // An older build does not know the question.
+                    Err(CallError::Refused { .. }) => {}
+                    Err(_) => is_complete &= self.0.borrow().contains_key(node),
+                }
+            }
+            pause = if members.len() > 1 && is_complete { ASK_INTERVAL } else { FIRST_AFTER };
+        }
+    }
+}

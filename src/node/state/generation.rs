@@ -1,0 +1,67 @@
+//! Generation of a running node.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+
+use crate::cluster::Lineage;
+use crate::ids::NodeId;
+use crate::problems::{Problem, ProblemKind};
+use crate::types::reply::{NoAnswer, Replier};
+use crate::uring::Dir;
+
+/// The cluster was recovered without this node, which has stopped serving. The node joins the cluster when it is opened
+/// again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct LeftBehind {
+    /// Number of the cluster's present generation.
+    pub generation: u32,
+    /// Node on which the cluster was recovered.
+    pub node: NodeId,
+}
+
+/// Generation of a node, and what it knows of others'.
+pub(crate) struct GenerationSeat {
+    pub(crate) root: Dir,
+    pub(crate) lineage: Lineage,
+    pub(crate) left_behind: Cell<Option<LeftBehind>>,
+    pub(crate) waiting: RefCell<Vec<Replier<Result<LeftBehind, NoAnswer>>>>,
+    /// Members of other generations, with what to tell an operator.
+    pub(crate) others: RefCell<BTreeMap<NodeId, String>>,
+}
+
+impl GenerationSeat {
+    pub(crate) fn new(root: Dir, lineage: Lineage) -> Self {
+        Self {
+            root,
+            lineage,
+            left_behind: Cell::default(),
+            waiting: RefCell::default(),
+            others: RefCell::default(),
+        }
+    }
+
+    pub(crate) fn lineage(&self) -> &Lineage {
+        &self.lineage
+    }
+
+    /// Answers as soon as this node is left behind.
+    pub(crate) fn wait(&self, replier: Replier<Result<LeftBehind, NoAnswer>>) {
+        match self.left_behind.get() {
+            Some(told) => replier.answer(Ok(told)),
+            None => self.waiting.borrow_mut().push(replier),
+        }
+    }
+
+    pub(crate) fn left_behind(&self) -> Option<LeftBehind> {
+        self.left_behind.get()
+    }
+
+    /// Returns what an operator has to know about members of other generations.
+    pub(crate) fn problems(&self) -> Vec<Problem> {
+        let problem = |(member, told): (&NodeId, &String)| {
+            Problem::new(ProblemKind::OtherGeneration, told, "").of_node(*member)
+        };
+        self.others.borrow().iter().map(problem).collect()
+    }
+}

@@ -1,0 +1,241 @@
+//! Level that this node has promised, and the levels that it has heard of the others (D21). The leader's keeper raises
+//! the cluster's level once every member has run a newer build for a day.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+
+use super::admission::PeerAdmission;
+use crate::broken::{self, Broken};
+use crate::cluster::{ClusterState, CommandV2, Level};
+use crate::ids::{LogIndex, Nanos, NodeId};
+use crate::limits::PROPOSE_TIMEOUT;
+use crate::problems::{Problem, ProblemReporter};
+use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole, Member, MemberLevel};
+use crate::root::identity::Identity;
+use crate::shard::Attempt;
+use crate::types::members::{ClusterLevel, LowMember};
+use crate::uring::{Core, Dir, Priority, Semaphore, sleep};
+
+/// Interval between two questions to the members, while the cluster's level is lower than that of this build.
+const ASK_INTERVAL: Nanos = Nanos::from_secs(10);
+/// Time-out of one member's answer.
+pub(crate) const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
+/// Time for which every member has to run a newer build before the leader raises the level by itself. Until then the
+/// operator may go back to the old build.
+const REST: Nanos = Nanos::from_secs(24 * 60 * 60);
+
+/// Level that this node has promised, and what it last heard of the others.
+pub(crate) struct LevelKeeper {
+    root: Dir,
+    identity: Cell<Identity>,
+    /// Highest level that this node takes part in. It is lower than `Level::BUILD` only in simulations.
+    pub(crate) supported: Level,
+    /// Whether this node raises the level of a cluster that it founds. False only in simulations.
+    raises_new: bool,
+    /// Whether this node has founded the cluster, and is raising its level now.
+    pub(crate) is_raising: Cell<bool>,
+    heard: RefCell<BTreeMap<NodeId, String>>,
+    writing: Semaphore,
+}
+
+impl LevelKeeper {
+    pub(crate) fn new(root: Dir, identity: Identity, (supported, raises_new): (Level, bool)) -> Rc<Self> {
+        let (identity, writing) = (Cell::new(identity), Semaphore::new(1));
+        let (is_raising, heard) = Default::default();
+        Rc::new(Self { root, identity, supported, raises_new, is_raising, heard, writing })
+    }
+
+    pub(crate) fn raises_new(&self) -> bool {
+        self.raises_new
+    }
+
+    /// Serves the other members' questions, and raises the level once every member has run a newer build for a day.
+    pub(crate) fn begin(
+        self: &Rc<Self>,
+        group: &Group<ClusterState>,
+        admission: &Rc<PeerAdmission>,
+        reporter: ProblemReporter,
+    ) {
+        if self.supported > Level::FIRST {
+            let keeper = Rc::clone(self);
+            group.serve_level(Rc::new(move |level| {
+                let keeper = Rc::clone(&keeper);
+                Box::pin(async move { keeper.promise(level).await })
+            }));
+        }
+        let watch = Rc::clone(self).watch(group.clone(), Rc::clone(admission), reporter);
+        drop(Core::current().spawn(Priority::Urgent, watch));
+    }
+
+    /// Promises a level durably, and returns what this node has promised.
+    async fn promise(&self, level: Level) -> Result<MemberLevel, String> {
+        if level > self.supported {
+            return Err(format!("this node's build has level {}, not {level}", self.supported));
+        }
+        self.writing.room().await;
+        let _writing = self.writing.take();
+        let before = self.identity.get();
+        let identity = before.promise(&self.root, level).await.map_err(|error| error.to_string())?;
+        if identity.level > before.level {
+            let (level, before) = (identity.level, before.level);
+            tracing::info!(%level, "this node has promised the level: builds of level {before} refuse its root");
+        }
+        self.identity.set(identity);
+        Ok(MemberLevel { supported: self.supported, promised: identity.level })
+    }
+
+    /// Returns the level as `status` reports it.
+    pub(crate) fn report(&self, group: &Group<ClusterState>) -> ClusterLevel {
+        let level = group.machine().borrow().level();
+        let heard = self.heard.borrow();
+        let low = heard.iter().filter(|_| level < self.supported);
+        ClusterLevel {
+            level: level.0,
+            supported: self.supported.0,
+            held_back_by: low.map(|(node, why)| LowMember { node: node.0, why: why.clone() }).collect(),
+        }
+    }
+
+    async fn watch(
+        self: Rc<Self>,
+        group: Group<ClusterState>,
+        admission: Rc<PeerAdmission>,
+        reporter: ProblemReporter,
+    ) {
+        let mut ready_since = None;
+        loop {
+            sleep(ASK_INTERVAL).await;
+            if group.watermarks().role == GroupRole::Stopped {
+                return;
+            }
+            let agreed = group.machine().borrow().level();
+            if agreed > self.identity.get().level && agreed <= self.supported {
+                // This node joined after the promises, or its root is new.
+                let failed = self.promise(agreed).await.err();
+                reporter.set(failed.map(|why| Problem::unwritable("the cluster's level", &why)));
+            }
+            let Some(due) = Survey::of(&group, &admission).filter(|_| agreed < self.supported) else {
+                ready_since = None;
+                continue;
+            };
+            let target = self.target(&group, &due).await;
+            let since = *ready_since.get_or_insert((Core::current().now(), due.seen));
+            if target.is_err() || since.1 != due.seen {
+                ready_since = None;
+            } else if group.watermarks().role == GroupRole::Leader
+                && Core::current().now().since(since.0) >= REST
+                && let Ok(level) = self.prepare(&group, &due).await
+            {
+                let command = CommandV2::RaiseLevel { level: level.0, seen: due.seen };
+                let raised = raise(&group, command).await;
+                tracing::info!(%level, ?raised, "every member has run a newer build for a day");
+            }
+        }
+    }
+
+    /// Returns the highest level that every member supports, if that is higher than the agreed one.
+    async fn target(&self, group: &Group<ClusterState>, due: &Survey) -> Result<Level, HeldBack> {
+        let levels = self.ask(group, due, Level::FIRST).await;
+        let lowest = levels.iter().filter_map(|(_, level)| level.as_ref().ok()).min().copied();
+        let lowest = lowest.unwrap_or(due.agreed).min(self.supported);
+        let is_old = levels.iter().any(|(_, level)| level.as_ref().is_ok_and(|level| *level <= due.agreed));
+        let low = levels.into_iter().filter_map(|(node, level)| match level {
+            Ok(level) if level > due.agreed => None,
+            Ok(level) => Some((node, format!("its build has level {level}"))),
+            Err(why) => Some((node, why)),
+        });
+        let low: BTreeMap<NodeId, String> = low.collect();
+        self.heard.replace(low.clone());
+        match low.is_empty() {
+            true => Ok(lowest),
+            false => Err(HeldBack { by: low, is_old }),
+        }
+    }
+
+    /// Has every member promise the highest level that all support, and returns it.
+    pub(crate) async fn prepare(&self, group: &Group<ClusterState>, due: &Survey) -> Result<Level, HeldBack> {
+        if broken::is(Broken::LevelUnpromised) {
+            return Ok(self.supported);
+        }
+        let level = self.target(group, due).await?;
+        let promises = self.ask(group, due, level).await.into_iter();
+        let by: BTreeMap<NodeId, String> =
+            promises.filter_map(|(node, promised)| Some((node, promised.err()?))).collect();
+        if by.is_empty() { Ok(level) } else { Err(HeldBack { by, is_old: false }) }
+    }
+
+    /// Asks every member for its highest level, and for the promise of `promise`.
+    async fn ask(
+        &self,
+        group: &Group<ClusterState>,
+        due: &Survey,
+        promise: Level,
+    ) -> Vec<(NodeId, Result<Level, String>)> {
+        let core = Core::current();
+        let asked: Vec<_> = due
+            .members
+            .iter()
+            .map(|(node, member)| {
+                let (node, member, group) = (*node, member.clone(), group.clone());
+                core.spawn(Priority::Urgent, async move {
+                    match group.level_of((node, &member), promise, ANSWER_TIMEOUT).await {
+                        Ok(MemberLevel { promised, .. }) if promised < promise => {
+                            (node, Err(format!("it has promised level {promised} only")))
+                        }
+                        Ok(MemberLevel { supported, .. }) => (node, Ok(supported)),
+                        Err(error) => (node, Err(error.to_string())),
+                    }
+                })
+            })
+            .collect();
+        let mut levels = Vec::new();
+        for one in asked {
+            levels.extend(one.await);
+        }
+        levels
+    }
+}
+
+/// Members that hold the level back, with the reason for each.
+pub(crate) struct HeldBack {
+    pub(crate) by: BTreeMap<NodeId, String>,
+    /// The build of one is too old. The others may answer a moment later.
+    pub(crate) is_old: bool,
+}
+
+/// Members that have to promise a level, and the state that names them.
+pub(crate) struct Survey {
+    members: BTreeMap<NodeId, Member>,
+    pub(crate) seen: LogIndex,
+    pub(crate) agreed: Level,
+}
+
+impl Survey {
+    /// Returns `None` before the groups of all shards have members: the first node may be about to found them.
+    pub(crate) fn of(group: &Group<ClusterState>, admission: &PeerAdmission) -> Option<Self> {
+        let machine = group.machine();
+        let state = machine.borrow();
+        state.cluster()?;
+        if state.is_as_founded() && !admission.has_founded(state.shards().count()) {
+            return None;
+        }
+        let agreed = state.nodes().map(|node| {
+            let record = &node.record;
+            (record.id, Member { address: record.address.clone(), incarnation: record.incarnation })
+        });
+        // A removed node may still take part in a group.
+        let mut members = group.agreed_members();
+        members.extend(agreed);
+        Some(Self { members, seen: state.nodes_changed(), agreed: state.level() })
+    }
+}
+
+/// Commits a command of level 2, if this node leads the group.
+pub(crate) async fn raise(group: &Group<ClusterState>, command: CommandV2) -> Attempt {
+    Attempt::of(group.propose(log_bytes(command), PROPOSE_TIMEOUT).await)
+}
+
+pub(crate) fn log_bytes(command: CommandV2) -> CommandBytes {
+    CommandBytes::from(command.encode()).in_format(CommandFormat::V2)
+}

@@ -1,0 +1,23 @@
+//! State that the tasks of a node share, and the messages between its threads.
+//!
+//! - Every core has a `core_node`, made from `core_parts`, with its `open_shards`, the `admission` of peers and the
+//!   latest `placement`. Other threads reach it by a `request`.
+//! - The first core also has `control`, the context of the control plane, with `level_keeper`, `duty_keeper` and
+//!   `facts`.
+//! - All cores and the handles share `duty_board` and `placing_board`.
+
+pub(super) mod absent;
+pub(super) mod admission;
+pub(crate) mod core_node;
+pub(crate) mod core_parts;
+pub(crate) mod duty_board;
+pub(super) mod facts;
+pub(crate) mod generation;
+pub(super) mod level_keeper;
+pub(super) mod open_shards;
+pub(super) mod placement;
+mod placing_board;
+pub(crate) mod request;
+pub(super) mod shard_gates;
+pub(crate) mod test_hooks;
+pub(super) mod unopened;

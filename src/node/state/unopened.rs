@@ -1,0 +1,75 @@
+//! Record of a shard that this node cannot open: the cause, the remedy, and the time of the next attempt.
+
+use crate::cluster::NotHere;
+use crate::ids::{Nanos, ShardId};
+use crate::problems::{Problem, ProblemKind, ProblemReporter, Problems};
+use crate::types::error::OpenError;
+use crate::uring::{Core, Errno};
+
+/// Pause after the first attempt. Each further pause is twice as long.
+const PAUSE_FIRST: Nanos = Nanos::from_millis(250);
+/// Longest such pause. An operator who has applied the remedy waits for this time.
+const PAUSE_MAX: Nanos = Nanos::from_secs(8);
+/// Smallest ratio of a pause to its attempt, which may read the whole log and inventory.
+const PAUSE_PER_ATTEMPT: u64 = 10;
+
+/// Error of opening one shard.
+pub(crate) struct ShardOpenError {
+    pub(crate) error: OpenError,
+    /// Whether the cause is another process, the configuration or a limit of this process. A start then fails.
+    pub(crate) concerns_node: bool,
+}
+
+impl From<OpenError> for ShardOpenError {
+    fn from(error: OpenError) -> Self {
+        // The errors of the layers below have the kernel's error as a text only.
+        let concerns_node = error.to_string().contains(&Errno::TOO_MANY_FILES.to_string());
+        Self { error, concerns_node }
+    }
+}
+
+/// Shard that cannot be opened. Its problem ends when the record is dropped.
+pub(super) struct Unopened {
+    pub(super) cause: NotHere,
+    /// Error of the last attempt.
+    pub(crate) why: String,
+    pub(super) next_attempt: Nanos,
+    pause: Nanos,
+    reporter: ProblemReporter,
+}
+
+impl Unopened {
+    /// Returns the record after an attempt that began at `begun`, and reports the problem.
+    pub(crate) fn after(
+        earlier: Option<Self>,
+        (id, ShardOpenError { error, concerns_node }): (ShardId, &ShardOpenError),
+        begun: Nanos,
+        problems: &Problems,
+    ) -> Self {
+        let (cause, why, remedy) = if let OpenError::Damaged { path, why } = error {
+            let remedy = format!(
+                "run `ringway rejoin --config FILE --shard {id}` on this host, without a stop of the node; the other \
+                 holders then send the shard"
+            );
+            (NotHere::Damaged, format!("{}: {why}", path.display()), remedy)
+        } else if matches!(error, OpenError::DiskFull { .. }) {
+            (NotHere::DiskFull, error.to_string(), "free space on the disk; the node tries again".to_owned())
+        } else if *concerns_node {
+            let remedy = "end the other process, or correct the named limit or setting; the node tries again";
+            (NotHere::Inaccessible, error.to_string(), remedy.to_owned())
+        } else {
+            let remedy =
+                "mount the disk for writing, or repair the named file or directory; the node tries again";
+            (NotHere::Inaccessible, error.to_string(), remedy.to_owned())
+        };
+        let (pause, reporter) = match earlier {
+            Some(earlier) => (Nanos(earlier.pause.0 * 2).min(PAUSE_MAX), earlier.reporter),
+            None => (PAUSE_FIRST, problems.reporter()),
+        };
+        let message = format!("this node cannot open the shard: {why}");
+        reporter.set([Problem::new(ProblemKind::ShardUnopened, message, remedy).in_shard(id)]);
+        let now = Core::current().now();
+        let next_attempt = now.plus(pause.max(Nanos(now.since(begun).0.saturating_mul(PAUSE_PER_ATTEMPT))));
+        Self { cause, why, next_attempt, pause, reporter }
+    }
+}

@@ -1,0 +1,120 @@
+//! Steps of a recovery on the files of one stopped group, for the whole cluster and for a single shard.
+
+use std::ops::Range;
+use std::path::Path;
+use std::rc::Rc;
+
+use crate::config::NodeConfig;
+use crate::host::digests::kernel;
+use crate::ids::{GroupId, LogIndex, ShardId};
+use crate::offline::stopped_root::{RootError, disk, open, open_if_there, private_folder, set_aside};
+use crate::raft::{self, LogPosition, Machine, Member, StoppedGroup, begin_anew};
+use crate::root::layout::{beside, folder, group_place};
+use crate::segment::{Ownership, Store, StoreOptions, Trash, forget};
+use crate::uring::{Dir, Errno, WriteScheduler};
+
+pub(super) fn group_error(path: &Path, error: &raft::OpenError) -> RootError {
+    RootError::Group { path: path.to_owned(), why: error.to_string() }
+}
+
+/// Reads the group in a folder to the end of its log.
+pub(crate) async fn read_group<M: Machine>(
+    path: &Path,
+    group: GroupId,
+) -> Result<StoppedGroup<M>, RootError> {
+    StoppedGroup::read(&open(path).await?, group).await.map_err(|error| group_error(path, &error))
+}
+
+/// Writes a group that goes on after `at` with this node alone. It takes the place of the old one only if it opens.
+pub(crate) async fn write_group<M: Machine>(
+    config: &NodeConfig,
+    (group, at): (GroupId, LogPosition),
+    machine: M,
+    own: &Member,
+) -> Result<(), RootError> {
+    let (above, name) = group_place(config, group);
+    let (path, failed) = (above.join(new_name(name)), disk("write the new log in", &above));
+    let to = folder(&open(&above).await?, &new_name(name)).await.map_err(&failed)?;
+    for left in to.list().await.map_err(&failed)? {
+        to.remove(&String::from_utf8_lossy(&left.bytes)).await.map_err(&failed)?;
+    }
+    let written = begin_anew(machine, &to, (group, at), (config.node, own.clone())).await;
+    written.map_err(|error| group_error(&path, &error))?;
+    to.sync().await.map_err(disk("flush the new log in", &above))?;
+    read_group::<M>(&path, group).await?;
+    set_aside(&above, name).await?;
+    finish_rename(&above, name).await
+}
+
+/// Returns the name of a group's folder while it is being written.
+pub(crate) fn new_name(name: &str) -> String {
+    format!("{name}.recovered")
+}
+
+/// Gives the new group its name, if the old one was set aside already.
+pub(crate) async fn finish_rename(above: &Path, name: &str) -> Result<(), RootError> {
+    let Some(dir) = open_if_there(above).await? else { return Ok(()) };
+    let failed = disk("name the new log in", above);
+    let names = dir.list().await.map_err(&failed)?;
+    let has = |name: &str| names.iter().any(|found| found.bytes == name.as_bytes());
+    if has(name) || !has(&new_name(name)) {
+        return Ok(());
+    }
+    dir.rename(&new_name(name), &dir, name).await.map_err(&failed)?;
+    dir.sync().await.map_err(&failed)
+}
+
+/// Returns the options of a shard's segments on the root of a stopped node.
+pub(super) fn stopped_store_options(config: &NodeConfig, shard: ShardId) -> Result<StoreOptions, RootError> {
+    let segments = config.segments_dir(shard);
+    let text = |path: &Path| path.to_str().map(str::to_owned).ok_or(disk("open", path)(Errno::INVALID));
+    Ok(StoreOptions {
+        segments_root: text(&segments)?,
+        private: text(beside(&segments))?,
+        ownership: Ownership::Ours,
+        direct: false,
+        kernel: kernel(),
+        gate: WriteScheduler::new(),
+        // No boot has this id, so the next start hashes what is staged.
+        boot: [0; 16],
+        removes_engine_files: false,
+        is_owned: crate::tail::is_log_file,
+        looks_first: usize::MAX,
+        may_have_engine: true,
+        keeps_replaced: true,
+    })
+}
+
+/// Opens the segments of a shard that does not run.
+pub(crate) async fn open_store(
+    (config, root): (&NodeConfig, &Dir),
+    shard: ShardId,
+    options: StoreOptions,
+    trash: Option<&Trash>,
+) -> Result<Rc<Store>, RootError> {
+    let failed = disk("create the folder of", &config.shard_dir(shard));
+    let dir = folder(root, &shard.group().folder()).await.map_err(&failed)?;
+    // A directory of `[segments]` is not created: its disk may be unmounted.
+    match config.segments.get(&shard) {
+        Some(segments) => open(segments).await?,
+        None => folder(&dir, "segments").await.map_err(&failed)?,
+    };
+    let path = options.private.clone().into();
+    let opened = async { Store::lock(options).await?.with_trash(trash, shard).open().await };
+    let (store, _) = opened.await.map_err(|error| RootError::Group { path, why: error.to_string() })?;
+    Ok(Rc::new(store))
+}
+
+/// Forgets the segments that were registered at these log indexes. Their files stay.
+pub(crate) async fn forget_segments(
+    config: &NodeConfig,
+    shard: ShardId,
+    indexes: Range<LogIndex>,
+) -> Result<(), RootError> {
+    let path = private_folder(config, shard);
+    let (private, segments) =
+        (open_if_there(&path).await?, open_if_there(&config.segments_dir(shard)).await?);
+    let (Some(private), Some(segments)) = (private, segments) else { return Ok(()) };
+    let forgotten = forget(&private, &segments, indexes).await;
+    forgotten.map_err(|error| RootError::Group { path, why: error.to_string() })
+}

@@ -1,0 +1,87 @@
+//! Moves the data root of a stopped node to another disk or host. The original is sealed, and no node starts on it. The
+//! seal is then removed from the copy, which continues with the original's logs and votes.
+//!
+//! A copy without a seal may be an older state, which would break the promises that the node has made since. Such a
+//! copy comes back in another incarnation, by `adopt`.
+
+use std::fmt;
+use std::path::PathBuf;
+
+use super::stopped_root::{RootError, lock_all, open};
+use crate::config::NodeConfig;
+use crate::ids::Incarnation;
+use crate::root::identity::Identity;
+
+/// Error of sealing a root or of removing its seal. Nothing has changed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum SealError {
+    /// The root cannot be used, or belongs to another node.
+    Root(RootError),
+    /// The root has no seal.
+    NotSealed {
+        /// Path of the root.
+        root: PathBuf,
+    },
+    /// The root is the sealed original, not a copy.
+    Original {
+        /// Path of the root.
+        root: PathBuf,
+    },
+}
+
+/// Seals the root of a stopped node. Returns the root's incarnation.
+pub(crate) async fn seal_root(config: &NodeConfig) -> Result<Incarnation, SealError> {
+    let root = open(&config.root).await?;
+    let identity = Identity::load(&root).await.map_err(RootError::Identity)?;
+    let identity = identity.ok_or_else(|| RootError::NoNode { root: config.root.clone() })?;
+    identity.expect(config.cluster, config.node, config.shards).map_err(RootError::Identity)?;
+    let _locks = lock_all(config).await?;
+    let sealed = identity.with_seal(&root, true).await.map_err(RootError::Identity)?;
+    Ok(sealed.incarnation)
+}
+
+/// Removes the seal of a copied root, so that the node starts on it. With `undo`, removes the seal of the original.
+/// Returns the root's incarnation.
+pub(crate) async fn take_seal(config: &NodeConfig, undo: bool) -> Result<Incarnation, SealError> {
+    let root = open(&config.root).await?;
+    let found = Identity::found(&root).await.map_err(RootError::Identity)?;
+    let (identity, is_copied) = found.ok_or_else(|| RootError::NoNode { root: config.root.clone() })?;
+    identity.expect(config.cluster, config.node, config.shards).map_err(RootError::Identity)?;
+    if !identity.is_sealed {
+        return Err(SealError::NotSealed { root: config.root.clone() });
+    }
+    if !is_copied && !undo {
+        return Err(SealError::Original { root: config.root.clone() });
+    }
+    let _locks = lock_all(config).await?;
+    let taken = identity.with_seal(&root, false).await.map_err(RootError::Identity)?;
+    Ok(taken.incarnation)
+}
+
+impl From<RootError> for SealError {
+    fn from(error: RootError) -> Self {
+        Self::Root(error)
+    }
+}
+
+impl fmt::Display for SealError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Root(error) => error.fmt(f),
+            Self::NotSealed { root } => write!(
+                f,
+                "{}: the root has no seal; seal the stopped original with `ringway seal` and copy it again, or use \
+                 `ringway adopt`",
+                root.display()
+            ),
+            Self::Original { root } => write!(
+                f,
+                "{}: this is the sealed original, not its copy; --undo takes the seal back if no copy was started",
+                root.display()
+            ),
+        }
+    }
+}
+
+impl std::error::Error for SealError {}

@@ -1,0 +1,441 @@
+//! Identity of a data root: the file `identity`, written when the root is created and when it gets a new incarnation.
+//!
+//! The format version of the file is the level that the node has promised to the cluster. A build of a lower level does
+//! not start on this root. The layout is the same in every version.
+//!
+//! The file holds its own inode number, which distinguishes the original from a root that was copied file by file. Two
+//! nodes must never share an incarnation. A copy can get the same number again, so the file `birth` is asked as well.
+//! The layout is fixed and little-endian, and ends with a checksum.
+
+use std::fmt;
+use std::fs::File;
+use std::io::{self, Read};
+use std::os::unix::fs::MetadataExt;
+
+use crate::cluster::Level;
+use crate::config::NodeConfig;
+use crate::ids::{ClusterId, Incarnation, NodeId};
+use crate::journal::replace;
+use crate::root::birth;
+use crate::uring::{Buffer, Core, Dir, Errno, OpenOptions};
+use crate::wire::field_at;
+
+pub(crate) const NAME: &str = "identity";
+const MAGIC: [u8; 8] = *b"RWYIDENT";
+/// Bit of the version that seals the root. No build reads a version with it as its own level.
+const SEALED: u32 = 1 << 31;
+/// Bit of the version of a root whose cluster was recovered. Builds that know no generations refuse the root.
+const RECOVERED: u32 = 1 << 30;
+const AT_VERSION: usize = 8;
+const AT_SHARDS: usize = 12;
+const AT_CLUSTER: usize = 16;
+const AT_NODE: usize = 32;
+const AT_INCARNATION: usize = 40;
+const AT_INODE: usize = 56;
+const AT_CHECKSUM: usize = 64;
+pub(super) const BYTES: usize = 68;
+
+const _: () = assert!(AT_NODE == AT_CLUSTER + ClusterId::BYTES);
+const _: () = assert!(AT_INODE == AT_INCARNATION + Incarnation::BYTES);
+const _: () = assert!(BYTES == AT_CHECKSUM + 4);
+
+/// Content of the `identity` file.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct Identity {
+    /// Cluster to which the root belongs.
+    pub cluster: ClusterId,
+    /// Node to which the root belongs.
+    pub node: NodeId,
+    /// Incarnation of the root.
+    pub incarnation: Incarnation,
+    /// Number of shards of the cluster when the root was created.
+    pub shards: u32,
+    /// Level that the node has promised to the cluster.
+    pub level: Level,
+    /// The root is sealed: a copy takes its place.
+    pub is_sealed: bool,
+    /// The root belongs to a later generation of its cluster than the first.
+    pub is_recovered: bool,
+}
+
+/// Reason for which this node must not use a data root.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum IdentityError {
+    /// The root belongs to another cluster.
+    OtherCluster {
+        /// Configured cluster.
+        expected: ClusterId,
+        /// Cluster in the file.
+        found: ClusterId,
+    },
+    /// The root belongs to another node.
+    OtherNode {
+        /// Configured node.
+        expected: NodeId,
+        /// Node in the file.
+        found: NodeId,
+    },
+    /// The root was created for another number of shards.
+    OtherShards {
+        /// Configured number.
+        expected: u32,
+        /// Number in the file.
+        found: u32,
+    },
+    /// The root is a copy: in the original, its files had other inodes.
+    Copied {
+        /// Node that both the original and the copy claim to be.
+        node: NodeId,
+    },
+    /// The file has an unknown format version.
+    UnknownVersion {
+        /// Version in the file.
+        found: u32,
+    },
+    /// The file is damaged.
+    Damaged {
+        /// Kind of damage.
+        why: &'static str,
+    },
+    /// A disk operation failed.
+    Disk {
+        /// Error of the kernel.
+        errno: Errno,
+    },
+}
+
+impl Identity {
+    /// Reads the root's identity, or creates it if there is none.
+    ///
+    /// # Errors
+    /// The root belongs to another node, is damaged, or cannot be read.
+    pub async fn load_or_make(
+        root: &Dir,
+        cluster: ClusterId,
+        node: NodeId,
+        shards: u32,
+    ) -> Result<Self, IdentityError> {
+        match Found::read(root).await? {
+            Some(found) => {
+                let identity = found.original()?.expect(cluster, node, shards)?;
+                if let Some(bytes) = &found.without_birth {
+                    birth::note(root, bytes).await;
+                }
+                Ok(identity)
+            }
+            None => {
+                let new = Self {
+                    cluster,
+                    node,
+                    shards,
+                    incarnation: Incarnation::default(),
+                    level: Level::FIRST,
+                    is_sealed: false,
+                    is_recovered: false,
+                };
+                new.renew(root).await
+            }
+        }
+    }
+
+    /// Reads the root's identity. Returns `None` if there is none.
+    ///
+    /// # Errors
+    /// The identity is damaged, copied, of another version, or cannot be read.
+    pub async fn load(root: &Dir) -> Result<Option<Self>, IdentityError> {
+        Found::read(root).await?.map(|found| found.original()).transpose()
+    }
+
+    /// Reads the root's identity, and whether the root is a copy. Returns `None` if there is none.
+    ///
+    /// # Errors
+    /// The identity is damaged, of another version, or cannot be read.
+    pub async fn found(root: &Dir) -> Result<Option<(Self, bool)>, IdentityError> {
+        Ok(Found::read(root).await?.map(|found| (found.identity, found.is_copy)))
+    }
+
+    /// Gives the root a new incarnation, durably. From then on the node is no longer the voter that it was.
+    ///
+    /// # Errors
+    /// The error of the kernel.
+    pub async fn renew(self, root: &Dir) -> Result<Self, IdentityError> {
+        Self { incarnation: Incarnation(Core::current().random()), is_sealed: false, ..self }
+            .store(root)
+            .await
+    }
+
+    /// Promises a level, durably. From then on builds of a lower level refuse the root.
+    ///
+    /// # Errors
+    /// The error of the kernel.
+    pub async fn promise(self, root: &Dir, level: Level) -> Result<Self, IdentityError> {
+        if level <= self.level {
+            return Ok(self);
+        }
+        Self { level, ..self }.store(root).await
+    }
+
+    /// Seals the root, or removes its seal, durably.
+    ///
+    /// # Errors
+    /// The error of the kernel.
+    pub async fn with_seal(self, root: &Dir, is_sealed: bool) -> Result<Self, IdentityError> {
+        Self { is_sealed, ..self }.store(root).await
+    }
+
+    /// Gives the root an incarnation in a later generation of its cluster, durably.
+    ///
+    /// # Errors
+    /// The error of the kernel.
+    pub async fn recovered(self, root: &Dir, incarnation: Incarnation) -> Result<Self, IdentityError> {
+        Self { incarnation, is_recovered: true, is_sealed: false, ..self }.store(root).await
+    }
+
+    /// Returns the version in the file.
+    pub(crate) fn version(&self) -> u32 {
+        let bit = |is_set, bit| if is_set { bit } else { 0 };
+        self.level.0 | bit(self.is_sealed, SEALED) | bit(self.is_recovered, RECOVERED)
+    }
+
+    async fn store(self, root: &Dir) -> Result<Self, IdentityError> {
+        let mut to_note = None;
+        let stored = replace(root, NAME, async |file| {
+            let stat = file.stat().await?;
+            let bytes = encode(&self, stat.inode);
+            to_note = stat.born.map(|_| bytes);
+            Ok(bytes)
+        });
+        stored.await.map_err(|errno| IdentityError::Disk { errno })?;
+        if let Some(bytes) = &to_note {
+            birth::note(root, bytes).await;
+        }
+        Ok(self)
+    }
+
+    /// Returns the identity if it belongs to this cluster and this node.
+    ///
+    /// # Errors
+    /// The first difference found.
+    pub fn expect(self, cluster: ClusterId, node: NodeId, shards: u32) -> Result<Self, IdentityError> {
+        if self.cluster != cluster {
+            return Err(IdentityError::OtherCluster { expected: cluster, found: self.cluster });
+        }
+        if self.node != node {
+            return Err(IdentityError::OtherNode { expected: node, found: self.node });
+        }
+        if self.shards != shards {
+            return Err(IdentityError::OtherShards { expected: shards, found: self.shards });
+        }
+        Ok(self)
+    }
+}
+
+/// Checks the identity of a data root against a configuration, and changes nothing. A root that was never used passes.
+///
+/// # Errors
+/// `InvalidData` with the reason if a node would refuse the root, or the error of reading the identity.
+pub fn check_root(config: &NodeConfig) -> io::Result<()> {
+    let mut file = match File::open(config.root.join(NAME)) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(()),
+        file => file?,
+    };
+    let (inode, mut bytes) = (file.metadata()?.ino(), Vec::new());
+    file.read_to_end(&mut bytes)?;
+    let refused = |error: IdentityError| io::Error::new(io::ErrorKind::InvalidData, error);
+    let (identity, own_inode) = decode(&bytes).map_err(refused)?;
+    let is_copy = own_inode != inode || birth::proves_copy(&config.root, &encode(&identity, own_inode))?;
+    let identity = Found { identity, is_copy, without_birth: None }.original().map_err(refused)?;
+    identity.expect(config.cluster, config.node, config.shards).map(drop).map_err(refused)
+}
+
+/// Identity as it was found in a root.
+struct Found {
+    identity: Identity,
+    is_copy: bool,
+    /// Bytes of the file, if the file system has times of creation and the root has noted none for them.
+    without_birth: Option<[u8; BYTES]>,
+}
+
+impl Found {
+    async fn read(root: &Dir) -> Result<Option<Self>, IdentityError> {
+        let disk = |errno| IdentityError::Disk { errno };
+        let file = match root.open(NAME, OpenOptions::default()).await {
+            Ok(file) => file,
+            Err(Errno::NOT_FOUND) => return Ok(None),
+            Err(errno) => return Err(disk(errno)),
+        };
+        let stat = file.stat().await.map_err(disk)?;
+        let (count, buffer) = file.read_at(Buffer::heap(BYTES + 1), 0..BYTES + 1, 0).await;
+        let (identity, own_inode) = decode(buffer.memory().get(..count.map_err(disk)?).unwrap_or_default())?;
+        let mut found = Self { identity, is_copy: own_inode != stat.inode, without_birth: None };
+        if !found.is_copy && stat.born.is_some() {
+            let bytes = encode(&identity, own_inode);
+            match birth::is_copy(root, &bytes).await.map_err(disk)? {
+                Some(is_copy) => found.is_copy = is_copy,
+                None => found.without_birth = Some(bytes),
+            }
+        }
+        Ok(Some(found))
+    }
+
+    /// Returns the identity of a root that is neither sealed nor a copy.
+    fn original(&self) -> Result<Identity, IdentityError> {
+        if self.identity.is_sealed {
+            return Err(IdentityError::UnknownVersion { found: self.identity.version() });
+        }
+        if self.is_copy {
+            return Err(IdentityError::Copied { node: self.identity.node });
+        }
+        Ok(self.identity)
+    }
+}
+
+impl IdentityError {
+    /// Returns whether the disk is full.
+    #[must_use]
+    pub fn is_disk_full(&self) -> bool {
+        matches!(self, Self::Disk { errno } if errno.is_disk_full())
+    }
+}
+
+fn encode(identity: &Identity, inode: u64) -> [u8; BYTES] {
+    let mut out = [0; BYTES];
+    out[..AT_VERSION].copy_from_slice(&MAGIC);
+    out[AT_VERSION..AT_SHARDS].copy_from_slice(&identity.version().to_le_bytes());
+    out[AT_SHARDS..AT_CLUSTER].copy_from_slice(&identity.shards.to_le_bytes());
+    out[AT_CLUSTER..AT_NODE].copy_from_slice(&identity.cluster.0);
+    out[AT_NODE..AT_INCARNATION].copy_from_slice(&identity.node.0.to_le_bytes());
+    out[AT_INCARNATION..AT_INODE].copy_from_slice(&identity.incarnation.0);
+    out[AT_INODE..AT_CHECKSUM].copy_from_slice(&inode.to_le_bytes());
+    let checksum = crc32fast::hash(&out[..AT_CHECKSUM]);
+    out[AT_CHECKSUM..].copy_from_slice(&checksum.to_le_bytes());
+    out
+}
+
+pub(crate) fn decode(bytes: &[u8]) -> Result<(Identity, u64), IdentityError> {
+    let Ok(bytes) = <&[u8; BYTES]>::try_from(bytes) else {
+        return Err(IdentityError::Damaged { why: "it has the wrong size" });
+    };
+    if bytes[..AT_VERSION] != MAGIC {
+        return Err(IdentityError::Damaged { why: "it does not begin as an identity" });
+    }
+    let version = u32::from_le_bytes(field_at(bytes, AT_VERSION));
+    let (is_sealed, is_recovered) = (version & SEALED != 0, version & RECOVERED != 0);
+    let level = Level(version & !(SEALED | RECOVERED));
+    if !(Level::FIRST..=Level::READ).contains(&level) {
+        return Err(IdentityError::UnknownVersion { found: version });
+    }
+    if crc32fast::hash(&bytes[..AT_CHECKSUM]) != u32::from_le_bytes(field_at(bytes, AT_CHECKSUM)) {
+        return Err(IdentityError::Damaged { why: "its checksum differs" });
+    }
+    let identity = Identity {
+        cluster: ClusterId(field_at(bytes, AT_CLUSTER)),
+        node: NodeId(u64::from_le_bytes(field_at(bytes, AT_NODE))),
+        incarnation: Incarnation(field_at(bytes, AT_INCARNATION)),
+        shards: u32::from_le_bytes(field_at(bytes, AT_SHARDS)),
+        level,
+        is_sealed,
+        is_recovered,
+    };
+    Ok((identity, u64::from_le_bytes(field_at(bytes, AT_INODE))))
+}
+
+impl fmt::Display for IdentityError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::OtherCluster { expected, found } => {
+                write!(f, "the root belongs to cluster {found}, and this node to {expected}")
+            }
+            Self::OtherNode { expected, found } => {
+                write!(
+                    f,
+                    "the root belongs to node {found}, and this is node {expected}; if it is a copy, `ringway adopt` \
+                     makes it this node's"
+                )
+            }
+            Self::OtherShards { expected, found } => {
+                write!(f, "the root was made for {found} shards, and {expected} are configured")
+            }
+            Self::Copied { node } => write!(
+                f,
+                "the root is a copy of node {node}'s, and two nodes cannot run on one root; for a new node run \
+                 `ringway adopt`"
+            ),
+            Self::UnknownVersion { found } if found & SEALED != 0 => f.write_str(
+                "the root is sealed, because it was moved; start the copy, after `ringway take` with its configuration",
+            ),
+            Self::UnknownVersion { found } => {
+                write!(
+                    f,
+                    "the root's identity has format version {found}; this program reads {}: a newer version of it has \
+                     used the root",
+                    Level::BUILD
+                )
+            }
+            Self::Damaged { why } => {
+                write!(f, "the root's identity is damaged: {why}; restore the file or start empty")
+            }
+            Self::Disk { errno } if errno.is_damage() => {
+                write!(f, "the root's identity is unreadable: {errno}; restore the file or start empty")
+            }
+            Self::Disk { errno } => write!(f, "the root's identity: {errno}"),
+        }
+    }
+}
+
+impl std::error::Error for IdentityError {}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::wire::page::{hex, vector};
+
+    const ID: Identity = Identity {
+        cluster: ClusterId([7; 16]),
+        node: NodeId(3),
+        incarnation: Incarnation([9; 16]),
+        shards: 4,
+        level: Level::FIRST,
+        is_sealed: false,
+        is_recovered: false,
+    };
+
+    #[test]
+    fn its_bytes_are_those_of_format_md() {
+        assert_eq!(hex(&encode(&ID, 42)), vector("identity"));
+    }
+
+    #[test]
+    fn it_reads_back_and_every_flipped_bit_is_noticed() {
+        let bytes = encode(&ID, 42);
+        assert_eq!(decode(&bytes), Ok((ID, 42)));
+        let damaged = |why| Err(IdentityError::Damaged { why });
+        for bit in 0..BYTES * 8 {
+            let mut bad = bytes;
+            bad[bit / 8] ^= 1 << (bit % 8);
+            let expected = match bit / 8 {
+                ..AT_VERSION => damaged("it does not begin as an identity"),
+                // The two highest bits of the version are no part of the level.
+                11 if bit % 8 >= 6 => damaged("its checksum differs"),
+                AT_VERSION..AT_SHARDS => match 1 ^ (1 << (bit - AT_VERSION * 8)) {
+                    // The flipped bit makes it another level that this build knows.
+                    found if (1..=Level::READ.0).contains(&found) => damaged("its checksum differs"),
+                    found => Err(IdentityError::UnknownVersion { found }),
+                },
+                _ => damaged("its checksum differs"),
+            };
+            assert_eq!(decode(&bad), expected, "bit {bit}");
+        }
+        for bytes in [&bytes[..BYTES - 1], &[], &[bytes.as_slice(), &[0]].concat()] {
+            assert_eq!(decode(bytes), damaged("it has the wrong size"));
+        }
+    }
+
+    #[test]
+    fn a_root_of_another_cluster_node_or_size_is_refused() {
+        assert_eq!(ID.expect(ID.cluster, ID.node, 4), Ok(ID));
+        assert!(matches!(ID.expect(ClusterId([8; 16]), ID.node, 4), Err(IdentityError::OtherCluster { .. })));
+        assert!(matches!(ID.expect(ID.cluster, NodeId(4), 4), Err(IdentityError::OtherNode { .. })));
+        assert!(matches!(ID.expect(ID.cluster, ID.node, 5), Err(IdentityError::OtherShards { .. })));
+    }
+}

@@ -1,0 +1,171 @@
+//! Access between nodes: the secrets and certificates with which a node proves itself, and the time limits of its
+//! connections. All of them can change while the node runs.
+
+use super::error::OpenError;
+use super::reply::{NoAnswer, Replier};
+use crate::auth::{CertificateRole, Certificates, Secret, SecretSet, Tls};
+use crate::config::{ConnectionTimeouts, TlsMode};
+use crate::handles::engine::Engine;
+use crate::ids::Nanos;
+use crate::limits::CERTIFICATE_WARNING;
+use crate::node::state::request::{Request, ask};
+use crate::problems::{Problem, ProblemKind};
+use crate::transport::Transport;
+
+/// Secrets and certificates with which a node, or an end of `serve` and `pull`, proves itself.
+#[derive(Clone, Debug)]
+pub struct Access(SecretSet);
+
+/// State of the access to a node.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct AccessStatus {
+    /// Rule for plain connections, `accept` or `require`. `None` if the node has no certificate.
+    pub tls: Option<String>,
+    /// Time in seconds since 1970 at which the node's certificate ends, or one of its issuers if that is earlier.
+    pub certificate_ends: Option<u64>,
+    /// Connections without TLS, while the node accepts both.
+    pub plain: Vec<PlainConnection>,
+}
+
+/// Connection without TLS.
+#[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+#[non_exhaustive]
+pub struct PlainConnection {
+    /// Node at the other end. `None` for a peer that is no node.
+    pub node: Option<u64>,
+    /// Address of the other end.
+    pub address: String,
+    /// Whether this node dialled.
+    pub dialled: bool,
+}
+
+/// Request about the access to a core.
+pub(crate) enum AccessRequest {
+    /// Replaces the secrets and certificates.
+    Set(SecretSet, Replier<Result<(), NoAnswer>>),
+    /// Replaces the time limits of connections.
+    Timeouts(ConnectionTimeouts, Replier<Result<(), NoAnswer>>),
+    /// Returns the state.
+    Status(Replier<Result<AccessStatus, NoAnswer>>),
+}
+
+impl Access {
+    /// Returns the access with the text of a secret file, and that of the previous secret while the secret is being
+    /// changed.
+    ///
+    /// # Errors
+    /// `OpenError::Secret` if a text is no secret.
+    pub fn new(secret: &str, previous: Option<&str>) -> Result<Self, OpenError> {
+        let parse = |text: &str| {
+            Secret::parse(text.as_bytes()).map_err(|error| OpenError::Secret { why: error.to_string() })
+        };
+        Ok(Self(SecretSet::new(parse(secret)?, previous.map(parse).transpose()?)))
+    }
+
+    /// Adds certificates, and the rule for connections without TLS.
+    #[must_use]
+    pub fn with_tls(self, mode: TlsMode, certificates: Certificates) -> Self {
+        Self(self.0.with_tls(Some(Tls::new(mode, certificates))))
+    }
+
+    pub(crate) fn secrets(self) -> SecretSet {
+        self.0
+    }
+
+    /// Returns the access of an end of `serve` and `pull`. These have no node numbers that a certificate could name.
+    pub(crate) fn secrets_without_numbers(self) -> SecretSet {
+        let tls = self.0.tls().cloned().map(Tls::without_numbers);
+        self.0.with_tls(tls)
+    }
+}
+
+impl Certificates {
+    /// Returns a problem if peers would refuse the certificate at the time `now`, in seconds since 1970. The end of
+    /// the certificate or of one of its issuers within 30 days is a problem too.
+    #[must_use]
+    pub fn problem(&self, role: CertificateRole, now: u64) -> Option<Problem> {
+        let first = self.first_to_end();
+        let renew = "renew it with `ringway certs`, or with the tool that made it";
+        if let Err(error) = self.check(role, now) {
+            let what = format!("peers refuse new connections: {}", error.why);
+            return Some(match first.is_some_and(|first| first.ends_at < now) {
+                true => Problem::new(ProblemKind::CertificateEnds, what, renew),
+                false => Problem::new(ProblemKind::CertificateRefused, what, "replace the certificate"),
+            });
+        }
+        let first = first?;
+        let what = match first.ends_at.checked_sub(now) {
+            None => format!("{} has ended", first.title),
+            Some(left) if left < CERTIFICATE_WARNING.0 / Nanos::SECOND.0 => {
+                format!("{} ends in {} days", first.title, left / (24 * 3600))
+            }
+            Some(_) => return None,
+        };
+        let is_own = first.ends_at == self.own().ends_at;
+        let remedy = if is_own { renew } else { "replace it, and the certificates that it has signed" };
+        Some(Problem::new(ProblemKind::CertificateEnds, what, remedy))
+    }
+}
+
+impl Engine {
+    /// Replaces the node's secrets and certificates. Connections that rely on a removed secret or authority end, and so
+    /// do plain connections if TLS is required from now on. They are dialled again at once.
+    ///
+    /// An access without [`Access::with_tls`] switches TLS off. A node that has used TLS reports that as a problem.
+    ///
+    /// # Errors
+    /// The node has stopped, or is busy. A part of its cores may have the new access then.
+    pub async fn set_access(&self, access: Access) -> Result<(), NoAnswer> {
+        let secrets = access.secrets();
+        self.duties().set_secrets(&secrets);
+        let set = |replier| Request::Access(AccessRequest::Set(secrets.clone(), replier));
+        let asked: Vec<_> = self.cores().iter().map(|core| ask(core, set)).collect();
+        for reply in asked {
+            reply.await?;
+        }
+        Ok(())
+    }
+
+    /// Replaces the time limits of the node's connections. Values that are out of their range are refused by
+    /// [`ConnectionTimeouts::out_of_range`], which the caller asks before.
+    ///
+    /// # Errors
+    /// The node has stopped, or is busy.
+    pub async fn set_connection_timeouts(&self, timeouts: ConnectionTimeouts) -> Result<(), NoAnswer> {
+        let set = |replier| Request::Access(AccessRequest::Timeouts(timeouts, replier));
+        let asked: Vec<_> = self.cores().iter().map(|core| ask(core, set)).collect();
+        for reply in asked {
+            reply.await?;
+        }
+        Ok(())
+    }
+
+    /// Returns whether the node requires TLS, when its certificate ends, and which connections are plain.
+    ///
+    /// # Errors
+    /// The node has stopped, or is busy.
+    pub async fn access_status(&self) -> Result<AccessStatus, NoAnswer> {
+        let status = |replier| Request::Access(AccessRequest::Status(replier));
+        let asked: Vec<_> = self.cores().iter().map(|core| ask(core, status)).collect();
+        let mut all = AccessStatus::default();
+        for reply in asked {
+            let AccessStatus { tls, certificate_ends, plain } = reply.await?;
+            (all.tls, all.certificate_ends) = (tls, certificate_ends);
+            all.plain.extend(plain);
+        }
+        all.plain.sort();
+        Ok(all)
+    }
+}
+
+/// Gives a transport new secrets and certificates, and ends the connections that rely on a removed secret or authority.
+pub(crate) fn replace_secrets(transport: &Transport, secrets: &SecretSet) {
+    let both = transport.tls().zip(secrets.tls());
+    let is_distrusted =
+        both.is_some_and(|(before, now)| now.certificates.distrusts_any_of(&before.certificates));
+    transport.set_secrets(secrets.clone());
+    transport.cut_unless(|info| secrets.holds(info.key) && !(is_distrusted && info.is_encrypted));
+}

@@ -1,0 +1,178 @@
+//! Changes of a shard's manifest: what an embedder requests, how durable it has to be, and the outcome.
+
+use std::fmt;
+
+use super::error::{OUTCOME_UNKNOWN, no_leader};
+use super::placement::Holders;
+use super::reply::NoAnswer;
+use crate::ids::{Digest, Nanos, NodeId};
+use crate::limits::PROPOSE_TIMEOUT;
+
+pub use crate::journal::{Change, NewSegment};
+pub use crate::shard::{Committed, Condition, Durability};
+
+/// Options of a change: its durability and its time-out.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct ChangeOptions {
+    /// Durability at which the change counts as done.
+    pub durability: Durability,
+    /// Time-out for reaching that durability. It begins when the files have been read.
+    pub timeout: Nanos,
+}
+
+impl ChangeOptions {
+    /// Returns options with this durability and the default time-out of 5 seconds.
+    #[must_use]
+    pub fn durable(durability: Durability) -> Self {
+        Self { durability, ..Self::default() }
+    }
+
+    /// Returns these options with another time-out.
+    #[must_use]
+    pub fn within(self, timeout: impl Into<Nanos>) -> Self {
+        Self { timeout: timeout.into(), ..self }
+    }
+}
+
+impl Default for ChangeOptions {
+    fn default() -> Self {
+        Self { durability: Durability::Committed, timeout: PROPOSE_TIMEOUT }
+    }
+}
+
+/// Error of a change. The change did not happen, or its outcome is unknown.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum ChangeError {
+    /// The manifest does not accept the path.
+    Path {
+        /// The path, with control characters escaped.
+        path: String,
+        /// Reason.
+        why: String,
+    },
+    /// The file cannot be read as a sealed segment.
+    File {
+        /// Path of the file.
+        path: String,
+        /// Reason.
+        why: String,
+    },
+    /// The file changed while it was hashed, or since the engine chose it. It was not sealed.
+    Changed {
+        /// Path of the file.
+        path: String,
+    },
+    /// The file does not have the digest that the caller gave.
+    FlatDiffers {
+        /// Path of the file.
+        path: String,
+        /// Digest that the caller gave.
+        expected: Digest,
+        /// Digest of the file.
+        found: Digest,
+    },
+    /// The manifest refuses the batch. None of its changes happened.
+    Refused {
+        /// Position of the refused change in the batch, if a single change is the cause.
+        ordinal: Option<u32>,
+        /// Reason.
+        why: String,
+    },
+    /// A condition of the batch does not hold. None of the batch's changes happened.
+    ConditionFailed {
+        /// Position of the condition, from 0.
+        condition: u32,
+        /// State of the manifest that contradicts it.
+        why: String,
+    },
+    /// The batch has conditions or a token, and the cluster's level is too low: some member may run an older build.
+    /// Upgrade all members and raise the level (`Engine::raise_level`). Nothing was sent.
+    LevelTooLow,
+    /// Another node holds the lease for this work, or this node has lost it since it began the change. The change did
+    /// not happen, at most an earlier attempt of it.
+    NotHolder {
+        /// Present epoch of the lease, as far as this node knows.
+        epoch: u64,
+        /// Node that holds the lease.
+        holder: Option<NodeId>,
+    },
+    /// No leader was reached in time, and the proposal was never sent. The change did not happen.
+    NoLeader {
+        /// Id of the leader last known.
+        last: Option<NodeId>,
+    },
+    /// The time-out passed after the proposal was sent, or the shard was closed on this node meanwhile. The change may
+    /// or may not be committed. It is safe to repeat the same change: a registration that happened is recognized.
+    /// Conditional deletions need `Shard::apply_once`.
+    OutcomeUnknown,
+    /// The shard is not open on this node, or is leaving it. The change did not happen.
+    Elsewhere(Holders),
+    /// The limit on waiting changes is reached. This change was not accepted.
+    TooMany,
+    /// The disk of this node refuses the record of its proposals. Nothing was sent.
+    Disk {
+        /// Reason.
+        why: String,
+    },
+    /// The node has stopped, or the shard has after a disk error. A change that was in progress may have happened.
+    Stopped,
+}
+
+impl From<NoAnswer> for ChangeError {
+    fn from(why: NoAnswer) -> Self {
+        match why {
+            NoAnswer::Stopped => Self::Stopped,
+            NoAnswer::Busy => Self::TooMany,
+        }
+    }
+}
+
+impl ChangeError {
+    /// Returns whether the same change may succeed later without any action by a person.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::TooMany)
+            || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
+    }
+}
+
+impl fmt::Display for ChangeError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Path { path, why } => write!(f, "{path:?} is not a path for a manifest: {why}"),
+            Self::Elsewhere(holders) => holders.fmt(f),
+            Self::File { path, why } => write!(f, "{path}: {why}"),
+            Self::Changed { path } => {
+                write!(f, "{path} changed while it was read; register it when it is sealed")
+            }
+            Self::FlatDiffers { path, expected, found } => {
+                write!(f, "{path} has the SHA-256 {found}, not {expected} as given")
+            }
+            Self::Refused { ordinal: Some(ordinal), why } => write!(f, "change {ordinal} is refused: {why}"),
+            Self::Refused { ordinal: None, why } => write!(f, "refused: {why}"),
+            Self::ConditionFailed { condition, why } => {
+                write!(f, "condition {condition} does not hold: {why}")
+            }
+            Self::LevelTooLow => f.write_str(
+                "the cluster's level is too low for conditions or tokens; upgrade all members, then raise it",
+            ),
+            Self::NotHolder { epoch, holder: Some(holder) } => {
+                write!(
+                    f,
+                    "node {holder} holds the lease for this work, with epoch {epoch}; nothing was changed"
+                )
+            }
+            Self::NotHolder { holder: None, .. } => {
+                f.write_str("this node does not hold the lease for this work; nothing was changed")
+            }
+            Self::NoLeader { last } => no_leader(f, *last),
+            Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
+            Self::Disk { why } => f.write_str(why),
+            Self::TooMany => f.write_str("as many changes are waiting as may; try again"),
+            Self::Stopped => f.write_str("the shard has stopped"),
+        }
+    }
+}
+
+impl std::error::Error for ChangeError {}

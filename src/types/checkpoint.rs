@@ -1,0 +1,132 @@
+//! Errors of checkpoints.
+
+use std::fmt;
+use std::time::Duration;
+
+use super::change::ChangeError;
+use super::reply::{NODE_STOPPED, NoAnswer};
+
+/// Error of a checkpoint: there is none, or its outcome is unknown. The engine is thawed in every case. If `freeze`
+/// itself has not returned yet, the engine is thawed as soon as it does.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub enum CheckpointError {
+    /// The engine was not frozen, or one of its hooks panicked.
+    Freeze {
+        /// Reason.
+        why: String,
+    },
+    /// The lease ended before everything was linked and copied.
+    LeaseExpired {
+        /// Length of the lease.
+        after: Duration,
+    },
+    /// Another checkpoint of this shard is in progress on this node.
+    Busy,
+    /// The engine named no file, or more files than one batch can hold.
+    Count {
+        /// Number of files and deletions.
+        count: usize,
+        /// Highest number allowed.
+        most: usize,
+    },
+    /// The manifest does not accept a path, or the path was named twice.
+    Path {
+        /// The path, with control characters escaped.
+        path: String,
+        /// Reason.
+        why: String,
+    },
+    /// A file cannot be captured. These are the possible causes:
+    ///
+    /// - It does not exist, is a link, or is not a regular file.
+    /// - It is shorter than the engine said.
+    /// - It is to be linked, and is on another file system.
+    /// - The path of its segment is taken by a file that does not belong to Ringway.
+    File {
+        /// Path of the file or of the segment.
+        path: String,
+        /// Reason.
+        why: String,
+    },
+    /// The disk of the shard's directory refuses a link or a copy.
+    Disk {
+        /// Reason.
+        why: String,
+    },
+    /// The files were captured, but not registered, or the outcome of the registration is unknown.
+    Change(ChangeError),
+    /// The limit on waiting requests or changes is reached. No checkpoint was registered.
+    TooMany,
+    /// The node has stopped.
+    Stopped,
+}
+
+impl CheckpointError {
+    /// Returns whether the same checkpoint may succeed later without any action by a person.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        match self {
+            Self::Busy | Self::TooMany | Self::LeaseExpired { .. } => true,
+            Self::Change(error) => error.is_retryable(),
+            Self::Freeze { .. }
+            | Self::Count { .. }
+            | Self::Path { .. }
+            | Self::File { .. }
+            | Self::Disk { .. }
+            | Self::Stopped => false,
+        }
+    }
+}
+
+impl From<NoAnswer> for CheckpointError {
+    fn from(why: NoAnswer) -> Self {
+        match why {
+            NoAnswer::Stopped => Self::Stopped,
+            NoAnswer::Busy => Self::TooMany,
+        }
+    }
+}
+
+impl From<ChangeError> for CheckpointError {
+    fn from(error: ChangeError) -> Self {
+        match error {
+            ChangeError::File { path, why } => Self::File { path, why },
+            ChangeError::Path { path, why } => Self::Path { path, why },
+            ChangeError::Disk { why } => Self::Disk { why },
+            ChangeError::Stopped => Self::Stopped,
+            ChangeError::TooMany => Self::TooMany,
+            error @ (ChangeError::Changed { .. }
+            | ChangeError::FlatDiffers { .. }
+            | ChangeError::Refused { .. }
+            | ChangeError::ConditionFailed { .. }
+            | ChangeError::LevelTooLow
+            | ChangeError::Elsewhere(_)
+            | ChangeError::NotHolder { .. }
+            | ChangeError::NoLeader { .. }
+            | ChangeError::OutcomeUnknown) => Self::Change(error),
+        }
+    }
+}
+
+impl fmt::Display for CheckpointError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Freeze { why } => write!(f, "the engine was not frozen: {why}"),
+            Self::LeaseExpired { after } => {
+                write!(f, "not everything was linked and copied within {after:?}; the engine goes on")
+            }
+            Self::Busy => f.write_str("another checkpoint of this shard is under way"),
+            Self::Count { count: 0, .. } => f.write_str("the engine named no file"),
+            Self::Count { count, most } => write!(f, "the engine named {count} files; {most} at most"),
+            Self::Path { path, why } => write!(f, "{path:?} is not a path for a checkpoint: {why}"),
+            Self::File { path, why } => write!(f, "{path}: {why}"),
+            Self::Disk { why } => f.write_str(why),
+            Self::Change(error) => error.fmt(f),
+            Self::TooMany => NoAnswer::Busy.fmt(f),
+            Self::Stopped => f.write_str(NODE_STOPPED),
+        }
+    }
+}
+
+impl std::error::Error for CheckpointError {}

@@ -1,0 +1,23 @@
+//! Types of the public API, and the requests that carry them from the handles to the cores.
+
+pub(crate) mod access;
+pub(crate) mod change;
+pub(crate) mod checkpoint;
+pub(crate) mod copies;
+pub(crate) mod duties;
+pub(crate) mod error;
+pub(crate) mod health;
+pub(crate) mod log;
+pub(crate) mod lookup;
+pub(crate) mod members;
+pub(crate) mod placement;
+pub(crate) mod presence;
+pub(crate) mod recovery;
+pub(crate) mod registrar;
+pub(crate) mod reply;
+pub(crate) mod status;
+pub(crate) mod status_counters;
+pub(crate) mod sync;
+mod tail;
+pub(crate) mod trash;
+pub(crate) mod view_error;
