@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 
 use super::document::read_json;
 use super::error::BackupError;
-use crate::engine::token::new_cluster_id;
+use crate::host::random::new_cluster_id;
 use crate::ids::ClusterId;
 
 /// Beginning of the name of a backup's claim.

@@ -5,7 +5,7 @@ use std::path::Path;
 use super::error::NodeError;
 use super::source::{FOLLOW_TIME, unavailable};
 use crate::digest::TreeHasher;
-use crate::handles::engine::Shard;
+use crate::handles::shard::Shard;
 use crate::host::digests::{kernel, tree_digest};
 use crate::ids::{Digest, Nanos};
 use crate::limits::TAIL_SILENCE;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::Waker;
 
-use crate::handles::engine::Shard;
+use crate::handles::shard::Shard;
 use crate::ids::NodeId;
 use crate::types::reply::{NoAnswer, Replier, Reply, reply};
 

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 
 use super::format::{Basis, Content, Head, Record};
 use super::tree::Tree;
-use crate::handles::engine::Shard;
+use crate::handles::shard::Shard;
 use crate::host::outline::Shape;
 use crate::segment::{Attributes, CUTS_FOLDER};
 use crate::types::lookup::SegmentFilter;

@@ -15,7 +15,7 @@ use super::trouble::{EXCLUDE, IN_PLACE, RESTORE, Trouble, on};
 use crate::broken::{self, Broken};
 use crate::cluster::LeaseId;
 use crate::ids::Nanos;
-use crate::node::control::duties::sections::HandOverDelay;
+use crate::node::state::section::HandOverDelay;
 use crate::problems::{Problem, ProblemKind};
 
 /// Data and deletions without a new marker wait until the directory has been quiet for so long, but not for ever.

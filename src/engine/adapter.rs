@@ -14,7 +14,7 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use std::{fmt, fs, io};
 
 use crate::copy::walk::{Facts, Skipped, Walk, walk};
-use crate::handles::engine::Shard;
+use crate::handles::shard::Shard;
 use crate::ids::{LogIndex, Nanos};
 use crate::limits::{BATCH_OPERATIONS_MAX, CUT_SCANS_MAX, PAGE_ENTRIES_MAX};
 use crate::tail::is_log_file;

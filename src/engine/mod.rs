@@ -30,11 +30,11 @@ mod commands;
 mod guest;
 mod hooks;
 mod join_token;
-pub(crate) mod log;
+mod log;
 mod replica_data;
 #[cfg(feature = "sim")]
-pub(crate) mod sim;
-pub(crate) mod token;
+mod sim;
+mod token;
 mod trash;
 mod versioned;
 
@@ -59,9 +59,10 @@ pub use crate::copy::report::{
 };
 pub use crate::copy::serve::ServeError;
 pub use crate::handles::checked_file::CheckedFile;
-pub use crate::handles::engine::{Engine, PinnedSegment, Segment, Shard};
+pub use crate::handles::engine::Engine;
 pub use crate::handles::follower::Follower;
 pub use crate::handles::router::{Route, RouteError, Router, RouterStats, Strategy};
+pub use crate::handles::shard::{PinnedSegment, Segment, Shard};
 pub use crate::handles::tail::Tail;
 pub use crate::handles::view::View;
 pub use crate::host::digests::{flat_digest, tree_digest};
@@ -69,22 +70,21 @@ pub use crate::host::doctor::{CheckStatus, DoctorError, HostCheck};
 #[doc(hidden)]
 pub use crate::host::outline::{Outline, Shape};
 pub use crate::host::placer::{FilePlacer, PlaceError, Placed};
+pub use crate::host::random::{new_cluster_id, new_secret};
 pub use crate::host::segment_chunks::SegmentChunks;
-#[doc(hidden)]
-pub use crate::node::control::duties::sections::HandOverDelay;
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub use crate::node::open::Opened;
-pub use crate::node::state::generation::LeftBehind;
-pub use crate::node::state::request::SegmentRef;
+#[doc(hidden)]
+pub use crate::node::state::section::HandOverDelay;
 #[cfg(feature = "sim")]
 #[doc(hidden)]
-pub use crate::node::state::test_hooks::Watch;
+pub use crate::node::state::test_hooks::{Seat, Watch};
 pub use crate::offline::adopt::{AdoptError, Adopted};
 pub use crate::offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
 pub use crate::offline::generation::growing::{FurtherCopy, RecoveryFile};
+pub use crate::offline::generation::recover::RecoverError;
 pub use crate::offline::generation::recover::{RecoverRequest, Recovery, RecoveryGroup};
-pub use crate::offline::generation::recover_error::RecoverError;
 pub use crate::offline::rejoin::{RejoinError, Rejoining};
 pub use crate::offline::seal::SealError;
 pub use crate::offline::stopped_root::RootError;
@@ -117,18 +117,21 @@ pub use crate::types::duties::{
     ClusterEvent, ClusterMember, ClusterReport, DutyError, EngineRequest, EngineStats, LeaseStatus,
     NotAllowed, PlanChange,
 };
+pub use crate::types::error::ViewError;
 pub use crate::types::error::{
     BootstrapError, EventsError, LocateError, NoSuchShard, OpenError, RatesError, TransferLeaderError,
     WaitError,
 };
 pub use crate::types::health::{DamagedSegment, ScrubReport, ShardHealth};
 pub use crate::types::log::{LogError, LogOptions, LogPosition, LogRecord, ParsePositionError};
+pub use crate::types::lookup::SegmentRef;
 pub use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
 pub use crate::types::members::{ClusterLevel, HeardStatus, LevelError, LowMember, MemberError, MemberRole};
 pub use crate::types::placement::{
     Holders, PlacedPin, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
 };
 pub use crate::types::presence::ShardError;
+pub use crate::types::recovery::LeftBehind;
 pub use crate::types::recovery::{
     ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, ShardSurvivor, SurvivingFile,
 };
@@ -146,7 +149,6 @@ pub use crate::types::sync::{AllSynced, Behind, SyncError, Synced};
 pub use crate::types::trash::{
     NotRestored, TrashError, TrashListing, TrashRestored, TrashedFile, UnaskedNode,
 };
-pub use crate::types::view_error::ViewError;
 #[doc(hidden)]
 pub use crate::uring::ProcessGroup;
 pub use crate::uring::block_on;
@@ -166,10 +168,8 @@ pub use log::{Log, LogReader};
 pub use replica_data::{DataError, DataStatus, FetchedData, ReplicaData, SyncManager, SyncedData};
 #[cfg(feature = "sim")]
 #[doc(hidden)]
-pub use sim::{Opening, Seat, recover_here, rejoin_here, seal_here};
-pub use token::{
-    TokenError, TokenRight, admin_token, limited_token, new_cluster_id, new_secret, same_token, token_right,
-};
+pub use sim::{Opening, recover_here, rejoin_here, seal_here};
+pub use token::{TokenError, TokenRight, admin_token, limited_token, same_token, token_right};
 pub use trash::{TrashSelection, TrashSource};
 pub use versioned::{VERSION_LABEL, VersionedUpdate};
 // Public in the first release without being meant for embedders.

@@ -1,11 +1,10 @@
 //! A node without threads, for the simulator. The simulator makes and drives the node's cores, and everything that runs
 //! on them is the code of the product.
 
-use std::rc::{Rc, Weak};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::auth::{Secret, SecretSet};
-use crate::cluster::ClusterState;
 use crate::config::NodeConfig;
 use crate::digest::Kernel;
 use crate::handles::engine::{Engine, Hosts};
@@ -14,21 +13,17 @@ use crate::host::file_owners::FileOwners;
 use crate::ids::{GroupId, Incarnation, Nanos, ShardId};
 use crate::limits::{MAILBOX_MESSAGES_MAX, SCRUB_PERIOD};
 use crate::node::open::{self, Opened};
-use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::{CoreParts, shard_times};
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::Request;
 use crate::node::state::test_hooks::{Hooks, Watch};
-use crate::offline::generation::recover::{RecoverRequest, Recovery, recover_root};
-use crate::offline::generation::recover_error::RecoverError;
+use crate::offline::generation::recover::{RecoverError, RecoverRequest, Recovery, recover_root};
 use crate::offline::rejoin::{RejoinError, Rejoining, set_aside};
 use crate::offline::seal::{SealError, seal_root, take_seal};
 use crate::problems::Problems;
-use crate::raft::{Group, NodeSigns};
+use crate::raft::NodeSigns;
 use crate::segment::{TrashIndex, TrashRules};
-use crate::shard::Shard;
 use crate::transfer::Limits;
-use crate::transport::Transport;
 use crate::types::error::OpenError;
 use crate::types::presence::Presences;
 use crate::types::reply::{Reply, reply};
@@ -173,38 +168,4 @@ pub async fn recover_here(request: RecoverRequest, secret: &str) -> Result<Recov
     let secret = Secret::parse(secret.as_bytes());
     let secret = secret.map_err(|error| RecoverError::Secret { why: error.to_string() })?;
     recover_root(request, SecretSet::new(secret, None)).await
-}
-
-/// Access to everything that runs on one core of a node, for inspection. It keeps nothing alive.
-#[derive(Clone)]
-pub struct Seat(Weak<CoreNode>);
-
-impl Seat {
-    pub(crate) fn new(node: &Rc<CoreNode>) -> Self {
-        Self(Rc::downgrade(node))
-    }
-
-    /// Returns the shards of the core. There are none after the core's process has ended.
-    #[must_use]
-    pub fn shards(&self) -> Vec<Shard> {
-        self.0.upgrade().map(|node| node.shards.values().collect()).unwrap_or_default()
-    }
-
-    /// Returns the cluster group, if this is core 0.
-    #[must_use]
-    pub fn cluster(&self) -> Option<Group<ClusterState>> {
-        Some(self.0.upgrade()?.cluster.as_ref()?.group().clone())
-    }
-
-    /// Returns the limits of the node's bytes per second.
-    #[must_use]
-    pub fn limits(&self) -> Option<Limits> {
-        Some(self.0.upgrade()?.parts.limits.clone())
-    }
-
-    /// Returns the connections of the core.
-    #[must_use]
-    pub fn transport(&self) -> Option<Transport> {
-        Some(self.0.upgrade()?.transport.clone())
-    }
 }

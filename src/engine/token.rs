@@ -1,33 +1,13 @@
-//! Secrets, and the token that permits changes through an admin endpoint. It is made from the cluster's secret, and
-//! does not help to find the secret.
+//! Token that permits changes through an admin endpoint. It is made from the cluster's secret, and does not help to
+//! find the secret.
 
 use ring::hmac;
-use ring::rand::{SecureRandom, SystemRandom};
 
 use crate::auth::Secret;
-use crate::ids::ClusterId;
 use crate::types::error::OpenError;
 
 /// Message that is signed with the secret to make the token.
 const MESSAGE: &[u8] = b"ringway admin v1";
-
-fn random<const N: usize>() -> [u8; N] {
-    let mut bytes = [0; N];
-    SystemRandom::new().fill(&mut bytes).expect("getrandom(2) gives bytes once the system is up");
-    bytes
-}
-
-/// Returns a new random secret for a cluster, as `ringway secret new` writes it. Every node gets the same one.
-#[must_use]
-pub fn new_secret() -> String {
-    random::<32>().iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
-/// Returns a new random id for a cluster. Every node gets the same one.
-#[must_use]
-pub fn new_cluster_id() -> ClusterId {
-    ClusterId(random())
-}
 
 /// Returns the token of a cluster: an HMAC-SHA256 under the cluster's secret, in hexadecimal.
 ///

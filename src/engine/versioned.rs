@@ -4,12 +4,11 @@
 //! The manifest keeps the version as a label of the segment. Each update has the condition that the segment is still
 //! the one that it was compared with. So every order of the same updates leads to the same content.
 
-use crate::handles::engine::{Segment, Shard};
+use crate::handles::shard::{Segment, Shard};
 use crate::limits::OPEN_ATTEMPTS_MAX;
-use crate::node::state::request::SegmentRef;
 use crate::repair::{VersionOrder, VersionVector};
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment};
-use crate::types::lookup::{SegmentFilter, SegmentInfo};
+use crate::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
 
 /// Name of the label with the version of a segment's content.
 pub const VERSION_LABEL: &str = "version";

@@ -4,7 +4,7 @@ use std::fmt;
 use std::io::{self, Read, Seek, SeekFrom};
 use std::os::unix::fs::FileExt;
 
-use super::engine::{Segment, Shard};
+use super::shard::{Segment, Shard};
 use crate::host::segment_chunks::SegmentChunks;
 
 /// Open file of a segment. Every chunk is compared with its digest before any of its bytes are returned.

@@ -1,10 +1,12 @@
 //! Calls of the engine about duties, leases and the cluster as a whole.
 
-use super::engine::{Engine, Shard};
+use super::engine::Engine;
 use super::router::RouteError;
-use crate::cluster::{Capability, LeaseId, LeaseKind, LeaseRule};
+use super::shard::Shard;
+use crate::cluster::{Capability, LeaseId, LeaseKind, LeaseRule, WriterOffer};
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::state::request::{ClusterRequest, DutyRequest, Preconditions, Request, ShardRequest, ask};
+use crate::node::state::section::HandOverDelay;
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::types::duties::{
     ClusterEvent, ClusterReport, DutyChange, DutyError, EngineRequest, EngineStats, NotAllowed, PlanChange,
@@ -197,5 +199,23 @@ impl Shard {
         let deleted = sources.into_iter().map(|path| Change::delete(path, reason.clone()));
         let changes = outputs.into_iter().map(Change::Register).chain(deleted).collect();
         self.ask(|replier| ShardRequest::Compact(Preconditions::default(), changes, ask, replier))
+    }
+
+    /// Tells the cluster whether this node can write a shard of [`cut_shards`](crate::engine::Builder::cut_shards).
+    /// The offer counts until the next one, or until the node stops. A node without a copy may offer its files too.
+    #[doc(hidden)]
+    pub fn offer_writer(&self, offer: WriterOffer) {
+        self.duties.with_section(self.id(), |section, _| section.offer = offer);
+    }
+
+    /// Makes a hand-over of the writer lease wait until the guard is dropped, in a shard of
+    /// [`cut_shards`](crate::engine::Builder::cut_shards). Check [`writer`](Self::writer) afterwards: it returns `None`
+    /// if the hand-over has gone ahead already.
+    ///
+    /// A holder has ten seconds to make its guard after a start, or after a time without a majority.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn delay_hand_over(&self) -> HandOverDelay {
+        HandOverDelay::new(&self.duties, self.id())
     }
 }

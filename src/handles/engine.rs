@@ -1,38 +1,30 @@
-//! Handles that an embedder holds: `Engine` for a node and `Shard` for one of its shards. Both are cheap to clone and
-//! usable from any thread and any runtime. A call sends a request to the core that runs the shard or group, and returns
-//! the reply to come.
+//! Handle of a node, with its calls about status and members. The handle is cheap to clone, and usable from any thread
+//! and any runtime.
 
-use std::fs::File;
-use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use super::open_verified::open_verified;
+use super::shard::Shard;
 use super::stop_signal::StopOnDrop;
 use crate::broken::{self, Broken};
 use crate::config::{NodeConfig, Rates};
 use crate::host::file_owners::FileOwners;
-use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
-use crate::limits::{BOOTSTRAP_TIMEOUT, OPEN_ATTEMPTS_MAX};
+use crate::ids::{ClusterId, GroupId, Nanos, NodeId, ShardId};
+use crate::limits::BOOTSTRAP_TIMEOUT;
+use crate::node::control::membership::change_members::MemberChange;
 use crate::node::open::Opened;
 use crate::node::state::duty_board::DutyBoard;
-use crate::node::state::generation::LeftBehind;
-use crate::node::state::request::{
-    ClusterRequest, Located, MemberChange, Preconditions, Request, SegmentRef, ShardRequest, ask,
-};
+use crate::node::state::request::{ClusterRequest, Request, ask};
 use crate::node::status_gather::StatusAggregator;
 use crate::problems::{Problem, ProblemReporter, Problems};
 use crate::root::identity;
 use crate::root::running::Running;
-use crate::shard::{Event, EventCursor, Pin};
-use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
-use crate::types::error::{
-    BootstrapError, EventsError, LocateError, NoSuchShard, RatesError, TransferLeaderError, WaitError,
-};
+use crate::types::error::{BootstrapError, NoSuchShard, RatesError, TransferLeaderError};
 use crate::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
-use crate::types::presence::{AbsenceWatch, Presences, ShardError, ShardFailure, ShardPresence};
-use crate::types::reply::{NoAnswer, Replier, Reply, reply};
-use crate::types::status::{MemberStatus, NodeStatus, SegmentPage};
-use crate::types::sync::{AllSynced, SyncError, Synced};
+use crate::types::presence::Presences;
+use crate::types::recovery::LeftBehind;
+use crate::types::reply::{NoAnswer, Reply, reply};
+use crate::types::status::{MemberStatus, NodeStatus};
+use crate::types::sync::{AllSynced, SyncError};
 use crate::uring::{MailSender, Pinned, SendError, block_on};
 
 /// Node of a cluster, running in this process. All clones refer to the same node. The node stops when `shut_down` is
@@ -60,56 +52,6 @@ pub(crate) enum Hosts {
     Pinned(Vec<Pinned>),
     /// Executors of the embedder.
     Guests(StopOnDrop),
-}
-
-/// Shard of a node.
-#[derive(Clone, Debug)]
-pub struct Shard {
-    id: ShardId,
-    core: MailSender<Request>,
-    segments: PathBuf,
-    pub(crate) duties: Arc<DutyBoard>,
-    presence: Arc<ShardPresence>,
-}
-
-/// Segment whose verified file is stored on this node.
-#[derive(Debug)]
-pub struct Segment {
-    /// Id of the segment.
-    pub id: SegmentId,
-    /// Path of the segment, relative to the shard's directory.
-    pub path: String,
-    /// Size in bytes.
-    pub bytes: u64,
-    /// File, open for reading. It stays readable after the segment is deleted or superseded.
-    pub file: File,
-}
-
-impl Segment {
-    pub(crate) fn new(located: Located, file: File) -> Self {
-        let Located { id, path, bytes, .. } = located;
-        Self { id, path, bytes, file }
-    }
-}
-
-/// Segment whose file keeps its name for as long as this value exists, even if the segment is deleted meanwhile. An
-/// update of the path replaces the file all the same.
-#[derive(Debug)]
-pub struct PinnedSegment {
-    /// Id of the segment.
-    pub id: SegmentId,
-    /// Path of the file.
-    pub file: PathBuf,
-    /// Size in bytes.
-    pub bytes: u64,
-    _pin: Pin,
-}
-
-impl PinnedSegment {
-    pub(crate) fn new(located: Located, directory: &Path, pin: Pin) -> Self {
-        let Located { id, path, bytes, .. } = located;
-        Self { id, file: directory.join(path), bytes, _pin: pin }
-    }
 }
 
 impl Engine {
@@ -401,179 +343,5 @@ impl Shared {
 impl Drop for Shared {
     fn drop(&mut self) {
         self.shut_down();
-    }
-}
-
-impl Shard {
-    /// Returns the shard's number.
-    #[must_use]
-    pub fn id(&self) -> ShardId {
-        self.id
-    }
-
-    /// Returns the directory of the shard's segments. On the origin it belongs to the engine, on a replica to Ringway.
-    #[must_use]
-    pub fn directory(&self) -> &Path {
-        &self.segments
-    }
-
-    pub(crate) fn ask<T, E: ShardFailure>(
-        &self,
-        make: impl FnOnce(Replier<Result<T, E>>) -> ShardRequest,
-    ) -> Reply<T, E> {
-        let watch = self.watch_absence();
-        ask(&self.core, |replier| Request::Shard(self.id, make(replier))).of_shard(watch)
-    }
-
-    pub(crate) fn watch_absence(&self) -> AbsenceWatch {
-        self.presence.watch()
-    }
-
-    /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
-    /// [recovery](Engine::recover_shard), after which the manifest may lack changes that were acknowledged.
-    #[must_use]
-    pub fn generation(&self) -> LogIndex {
-        self.presence.generation()
-    }
-
-    /// Checks that the shard is open on this node. If it is not, the error says why, and names the holders.
-    pub fn check_open(&self) -> Reply<(), ShardError> {
-        let asked = self.registrar().or_elsewhere();
-        Reply::of(async move { asked.await.map(drop) })
-    }
-
-    /// Sends a request that has no answer. Returns false if the core did not take it.
-    pub(crate) fn tell(&self, request: ShardRequest) -> bool {
-        self.core.try_send(Request::Shard(self.id, request)).is_ok()
-    }
-
-    /// Registers a sealed file that is in the shard's directory on this node.
-    pub fn register(&self, sealed: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::Register(sealed)], ask)
-    }
-
-    /// Replaces the content of a registered path by the sealed file that has this path now.
-    pub fn update(&self, sealed: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::Update(sealed)], ask)
-    }
-
-    /// Deletes a path from the manifest. Nothing happens if the manifest does not have the path.
-    pub fn delete(
-        &self,
-        path: impl Into<String>,
-        reason: impl Into<String>,
-        ask: ChangeOptions,
-    ) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::delete(path, reason)], ask)
-    }
-
-    /// Returns for each path whether it is registered. The answer covers every change that any node acknowledged before
-    /// the call.
-    pub fn are_registered(
-        &self,
-        paths: Vec<String>,
-        timeout: impl Into<Nanos>,
-    ) -> Reply<Vec<bool>, ChangeError> {
-        let timeout = timeout.into();
-        let watch = self.watch_absence();
-        let asked = self.ask(|replier| ShardRequest::AreRegistered(paths, timeout, replier));
-        // The call changes nothing, so its outcome is never in doubt.
-        let explained = move |error| match watch.holders() {
-            Some(holders) if error == ChangeError::OutcomeUnknown => ChangeError::Elsewhere(holders),
-            Some(_) | None => error,
-        };
-        Reply::of(async move { asked.await.map_err(explained) })
-    }
-
-    /// Performs changes as one log entry: either all of them or none.
-    pub fn batch(&self, changes: Vec<Change>, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.ask(|replier| ShardRequest::Change(Preconditions::default(), changes, ask, replier))
-    }
-
-    /// Waits until every segment up to the log index is stored on this node, superseded or deleted. Returns the index
-    /// up to which all entries are installed.
-    pub fn wait_installed(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<LogIndex, WaitError> {
-        let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::WaitInstalled(index, timeout, replier))
-    }
-
-    /// Waits until this node stores everything that any node had committed when the call began. The node first compares
-    /// the manifest with its inventory again, and fetches missing segments at once. Writes continue meanwhile. If the
-    /// call fails, the verified data stays and the next call continues from there.
-    pub fn sync(&self, timeout: impl Into<Nanos>) -> Reply<Synced, SyncError> {
-        let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::Sync(timeout, replier))
-    }
-
-    /// Waits until another member of the shard's group reports that it stores everything that any node had committed
-    /// when the call began. Returns the log index up to which that is.
-    pub fn sync_member(&self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<LogIndex, SyncError> {
-        let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::SyncMember(node, timeout, replier))
-    }
-
-    /// Returns a page of the manifest as this node has applied it: at most 1000 segments after the path `after`, sorted
-    /// by path.
-    pub fn segments(&self, after: Option<String>, limit: usize) -> Reply<SegmentPage> {
-        self.ask(|replier| ShardRequest::Segments(after, limit, replier))
-    }
-
-    /// Returns the cursor after the shard's last event on this node. A new consumer calls this first, then walks the
-    /// manifest with `segments`, then asks for the events after the cursor. After a restart of the node, the call
-    /// answers once the log has been replayed up to the last stored event.
-    pub fn events_now(&self) -> Reply<EventCursor> {
-        self.ask(ShardRequest::EventsNow)
-    }
-
-    /// Returns the shard's events on this node after a cursor, in order, and waits until there is at least one. To
-    /// follow the shard, call this again with the cursor of the last event. Cursors stay valid across restarts. The
-    /// shard never waits for a consumer: one that is too far behind gets `EventsError::Gap`. Dropping the reply ends
-    /// the wait, and loses no event.
-    pub fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
-        self.ask(|replier| ShardRequest::Events(after, None, replier))
-    }
-
-    /// Returns the events after a cursor as [`events`](Self::events) does, but waits at most `within` for the first
-    /// one. The list is empty if none has come. Events that exist already are returned also with a time of zero.
-    pub fn events_within(&self, after: EventCursor, within: Nanos) -> Reply<Vec<Event>, EventsError> {
-        self.ask(|replier| ShardRequest::Events(after, Some(within), replier))
-    }
-
-    /// Pins a segment, as [`pin_file`](Self::pin_file) does.
-    ///
-    /// # Errors
-    /// The manifest does not have the segment, or its file is not on this node yet.
-    pub async fn pin_segment(&self, which: SegmentRef) -> Result<PinnedSegment, LocateError> {
-        self.pin_file(which).await
-    }
-
-    /// Opens a segment's verified file, as [`open_file`](Self::open_file) does.
-    ///
-    /// # Errors
-    /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
-    pub async fn open_segment(&self, which: SegmentRef) -> Result<Segment, LocateError> {
-        self.open_file(which).await
-    }
-
-    /// Opens a file whose location `locate` returns.
-    pub(super) fn open_located(
-        &self,
-        locate: impl Fn() -> Reply<Located, LocateError> + Send + Sync + 'static,
-    ) -> Reply<Segment, LocateError> {
-        let shard = self.clone();
-        Reply::of(async move {
-            let mut left = OPEN_ATTEMPTS_MAX;
-            loop {
-                left -= 1;
-                let located = locate().await?;
-                match open_verified(&located) {
-                    Ok(file) => return Ok(Segment::new(located, file)),
-                    Err(why) if left == 0 => return Err(LocateError::File { why }),
-                    // The segment may have been deleted or superseded since it was located, which the manifest then
-                    // reports. Otherwise its file is damaged, and the node repairs it.
-                    Err(_) => shard.look_again(located.id).await?,
-                }
-            }
-        })
     }
 }

@@ -1,6 +1,6 @@
 //! Reader of a growing file on any node.
 
-use super::engine::Shard;
+use super::shard::Shard;
 use crate::ids::Nanos;
 use crate::node::calls::tail::TailRequest;
 use crate::node::state::request::ShardRequest;

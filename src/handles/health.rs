@@ -3,14 +3,16 @@
 use std::time::{Duration, Instant};
 
 use super::checked_file::CheckedFile;
-use super::engine::{Segment, Shard};
 use super::open_verified::open_verified;
+use super::shard::{Segment, Shard};
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::Facts;
-use crate::node::state::request::{HealthRequest, Located, SegmentRef, ShardRequest};
+use crate::node::calls::find::Located;
+use crate::node::state::request::{HealthRequest, ShardRequest};
 use crate::shard::MissingFiles;
 use crate::types::error::LocateError;
 use crate::types::health::{ScrubReport, ShardHealth};
+use crate::types::lookup::SegmentRef;
 use crate::types::reply::Reply;
 
 impl Shard {

@@ -4,6 +4,7 @@
 //! A call is one method, which sends a closure to a core: `Shard::ask` for a shard, `ask_control` for the control
 //! plane, and `ask_core` for the core itself.
 
+mod access;
 pub(crate) mod checked_file;
 mod duties;
 pub(crate) mod engine;
@@ -11,9 +12,9 @@ pub(crate) mod follower;
 mod health;
 mod open_verified;
 mod placement;
-pub(crate) mod registrar;
+mod registrar;
 pub(crate) mod router;
-mod shard;
+pub(crate) mod shard;
 pub(crate) mod stop_signal;
 pub(crate) mod tail;
 pub(crate) mod view;

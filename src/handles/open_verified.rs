@@ -7,7 +7,7 @@ use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
 use std::path::Path;
 
 use crate::ids::UnixNanos;
-use crate::node::state::request::Located;
+use crate::node::calls::find::Located;
 use crate::segment::Identity;
 use crate::uring::DESCRIPTORS;
 

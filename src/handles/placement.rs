@@ -2,11 +2,13 @@
 
 use super::engine::Engine;
 use crate::ids::{Nanos, NodeId, ShardId};
+use crate::node::control::recovery::command::GenerationRequest;
 use crate::node::state::request::{ClusterRequest, PlacementRequest, Request, ask};
 use crate::types::copies::{CopyReport, RemovalOptions};
 use crate::types::duties::DutyError;
 use crate::types::members::MemberError;
 use crate::types::placement::{PlacementChange, PlacementReport};
+use crate::types::recovery::{ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
 use crate::types::reply::Reply;
 
 impl Engine {
@@ -81,6 +83,24 @@ impl Engine {
     fn ask_placement(&self, change: Option<PlacementChange>) -> Reply<PlacementReport> {
         ask(self.first_core(), |replier| {
             Request::Cluster(ClusterRequest::Placing(PlacementRequest::Report(change, replier)))
+        })
+    }
+
+    /// Continues a shard that has lost its majority for good, while the other shards run. The shard goes on from the
+    /// node with the furthest log. Changes that only the silent holders have are lost; when such a holder returns, it
+    /// keeps their files and reports them.
+    ///
+    /// Without [`confirmed`](ShardRecoveryOptions::confirmed) the call only reports. Otherwise it answers when the
+    /// shard has a leader again. Needs level 11 of the cluster, and a majority of the cluster group.
+    pub fn recover_shard(
+        &self,
+        shard: ShardId,
+        options: ShardRecoveryOptions,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<ShardRecovery, ShardRecoveryError> {
+        let timeout = timeout.into();
+        ask(self.first_core(), |to| {
+            Request::Generation(GenerationRequest::Recover(shard, options, timeout, to))
         })
     }
 }

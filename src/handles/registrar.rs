@@ -1,15 +1,13 @@
 //! The registrar's interface for embedders. It queues changes durably on this node and registers them later, for
 //! storage engines that cannot wait for a quorum.
 
-use super::engine::Shard;
+use super::shard::Shard;
 use crate::ids::Nanos;
 use crate::node::state::request::{RegistrarRequest, ShardRequest};
-use crate::shard::Shard as Served;
 use crate::types::change::Change;
 use crate::types::presence::ShardFailure;
 use crate::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
 use crate::types::reply::{Replier, Reply};
-use crate::uring::Core;
 
 impl Shard {
     /// Queues a change, and answers when it is durable on this node. The change is registered later and once, in the
@@ -69,26 +67,5 @@ impl Shard {
         make: impl FnOnce(Replier<Result<T, E>>) -> RegistrarRequest,
     ) -> Reply<T, E> {
         self.ask(|replier| ShardRequest::Registrar(make(replier)))
-    }
-}
-
-/// Answers one request.
-pub(crate) async fn answer(shard: &Served, request: RegistrarRequest) {
-    let until = |within| Core::current().now().plus(within);
-    match request {
-        RegistrarRequest::Enqueue(change, within, replier) => {
-            let enqueued = shard.enqueue(&change, within.map(until)).await;
-            replier.answer(enqueued.map(Ticket));
-        }
-        RegistrarRequest::Status(replier) => replier.answer(Ok(shard.registrar(Core::current().wall()))),
-        RegistrarRequest::Refused(after, replier) => {
-            let refused = shard.refused_after(after.0).into_iter().map(|refused| RefusedChange {
-                ticket: Ticket(refused.number),
-                path: refused.path,
-                why: refused.why,
-            });
-            replier.answer(Ok(refused.collect()));
-        }
-        RegistrarRequest::Drain(within, replier) => replier.answer(Ok(shard.drain(until(within)).await)),
     }
 }

@@ -1,76 +1,251 @@
-//! Short calls of a shard. They take paths, ids and a durability as a program has them, and do the same as the calls
-//! that take [`NewSegment`], [`SegmentRef`] and [`ChangeOptions`].
+//! Handle of a shard, with its calls about segments: changes, look-ups, files and events.
+
+use std::fs::File;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use futures_util::stream::{self, Stream, StreamExt};
 
-use super::engine::{PinnedSegment, Segment, Shard};
+use super::open_verified::open_verified;
 use crate::host::segment_chunks::SegmentChunks;
-use crate::ids::SegmentId;
-use crate::node::state::request::{Preconditions, SegmentRef, ShardRequest};
-use crate::segment::{ATTRIBUTES_LABEL, Attributes};
-use crate::shard::{Event, EventCursor};
-use crate::types::change::{
-    Change, ChangeError, ChangeOptions, Committed, Condition, Durability, NewSegment,
-};
-use crate::types::error::{EventsError, LocateError};
-use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter};
-use crate::types::reply::Reply;
+use crate::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId};
+use crate::limits::OPEN_ATTEMPTS_MAX;
+use crate::node::calls::find::Located;
+use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::request::{Preconditions, Request, ShardRequest, ask};
+use crate::shard::{Event, EventCursor, Pin};
+use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment};
+use crate::types::error::{EventsError, LocateError, WaitError};
+use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
+use crate::types::presence::{AbsenceWatch, ShardError, ShardFailure, ShardPresence};
+use crate::types::reply::{Replier, Reply};
+use crate::types::status::SegmentPage;
+use crate::types::sync::{SyncError, Synced};
+use crate::uring::MailSender;
 
-impl From<&str> for NewSegment {
-    fn from(path: &str) -> Self {
-        Self::at(path)
+/// Shard of a node.
+#[derive(Clone, Debug)]
+pub struct Shard {
+    pub(super) id: ShardId,
+    pub(super) core: MailSender<Request>,
+    pub(super) segments: PathBuf,
+    pub(crate) duties: Arc<DutyBoard>,
+    pub(super) presence: Arc<ShardPresence>,
+}
+
+/// Segment whose verified file is stored on this node.
+#[derive(Debug)]
+pub struct Segment {
+    /// Id of the segment.
+    pub id: SegmentId,
+    /// Path of the segment, relative to the shard's directory.
+    pub path: String,
+    /// Size in bytes.
+    pub bytes: u64,
+    /// File, open for reading. It stays readable after the segment is deleted or superseded.
+    pub file: File,
+}
+
+impl Segment {
+    pub(crate) fn new(located: Located, file: File) -> Self {
+        let Located { id, path, bytes, .. } = located;
+        Self { id, path, bytes, file }
     }
 }
 
-impl From<String> for NewSegment {
-    fn from(path: String) -> Self {
-        Self::at(path)
-    }
+/// Segment whose file keeps its name for as long as this value exists, even if the segment is deleted meanwhile. An
+/// update of the path replaces the file all the same.
+#[derive(Debug)]
+pub struct PinnedSegment {
+    /// Id of the segment.
+    pub id: SegmentId,
+    /// Path of the file.
+    pub file: PathBuf,
+    /// Size in bytes.
+    pub bytes: u64,
+    _pin: Pin,
 }
 
-impl From<Durability> for ChangeOptions {
-    fn from(durability: Durability) -> Self {
-        Self::durable(durability)
-    }
-}
-
-impl From<&str> for SegmentRef {
-    fn from(path: &str) -> Self {
-        Self::Path(path.to_owned())
-    }
-}
-
-impl From<String> for SegmentRef {
-    fn from(path: String) -> Self {
-        Self::Path(path)
-    }
-}
-
-impl From<SegmentId> for SegmentRef {
-    fn from(id: SegmentId) -> Self {
-        Self::Id(id)
-    }
-}
-
-impl NewSegment {
-    /// Returns this file with a label, by which the engine finds the segment.
-    #[must_use]
-    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
-        self.labels.push((name.into(), value.into()));
-        self
-    }
-
-    /// Returns this file with the permissions and the modification time, in nanoseconds since 1970, that its copies
-    /// get. Only the bits 0o777 of the mode count, and the owner can always read a copy. Both values are stored as the
-    /// label `ringway.file`. Without them, a copy has mode 0600 and the time of its arrival.
-    #[must_use]
-    pub fn with_attributes(mut self, mode: u32, modified: i128) -> Self {
-        self.labels.retain(|(name, _)| name != ATTRIBUTES_LABEL);
-        self.label(ATTRIBUTES_LABEL, Attributes { mode: mode & 0o777, modified }.to_string())
+impl PinnedSegment {
+    pub(crate) fn new(located: Located, directory: &Path, pin: Pin) -> Self {
+        let Located { id, path, bytes, .. } = located;
+        Self { id, file: directory.join(path), bytes, _pin: pin }
     }
 }
 
 impl Shard {
+    /// Returns the shard's number.
+    #[must_use]
+    pub fn id(&self) -> ShardId {
+        self.id
+    }
+
+    /// Returns the directory of the shard's segments. On the origin it belongs to the engine, on a replica to Ringway.
+    #[must_use]
+    pub fn directory(&self) -> &Path {
+        &self.segments
+    }
+
+    pub(crate) fn ask<T, E: ShardFailure>(
+        &self,
+        make: impl FnOnce(Replier<Result<T, E>>) -> ShardRequest,
+    ) -> Reply<T, E> {
+        let watch = self.watch_absence();
+        ask(&self.core, |replier| Request::Shard(self.id, make(replier))).of_shard(watch)
+    }
+
+    pub(crate) fn watch_absence(&self) -> AbsenceWatch {
+        self.presence.watch()
+    }
+
+    /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
+    /// [recovery](Engine::recover_shard), after which the manifest may lack changes that were acknowledged.
+    #[must_use]
+    pub fn generation(&self) -> LogIndex {
+        self.presence.generation()
+    }
+
+    /// Checks that the shard is open on this node. If it is not, the error says why, and names the holders.
+    pub fn check_open(&self) -> Reply<(), ShardError> {
+        let asked = self.registrar().or_elsewhere();
+        Reply::of(async move { asked.await.map(drop) })
+    }
+
+    /// Sends a request that has no answer. Returns false if the core did not take it.
+    pub(crate) fn tell(&self, request: ShardRequest) -> bool {
+        self.core.try_send(Request::Shard(self.id, request)).is_ok()
+    }
+
+    /// Registers a sealed file that is in the shard's directory on this node.
+    pub fn register(&self, sealed: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
+        self.batch(vec![Change::Register(sealed)], ask)
+    }
+
+    /// Replaces the content of a registered path by the sealed file that has this path now.
+    pub fn update(&self, sealed: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
+        self.batch(vec![Change::Update(sealed)], ask)
+    }
+
+    /// Deletes a path from the manifest. Nothing happens if the manifest does not have the path.
+    pub fn delete(
+        &self,
+        path: impl Into<String>,
+        reason: impl Into<String>,
+        ask: ChangeOptions,
+    ) -> Reply<Committed, ChangeError> {
+        self.batch(vec![Change::delete(path, reason)], ask)
+    }
+
+    /// Returns for each path whether it is registered. The answer covers every change that any node acknowledged before
+    /// the call.
+    pub fn are_registered(
+        &self,
+        paths: Vec<String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<Vec<bool>, ChangeError> {
+        let timeout = timeout.into();
+        let watch = self.watch_absence();
+        let asked = self.ask(|replier| ShardRequest::AreRegistered(paths, timeout, replier));
+        // The call changes nothing, so its outcome is never in doubt.
+        let explained = move |error| match watch.holders() {
+            Some(holders) if error == ChangeError::OutcomeUnknown => ChangeError::Elsewhere(holders),
+            Some(_) | None => error,
+        };
+        Reply::of(async move { asked.await.map_err(explained) })
+    }
+
+    /// Performs changes as one log entry: either all of them or none.
+    pub fn batch(&self, changes: Vec<Change>, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
+        self.ask(|replier| ShardRequest::Change(Preconditions::default(), changes, ask, replier))
+    }
+
+    /// Waits until every segment up to the log index is stored on this node, superseded or deleted. Returns the index
+    /// up to which all entries are installed.
+    pub fn wait_installed(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<LogIndex, WaitError> {
+        let timeout = timeout.into();
+        self.ask(|replier| ShardRequest::WaitInstalled(index, timeout, replier))
+    }
+
+    /// Waits until this node stores everything that any node had committed when the call began. The node first compares
+    /// the manifest with its inventory again, and fetches missing segments at once. Writes continue meanwhile. If the
+    /// call fails, the verified data stays and the next call continues from there.
+    pub fn sync(&self, timeout: impl Into<Nanos>) -> Reply<Synced, SyncError> {
+        let timeout = timeout.into();
+        self.ask(|replier| ShardRequest::Sync(timeout, replier))
+    }
+
+    /// Waits until another member of the shard's group reports that it stores everything that any node had committed
+    /// when the call began. Returns the log index up to which that is.
+    pub fn sync_member(&self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<LogIndex, SyncError> {
+        let timeout = timeout.into();
+        self.ask(|replier| ShardRequest::SyncMember(node, timeout, replier))
+    }
+
+    /// Returns a page of the manifest as this node has applied it: at most 1000 segments after the path `after`, sorted
+    /// by path.
+    pub fn segments(&self, after: Option<String>, limit: usize) -> Reply<SegmentPage> {
+        self.ask(|replier| ShardRequest::Segments(after, limit, replier))
+    }
+
+    /// Returns the cursor after the shard's last event on this node. A new consumer calls this first, then walks the
+    /// manifest with `segments`, then asks for the events after the cursor. After a restart of the node, the call
+    /// answers once the log has been replayed up to the last stored event.
+    pub fn events_now(&self) -> Reply<EventCursor> {
+        self.ask(ShardRequest::EventsNow)
+    }
+
+    /// Returns the shard's events on this node after a cursor, in order, and waits until there is at least one. To
+    /// follow the shard, call this again with the cursor of the last event. Cursors stay valid across restarts. The
+    /// shard never waits for a consumer: one that is too far behind gets `EventsError::Gap`. Dropping the reply ends
+    /// the wait, and loses no event.
+    pub fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
+        self.ask(|replier| ShardRequest::Events(after, None, replier))
+    }
+
+    /// Returns the events after a cursor as [`events`](Self::events) does, but waits at most `within` for the first
+    /// one. The list is empty if none has come. Events that exist already are returned also with a time of zero.
+    pub fn events_within(&self, after: EventCursor, within: Nanos) -> Reply<Vec<Event>, EventsError> {
+        self.ask(|replier| ShardRequest::Events(after, Some(within), replier))
+    }
+
+    /// Pins a segment, as [`pin_file`](Self::pin_file) does.
+    ///
+    /// # Errors
+    /// The manifest does not have the segment, or its file is not on this node yet.
+    pub async fn pin_segment(&self, which: SegmentRef) -> Result<PinnedSegment, LocateError> {
+        self.pin_file(which).await
+    }
+
+    /// Opens a segment's verified file, as [`open_file`](Self::open_file) does.
+    ///
+    /// # Errors
+    /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
+    pub async fn open_segment(&self, which: SegmentRef) -> Result<Segment, LocateError> {
+        self.open_file(which).await
+    }
+
+    /// Opens a file whose location `locate` returns.
+    pub(super) fn open_located(
+        &self,
+        locate: impl Fn() -> Reply<Located, LocateError> + Send + Sync + 'static,
+    ) -> Reply<Segment, LocateError> {
+        let shard = self.clone();
+        Reply::of(async move {
+            let mut left = OPEN_ATTEMPTS_MAX;
+            loop {
+                left -= 1;
+                let located = locate().await?;
+                match open_verified(&located) {
+                    Ok(file) => return Ok(Segment::new(located, file)),
+                    Err(why) if left == 0 => return Err(LocateError::File { why }),
+                    // The segment may have been deleted or superseded since it was located, which the manifest then
+                    // reports. Otherwise its file is damaged, and the node repairs it.
+                    Err(_) => shard.look_again(located.id).await?,
+                }
+            }
+        })
+    }
+
     /// Registers a sealed file that is in the shard's directory on this node.
     ///
     /// ```no_run

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use super::engine::Shard;
+use super::shard::Shard;
 use crate::ids::Nanos;
 use crate::node::calls::tail::TailRequest;
 use crate::node::state::request::ShardRequest;

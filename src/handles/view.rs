@@ -5,15 +5,15 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, Stream};
 
-use super::engine::{Segment, Shard};
+use super::shard::{Segment, Shard};
 use crate::ids::{LogIndex, Nanos};
-use crate::node::state::request::{SegmentRef, ShardRequest, ViewRequest, Wanted};
+use crate::node::calls::find::Wanted;
+use crate::node::state::request::{ShardRequest, ViewRequest};
 use crate::shard::{AbsentFile, GrowingEnd, HeldVersion};
-use crate::types::error::LocateError;
-use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter};
+use crate::types::error::{LocateError, ViewError};
+use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
 use crate::types::presence::ShardFailure;
 use crate::types::reply::Reply;
-use crate::types::view_error::ViewError;
 
 /// Time-out of `Shard::view`, which waits only on a node that has just started.
 const VIEW_TIMEOUT: Nanos = Nanos::from_secs(5);

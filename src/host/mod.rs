@@ -12,5 +12,6 @@ pub(crate) mod doctor;
 pub(crate) mod file_owners;
 pub(crate) mod outline;
 pub(crate) mod placer;
+pub(crate) mod random;
 pub(crate) mod run_core;
 pub(crate) mod segment_chunks;

@@ -18,8 +18,8 @@ use rustix::io::Errno;
 
 use super::digests::{kernel, tree_digest_of};
 use super::outline::Shape;
+use super::random::new_cluster_id;
 use crate::digest::TreeHasher;
-use crate::engine::token::new_cluster_id;
 use crate::ids::{Digest, Nanos};
 use crate::limits::CHUNK_BYTES;
 use crate::manifest::{RESERVED_COMPONENT, SafePath};

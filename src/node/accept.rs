@@ -4,12 +4,12 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use super::control::cluster_rpc;
+use super::generation::answer as answer_generation;
 use crate::config::{Direction, Work};
 use crate::ids::GroupId;
 use crate::node::control::cluster_rpc::HandOver;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::request::{Request, ask};
-use crate::offline::generation::ask::answer as answer_generation;
 use crate::shard::Shard;
 use crate::transfer::{Holdings, serve};
 use crate::transport::{Incoming, Stream};

@@ -6,10 +6,11 @@ use crate::auth::CertificateRole;
 use crate::config::TlsMode;
 use crate::ids::{Nanos, NodeId};
 use crate::node::state::core_node::CoreNode;
+use crate::node::state::request::AccessRequest;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::root::tls_peers;
 use crate::transport::Transport;
-use crate::types::access::{AccessRequest, AccessStatus, PlainConnection, replace_secrets};
+use crate::types::access::{AccessStatus, PlainConnection, replace_secrets};
 use crate::uring::{Core, Dir, Priority};
 
 /// Handles a request about the access to the core.

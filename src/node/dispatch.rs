@@ -5,13 +5,13 @@ use std::sync::Arc;
 
 use super::access::answer_access;
 use super::control::cluster_rpc;
+use super::generation::log_ends;
 use super::observe::{heard, warnings};
-use crate::handles::registrar;
-use crate::ids::{GroupId, Nanos, NodeId, ShardId};
-use crate::limits::{PAGE_ENTRIES_MAX, PROPOSE_TIMEOUT};
-use crate::manifest::Refusal;
-use crate::node::calls::change::admitted;
-use crate::node::calls::find::{answer_view, chunks, find, locate};
+use crate::ids::{GroupId, NodeId, ShardId};
+use crate::limits::PROPOSE_TIMEOUT;
+use crate::node::calls::change::{admitted, change_error, recognition};
+use crate::node::calls::events::answer_events;
+use crate::node::calls::find::{answer_view, are_registered, chunks, find, locate, segments};
 use crate::node::calls::health::answer_health;
 use crate::node::calls::tail::answer_tail;
 use crate::node::calls::trash::answer_trash;
@@ -26,25 +26,19 @@ use crate::node::control::placing::change::answer_placement;
 use crate::node::control::placing::leaders::{note_chosen, offer_lead};
 use crate::node::control::placing::question::open_shards;
 use crate::node::control::recovery::command::answer_request;
+use crate::node::control::serve::groups;
 use crate::node::state::absent::answer_absent;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::request::{
     CheckpointRequest, ClusterRequest, DutyRequest, Preconditions, RegistrarRequest, Request, ShardRequest,
 };
 use crate::node::status_report;
-use crate::offline::generation::ask::log_ends;
 use crate::raft::TransferError;
-use crate::segment::DigestError;
-use crate::shard::{
-    BatchRequest, Condition, Event, EventCursor, EventsGone, ProposalError, Recognition, Shard,
-};
-use crate::types::change::{ChangeError, ChangeOptions};
+use crate::shard::{BatchRequest, Shard};
+use crate::types::change::ChangeOptions;
 use crate::types::checkpoint::CheckpointError;
-use crate::types::duties::GroupReport;
-use crate::types::error::{EventsError, TransferLeaderError, WaitError};
-use crate::types::reply::{NoAnswer, Replier};
-use crate::types::status::{SegmentPage, SegmentStatus};
-use crate::types::sync::SyncError;
+use crate::types::error::{TransferLeaderError, WaitError};
+use crate::types::reply::NoAnswer;
 use crate::uring::{Core, Priority, deadline};
 
 /// Handles a request.
@@ -212,17 +206,6 @@ async fn answer_duties(node: Rc<CoreNode>, request: DutyRequest) {
     }
 }
 
-/// Returns the state of the shards' groups on this core.
-fn groups(node: &CoreNode) -> Vec<GroupReport> {
-    let group = |shard: Shard| {
-        let marks = shard.watermarks();
-        let leads = shard.group().live_leader() == Some(node.parts.config.node);
-        let (committed, installed) = (marks.committed.0, marks.installed.0);
-        GroupReport { group: shard.id().group().0, leads, committed, installed }
-    };
-    node.shards.values().map(group).collect()
-}
-
 /// Answers a request to a shard. Many changes run at the same time, so their futures should be small. Rarer requests
 /// with larger futures are boxed.
 async fn answer_shard(shard: Shard, request: ShardRequest) {
@@ -280,7 +263,9 @@ async fn answer_shard(shard: Shard, request: ShardRequest) {
         ShardRequest::Tail(_) | ShardRequest::Log(_) => {
             unreachable!("requests about growing files have a task of their own")
         }
-        ShardRequest::Registrar(request) => Box::pin(registrar::answer(&shard, request)).await,
+        ShardRequest::Registrar(request) => {
+            Box::pin(crate::node::calls::change::answer(&shard, request)).await
+        }
         ShardRequest::Checkpoint(CheckpointRequest::Begin(replier)) => {
             replier.answer(shard.begin_checkpoint().ok_or(CheckpointError::Busy));
         }
@@ -289,121 +274,6 @@ async fn answer_shard(shard: Shard, request: ShardRequest) {
             replier.answer(done.map_err(change_error));
         }
     }
-}
-
-async fn are_registered(shard: &Shard, paths: &[String], within: Nanos) -> Result<Vec<bool>, ChangeError> {
-    match shard.due(Core::current().now().plus(within)).await {
-        Ok(_) => {}
-        Err(SyncError::Stopped) => return Err(ChangeError::Stopped),
-        Err(_) => return Err(ChangeError::NoLeader { last: shard.group().leader() }),
-    }
-    let machine = shard.group().machine();
-    let state = machine.borrow();
-    Ok(paths.iter().map(|path| state.by_path(path).is_some()).collect())
-}
-
-/// Answers with the events after a cursor, as soon as there is one or the time has ended.
-async fn answer_events(
-    shard: &Shard,
-    after: EventCursor,
-    within: Option<Nanos>,
-    replier: Replier<Result<Vec<Event>, EventsError>>,
-) {
-    let until = within.map(|within| Core::current().now().plus(within));
-    loop {
-        let events = events(shard, after).await;
-        let is_over = until.is_some_and(|until| Core::current().now() >= until);
-        if is_over || !matches!(&events, Ok(none) if none.is_empty()) {
-            return replier.answer(events);
-        }
-        if replier.is_abandoned() {
-            return;
-        }
-        match until {
-            Some(until) => _ = deadline(until, shard.changed()).await,
-            None => shard.changed().await,
-        }
-    }
-}
-
-async fn events(shard: &Shard, after: EventCursor) -> Result<Vec<Event>, EventsError> {
-    match shard.events_after(after).await {
-        Ok(events) => Ok(events),
-        Err(EventsGone) => {
-            let now = shard.events_end().await.ok_or(EventsError::Stopped)?;
-            Err(EventsError::Gap { now })
-        }
-    }
-}
-
-/// Returns the means by which the repetition of a change is recognised.
-fn recognition<T: 'static>(
-    token: Option<String>,
-    conditions: &[Condition],
-    replier: &Replier<T>,
-) -> Recognition {
-    match token {
-        Some(token) => Recognition::Token(token),
-        None if conditions.is_empty() => Recognition::Results,
-        None => Recognition::Files(Rc::new(replier.watch())),
-    }
-}
-
-fn refused(refusal: Refusal) -> ChangeError {
-    if let Refusal::Operation { ordinal, reason } = refusal {
-        return ChangeError::Refused { ordinal: Some(ordinal), why: reason.to_string() };
-    }
-    if let Refusal::Changed { condition, .. }
-    | Refusal::OtherSegment { condition, .. }
-    | Refusal::NotThere { condition } = refusal
-    {
-        return ChangeError::ConditionFailed { condition, why: refusal.to_string() };
-    }
-    if let Refusal::Fenced { epoch, holder } = refusal {
-        return ChangeError::NotHolder { epoch, holder: Some(holder).filter(|holder| holder.0 != 0) };
-    }
-    ChangeError::Refused { ordinal: None, why: refusal.to_string() }
-}
-
-fn change_error(error: ProposalError) -> ChangeError {
-    match error {
-        ProposalError::Path { path, why } => ChangeError::Path { path, why },
-        ProposalError::Changed { path }
-        | ProposalError::Digest { path, error: DigestError::Changed { .. } } => ChangeError::Changed { path },
-        ProposalError::Digest { path, error } => ChangeError::File { path, why: error.to_string() },
-        ProposalError::FlatDiffers { path, expected, found } => {
-            ChangeError::FlatDiffers { path, expected, found }
-        }
-        ProposalError::Refused(refusal) => refused(refusal),
-        ProposalError::NoConditions => ChangeError::LevelTooLow,
-        ProposalError::NoLeader { last } => ChangeError::NoLeader { last },
-        ProposalError::OutcomeUnknown => ChangeError::OutcomeUnknown,
-        ProposalError::TooMany => ChangeError::TooMany,
-        ProposalError::Disk { why } => ChangeError::Disk { why },
-        ProposalError::Foreign => {
-            let why = "the leader takes this node for another one".to_owned();
-            ChangeError::Refused { ordinal: None, why }
-        }
-        ProposalError::Stopped => ChangeError::Stopped,
-    }
-}
-
-fn segments(shard: &Shard, after: Option<&str>, limit: usize) -> SegmentPage {
-    let machine = shard.group().machine();
-    let state = machine.borrow();
-    let page = state.page(after, limit.clamp(1, PAGE_ENTRIES_MAX));
-    let segments = page.entries.iter().map(|entry| SegmentStatus {
-        segment: entry.id.to_string(),
-        path: entry.path().as_str().to_owned(),
-        bytes: entry.bytes,
-        root: entry.root.to_string(),
-        sha256: entry.flat().map(|flat| flat.to_string()),
-        origin: entry.origin.0,
-        version: entry.version,
-        here: shard.is_here(entry),
-        labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
-    });
-    SegmentPage { segments: segments.collect(), next: page.next.map(str::to_owned) }
 }
 
 async fn transfer_leader(node: &CoreNode, group: GroupId, to: NodeId) -> Result<(), TransferLeaderError> {

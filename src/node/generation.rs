@@ -2,20 +2,27 @@
 //!
 //! A node that finds a later generation was left behind: what it would still take could never reach the others. It
 //! stops serving at once, and joins that generation when it starts again.
+//!
+//! The node also answers the same questions of other nodes.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::cluster::{Generation, Lineage, Relation, Standing};
-use crate::ids::{GroupId, Nanos, NodeId, Term};
+use crate::cluster::{Generation, Lineage, LogEnd, Relation, Standing};
+use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId, Term};
+use crate::limits::CHUNK_BYTES;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::generation::LeftBehind;
-use crate::node::state::request::Request;
-use crate::offline::generation::ask::{TAKEN, ask, ask_growing, asking_transport};
+use crate::node::state::request::{Request, ask as ask_core};
+use crate::offline::generation::ask::{COPIES, PIECE, TAKEN, ask, ask_growing, asking_transport};
+use crate::offline::generation::taken::{Extent, Taken};
+use crate::offline::growing::StoppedShard;
 use crate::raft::GroupRole;
 use crate::root::generation::{Phase, RootGeneration};
-use crate::transport::{Peer, Transport};
+use crate::shard::Attempt;
+use crate::transport::{Peer, Stream, Transport};
+use crate::types::recovery::LeftBehind;
 use crate::uring::{Core, sleep};
+use crate::wire::{Body, ProposeReply};
 
 /// Interval between two looks.
 const LOOK_INTERVAL: Nanos = Nanos::from_secs(1);
@@ -132,4 +139,54 @@ async fn leave(node: &Rc<CoreNode>, member: NodeId, next: &Generation, lineage: 
         let _stopped_already = core.send(Request::Leave).await;
     }
     seat.waiting.take().into_iter().for_each(|replier| replier.answer(Ok(told)));
+}
+
+/// Answers a node that asks for this node's generation, until its stream ends.
+pub(crate) async fn answer(node: Rc<CoreNode>, stream: Stream) {
+    let (sender, mut receiver) = stream.split();
+    while let Ok(message) = receiver.receive().await {
+        let Ok(Body::Propose(asked)) = message.decode() else { return };
+        if [TAKEN, COPIES].contains(&asked.bytes) {
+            let Some(bytes) = Box::pin(growing(&node, asked.bytes)).await.map(|all| all.encode()) else {
+                return;
+            };
+            for bytes in bytes.chunks(CHUNK_BYTES / 16).chain([&[][..]]) {
+                if sender.send(ProposeReply { id: asked.id, status: PIECE, bytes }).await.is_err() {
+                    return;
+                }
+            }
+            continue;
+        }
+        let mut ends = Vec::new();
+        for core in &node.parts.cores {
+            ends.extend(ask_core(core, Request::LogEnds).await.unwrap_or_default());
+        }
+        let standing =
+            Standing { cluster: node.parts.config.cluster, lineage: node.generation.lineage().clone(), ends };
+        let (status, bytes) = Attempt::Applied(LogIndex(0), standing.encode().to_vec()).encode();
+        if sender.send(ProposeReply { id: asked.id, status, bytes: &bytes }).await.is_err() {
+            return;
+        }
+    }
+}
+
+/// Returns the answer to a question about growing files. The records on the disk have every acknowledged byte.
+async fn growing(node: &CoreNode, question: &[u8]) -> Option<Taken> {
+    if question == TAKEN {
+        return Taken::load(&node.generation.root).await.ok();
+    }
+    let (config, mut copies) = (&node.parts.config, Vec::new());
+    for shard in (0..config.shards).map(ShardId) {
+        let found = StoppedShard::own(config, shard).copies().await.ok()?;
+        copies.extend(found.iter().map(|copy| Extent::of(shard, copy)));
+    }
+    Some(Taken(vec![(config.cluster, copies)]))
+}
+
+/// Returns the last entry of each group on a core.
+pub(crate) fn log_ends(node: &CoreNode) -> Vec<LogEnd> {
+    let end = |group, last: crate::raft::LogPosition| LogEnd { group, term: last.term, index: last.index };
+    let cluster = node.cluster.iter().map(|seat| end(GroupId::CLUSTER, seat.group().figures().last));
+    let shards = node.shards.values().map(|shard| end(shard.id().group(), shard.group().figures().last));
+    cluster.chain(shards).collect()
 }

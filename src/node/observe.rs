@@ -8,10 +8,9 @@ use super::access::{plain_traffic, store_tls_peers};
 use super::one_way::bridge;
 use super::own_problems::{LOST_AFTER, look_for_problems};
 use crate::ids::{GroupId, Nanos, NodeId, ShardId};
-use crate::node::control::cluster_group::ClusterSeat;
 use crate::node::control::placing::waits::{placement_problems, removal_problem};
+use crate::node::shards::place::emptied;
 use crate::node::state::core_node::{CoreNode, Presence};
-use crate::node::state::request::Request;
 use crate::problems::{Problem, ProblemChange};
 use crate::raft::{Group, GroupRole, Machine};
 use crate::shard::Shard;
@@ -163,28 +162,6 @@ fn look_at_members(node: &CoreNode, now: Nanos) {
             *known = new;
         }
     }
-}
-
-/// Warns if this process has created the root of a node that the cluster knew with another one.
-pub(crate) fn tell_refill(node: &CoreNode) {
-    let own = node.parts.config.node;
-    let has_returned = |seat: &ClusterSeat| seat.group().machine().borrow().has_returned(own);
-    if node.is_root_new.get() && node.cluster.as_ref().is_some_and(has_returned) {
-        node.is_root_new.set(false);
-        node.is_emptied.set(true);
-        tracing::warn!("{}", emptied(node));
-        for core in &node.parts.cores {
-            let _too_busy_to_tell = core.try_send(Request::RootWasEmpty);
-        }
-    }
-}
-
-fn emptied(node: &CoreNode) -> String {
-    format!(
-        "the data root {} was empty although the cluster knew this node; the node fetches every segment again. Set \
-         `root_must_exist` in the configuration to refuse a root that is not mounted",
-        node.parts.config.root.display()
-    )
 }
 
 /// Returns whether each member is heard, and since when.

@@ -1,65 +1,49 @@
 //! Opens a core of a node: recovers its shards, begins to listen, and answers requests until the node stops.
 //!
-//! A shard that cannot be opened is left out, and `placing::follow` tries it again. The start fails only for a cause
-//! that concerns the whole node, or if no shard can be opened.
+//! The start fails only for a cause that concerns the whole node, or if no shard can be opened.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::Path;
 use std::rc::Rc;
 use std::sync::Arc;
-
-use futures_util::future::join;
 
 use super::access::remember_tls_peers;
 use super::control::cluster_rpc;
 use super::generation::watch;
-use super::links::{helpers, neighbours, transport};
+use super::links::transport;
 use super::observe::observe;
 use super::sleeping::look_after_sleep;
 use super::trash_keeper::{keep_trash, open_trash};
-use crate::broken::{self, Broken};
 use crate::cluster::Lineage;
-use crate::config::{Direction, NodeConfig, Work};
+use crate::config::NodeConfig;
 use crate::host::capabilities;
 use crate::host::file_owners::FileOwners;
-use crate::ids::ShardId;
-use crate::journal::{LogMark, LogMarkError};
-use crate::manifest::State;
 use crate::node::control::cluster_group::{ClusterSeat, SeatParts};
 use crate::node::control::membership::moved::follow_moves;
-use crate::node::control::membership::reconcile::reconcile_shard;
 use crate::node::control::placing::oversee::oversee_placement;
 use crate::node::control::placing::pins::request_pins;
 use crate::node::dispatch;
-use crate::node::shards::delete::{is_elsewhere, is_here};
 use crate::node::shards::follow::follow_placement;
-use crate::node::shards::place::obey;
+use crate::node::shards::open::{open_shards, release_after_large_start};
+use crate::node::shards::place::confirm_placement;
 use crate::node::state::admission::PeerAdmission;
 use crate::node::state::core_node::{CoreNode, Stopping};
-use crate::node::state::core_parts::{CoreParts, congestion, resolver, shard_times};
+use crate::node::state::core_parts::{CoreParts, congestion};
 use crate::node::state::generation::GenerationSeat;
 use crate::node::state::open_shards::OpenShards;
-use crate::node::state::request::{ClusterRequest, Request};
-use crate::node::state::shard_gates::{ShardGates, confirm_placement};
+use crate::node::state::request::Request;
+use crate::node::state::shard_gates::ShardGates;
 use crate::node::state::test_hooks::Hooks;
-use crate::node::state::unopened::ShardOpenError;
 use crate::offline::generation::join::enter;
-use crate::raft::{Group, GroupOptions, StoredGroup};
 use crate::root::identity::{Identity, IdentityError};
-use crate::root::layout::{beside, folder, group_place, text};
-use crate::segment::{LockedStore, OpenError as StoreError, Ownership, StoreOptions, Trash, take_lock};
-use crate::shard::{Addresses, HealthOptions, Shard, ShardParts};
+use crate::root::layout::text;
+use crate::segment::take_lock;
+use crate::shard::Addresses;
 use crate::transfer::{Helper, ServeLimiter};
-use crate::transport::Transport;
 use crate::types::error::OpenError;
 use crate::types::presence::Presences;
 use crate::types::reply::Replier;
-use crate::uring::{Core, Dir, File, MailReceiver, Notify, Priority, release_freed_memory};
-
-/// Segments of a core from which the memory is released that its start has freed. That is about 40 bytes a segment.
-const LARGE_START_SEGMENTS: u64 = 100_000;
+use crate::uring::{Core, Dir, File, MailReceiver, Notify, Priority};
 
 /// Result of opening a core.
 #[derive(Debug)]
@@ -203,63 +187,6 @@ async fn lock_root(parts: &CoreParts, root: &Dir) -> Result<Option<File>, OpenEr
     lock.map(Some).map_err(|error| OpenError::files(path, error.is_disk_full(), &error))
 }
 
-/// Opens the core's shards at a start, and records those that cannot be opened.
-async fn open_shards(
-    parts: &CoreParts,
-    root: &Dir,
-    (identity, admission): (&Identity, &Rc<PeerAdmission>),
-    shared @ (.., shards): Shared<'_>,
-    hooks: &Hooks,
-) -> Result<(), OpenError> {
-    let (all, mut first) = ((0..parts.config.shards).map(ShardId), None);
-    for id in all.clone().filter(|id| parts.config.core_of(id.group()) == parts.index) {
-        if is_elsewhere(root, id).await {
-            continue;
-        }
-        let begun = Core::current().now();
-        match open_shard(parts, root, id, identity, shared, hooks).await {
-            Ok(shard) => {
-                begin_shard(parts, admission, &shard);
-                shards.gates.admit(&shard, None);
-                shards.insert(parts, shard);
-            }
-            Err(failure) if failure.concerns_node || broken::is(Broken::ShardStopsNode) => {
-                return Err(failure.error);
-            }
-            Err(failure) => {
-                shards.fail(parts, id, &failure, begun);
-                tell_founded(parts, root, id).await;
-                first.get_or_insert(failure.error);
-            }
-        }
-    }
-    // The cores open one after the other, so the last one with a shard knows about all.
-    first.filter(|_| all.clone().all(|id| parts.presences.is_unopened(id))).map_or(Ok(()), Err)
-}
-
-/// Tells the first core that the group of an unopened shard exists, if this node has taken part in it. Changes of the
-/// members and of the level wait until all groups exist.
-async fn tell_founded(parts: &CoreParts, root: &Dir, id: ShardId) {
-    let has_taken_part = match LogMark::load(root, id.group()).await {
-        Ok(mark) => mark.is_some_and(|mark| mark.newest_file > 0 || mark.is_lost),
-        Err(error) => error == LogMarkError::Damaged,
-    };
-    if has_taken_part {
-        let (first, unknown) = (parts.cores[0].clone(), ClusterRequest::Voters(id.group(), BTreeSet::new()));
-        drop(Core::current().spawn(Priority::Urgent, async move {
-            let _node_has_stopped = first.send(Request::Cluster(unknown)).await;
-        }));
-    }
-}
-
-/// Releases the memory that a start with many segments has freed.
-fn release_after_large_start(shards: &OpenShards) {
-    let counts = shards.values().filter_map(|shard| shard.store().last_and_count());
-    if counts.map(|(_, count)| count).sum::<u64>() >= LARGE_START_SEGMENTS {
-        release_freed_memory();
-    }
-}
-
 /// Returns the identity and the generation of the root, both made or changed if that is due. The first core is open
 /// before the others begin, so they find what it has written.
 async fn identify(config: &NodeConfig, root: &Dir, hooks: &Hooks) -> Result<(Identity, Lineage), OpenError> {
@@ -270,207 +197,6 @@ async fn identify(config: &NodeConfig, root: &Dir, hooks: &Hooks) -> Result<(Ide
     });
     let identity = identity.map_err(|error| OpenError::root(&config.root, error.is_disk_full(), &error))?;
     enter(config, root, identity).await
-}
-
-/// Returns the options of the store with a shard's segments.
-fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<StoreOptions, OpenError> {
-    Ok(StoreOptions {
-        private: text(beside(segments))?,
-        segments_root: text(segments)?,
-        ownership: Ownership::Ours,
-        direct: parts.config.transfer.direct,
-        kernel: parts.kernel,
-        boot: parts.boot,
-        gate: parts.gate.clone(),
-        removes_engine_files: parts.removes_deleted,
-        is_owned: |path| crate::tail::is_log_file(path) || crate::segment::is_cut_file(path),
-        looks_first: hooks.looks_first(),
-        may_have_engine: parts.may_have_engine,
-        keeps_replaced: true,
-    })
-}
-
-impl CoreNode {
-    /// Opens a shard while the node runs, unless the pause after a failed attempt still lasts. Returns whether the
-    /// shard is open. A failure is recorded and reported.
-    pub(crate) async fn open_placed(&self, id: ShardId) -> bool {
-        if self.shards.rests(id) {
-            return false;
-        }
-        let begun = Core::current().now();
-        let shard = match Box::pin(self.try_open(id)).await {
-            Ok(shard) => shard,
-            Err(failure) => {
-                self.shards.fail(&self.parts, id, &failure, begun);
-                return false;
-            }
-        };
-        if self.is_stopping() {
-            shard.stop().await;
-            return false;
-        }
-        begin_shard(&self.parts, &self.admission, &shard);
-        let placement = self.admission.placement();
-        self.shards.gates.admit(&shard, placement.as_ref().map(|now| &now.generations));
-        if let Some(placement) = placement {
-            obey(&shard, &placement);
-            if self.shards.is_unopened(id) {
-                self.found_group(&placement, shard.clone());
-            }
-        }
-        self.hooks.opened_shard(&shard);
-        self.shards.insert(&self.parts, shard);
-        true
-    }
-
-    async fn try_open(&self, id: ShardId) -> Result<Shard, ShardOpenError> {
-        let (config, path) = (&self.parts.config, self.parts.config.shard_dir(id));
-        is_here(&self.root, id).await.map_err(OpenError::disk(&path))?;
-        // Only a start creates a directory of `[segments]`. Its disk may be unmounted for a repair now.
-        if !config.segments.contains_key(&id) {
-            let dir = folder(&self.root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
-            folder(&dir, "segments").await.map_err(OpenError::disk(&config.segments_dir(id)))?;
-        }
-        if let Some(trash) = self.trash.as_ref().filter(|_| self.shards.is_unopened(id)) {
-            let above = text(beside(&config.segments_dir(id)))?;
-            trash.load_late(id, &above).await;
-        }
-        let shared = (&self.transport, &self.addresses, &self.desk, self.trash.as_ref(), &*self.shards);
-        self.hooks.opens_shard(id);
-        open_shard(&self.parts, &self.root, id, &self.identity, shared, &self.hooks).await
-    }
-
-    /// Returns the options of the store with a shard's segments.
-    pub(crate) fn store_options(&self, id: ShardId) -> Result<StoreOptions, OpenError> {
-        store_options(&self.parts, &self.parts.config.segments_dir(id), &self.hooks)
-    }
-
-    /// Deletes the segments of a shard that is not open.
-    pub(crate) async fn delete_stored(&self, id: ShardId) -> Result<(), String> {
-        let options = self.store_options(id);
-        let locked = self.hooks.lock_store(options.map_err(|error| error.to_string())?).await;
-        let opened =
-            locked.map_err(|error| error.to_string())?.with_trash(self.trash.as_ref(), id).open().await;
-        let (store, _) = opened.map_err(|error| error.to_string())?;
-        store.expect_all_in_trash().await;
-        while let Some(segment) = store.next_held(None) {
-            store.remove(segment).await.map_err(|error| error.to_string())?;
-        }
-        store.remove_kept().await.map_err(|error| error.to_string())
-    }
-}
-
-/// Connects an open shard with the leases and with the members of the cluster.
-fn begin_shard(parts: &CoreParts, admission: &Rc<PeerAdmission>, shard: &Shard) {
-    let (id, duties) = (shard.id(), Arc::clone(&parts.duties));
-    duties.opened(id);
-    shard.on_fence(Rc::new(move |fence| duties.applied(id, fence)));
-    let (known, own) = (Rc::clone(admission), parts.config.node);
-    shard.serve_holdings(Box::new(move || known.placement().is_some_and(|now| now.refuses_changes(own, id))));
-    let reconciling = reconcile_shard(shard.clone(), Rc::clone(admission), parts.cores[0].clone());
-    shard.spawn_call(reconciling);
-}
-
-/// Parts of a core that all of its shards use.
-type Shared<'a> = (&'a Transport, &'a Addresses, &'a Rc<ServeLimiter>, Option<&'a Trash>, &'a OpenShards);
-
-/// Opens one shard. After a failure, no task runs and no file is open.
-async fn open_shard(
-    parts: &CoreParts,
-    root: &Dir,
-    id: ShardId,
-    identity: &Identity,
-    (transport, addresses, desk, trash, shards): Shared<'_>,
-    hooks: &Hooks,
-) -> Result<Shard, ShardOpenError> {
-    let config = &parts.config;
-    let path = config.shard_dir(id);
-    let dir = folder(root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
-    let transport = shards.gates.transport(transport, id).await.map_err(OpenError::disk(&config.root))?;
-    let locked = lock_store(parts, id, hooks).await?;
-    // `ringway rejoin` renames this folder under the store's lock.
-    let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;
-    let replica = (id.group(), config.node, transport.incarnation());
-    let reading = StoredGroup::read(Some(root.clone()), &raft, replica, Some(parts.gate.clone()));
-    let (opened, stored) = Box::pin(join(locked.with_trash(trash, id).open(), reading)).await;
-    let (store, recovery) = opened.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
-    if let Some(cut) = &recovery.inventory_cut {
-        tracing::warn!(shard = %id, %cut, "the inventory is damaged; what it lost is hashed again");
-    }
-    tracing::debug!(shard = %id, ?recovery, "the shard's files are recovered");
-    store.give_files_to(parts.owners.of(id));
-    let opened = Shard::open(ShardParts {
-        id,
-        node: config.node,
-        incarnation: identity.incarnation,
-        store: Rc::new(store),
-        transport: transport.clone(),
-        addresses: Rc::clone(addresses),
-        desk: Rc::clone(desk),
-        journal: dir,
-        gate: parts.gate.clone(),
-        spread: config.transfer.spread,
-        delete_grace: config.transfer.delete_grace,
-        helpers: helpers(parts),
-        neighbours: neighbours(parts, id),
-        resolver: parts.resolver.clone(),
-        pacer: parts.limits.pacer(id, Direction::Receive),
-        serving: parts.limits.pacer(id, Direction::Serve),
-        health: HealthOptions {
-            period: parts.scrub_period,
-            pace: parts.limits.pacer(id, Direction::Serve).of(Work::Scrub),
-            own_data: parts.own_data.clone(),
-        },
-        derive_page: hooks.derive_page(),
-        problems: parts.problems.clone(),
-    });
-    let shard = opened.await.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
-    let options = GroupOptions {
-        group: id.group(),
-        node: config.node,
-        root: Some(root.clone()),
-        dir: raft,
-        gate: Some(parts.gate.clone()),
-        transport: transport.clone(),
-        resolve: Some(resolver(addresses)),
-        hook: Some(hooks.on_apply(id, shard.hook())),
-        config: hooks.group_config(&shard_times(config)),
-    };
-    shards.return_pins(&shard);
-    let stored = stored.map_err(OpenError::group(&path))?;
-    start_shard(&shard, (options, stored), &path).await?;
-    Ok(shard)
-}
-
-async fn lock_store(parts: &CoreParts, id: ShardId, hooks: &Hooks) -> Result<LockedStore, ShardOpenError> {
-    let options = store_options(parts, &parts.config.segments_dir(id), hooks)?;
-    hooks.lock_store(options).await.map_err(|why| {
-        let error = OpenError::files(&parts.config.shard_dir(id), why.is_disk_full(), &why);
-        match why {
-            StoreError::Locked { .. } | StoreError::TwoFileSystems { .. } => {
-                ShardOpenError { error, concerns_node: true }
-            }
-            StoreError::Disk(_) => error.into(),
-        }
-    })
-}
-
-/// Opens a shard's group and starts the shard. After a failure, both are stopped.
-async fn start_shard(
-    shard: &Shard,
-    (options, stored): (GroupOptions<State>, StoredGroup<State>),
-    path: &Path,
-) -> Result<(), OpenError> {
-    let error = match Group::open_stored(options, stored).await {
-        Ok(group) => {
-            let Err(error) = shard.start(group.clone()).await else { return Ok(()) };
-            let _failed_already = Box::pin(group.shut_down()).await;
-            OpenError::files(path, error.is_disk_full(), &error)
-        }
-        Err(error) => OpenError::group(path)(error),
-    };
-    Box::pin(shard.close()).await;
-    Err(error)
 }
 
 fn seat_parts<'a>(node: &'a CoreNode, root: &'a Dir, hooks: &Hooks) -> SeatParts<'a> {

@@ -9,7 +9,7 @@ use crate::host::digests::kernel;
 use crate::ids::{LogIndex, NodeId, ShardId};
 use crate::journal::replace;
 use crate::limits::TAIL_SLOT_BYTES;
-use crate::root::layout::{beside, folder};
+use crate::root::layout::{beside, folder, read_whole};
 use crate::segment::{PRIVATE_FOLDER, TAILS_FOLDER, copy_start, quarantine_appends};
 use crate::tail::{History, Listing, TailRecord};
 use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
@@ -226,17 +226,6 @@ impl StoppedCopy {
 
 fn data(name: &str) -> String {
     format!("{name}.data")
-}
-
-/// Reads a small file as a whole. Returns `None` if there is none.
-pub(crate) async fn read_whole(dir: &Dir, name: &str) -> Result<Option<Vec<u8>>, Errno> {
-    let file = match dir.open(name, OpenOptions::default()).await {
-        Err(Errno::NOT_FOUND) => return Ok(None),
-        file => file?,
-    };
-    let bytes = usize::try_from(file.stat().await?.bytes).map_err(|_| Errno::INVALID)?;
-    let (count, buffer) = file.read_at(Buffer::heap(bytes.max(1)), 0..bytes, 0).await;
-    Ok(Some(buffer.memory()[..count?].to_vec()))
 }
 
 async fn read_record(tails: &Dir, name: &str) -> Result<Option<TailRecord>, Errno> {

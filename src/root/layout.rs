@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use crate::config::NodeConfig;
 use crate::ids::GroupId;
 use crate::types::error::OpenError;
-use crate::uring::{Dir, Errno};
+use crate::uring::{Buffer, Dir, Errno, OpenOptions};
 
 /// Returns the parent of the folder that holds a group's log and snapshots, and the name of that folder.
 pub(crate) fn group_place(config: &NodeConfig, group: GroupId) -> (PathBuf, &'static str) {
@@ -31,6 +31,17 @@ pub(crate) async fn folder(above: &Dir, name: &str) -> Result<Dir, Errno> {
     let dir = above.make_dir(name).await?;
     above.sync().await?;
     Ok(dir)
+}
+
+/// Reads a small file as a whole. Returns `None` if there is none.
+pub(crate) async fn read_whole(dir: &Dir, name: &str) -> Result<Option<Vec<u8>>, Errno> {
+    let file = match dir.open(name, OpenOptions::default()).await {
+        Err(Errno::NOT_FOUND) => return Ok(None),
+        file => file?,
+    };
+    let bytes = usize::try_from(file.stat().await?.bytes).map_err(|_| Errno::INVALID)?;
+    let (count, buffer) = file.read_at(Buffer::heap(bytes.max(1)), 0..bytes, 0).await;
+    Ok(Some(buffer.memory()[..count?].to_vec()))
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
+use super::layout::read_whole;
 use crate::ids::{ClusterId, LogIndex, ShardId};
 use crate::journal::replace;
-use crate::offline::growing::read_whole;
 use crate::uring::{Dir, Errno};
 use crate::wire::{Reader, Writer};
 

@@ -7,6 +7,7 @@ use super::placement::Holders;
 use super::reply::NoAnswer;
 use crate::ids::{Digest, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
+use crate::segment::{ATTRIBUTES_LABEL, Attributes};
 
 pub use crate::journal::{Change, NewSegment};
 pub use crate::shard::{Committed, Condition, Durability};
@@ -37,6 +38,42 @@ impl ChangeOptions {
 impl Default for ChangeOptions {
     fn default() -> Self {
         Self { durability: Durability::Committed, timeout: PROPOSE_TIMEOUT }
+    }
+}
+
+impl From<Durability> for ChangeOptions {
+    fn from(durability: Durability) -> Self {
+        Self::durable(durability)
+    }
+}
+
+impl NewSegment {
+    /// Returns this file with a label, by which the engine finds the segment.
+    #[must_use]
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        self.labels.push((name.into(), value.into()));
+        self
+    }
+
+    /// Returns this file with the permissions and the modification time, in nanoseconds since 1970, that its copies
+    /// get. Only the bits 0o777 of the mode count, and the owner can always read a copy. Both values are stored as the
+    /// label `ringway.file`. Without them, a copy has mode 0600 and the time of its arrival.
+    #[must_use]
+    pub fn with_attributes(mut self, mode: u32, modified: i128) -> Self {
+        self.labels.retain(|(name, _)| name != ATTRIBUTES_LABEL);
+        self.label(ATTRIBUTES_LABEL, Attributes { mode: mode & 0o777, modified }.to_string())
+    }
+}
+
+impl From<&str> for NewSegment {
+    fn from(path: &str) -> Self {
+        Self::at(path)
+    }
+}
+
+impl From<String> for NewSegment {
+    fn from(path: String) -> Self {
+        Self::at(path)
     }
 }
 

@@ -94,3 +94,30 @@ pub(crate) enum After {
     Path(String),
     Id(SegmentId),
 }
+
+/// Reference to a segment.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum SegmentRef {
+    /// Id of the segment.
+    Id(SegmentId),
+    /// Path of the segment. It refers to the path's latest content.
+    Path(String),
+}
+
+impl From<&str> for SegmentRef {
+    fn from(path: &str) -> Self {
+        Self::Path(path.to_owned())
+    }
+}
+
+impl From<String> for SegmentRef {
+    fn from(path: String) -> Self {
+        Self::Path(path)
+    }
+}
+
+impl From<SegmentId> for SegmentRef {
+    fn from(id: SegmentId) -> Self {
+        Self::Id(id)
+    }
+}

@@ -18,6 +18,4 @@ pub(crate) mod reply;
 pub(crate) mod status;
 pub(crate) mod status_counters;
 pub(crate) mod sync;
-mod tail;
 pub(crate) mod trash;
-pub(crate) mod view_error;

@@ -9,10 +9,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::change::ChangeError;
 use super::checkpoint::CheckpointError;
-use super::error::{EventsError, LocateError, WaitError};
+use super::error::{EventsError, LocateError, ViewError, WaitError};
 use super::log::LogError;
 use super::reply::NoAnswer;
-use super::view_error::ViewError;
 use crate::cluster::Holders;
 use crate::ids::{LogIndex, ShardId};
 use crate::shard::{EnqueueError, FollowError, SyncError, TailError};

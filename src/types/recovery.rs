@@ -1,11 +1,10 @@
-//! Options, report and errors of the recovery of one shard.
+//! Options, report and errors of the recovery of one shard, and the notice that a recovery has left a node behind.
 
 use std::fmt;
 
 use super::duties::DutyError;
 use super::reply::NoAnswer;
 use crate::ids::{NodeId, ShardId};
-use crate::offline::generation::recover_error::list;
 
 /// Options of [`Engine::recover_shard`](crate::engine::Engine::recover_shard). The default changes nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
@@ -159,3 +158,19 @@ impl fmt::Display for ShardRecoveryError {
 }
 
 impl std::error::Error for ShardRecoveryError {}
+
+pub(crate) fn list(nodes: &[NodeId]) -> String {
+    let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();
+    format!("{} {}", if nodes.len() == 1 { "node" } else { "nodes" }, nodes.join(", "))
+}
+
+/// The cluster was recovered without this node, which has stopped serving. The node joins the cluster when it is opened
+/// again.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[non_exhaustive]
+pub struct LeftBehind {
+    /// Number of the cluster's present generation.
+    pub generation: u32,
+    /// Node on which the cluster was recovered.
+    pub node: NodeId,
+}

@@ -11,7 +11,7 @@ use std::time::Duration;
 use super::active::ActiveFiles;
 use super::capture::Capture;
 use super::lease::{Lease, Over};
-use crate::handles::engine::Shard;
+use crate::handles::shard::Shard;
 use crate::ids::Nanos;
 use crate::node::state::request::{CheckpointRequest, ShardRequest};
 use crate::types::change::{ChangeOptions, Committed};

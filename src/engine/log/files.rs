@@ -3,8 +3,7 @@
 use std::collections::BTreeMap;
 use std::future::Future;
 
-use crate::cluster::Holders;
-use crate::handles::engine::Shard;
+use crate::handles::shard::Shard;
 use crate::ids::Nanos;
 use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::{SafePath, State};
@@ -15,9 +14,6 @@ use crate::types::change::{Change, ChangeOptions};
 use crate::types::log::LogError;
 use crate::types::reply::{Replier, Reply};
 use crate::uring::Core;
-
-/// Work of a log for the shard's core. The argument is the shard, or the nodes that hold it instead.
-pub(crate) type LogWork = Box<dyn FnOnce(Result<shard::Shard, Holders>) + Send>;
 
 /// Number of the file that fences the writers of a log without a growing file. This file never has records.
 pub(super) const ANCHOR: u64 = 0;

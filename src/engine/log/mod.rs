@@ -14,6 +14,5 @@ mod reader;
 mod rotate;
 mod writer;
 
-pub(crate) use files::LogWork;
 pub use reader::LogReader;
 pub use writer::Log;

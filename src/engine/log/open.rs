@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use super::files::{ANCHOR, Files, left};
 use super::rotate::{check, spawn_rotation, spawn_seal};
 use super::writer::Log;
-use crate::handles::engine::Shard;
+use crate::handles::shard::Shard;
 use crate::handles::tail::Tail;
 use crate::ids::Nanos;
 use crate::shard::{self, CheckedLog, TailError, TailOptions};

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use super::files::{ANCHOR, Files, gave_up, left};
-use crate::handles::engine::Shard;
+use crate::handles::shard::Shard;
 use crate::ids::Nanos;
 use crate::shard::{self, FollowError, FollowRequest, LogUnchecked};
 use crate::tail::{LOG_HEADER_BYTES, Records, RecordsStop, TailPlace, first_log_record};

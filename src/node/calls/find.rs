@@ -1,5 +1,6 @@
 //! Answers look-ups in the manifest of a shard, and in the versions that views hold.
 
+use std::path::PathBuf;
 use std::rc::Rc;
 use std::sync::Arc;
 
@@ -7,15 +8,43 @@ use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
-use crate::node::state::request::{Located, SegmentRef, VersionWithEnds, ViewRequest, Wanted};
+use crate::node::state::request::ViewRequest;
+use crate::segment::Identity;
 use crate::shard::{HeldVersion, Shard, SyncError, TailError, VersionPage};
-use crate::types::error::LocateError;
-use crate::types::lookup::{After, FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
-use crate::types::view_error::ViewError;
+use crate::types::change::ChangeError;
+use crate::types::error::{LocateError, ViewError};
+use crate::types::lookup::{After, FindCursor, FoundSegments, SegmentFilter, SegmentInfo, SegmentRef};
+use crate::types::status::{SegmentPage, SegmentStatus};
 use crate::uring::Core;
 
 /// Time after which a caller should ask again for a segment that is not here yet.
 pub(crate) const RETRY_AFTER_MILLIS: u64 = 500;
+
+/// Location of a segment's verified file.
+#[derive(Debug)]
+pub(crate) struct Located {
+    pub(crate) id: SegmentId,
+    pub(crate) path: String,
+    pub(crate) bytes: u64,
+    /// Paths at which the file may exist, the best one first.
+    pub(crate) places: Vec<PathBuf>,
+    /// Identity of the file when it was verified. `None` if only Ringway writes to the file's folder.
+    pub(crate) identity: Option<Identity>,
+}
+
+/// Version that a new view is to have.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Wanted {
+    /// A complete version from this log index on.
+    Complete(LogIndex),
+    /// A version from this log index on, which may lack stuck files.
+    Partial(LogIndex),
+    /// A version from the leader's commit index on, which may lack stuck files.
+    CurrentPartial,
+}
+
+/// Version for a backup, the paths of its growing files, and their ends.
+pub(crate) type VersionWithEnds = (Arc<HeldVersion>, Vec<String>, Vec<crate::shard::GrowingEnd>);
 
 /// Returns a page of the segments that a filter selects.
 pub(crate) fn find(shard: &Shard, filter: &SegmentFilter, after: Option<FindCursor>) -> FoundSegments {
@@ -175,4 +204,37 @@ pub(crate) async fn chunks(shard: &Shard, which: &SegmentRef) -> Result<SegmentC
     let list = shard.store().chunk_list(id).await;
     let list = list.map_err(|error| LocateError::File { why: error.to_string() })?;
     Ok(SegmentChunks::new(id, list))
+}
+
+pub(crate) async fn are_registered(
+    shard: &Shard,
+    paths: &[String],
+    within: Nanos,
+) -> Result<Vec<bool>, ChangeError> {
+    match shard.due(Core::current().now().plus(within)).await {
+        Ok(_) => {}
+        Err(SyncError::Stopped) => return Err(ChangeError::Stopped),
+        Err(_) => return Err(ChangeError::NoLeader { last: shard.group().leader() }),
+    }
+    let machine = shard.group().machine();
+    let state = machine.borrow();
+    Ok(paths.iter().map(|path| state.by_path(path).is_some()).collect())
+}
+
+pub(crate) fn segments(shard: &Shard, after: Option<&str>, limit: usize) -> SegmentPage {
+    let machine = shard.group().machine();
+    let state = machine.borrow();
+    let page = state.page(after, limit.clamp(1, PAGE_ENTRIES_MAX));
+    let segments = page.entries.iter().map(|entry| SegmentStatus {
+        segment: entry.id.to_string(),
+        path: entry.path().as_str().to_owned(),
+        bytes: entry.bytes,
+        root: entry.root.to_string(),
+        sha256: entry.flat().map(|flat| flat.to_string()),
+        origin: entry.origin.0,
+        version: entry.version,
+        here: shard.is_here(entry),
+        labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
+    });
+    SegmentPage { segments: segments.collect(), next: page.next.map(str::to_owned) }
 }

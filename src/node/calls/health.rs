@@ -1,13 +1,14 @@
 //! Answers the requests about a shard's health, and those that bring a segment before it is opened.
 
-use super::find::{RETRY_AFTER_MILLIS, locate};
+use super::find::{Located, RETRY_AFTER_MILLIS, locate};
 use crate::ids::Nanos;
 use crate::journal::Facts;
-use crate::node::state::request::{HealthRequest, Located, SegmentRef};
+use crate::node::state::request::HealthRequest;
 use crate::segment::Identity;
 use crate::shard::Shard;
 use crate::types::error::LocateError;
 use crate::types::health::{DamagedSegment, ScrubReport, ShardHealth};
+use crate::types::lookup::SegmentRef;
 use crate::uring::{Core, deadline};
 
 pub(crate) async fn answer_health(shard: &Shard, request: HealthRequest) {

@@ -2,7 +2,8 @@
 
 pub(super) mod change;
 mod elsewhere;
-pub(super) mod find;
+pub(super) mod events;
+pub(crate) mod find;
 pub(super) mod health;
 pub(crate) mod tail;
 pub(crate) mod trash;

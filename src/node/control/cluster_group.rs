@@ -12,12 +12,13 @@ use crate::cluster::{
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::node::control::duties::keeper::{DutyKeeper, KeeperParts};
+use crate::node::control::duties::keeper::KeeperParts;
 use crate::node::control::membership::founding::name_founding;
 use crate::node::control::membership::reconcile::reconcile_cluster;
 use crate::node::control::placing::lead::lead_placement;
 use crate::node::state::admission::PeerAdmission;
 use crate::node::state::core_parts::{CoreParts, resolver};
+use crate::node::state::duty_keeper::DutyKeeper;
 use crate::node::state::facts::FactsHeard;
 use crate::node::state::level_keeper::LevelKeeper;
 use crate::node::state::placement::Placement;

@@ -10,10 +10,10 @@
 
 pub(super) mod cluster_group;
 pub(super) mod cluster_rpc;
-pub(crate) mod duties;
+pub(super) mod duties;
 pub(super) mod level;
-pub(super) mod membership;
+pub(crate) mod membership;
 pub(super) mod placing;
 mod question;
-pub(super) mod recovery;
-mod serve;
+pub(crate) mod recovery;
+pub(super) mod serve;

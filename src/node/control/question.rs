@@ -7,10 +7,12 @@ use rkyv::{Archive, Deserialize, Serialize};
 
 use super::cluster_rpc::NoOutcome;
 use crate::cluster::{
-    ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Outcome, Way,
+    Capability, ClusterState, CommandV5, CommandV6, CommandV11, LeaseChange, LeaseCommand, LeaseId, Outcome,
+    Way,
 };
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::limits::PROPOSE_TIMEOUT;
+use crate::node::state::duty_keeper::Verdict;
 use crate::raft::{CallError, CommandBytes, CommandFormat, Group, GroupRole, Member};
 use crate::shard::Attempt;
 use crate::types::duties::GroupReport;
@@ -21,6 +23,10 @@ use crate::wire::{DecodeError, ProposeReply, ValueBytes, decode_value, encode_va
 const RETRY: Nanos = Nanos::from_millis(50);
 /// Time-out of one answer of a leader.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
+
+/// Capabilities in the order of their numbers in `Question::Request`.
+pub(super) const CAPABILITIES: [Capability; 4] =
+    [Capability::Ingest, Capability::Query, Capability::Compact, Capability::Coordinate];
 
 /// Question to a member.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
@@ -69,18 +75,6 @@ pub(crate) struct MemberReport {
     pub(crate) stats: [u64; 8],
     pub(crate) groups: Vec<GroupReport>,
     pub(crate) verdicts: Vec<Verdict>,
-}
-
-/// Judgement of a leader about a member.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Archive, Serialize, Deserialize)]
-pub(crate) struct Verdict {
-    pub(crate) node: u64,
-    /// 0 unknown, 1 healthy, 2 unhealthy, 3 dead.
-    pub(crate) health: u8,
-    /// Time since the health last changed.
-    pub(crate) since_millis: u64,
-    /// Time since the member last answered.
-    pub(crate) silent_millis: u64,
 }
 
 impl Question {

@@ -1,67 +1,25 @@
 //! Answers the questions of other members, and passes the requests of their engines on to this node's engine.
 
-use std::cell::{Cell, RefCell};
-use std::collections::VecDeque;
-
 use super::duties::problems;
-use super::question::{MemberReport, Question, commit, commit_as};
+use super::question::{CAPABILITIES, MemberReport, Question, commit, commit_as};
 use crate::cluster::{Capability, Level};
 use crate::ids::{GroupId, Nanos, NodeId};
 use crate::node::calls::trash::TrashRequest;
-use crate::node::control::duties::keeper::DutyKeeper;
 use crate::node::control::placing::question::answer_placing;
 use crate::node::control::placing::survey::answer_about_copy;
 use crate::node::control::recovery::survey::answer_survey;
+use crate::node::state::core_node::CoreNode;
+use crate::node::state::duty_keeper::{DutyKeeper, RequestQueue};
 use crate::node::state::request::{Request, ask};
 use crate::raft::CommandFormat;
+use crate::shard::Shard;
 use crate::types::duties::{EngineRequest, GroupReport};
 use crate::types::reply::{NoAnswer, Replier, reply};
 use crate::uring::timeout;
 use crate::wire::encode_value;
 
-/// Requests of other nodes that wait for this node's engine.
-const REQUESTS_MAX: usize = 1024;
 /// Longest time for which a request of another node waits for the answer of this node's engine.
 const ENGINE_TIMEOUT: Nanos = Nanos::from_secs(60);
-
-/// Requests that wait for the engine or for the program around it, and calls of those that wait for requests.
-#[derive(Default)]
-pub(crate) struct RequestQueue {
-    requests: RefCell<VecDeque<EngineRequest>>,
-    consumers: RefCell<VecDeque<Replier<Result<EngineRequest, NoAnswer>>>>,
-    /// Whether the engine has ever asked for a request.
-    is_served: Cell<bool>,
-}
-
-impl RequestQueue {
-    fn push(&self, request: EngineRequest) -> Result<(), String> {
-        if !self.is_served.get() {
-            return Err("the engine of this node serves no requests".to_owned());
-        }
-        self.consumers.borrow_mut().retain(|consumer| !consumer.is_abandoned());
-        if let Some(consumer) = self.consumers.borrow_mut().pop_front() {
-            consumer.answer(Ok(request));
-            return Ok(());
-        }
-        if self.requests.borrow().len() >= REQUESTS_MAX {
-            return Err("the engine of this node is busy".to_owned());
-        }
-        self.requests.borrow_mut().push_back(request);
-        Ok(())
-    }
-
-    fn take(&self, consumer: Replier<Result<EngineRequest, NoAnswer>>) {
-        self.is_served.set(true);
-        self.consumers.borrow_mut().retain(|consumer| !consumer.is_abandoned());
-        if consumer.is_abandoned() {
-            return;
-        }
-        match self.requests.borrow_mut().pop_front() {
-            Some(request) => consumer.answer(Ok(request)),
-            None => self.consumers.borrow_mut().push_back(consumer),
-        }
-    }
-}
 
 /// Queues a request, and waits for its answer.
 async fn answered(
@@ -74,10 +32,6 @@ async fn answered(
     let answered = timeout(ENGINE_TIMEOUT, answered).await.map_err(|error| error.to_string())?;
     answered.map_err(|_| "the engine of this node has refused the request".to_owned())
 }
-
-/// Capabilities in the order of their numbers in `Question::Request`.
-pub(super) const CAPABILITIES: [Capability; 4] =
-    [Capability::Ingest, Capability::Query, Capability::Compact, Capability::Coordinate];
 
 impl DutyKeeper {
     /// Answers the question of a member.
@@ -163,4 +117,15 @@ impl DutyKeeper {
             verdicts: self.verdicts.borrow().clone(),
         }
     }
+}
+
+/// Returns the state of the shards' groups on this core.
+pub(crate) fn groups(node: &CoreNode) -> Vec<GroupReport> {
+    let group = |shard: Shard| {
+        let marks = shard.watermarks();
+        let leads = shard.group().live_leader() == Some(node.parts.config.node);
+        let (committed, installed) = (marks.committed.0, marks.installed.0);
+        GroupReport { group: shard.id().group().0, leads, committed, installed }
+    };
+    node.shards.values().map(group).collect()
 }

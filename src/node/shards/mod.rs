@@ -4,7 +4,8 @@
 //! that are placed on this node, and lets `delete` remove the others. `switch` brings the files of a recovered shard
 //! into its latest generation.
 
-pub(super) mod delete;
+mod delete;
 pub(super) mod follow;
+pub(super) mod open;
 pub(super) mod place;
 mod switch;

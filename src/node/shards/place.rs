@@ -1,16 +1,27 @@
 //! Applies the placement that the cluster has agreed on to a core.
 
 use std::collections::BTreeMap;
+use std::rc::Rc;
 use std::sync::Arc;
 
 use crate::cluster::Level;
-use crate::ids::NodeId;
-use crate::node::observe::tell_refill;
+use crate::ids::{Nanos, NodeId};
+use crate::node::control::cluster_group::ClusterSeat;
+use crate::node::control::membership::reconcile::confirmed;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::placement::Placement;
+use crate::node::state::request::Request;
+use crate::problems::{Problem, ProblemKind};
 use crate::raft::Member;
+use crate::root::shard_generation::{self, PLACED};
 use crate::shard::Shard;
-use crate::uring::{Core, Priority};
+use crate::uring::{Core, Priority, sleep, timeout};
+
+/// Pause between two attempts to have the placement confirmed.
+const RETRY: Nanos = Nanos::from_millis(25);
+
+/// Longest interval between two comparisons of the root's marker with the placement.
+const LOOK_INTERVAL: Nanos = Nanos::from_secs(5);
 
 impl CoreNode {
     /// Applies a new placement: updates addresses, closes connections of peers that are no longer admitted, and founds
@@ -67,4 +78,66 @@ pub(crate) fn obey(shard: &Shard, placement: &Placement) {
     shard.has_level(placement.level);
     shard.demand_fence(placement.fence_of(shard.id()));
     shard.takes_members_only(!placement.replicas.is_empty());
+}
+
+/// Warns if this process has created the root of a node that the cluster knew with another one.
+pub(crate) fn tell_refill(node: &CoreNode) {
+    let own = node.parts.config.node;
+    let has_returned = |seat: &ClusterSeat| seat.group().machine().borrow().has_returned(own);
+    if node.is_root_new.get() && node.cluster.as_ref().is_some_and(has_returned) {
+        node.is_root_new.set(false);
+        node.is_emptied.set(true);
+        tracing::warn!("{}", emptied(node));
+        for core in &node.parts.cores {
+            let _too_busy_to_tell = core.try_send(Request::RootWasEmpty);
+        }
+    }
+}
+
+pub(crate) fn emptied(node: &CoreNode) -> String {
+    format!(
+        "the data root {} was empty although the cluster knew this node; the node fetches every segment again. Set \
+         `root_must_exist` in the configuration to refuse a root that is not mounted",
+        node.parts.config.root.display()
+    )
+}
+
+/// Has the placement confirmed once. On core 0, it then keeps the marker by which the next start knows that it must.
+pub(crate) async fn confirm_placement(node: Rc<CoreNode>) {
+    let gates = &node.shards.gates;
+    let reporter = node.parts.problems.reporter();
+    if gates.confirmed.borrow().is_none() {
+        let message = "the shards take no changes until the cluster's leader has confirmed the placement, because a \
+                       shard may have been recovered without this node";
+        let problem =
+            Problem::new(ProblemKind::PlacementUnconfirmed, message, "start the cluster's other nodes");
+        reporter.set((node.parts.index == 0).then_some(problem));
+    }
+    while gates.confirmed.borrow().is_none() && !node.is_stopping() {
+        match confirmed(&node.parts.cores[0]).await {
+            Some(now) => drop(gates.confirmed.replace(Some(now.generations.clone()))),
+            None => sleep(RETRY).await,
+        }
+    }
+    reporter.clear();
+    let known = node.admission.placement();
+    node.shards.values().for_each(|shard| gates.admit(&shard, known.as_ref().map(|now| &now.generations)));
+    let mut is_marked = node.root.stat_name(PLACED).await.is_ok();
+    while node.parts.index == 0 && !node.is_stopping() {
+        let changed = node.placed.notified();
+        let is_placed =
+            node.admission.placement().map(|now| now.level >= Level::SHARDS && !now.replicas.is_empty());
+        if let Some(is_placed) = is_placed.filter(|is_placed| *is_placed != is_marked) {
+            let done = match is_placed {
+                true => shard_generation::write(&node.root, PLACED, Vec::new()).await,
+                false => node.root.remove(PLACED).await.map(drop),
+            };
+            is_marked = if done.is_ok() { is_placed } else { is_marked };
+            reporter.set(done.err().map(|errno| {
+                let message = format!("cannot change the file `{PLACED}` in the data root: {errno}");
+                Problem::new(ProblemKind::RecordUnwritable, message, "repair the disk; the node tries again")
+            }));
+        }
+        let _either = timeout(LOOK_INTERVAL, changed).await;
+    }
 }

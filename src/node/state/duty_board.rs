@@ -6,6 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use zeroize::Zeroizing;
 
 use super::placing_board::PlacingBoard;
+use super::section::Section;
 use crate::auth::{Secret, SecretSet};
 use crate::broken::{self, Broken};
 use crate::cluster::{
@@ -14,7 +15,6 @@ use crate::cluster::{
 };
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::manifest::Fence;
-use crate::node::control::duties::sections::Section;
 use crate::types::duties::EngineStats;
 use crate::uring::boot_time;
 

@@ -6,19 +6,9 @@ use std::collections::BTreeMap;
 use crate::cluster::Lineage;
 use crate::ids::NodeId;
 use crate::problems::{Problem, ProblemKind};
+use crate::types::recovery::LeftBehind;
 use crate::types::reply::{NoAnswer, Replier};
 use crate::uring::Dir;
-
-/// The cluster was recovered without this node, which has stopped serving. The node joins the cluster when it is opened
-/// again.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-#[non_exhaustive]
-pub struct LeftBehind {
-    /// Number of the cluster's present generation.
-    pub generation: u32,
-    /// Node on which the cluster was recovered.
-    pub node: NodeId,
-}
 
 /// Generation of a node, and what it knows of others'.
 pub(crate) struct GenerationSeat {

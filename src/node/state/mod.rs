@@ -8,16 +8,18 @@
 
 pub(super) mod absent;
 pub(super) mod admission;
-pub(crate) mod core_node;
+pub(super) mod core_node;
 pub(crate) mod core_parts;
 pub(crate) mod duty_board;
+pub(super) mod duty_keeper;
 pub(super) mod facts;
-pub(crate) mod generation;
+pub(super) mod generation;
 pub(super) mod level_keeper;
 pub(super) mod open_shards;
 pub(super) mod placement;
 mod placing_board;
 pub(crate) mod request;
+pub(crate) mod section;
 pub(super) mod shard_gates;
 pub(crate) mod test_hooks;
 pub(super) mod unopened;

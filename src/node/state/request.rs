@@ -2,29 +2,29 @@
 
 use std::collections::BTreeSet;
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
-use super::generation::LeftBehind;
 use super::placement::{Moved, Placement};
-use crate::cluster::{Capability, LogEnd, ReplicaChange};
-use crate::config::Rates;
-use crate::engine::log::LogWork;
+use crate::auth::SecretSet;
+use crate::cluster::{Capability, Holders, LogEnd, ReplicaChange};
+use crate::config::{ConnectionTimeouts, Rates};
 use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{ClusterId, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::journal::Facts;
+use crate::node::calls::find::{Located, VersionWithEnds, Wanted};
 use crate::node::calls::tail::TailRequest;
 use crate::node::calls::trash::TrashRequest;
+use crate::node::control::membership::change_members::MemberChange;
 use crate::node::control::placing::leaders::Offer;
 use crate::node::control::placing::question::{MemberShard, PlacingAnswer, PlacingQuestion};
 use crate::node::status_gather::StatusAggregator;
-use crate::segment::Identity;
 use crate::shard::{
-    Captured, CheckpointPlace, CopyQuestion, CopyVerdict, Event, EventCursor, HeldVersion, MissingFiles, Pin,
+    self, Captured, CheckpointPlace, CopyQuestion, CopyVerdict, Event, EventCursor, HeldVersion,
+    MissingFiles, Pin,
 };
 use crate::transfer::{ContentLookup, HelpRequest};
 use crate::transport::HandOver;
-use crate::types::access::AccessRequest;
+use crate::types::access::AccessStatus;
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition};
 use crate::types::checkpoint::CheckpointError;
 use crate::types::copies::{CopyReport, RemovalOptions};
@@ -32,17 +32,17 @@ use crate::types::duties::{
     ClusterEvent, ClusterReport, DutyChange, DutyError, EngineRequest, GroupReport, SendError,
 };
 use crate::types::error::{
-    BootstrapError, EventsError, LocateError, RatesError, TransferLeaderError, WaitError,
+    BootstrapError, EventsError, LocateError, RatesError, TransferLeaderError, ViewError, WaitError,
 };
 use crate::types::health::{ScrubReport, ShardHealth};
-use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter};
-use crate::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
+use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
+use crate::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError};
 use crate::types::placement::{PlacementChange, PlacementReport};
+use crate::types::recovery::LeftBehind;
 use crate::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
 use crate::types::reply::{NoAnswer, Replier, Reply, reply};
 use crate::types::status::SegmentPage;
 use crate::types::sync::{SyncError, Synced};
-use crate::types::view_error::ViewError;
 use crate::uring::{MailSender, SendError as MailError};
 
 /// Request to one core.
@@ -170,22 +170,8 @@ pub(crate) enum HealthRequest {
     RestoreMissing(Vec<String>, Nanos, Replier<Result<MissingFiles, LocateError>>),
 }
 
-/// Version that a new view is to have.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Wanted {
-    /// A complete version from this log index on.
-    Complete(LogIndex),
-    /// A version from this log index on, which may lack stuck files.
-    Partial(LogIndex),
-    /// A version from the leader's commit index on, which may lack stuck files.
-    CurrentPartial,
-}
-
 /// Paths of the growing files, and the version of a new view.
 type Held = (Vec<String>, Arc<HeldVersion>);
-
-/// Version for a backup, the paths of its growing files, and their ends.
-pub(crate) type VersionWithEnds = (Arc<HeldVersion>, Vec<String>, Vec<crate::shard::GrowingEnd>);
 
 /// Request of a view to a shard.
 pub(crate) enum ViewRequest {
@@ -287,38 +273,6 @@ pub(crate) enum DutyRequest {
     Send(Capability, Vec<NodeId>, Vec<u8>, Nanos, Replier<Result<(NodeId, Vec<u8>), SendError>>),
 }
 
-/// Change of the cluster's members.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum MemberChange {
-    /// Adds a node.
-    Add(NodeId, SocketAddr, MemberRole),
-    /// Gives a node another role.
-    Role(NodeId, MemberRole),
-    /// Removes a node.
-    Remove(NodeId),
-}
-
-/// Location of a segment's verified file.
-#[derive(Debug)]
-pub(crate) struct Located {
-    pub(crate) id: SegmentId,
-    pub(crate) path: String,
-    pub(crate) bytes: u64,
-    /// Paths at which the file may exist, the best one first.
-    pub(crate) places: Vec<PathBuf>,
-    /// Identity of the file when it was verified. `None` if only Ringway writes to the file's folder.
-    pub(crate) identity: Option<Identity>,
-}
-
-/// Reference to a segment.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub enum SegmentRef {
-    /// Id of the segment.
-    Id(SegmentId),
-    /// Path of the segment. It refers to the path's latest content.
-    Path(String),
-}
-
 /// Sends a request to a core and returns the reply to come. The call never waits: a full mailbox is answered with
 /// `NoAnswer::Busy`.
 pub(crate) fn ask<T, E: From<NoAnswer>>(
@@ -332,3 +286,16 @@ pub(crate) fn ask<T, E: From<NoAnswer>>(
         Err(MailError::Closed(_)) => Reply::none(NoAnswer::Stopped),
     }
 }
+
+/// Request about the access to a core.
+pub(crate) enum AccessRequest {
+    /// Replaces the secrets and certificates.
+    Set(SecretSet, Replier<Result<(), NoAnswer>>),
+    /// Replaces the time limits of connections.
+    Timeouts(ConnectionTimeouts, Replier<Result<(), NoAnswer>>),
+    /// Returns the state.
+    Status(Replier<Result<AccessStatus, NoAnswer>>),
+}
+
+/// Work of a log for the shard's core. The argument is the shard, or the nodes that hold it instead.
+pub(crate) type LogWork = Box<dyn FnOnce(Result<shard::Shard, Holders>) + Send>;

@@ -5,21 +5,20 @@ use std::rc::Rc;
 
 use super::core_node::CoreNode;
 use super::core_parts::group_config;
-use crate::cluster::Level;
+use crate::cluster::{ClusterState, Level};
 use crate::config::RaftConfig;
 use crate::ids::ShardId;
 use crate::limits::{DERIVE_PAGE_ENTRIES, LOOK_FIRST_RECORDS};
 use crate::manifest::State;
-use crate::raft::{GroupConfig, Hook};
+use crate::raft::{Group, GroupConfig, Hook};
 use crate::segment::{LockedStore, OpenError, Store, StoreOptions};
 use crate::shard::Shard;
+use crate::transfer::Limits;
+use crate::transport::Transport;
 use crate::wire::{PROTOCOL, PROTOCOL_MIN};
 
 #[cfg(feature = "sim")]
 use crate::{raft::Applied, segment::Sabotage};
-
-#[cfg(feature = "sim")]
-use crate::engine::sim::Seat;
 
 /// Observer of the cores of a simulated node.
 #[cfg(feature = "sim")]
@@ -69,6 +68,42 @@ pub trait Watch {
     /// Returns the fault that the stores of the node have.
     fn sabotage(&self) -> Sabotage {
         Sabotage::None
+    }
+}
+
+/// Access to everything that runs on one core of a node, for inspection. It keeps nothing alive.
+#[cfg(feature = "sim")]
+#[derive(Clone)]
+pub struct Seat(std::rc::Weak<CoreNode>);
+
+#[cfg(feature = "sim")]
+impl Seat {
+    pub(crate) fn new(node: &Rc<CoreNode>) -> Self {
+        Self(Rc::downgrade(node))
+    }
+
+    /// Returns the shards of the core. There are none after the core's process has ended.
+    #[must_use]
+    pub fn shards(&self) -> Vec<Shard> {
+        self.0.upgrade().map(|node| node.shards.values().collect()).unwrap_or_default()
+    }
+
+    /// Returns the cluster group, if this is core 0.
+    #[must_use]
+    pub fn cluster(&self) -> Option<Group<ClusterState>> {
+        Some(self.0.upgrade()?.cluster.as_ref()?.group().clone())
+    }
+
+    /// Returns the limits of the node's bytes per second.
+    #[must_use]
+    pub fn limits(&self) -> Option<Limits> {
+        Some(self.0.upgrade()?.parts.limits.clone())
+    }
+
+    /// Returns the connections of the core.
+    #[must_use]
+    pub fn transport(&self) -> Option<Transport> {
+        Some(self.0.upgrade()?.transport.clone())
     }
 }
 

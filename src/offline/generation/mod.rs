@@ -14,6 +14,5 @@ pub(crate) mod ask;
 pub(crate) mod growing;
 pub(crate) mod join;
 pub(crate) mod recover;
-pub(crate) mod recover_error;
 pub(crate) mod rewrite;
 pub(crate) mod taken;

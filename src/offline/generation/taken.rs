@@ -5,7 +5,8 @@
 use crate::ids::{ClusterId, LogIndex, ShardId};
 use crate::journal::replace;
 use crate::limits::{GENERATIONS_MAX, PATH_BYTES_MAX};
-use crate::offline::growing::{StoppedCopy, read_whole};
+use crate::offline::growing::StoppedCopy;
+use crate::root::layout::read_whole;
 use crate::tail::History;
 use crate::uring::{Dir, Errno};
 use crate::wire::{Reader, Writer};

@@ -6,15 +6,15 @@
 //! A lease of the cluster waits for the fences of the shards that come with it. The wait has a limit for placed shards,
 //! which may have no majority, and for shards that this node cannot open.
 
-use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 
-use super::keeper::{DutyKeeper, next_lease_look};
+use super::keeper::next_lease_look;
 use crate::cluster::{ClusterState, LeaseChange, LeaseId, LeaseKind, LeaseMode, ReplicaState, Way};
-use crate::ids::{LogIndex, Nanos, ShardId};
+use crate::ids::{Nanos, ShardId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::node::control::question::{lease_command, propose_as};
 use crate::node::state::duty_board::{Tenure, lease_at};
+use crate::node::state::duty_keeper::{DutyKeeper, Known};
 use crate::node::state::request::{RegistrarRequest, Request, ShardRequest, ask};
 use crate::raft::GroupRole;
 use crate::types::duties::ClusterEvent;
@@ -34,36 +34,6 @@ const EAGER_FOR: Nanos = Nanos::from_secs(1);
 /// Longest time for which a lease of the cluster waits for the fences of placed shards, and for which a node keeps the
 /// lease of a shard that it has not opened.
 const PATIENCE: Nanos = Nanos::from_secs(3);
-
-/// State of the keeper for this node's leases.
-#[derive(Default)]
-pub(super) struct Holding {
-    known: RefCell<Known>,
-    hands_over: Cell<bool>,
-    renews: Cell<bool>,
-    /// Time at which the last confirmation by a majority began.
-    confirmed: Cell<Option<Nanos>>,
-}
-
-#[derive(Default)]
-struct Known {
-    /// Index of the cluster's state that the lists below are from, and the time at which it was read.
-    read: (LogIndex, Nanos),
-    /// Leases that are granted to this node.
-    own: Vec<LeaseId>,
-    /// Shards whose fences each lease of the cluster waits for.
-    awaited: [Vec<LeaseId>; 2],
-    /// Epoch of each lease of the cluster, with the time since which it waits.
-    waits: [(u64, Nanos); 2],
-    /// Grants that this node owes, each with the shards whose changes have to end first.
-    owed: Vec<(LeaseChange, Vec<ShardId>)>,
-    /// Leases of this node that it gives up if the shard beside them is not open.
-    movable: Vec<(LeaseId, ShardId)>,
-    /// Time since which one of those shards is not open.
-    closed_since: Option<Nanos>,
-    /// Epochs that the events have reported, in the order of `lease_at`.
-    told: Vec<Option<u64>>,
-}
 
 impl DutyKeeper {
     /// Follows this node's leases until the group stops. The leader waits for members in another task.

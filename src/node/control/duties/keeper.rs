@@ -8,19 +8,16 @@
 //! While no lease is on, the keeper only looks at the members now and then.
 
 use std::cell::{Cell, RefCell};
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use super::hold::Holding;
 use super::lead::Leading;
-use super::placed::PlacementSeen;
-use crate::cluster::{ClusterState, Level, Offers};
+use crate::cluster::{ClusterState, Level};
 use crate::config::NodeConfig;
-use crate::ids::{Incarnation, Nanos, NodeId, UnixNanos};
-use crate::node::control::question::Verdict;
-use crate::node::control::serve::RequestQueue;
+use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::duty_keeper::{DutyKeeper, Holding, RequestQueue};
 use crate::node::state::request::Request;
 use crate::problems::Problems;
 use crate::raft::{Group, GroupRole};
@@ -31,42 +28,10 @@ use crate::uring::{Core, Dir, MailSender, Notify, Priority, deadline};
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(500);
 /// Longest interval between two looks while a lease is on.
 const LEASE_INTERVAL: Nanos = Nanos::from_millis(50);
-/// Number of events that are kept for consumers.
-const EVENTS_MAX: usize = 1024;
-/// Number of events that are kept in addition for each shard. One failover changes the leases of all shards.
-const SHARD_EVENTS_MAX: usize = 8;
 
 /// Returns the time of the next look at the leases. All tasks share it, so that an idle core wakes once for them.
 pub(super) fn next_lease_look() -> Nanos {
     Nanos((Core::current().now().0 + 1).next_multiple_of(LEASE_INTERVAL.0))
-}
-
-/// Keeper of this node's leases.
-pub(crate) struct DutyKeeper {
-    pub(crate) group: Group<ClusterState>,
-    pub(crate) root: Dir,
-    pub(super) incarnation: Incarnation,
-    pub(crate) board: Arc<DutyBoard>,
-    pub(crate) cores: Vec<MailSender<Request>>,
-    pub(crate) problems: Problems,
-    pub(crate) started: UnixNanos,
-    /// Judgement of the members, if this node leads.
-    pub(crate) verdicts: RefCell<Vec<Verdict>>,
-    /// Latest offers of the members, if this node leads.
-    pub(super) offers: RefCell<Offers>,
-    /// Whether this node is telling the cluster its sections.
-    pub(super) tells_sections: Cell<bool>,
-    pub(crate) requests: RequestQueue,
-    /// Requests to read, for the program that runs this node.
-    pub(crate) reads: RequestQueue,
-    pub(crate) config: Arc<NodeConfig>,
-    events: RefCell<VecDeque<ClusterEvent>>,
-    /// Number of events that are no longer kept.
-    events_gone: Cell<u64>,
-    has_events: Notify,
-    known: RefCell<BTreeSet<NodeId>>,
-    pub(super) placement: RefCell<PlacementSeen>,
-    pub(super) holding: Holding,
 }
 
 /// Arguments of `DutyKeeper::begin`.
@@ -162,28 +127,5 @@ impl DutyKeeper {
         }
         now.difference(&before).for_each(|node| self.tell(ClusterEvent::Joined(*node)));
         before.difference(&now).for_each(|node| self.tell(ClusterEvent::Left(*node)));
-    }
-
-    /// Reports an event.
-    pub(super) fn tell(&self, event: ClusterEvent) {
-        let mut events = self.events.borrow_mut();
-        if events.len() == EVENTS_MAX + SHARD_EVENTS_MAX * self.config.shards as usize {
-            events.pop_front();
-            self.events_gone.set(self.events_gone.get() + 1);
-        }
-        events.push_back(event);
-        drop(events);
-        self.has_events.notify();
-    }
-
-    /// Returns the first event after number `after`, with its own number. Waits until there is one.
-    pub(crate) async fn event_after(&self, after: u64) -> (u64, ClusterEvent) {
-        let next = || {
-            let (events, gone) = (self.events.borrow(), self.events_gone.get());
-            let place = after.max(gone) - gone;
-            let event = *events.get(usize::try_from(place).ok()?)?;
-            Some((gone + place + 1, event))
-        };
-        self.has_events.until(next).await
     }
 }

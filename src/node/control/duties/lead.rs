@@ -2,14 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use super::keeper::DutyKeeper;
 use super::offers::Writers;
 use crate::cluster::{
     Candidate, ClusterState, Health, HealthMonitor, HealthRules, LeaseChange, LeaseId, LeaseKind, LeaseSigns,
     Outcome, Step, Way, choose, due,
 };
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
-use crate::node::control::question::{MemberReport, Verdict, commit_as, lease_command, report_of};
+use crate::node::control::question::{MemberReport, commit_as, lease_command, report_of};
+use crate::node::state::duty_keeper::{DutyKeeper, Verdict};
 use crate::raft::Member;
 use crate::shard::Attempt;
 use crate::types::duties::ClusterEvent;

@@ -21,6 +21,6 @@ mod offers;
 mod placed;
 pub(super) mod problems;
 pub(crate) mod report;
-pub(crate) mod sections;
+mod sections;
 pub(crate) mod send;
 mod vacancy;

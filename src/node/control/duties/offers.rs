@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::keeper::DutyKeeper;
 use super::lead::{ANSWER_TIMEOUT, ANSWERS_WITHIN};
 use crate::cluster::{
     ClusterState, HealthMonitor, LeaseChange, LeaseId, OfferedDirectory, Offers, ReplicaState, WriterChoice,
@@ -10,6 +9,7 @@ use crate::cluster::{
 };
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::question::Question;
+use crate::node::state::duty_keeper::DutyKeeper;
 use crate::uring::{Core, Priority};
 use crate::wire::decode_value;
 

@@ -1,21 +1,13 @@
 //! Events about the placement of the shards, from the changes of the cluster group's state.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::keeper::DutyKeeper;
 use crate::cluster::{MoveReason, ReplicaState, ShardReplicas};
-use crate::ids::{Nanos, ShardId};
+use crate::ids::Nanos;
+use crate::node::state::duty_keeper::DutyKeeper;
 use crate::types::duties::ClusterEvent;
 use crate::types::placement::Holders;
 use crate::uring::Core;
-
-/// Replicas that were reported last, and the time since which shards are moved.
-#[derive(Default)]
-pub(super) struct PlacementSeen {
-    replicas: Option<Arc<BTreeMap<ShardId, ShardReplicas>>>,
-    moving_since: Option<Nanos>,
-}
 
 impl DutyKeeper {
     /// Reports the replicas that have changed since the last call, and the begin and the end of moves.

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::keeper::DutyKeeper;
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
 use crate::node::control::question::Question;
+use crate::node::state::duty_keeper::DutyKeeper;
 use crate::problems::{Problem, ProblemKind};
 use crate::uring::{Core, Priority};
 use crate::wire::{DecodeError, decode_value, encode_value};

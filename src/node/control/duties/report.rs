@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use super::vacancy::{shown_leases, vacancy};
 use crate::cluster::{Capability, ClusterState, Lease, LeaseId, LeaseKind, Node, Offers, Role};
 use crate::ids::{GroupId, Nanos, NodeId, ShardId};
-use crate::node::control::question::{MemberReport, Verdict};
+use crate::node::control::question::MemberReport;
 use crate::node::state::core_node::{CoreNode, Presence};
+use crate::node::state::duty_keeper::Verdict;
 use crate::types::duties::{ClusterMember, ClusterReport, EngineStats, LeaseStatus};
 use crate::uring::Core;
 

@@ -1,111 +1,17 @@
-//! Sections of this node: it tells them to the cluster, offers to write their shards, and delays their hand-overs.
+//! Tells the cluster the sections of this node, and reports those that the cluster does not know.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
-use super::keeper::DutyKeeper;
-use crate::cluster::{CommandV11, Level, Outcome, WRITER_PATIENCE, WriterOffer};
-use crate::handles::engine::Shard;
+use crate::cluster::{CommandV11, Level, Outcome, WRITER_PATIENCE};
 use crate::ids::{Nanos, ShardId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::node::control::question::propose_v11;
-use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::duty_keeper::DutyKeeper;
 use crate::problems::{Problem, ProblemKind};
 use crate::uring::{Core, Priority, sleep};
 
 /// Pause after this node has told its sections.
 const RETRY: Nanos = Nanos::from_millis(500);
-
-/// Guard that delays the hand-over of a shard's writer lease. [`Shard::delay_hand_over`] returns it.
-#[derive(Debug)]
-pub struct HandOverDelay(Arc<DutyBoard>, ShardId);
-
-/// State of a shard for which this node has a section.
-#[derive(Debug, Default)]
-pub(crate) struct Section {
-    pub(super) offer: WriterOffer,
-    guards: usize,
-    /// Epoch of the lease, with the time since which this node could have had a guard under it and had none.
-    unguarded: Option<(u64, Nanos)>,
-    hand_over: HandOver,
-}
-
-/// Phase of the hand-over, with the epoch that it ends.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
-enum HandOver {
-    #[default]
-    Unasked,
-    Asked(u64),
-    Released(u64),
-}
-
-impl Shard {
-    /// Tells the cluster whether this node can write a shard of [`cut_shards`](crate::engine::Builder::cut_shards).
-    /// The offer counts until the next one, or until the node stops. A node without a copy may offer its files too.
-    #[doc(hidden)]
-    pub fn offer_writer(&self, offer: WriterOffer) {
-        self.duties.with_section(self.id(), |section, _| section.offer = offer);
-    }
-
-    /// Makes a hand-over of the writer lease wait until the guard is dropped, in a shard of
-    /// [`cut_shards`](crate::engine::Builder::cut_shards). Check [`writer`](Self::writer) afterwards: it returns `None`
-    /// if the hand-over has gone ahead already.
-    ///
-    /// A holder has ten seconds to make its guard after a start, or after a time without a majority.
-    #[doc(hidden)]
-    #[must_use]
-    pub fn delay_hand_over(&self) -> HandOverDelay {
-        self.duties.with_section(self.id(), |section, _| section.guards += 1);
-        HandOverDelay(Arc::clone(&self.duties), self.id())
-    }
-}
-
-impl HandOverDelay {
-    /// Returns whether a successor is named, and waits for this node.
-    #[must_use]
-    pub fn is_asked(&self) -> bool {
-        self.0.with_section(self.1, |section, _| section.hand_over != HandOver::Unasked) == Some(true)
-    }
-}
-
-impl Drop for HandOverDelay {
-    fn drop(&mut self) {
-        self.0.with_section(self.1, |section, is_held| {
-            section.guards -= 1;
-            // A guard that ends with the tenure has made no last cut.
-            if section.guards == 0 && is_held {
-                section.release();
-            }
-        });
-    }
-}
-
-impl Section {
-    /// Follows the lease. `is_confirmed` says whether it is this node's, and a majority has confirmed that lately.
-    pub(super) fn follow(&mut self, epoch: u64, is_asked: bool, is_confirmed: bool, now: Nanos) {
-        if !is_asked {
-            self.hand_over = HandOver::Unasked;
-        } else if self.hand_over != HandOver::Released(epoch) {
-            self.hand_over = HandOver::Asked(epoch);
-        }
-        let since = self.unguarded.filter(|known| known.0 == epoch).map_or(now, |known| known.1);
-        self.unguarded = (is_confirmed && self.guards == 0).then_some((epoch, since));
-        if self.unguarded.is_some() && now.since(since) >= WRITER_PATIENCE {
-            self.release();
-        }
-    }
-
-    /// Returns whether the hand-over has gone ahead.
-    pub(crate) fn is_released(&self) -> bool {
-        matches!(self.hand_over, HandOver::Released(_))
-    }
-
-    fn release(&mut self) {
-        if let HandOver::Asked(epoch) = self.hand_over {
-            self.hand_over = HandOver::Released(epoch);
-        }
-    }
-}
 
 impl DutyKeeper {
     /// Begins to tell the cluster this node's sections, if it knows other ones.

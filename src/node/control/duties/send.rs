@@ -2,8 +2,7 @@
 
 use crate::cluster::{Capability, ClusterState};
 use crate::ids::{Nanos, NodeId};
-use crate::node::control::question::{Question, report_of};
-use crate::node::control::serve::CAPABILITIES;
+use crate::node::control::question::{CAPABILITIES, Question, report_of};
 use crate::node::state::core_node::CoreNode;
 use crate::raft::{CallError, Group};
 use crate::types::duties::SendError;

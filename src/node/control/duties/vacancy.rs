@@ -1,11 +1,11 @@
 //! Reasons why no node can use a lease, for the report on the cluster and for the problems.
 
-use super::keeper::DutyKeeper;
 use crate::cluster::{
     ClusterState, Health, LeaseId, LeaseKind, LeaseMode, Level, NoWriter, Offers, ReplicaState, WriterChoice,
     WriterSigns,
 };
 use crate::ids::{NodeId, ShardId};
+use crate::node::state::duty_keeper::DutyKeeper;
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
 

@@ -11,7 +11,6 @@ use crate::node::control::duties::change::change_duties;
 use crate::node::control::level::check_newcomer;
 use crate::node::control::placing::vacate::{catch_up, member_error, vacate};
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::MemberChange;
 use crate::raft::Member;
 use crate::types::copies::{CopyReport, RemovalOptions};
 use crate::types::duties::{DutyChange, PlanChange};
@@ -22,6 +21,17 @@ use crate::uring::{Core, deadline};
 const COMMIT_TIME: Nanos = Nanos::from_secs(2);
 /// Largest number of files that the log names after a removal. The caller gets all of them.
 const LOGGED_MAX: usize = 100;
+
+/// Change of the cluster's members.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum MemberChange {
+    /// Adds a node.
+    Add(NodeId, SocketAddr, MemberRole),
+    /// Gives a node another role.
+    Role(NodeId, MemberRole),
+    /// Removes a node.
+    Remove(NodeId),
+}
 
 /// Commits a membership change. Commits nothing if the leader confirms that the membership is as requested.
 pub(crate) async fn change_members(

@@ -4,11 +4,11 @@ use std::rc::Rc;
 
 use super::leaders::tell_chosen;
 use super::pins::set_pin;
-use super::progress::is_due;
+use super::progress::commit_progress;
 use super::question::answer;
 use super::report::report;
 use super::vacate::wait_for_copies;
-use crate::cluster::{ClusterState, CommandV6, Level, Outcome, PlacementRules, Refusal, ReplicaChange};
+use crate::cluster::{ClusterState, CommandV6, Level, Outcome, PlacementRules, Refusal};
 use crate::ids::{LogIndex, Nanos};
 use crate::node::control::cluster_group::ClusterSeat;
 use crate::node::control::cluster_rpc::NoOutcome;
@@ -21,9 +21,6 @@ use crate::raft::Group;
 use crate::types::duties::DutyError;
 use crate::types::placement::PlacementChange;
 use crate::uring::{Core, deadline};
-
-/// Time-out of a report's commit. The reporter repeats it.
-const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// Answers a request about placement on the core of the cluster group.
 pub(crate) async fn answer_placement(node: Rc<CoreNode>, request: PlacementRequest) {
@@ -52,21 +49,6 @@ pub(crate) async fn answer_placement(node: Rc<CoreNode>, request: PlacementReque
         }
         PlacementRequest::Progress(changes) => commit_progress(seat.group(), changes).await,
     }
-}
-
-/// Commits what the leader of a shard's group or a node has reported.
-async fn commit_progress(group: &Group<ClusterState>, changes: Vec<ReplicaChange>) {
-    let changes: Vec<ReplicaChange> = {
-        let machine = group.machine();
-        let state = machine.borrow();
-        changes.into_iter().filter(|change| is_due(&state, change)).collect()
-    };
-    if changes.is_empty() {
-        return;
-    }
-    let until = Core::current().now().plus(PROGRESS_TIMEOUT);
-    let outcome = propose_v6(group, &CommandV6::Change { changes }, until).await;
-    tracing::debug!(?outcome, "the progress of moves was reported");
 }
 
 pub(crate) fn changed(rules: PlacementRules, change: PlacementChange) -> PlacementRules {

@@ -8,12 +8,17 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::inquiry::Inquiry;
-use crate::cluster::{ClusterState, ReplicaChange, ReplicaState};
+use crate::cluster::{ClusterState, CommandV6, ReplicaChange, ReplicaState};
 use crate::ids::{LogIndex, Nanos, NodeId};
+use crate::node::control::question::propose_v6;
 use crate::node::state::placement::Placement;
 use crate::node::state::request::{ClusterRequest, PlacementRequest, Request};
+use crate::raft::Group;
 use crate::shard::{CopyQuestion, Departure, Shard};
 use crate::uring::{Core, MailSender};
+
+/// Time-out of a report's commit. The reporter repeats it.
+const PROGRESS_TIMEOUT: Nanos = Nanos::from_secs(2);
 
 /// Time after which a report is repeated if the cluster group shows no effect.
 const REPEAT_AFTER: Nanos = Nanos::from_secs(1);
@@ -164,4 +169,19 @@ pub(super) fn is_due(state: &ClusterState, change: &ReplicaChange) -> bool {
     let replicas = state.placements().shards().get(&change.shard);
     replicas.and_then(|replicas| replicas.get(&change.node)).map_or(LogIndex(0), |known| known.since)
         == change.seen
+}
+
+/// Commits what the leader of a shard's group or a node has reported.
+pub(super) async fn commit_progress(group: &Group<ClusterState>, changes: Vec<ReplicaChange>) {
+    let changes: Vec<ReplicaChange> = {
+        let machine = group.machine();
+        let state = machine.borrow();
+        changes.into_iter().filter(|change| is_due(&state, change)).collect()
+    };
+    if changes.is_empty() {
+        return;
+    }
+    let until = Core::current().now().plus(PROGRESS_TIMEOUT);
+    let outcome = propose_v6(group, &CommandV6::Change { changes }, until).await;
+    tracing::debug!(?outcome, "the progress of moves was reported");
 }

@@ -6,20 +6,18 @@ use std::rc::Rc;
 
 use super::survey::{ShardLog, Survey, own_log, survey};
 use crate::cluster::{ClusterState, CommandV11, GenerationCommand, Holder, Level, Outcome, Refusal, Role};
-use crate::handles::engine::Engine;
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::control::cluster_rpc::NoOutcome;
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::{Request, ask};
 use crate::raft::Group;
 use crate::types::duties::DutyError;
 use crate::types::recovery::{
     ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, ShardSurvivor, SurvivingFile,
 };
-use crate::types::reply::{NoAnswer, Replier, Reply};
+use crate::types::reply::{NoAnswer, Replier};
 use crate::uring::{Core, sleep};
 
 /// Pause between two looks.
@@ -39,26 +37,6 @@ pub(crate) enum GenerationRequest {
     Survey(ShardId, BTreeSet<NodeId>, Replier<Result<Survey, NoAnswer>>),
     /// Returns this node's log, on the shard's core.
     OwnLog(ShardId, Replier<Result<ShardLog, NoAnswer>>),
-}
-
-impl Engine {
-    /// Continues a shard that has lost its majority for good, while the other shards run. The shard goes on from the
-    /// node with the furthest log. Changes that only the silent holders have are lost; when such a holder returns, it
-    /// keeps their files and reports them.
-    ///
-    /// Without [`confirmed`](ShardRecoveryOptions::confirmed) the call only reports. Otherwise it answers when the
-    /// shard has a leader again. Needs level 11 of the cluster, and a majority of the cluster group.
-    pub fn recover_shard(
-        &self,
-        shard: ShardId,
-        options: ShardRecoveryOptions,
-        timeout: impl Into<Nanos>,
-    ) -> Reply<ShardRecovery, ShardRecoveryError> {
-        let timeout = timeout.into();
-        ask(self.first_core(), |to| {
-            Request::Generation(GenerationRequest::Recover(shard, options, timeout, to))
-        })
-    }
 }
 
 /// Answers a request about the generation of a shard.

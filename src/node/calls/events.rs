@@ -1,0 +1,41 @@
+//! Waits for the events of a shard, and for its installed index.
+
+use crate::ids::Nanos;
+use crate::shard::{Event, EventCursor, EventsGone, Shard};
+use crate::types::error::EventsError;
+use crate::types::reply::Replier;
+use crate::uring::{Core, deadline};
+
+/// Answers with the events after a cursor, as soon as there is one or the time has ended.
+pub(crate) async fn answer_events(
+    shard: &Shard,
+    after: EventCursor,
+    within: Option<Nanos>,
+    replier: Replier<Result<Vec<Event>, EventsError>>,
+) {
+    let until = within.map(|within| Core::current().now().plus(within));
+    loop {
+        let events = events(shard, after).await;
+        let is_over = until.is_some_and(|until| Core::current().now() >= until);
+        if is_over || !matches!(&events, Ok(none) if none.is_empty()) {
+            return replier.answer(events);
+        }
+        if replier.is_abandoned() {
+            return;
+        }
+        match until {
+            Some(until) => _ = deadline(until, shard.changed()).await,
+            None => shard.changed().await,
+        }
+    }
+}
+
+async fn events(shard: &Shard, after: EventCursor) -> Result<Vec<Event>, EventsError> {
+    match shard.events_after(after).await {
+        Ok(events) => Ok(events),
+        Err(EventsGone) => {
+            let now = shard.events_end().await.ok_or(EventsError::Stopped)?;
+            Err(EventsError::Gap { now })
+        }
+    }
+}
