@@ -7,6 +7,8 @@
 //!   `other_file_systems` open the target directory. `archive` adds folders, links, modes and times.
 //! - Both: `endpoint` configures the connection, `listing` encodes the list, `left_out` has the entries that are not
 //!   copied, and `report` has the results.
+//!
+//! `walk` offers the survey of a directory to the adapter and to the program.
 
 mod archive;
 mod catalog;

@@ -1,6 +1,6 @@
 //! Survey of a directory tree: lists every regular file in it, and every entry that it leaves out, with the reason.
 //!
-//! [`crate::engine::walk::walk`] and `serve` share it. They differ in the names that they take ([`Rules`]).
+//! [`super::walk::walk`] and `serve` share it. They differ in the names that they take ([`Rules`]).
 
 use std::ffi::OsStr;
 use std::fs::{self, File, Metadata, OpenOptions};

@@ -19,7 +19,6 @@ use super::trouble::{IN_PLACE, Trouble, on};
 use crate::broken::{self, Broken};
 use crate::ids::Nanos;
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
-use crate::node::state::request::ShardRequest;
 use crate::segment::CUTS_FOLDER;
 use crate::types::change::{Change, ChangeError, ChangeOptions, Condition, Durability, NewSegment};
 use crate::types::error::LocateError;
@@ -184,8 +183,7 @@ impl<H: Host> Keeper<H> {
             // No node can fetch such a piece any more, so only its deletion ends the wait.
             spoilt.extend(self.drop_written(draft, &paths)?);
             if let Some(first) = spoilt.first()
-                && self.shard.ask(|replier| ShardRequest::Locate(first.as_str().into(), replier)).await.err()
-                    != Some(LocateError::NotFound)
+                && self.shard.locate(first.as_str().into()).await.err() != Some(LocateError::NotFound)
             {
                 self.delete(spoilt.drain(..).map(|piece| Change::delete(piece, REPLACED)).collect()).await?;
             }

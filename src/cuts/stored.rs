@@ -12,7 +12,6 @@ use super::trouble::{Trouble, on};
 use crate::cluster::OfferedDirectory;
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::Facts;
-use crate::node::state::request::ShardRequest;
 use crate::problems::{Problem, ProblemKind};
 use crate::types::error::LocateError;
 
@@ -36,7 +35,7 @@ impl Stat {
 impl<H: Host> Keeper<H> {
     /// Opens the file that the store has verified.
     pub(super) async fn open_segment(&mut self, path: &str) -> Result<Stored<H::Disk>, LocateError> {
-        let located = self.shard.ask(|replier| ShardRequest::Locate(path.into(), replier)).await?;
+        let located = self.shard.locate(path.into()).await?;
         let mut why = "it is not the verified file".to_owned();
         for place in &located.places {
             let is_verified = |stat: &Stat| {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{fmt, thread};
 
 use crate::handles::engine::Engine;
-use crate::node::state::request::{ClusterRequest, DutyRequest, Request, ask};
+use crate::node::state::request::ask_control;
 use crate::types::duties::ClusterEvent;
 use crate::types::reply::Reply;
 
@@ -60,9 +60,8 @@ impl Engine {
         thread::Builder::new().name("ringway-hook".to_owned()).spawn(move || {
             let mut after = 0;
             while !theirs.is_over() {
-                let next: Reply<(u64, ClusterEvent)> = ask(&core, |replier| {
-                    Request::Cluster(ClusterRequest::Duties(DutyRequest::Event(after, replier)))
-                });
+                let next: Reply<(u64, ClusterEvent)> =
+                    ask_control(&core, async move |control| Ok(control.duties.event_after(after).await));
                 let Ok((number, event)) = next.wait() else { return };
                 theirs.lock().missed += number - after - 1;
                 after = number;

@@ -2,7 +2,7 @@
 
 use super::engine::Engine;
 use crate::config::ConnectionTimeouts;
-use crate::node::state::request::{AccessRequest, Request, ask};
+use crate::node::access::{access_status, set_secrets};
 use crate::types::access::{Access, AccessStatus};
 use crate::types::reply::NoAnswer;
 
@@ -17,12 +17,7 @@ impl Engine {
     pub async fn set_access(&self, access: Access) -> Result<(), NoAnswer> {
         let secrets = access.secrets();
         self.duties().set_secrets(&secrets);
-        let set = |replier| Request::Access(AccessRequest::Set(secrets.clone(), replier));
-        let asked: Vec<_> = self.cores().iter().map(|core| ask(core, set)).collect();
-        for reply in asked {
-            reply.await?;
-        }
-        Ok(())
+        self.read_cores(move |node| set_secrets(node, &secrets)).await.map(drop)
     }
 
     /// Replaces the time limits of the node's connections. Values that are out of their range are refused by
@@ -31,12 +26,7 @@ impl Engine {
     /// # Errors
     /// The node has stopped, or is busy.
     pub async fn set_connection_timeouts(&self, timeouts: ConnectionTimeouts) -> Result<(), NoAnswer> {
-        let set = |replier| Request::Access(AccessRequest::Timeouts(timeouts, replier));
-        let asked: Vec<_> = self.cores().iter().map(|core| ask(core, set)).collect();
-        for reply in asked {
-            reply.await?;
-        }
-        Ok(())
+        self.read_cores(move |node| node.transport.set_timeouts(&timeouts)).await.map(drop)
     }
 
     /// Returns whether the node requires TLS, when its certificate ends, and which connections are plain.
@@ -44,11 +34,8 @@ impl Engine {
     /// # Errors
     /// The node has stopped, or is busy.
     pub async fn access_status(&self) -> Result<AccessStatus, NoAnswer> {
-        let status = |replier| Request::Access(AccessRequest::Status(replier));
-        let asked: Vec<_> = self.cores().iter().map(|core| ask(core, status)).collect();
         let mut all = AccessStatus::default();
-        for reply in asked {
-            let AccessStatus { tls, certificate_ends, plain } = reply.await?;
+        for AccessStatus { tls, certificate_ends, plain } in self.read_cores(access_status).await? {
             (all.tls, all.certificate_ends) = (tls, certificate_ends);
             all.plain.extend(plain);
         }

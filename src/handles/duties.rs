@@ -5,12 +5,15 @@ use super::router::RouteError;
 use super::shard::Shard;
 use crate::cluster::{Capability, LeaseId, LeaseKind, LeaseRule, WriterOffer};
 use crate::ids::{Nanos, NodeId, ShardId};
-use crate::node::state::request::{ClusterRequest, DutyRequest, Preconditions, Request, ShardRequest, ask};
+use crate::node::control::duties::change::change_duties;
+use crate::node::control::duties::report::report_cluster;
+use crate::node::control::duties::send::{check_member, read_at};
+use crate::node::state::request::{Request, ask, ask_control};
 use crate::node::state::section::HandOverDelay;
+use crate::shard::BatchRequest;
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, NewSegment};
 use crate::types::duties::{
     ClusterEvent, ClusterReport, DutyChange, DutyError, EngineRequest, EngineStats, NotAllowed, PlanChange,
-    SendError,
 };
 use crate::types::reply::Reply;
 
@@ -55,19 +58,19 @@ impl Engine {
     /// Gathers a report on the whole cluster: members, health, duties and leases. The node asks every member; those
     /// that do not answer within a moment are in the report too.
     pub fn cluster(&self) -> Reply<ClusterReport> {
-        self.ask_duties(DutyRequest::Report)
+        ask_control(self.first_core(), async move |control| Ok(Box::pin(report_cluster(control)).await))
     }
 
     /// Returns whether a member answers within this time.
     pub fn check_member(&self, member: NodeId, timeout: impl Into<Nanos>) -> Reply<bool> {
         let timeout = timeout.into();
-        self.ask_duties(|replier| DutyRequest::Check(member, timeout, replier))
+        ask_control(self.first_core(), async move |control| Ok(check_member(control, member, timeout).await))
     }
 
     /// Returns the first event after number `after`, with its own number, and waits until there is one. Begin with 0.
     /// The node keeps the last 1024 events since its start, and eight more for each shard.
     pub fn cluster_event(&self, after: u64) -> Reply<(u64, ClusterEvent)> {
-        self.ask_duties(|replier| DutyRequest::Event(after, replier))
+        ask_control(self.first_core(), async move |control| Ok(control.duties.event_after(after).await))
     }
 
     /// Changes the plan for a member: its duty, its priority, whether it is drained, or its zone.
@@ -132,7 +135,9 @@ impl Engine {
     /// engine, and waits until there is one. A dropped reply takes no further request. If it has one already, the
     /// sender of that request is told that the engine has refused it.
     pub fn next_request(&self) -> Reply<EngineRequest> {
-        self.ask_duties(DutyRequest::Next)
+        ask(self.first_core(), |replier| {
+            Request::control_task(async move |control| control.duties.requests.take(replier))
+        })
     }
 
     /// Sends a request to the program that runs another member, which gets it from [`next_read`](Self::next_read). The
@@ -144,26 +149,24 @@ impl Engine {
         timeout: impl Into<Nanos>,
     ) -> Reply<Vec<u8>, RouteError> {
         let timeout = timeout.into();
-        let sent: Reply<_, SendError> =
-            self.ask_duties(|replier| DutyRequest::ReadAt(member, request, timeout, replier));
+        let sent = ask_control(self.first_core(), async move |control| {
+            Box::pin(read_at(control, member, request, timeout)).await
+        });
         Reply::of(async move { sent.await.map_err(RouteError::from) })
     }
 
     /// Returns the next request that another node has sent by [`read_at`](Self::read_at), and waits until there is one.
     /// Dropping the reply has the same effect as for [`next_request`](Self::next_request).
     pub fn next_read(&self) -> Reply<EngineRequest> {
-        self.ask_duties(DutyRequest::NextRead)
+        ask(self.first_core(), |replier| {
+            Request::control_task(async move |control| control.duties.reads.take(replier))
+        })
     }
 
     fn change_duties(&self, change: DutyChange, timeout: Nanos) -> Reply<(), DutyError> {
-        self.ask_duties(|replier| DutyRequest::Change(change, timeout, replier))
-    }
-
-    pub(super) fn ask_duties<T, E: From<crate::types::reply::NoAnswer>>(
-        &self,
-        make: impl FnOnce(crate::types::reply::Replier<Result<T, E>>) -> DutyRequest,
-    ) -> Reply<T, E> {
-        ask(self.first_core(), |replier| Request::Cluster(ClusterRequest::Duties(make(replier))))
+        ask_control(self.first_core(), async move |control| {
+            Box::pin(change_duties(control, change, timeout)).await
+        })
     }
 }
 
@@ -198,7 +201,7 @@ impl Shard {
         let reason = format!("compaction:{job}");
         let deleted = sources.into_iter().map(|path| Change::delete(path, reason.clone()));
         let changes = outputs.into_iter().map(Change::Register).chain(deleted).collect();
-        self.ask(|replier| ShardRequest::Compact(Preconditions::default(), changes, ask, replier))
+        self.change(BatchRequest { compacts: true, ..ask.batch(Vec::new(), changes) }, None)
     }
 
     /// Tells the cluster whether this node can write a shard of [`cut_shards`](crate::engine::Builder::cut_shards).

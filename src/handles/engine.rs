@@ -10,11 +10,17 @@ use crate::config::{NodeConfig, Rates};
 use crate::host::file_owners::FileOwners;
 use crate::ids::{ClusterId, GroupId, Nanos, NodeId, ShardId};
 use crate::limits::BOOTSTRAP_TIMEOUT;
-use crate::node::control::membership::change_members::MemberChange;
+use crate::node::control::level::raise_level;
+use crate::node::control::membership::change_members::{MemberChange, change_members};
+use crate::node::control::membership::found::bootstrap;
+use crate::node::leader::choose_leader;
+use crate::node::observe::{heard, warnings};
 use crate::node::open::Opened;
+use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
-use crate::node::state::request::{ClusterRequest, Request, ask};
+use crate::node::state::request::{Request, ask, ask_control, ask_core, read_control, read_core};
 use crate::node::status_gather::StatusAggregator;
+use crate::node::status_report;
 use crate::problems::{Problem, ProblemReporter, Problems};
 use crate::root::identity;
 use crate::root::running::Running;
@@ -129,9 +135,17 @@ impl Engine {
         all
     }
 
-    /// Returns the mailboxes of the node's cores.
-    pub(crate) fn cores(&self) -> &[MailSender<Request>] {
-        &self.0.cores
+    /// Calls a function on every core, and returns its results.
+    pub(super) async fn read_cores<T: Send + 'static>(
+        &self,
+        read: impl FnOnce(&CoreNode) -> T + Clone + Send + 'static,
+    ) -> Result<Vec<T>, NoAnswer> {
+        let asked: Vec<_> = self.0.cores.iter().map(|core| read_core(core, read.clone())).collect();
+        let mut results = Vec::new();
+        for reply in asked {
+            results.push(reply.await?);
+        }
+        Ok(results)
     }
 
     pub(crate) fn duties(&self) -> &Arc<DutyBoard> {
@@ -157,7 +171,8 @@ impl Engine {
         let (gathering, waiting) =
             StatusAggregator::new(&shared.config, &shared.identity, shared.address, part);
         for core in &shared.cores {
-            match core.try_send(Request::Status(Arc::clone(&gathering))) {
+            let gathering = Arc::clone(&gathering);
+            match core.try_send(Request::call(move |node| gathering.take(status_report::core(node)))) {
                 Ok(()) => {}
                 Err(SendError::Full(_)) => return Reply::none(NoAnswer::Busy),
                 Err(SendError::Closed(_)) => return Reply::none(NoAnswer::Stopped),
@@ -173,7 +188,7 @@ impl Engine {
 
     /// Returns for each other member whether this node has a connection with it, and since when.
     pub fn heard(&self) -> Reply<Vec<HeardStatus>> {
-        ask(&self.0.cores[0], |replier| Request::Cluster(ClusterRequest::Heard(replier)))
+        read_control(self.first_core(), heard)
     }
 
     /// Returns warnings for the operator: members that are lost for a group without a leader, and members of another
@@ -182,12 +197,7 @@ impl Engine {
     /// # Errors
     /// The node has stopped, or is busy.
     pub async fn warnings(&self) -> Result<Vec<String>, NoAnswer> {
-        let asked: Vec<_> = self.0.cores.iter().map(|core| ask(core, Request::Warnings)).collect();
-        let mut warnings = Vec::new();
-        for reply in asked {
-            warnings.extend(reply.await?);
-        }
-        Ok(warnings)
+        Ok(self.read_cores(warnings).await?.concat())
     }
 
     /// Returns everything that waits, is skipped or was given up on this node. The node may be ready all the same.
@@ -205,7 +215,8 @@ impl Engine {
     /// Suggests another address of a member, such as one that its host name has now. The node tries it if the member
     /// does not answer at the address that the cluster has agreed on. The handshake proves that the right node answers.
     pub fn suggest_address(&self, member: NodeId, address: std::net::SocketAddr) {
-        let suggestion = Request::Cluster(ClusterRequest::Suggest(member, address));
+        let suggestion =
+            Request::control(move |control| _ = control.told.borrow_mut().insert(member, address));
         // A busy node gets the suggestion again later, and a stopped node has no use for it.
         let _not_taken = self.0.cores[0].try_send(suggestion);
     }
@@ -213,19 +224,19 @@ impl Engine {
     /// Waits until the node learns that the cluster was recovered without it (`ringway recover`). The node has stopped
     /// serving by then. Shut it down and open it again: it joins the cluster with its segments.
     pub fn left_behind(&self) -> Reply<LeftBehind> {
-        ask(&self.0.cores[0], |replier| Request::Cluster(ClusterRequest::LeftBehind(replier)))
+        ask(self.first_core(), |replier| Request::call(|node| node.generation.wait(replier)))
     }
 
     /// Returns the random id of the cluster's founding. It outlasts every change of members and every recovery. A
     /// cluster that is founded again from the same configuration has another one. Returns `None` below level 9, and
     /// until this node has learnt the id.
     pub fn founding(&self) -> Reply<Option<ClusterId>> {
-        ask(&self.0.cores[0], |replier| Request::Cluster(ClusterRequest::Founding(replier)))
+        read_control(self.first_core(), |control| control.group.machine().borrow().founding())
     }
 
     /// Returns the level of the cluster, and the members that hold it back.
     pub fn level(&self) -> Reply<ClusterLevel> {
-        ask(&self.0.cores[0], |replier| Request::Cluster(ClusterRequest::Level(replier)))
+        read_control(self.first_core(), |control| control.levels.report(&control.group))
     }
 
     /// Raises the level of the cluster to the highest one that every member's build supports, and returns it. From the
@@ -233,7 +244,7 @@ impl Engine {
     /// once every member has run a newer build for a day.
     pub fn raise_level(&self, timeout: impl Into<Nanos>) -> Reply<u32, LevelError> {
         let timeout = timeout.into();
-        ask(&self.0.cores[0], |replier| Request::Cluster(ClusterRequest::RaiseLevel(timeout, replier)))
+        ask_control(self.first_core(), async move |control| raise_level(control, timeout).await)
     }
 
     /// Founds the cluster with the first members of the configuration, all of which have to be up. Call it once, on one
@@ -245,7 +256,7 @@ impl Engine {
     /// Founds the cluster like `bootstrap`, and waits at most for this time for members that do not answer yet.
     pub fn bootstrap_within(&self, timeout: impl Into<Nanos>) -> Reply<(), BootstrapError> {
         let timeout = timeout.into();
-        ask(&self.0.cores[0], |replier| Request::Cluster(ClusterRequest::Bootstrap(timeout, replier)))
+        ask_control(self.first_core(), async move |control| bootstrap(control, timeout).await)
     }
 
     /// Adds the node that runs at this address. Its configuration must list the current members. The node starts as a
@@ -285,13 +296,12 @@ impl Engine {
     }
 
     fn change_members(&self, change: MemberChange, timeout: Nanos) -> Reply<(), MemberError> {
-        let change = |replier| ClusterRequest::Change(change, timeout, replier);
-        ask(&self.0.cores[0], |replier| Request::Cluster(change(replier)))
+        ask_control(self.first_core(), async move |control| change_members(control, change, timeout).await)
     }
 
     /// Makes another member the leader of a group. This node passes the request on to the group's current leader.
     pub fn transfer_leader(&self, group: GroupId, to: NodeId) -> Reply<(), TransferLeaderError> {
-        ask(self.core_of(group), |replier| Request::TransferLeader { group, to, asks_leader: true, replier })
+        ask_core(self.core_of(group), async move |node| choose_leader(node, group, to).await)
     }
 
     /// Replaces the limits in bytes per second that the node was opened with. Transfers that already wait for a limit
@@ -305,7 +315,12 @@ impl Engine {
             replier.answer(Err(RatesError::Config(error)));
             return refused;
         }
-        ask(&self.0.cores[0], |replier| Request::Rates(rates, replier))
+        ask(&self.0.cores[0], |replier| {
+            Request::call(move |node| {
+                node.parts.limits.set(&rates);
+                replier.answer(Ok(()));
+            })
+        })
     }
 
     /// Stops the node. The node refuses new requests, completes the operations in flight, and closes its files and

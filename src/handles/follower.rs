@@ -2,8 +2,6 @@
 
 use super::shard::Shard;
 use crate::ids::Nanos;
-use crate::node::calls::tail::TailRequest;
-use crate::node::state::request::ShardRequest;
 use crate::shard::{FollowError, FollowRequest, TailBytes};
 use crate::tail::TailPlace;
 use crate::types::reply::Reply;
@@ -82,6 +80,7 @@ impl Follower {
     }
 
     fn ask(&self) -> Reply<TailBytes, FollowError> {
-        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Follow(self.request.clone(), replier)))
+        let request = self.request.clone();
+        self.shard.ask(async move |shard| Box::pin(shard.follow_tail(request)).await)
     }
 }

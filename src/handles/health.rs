@@ -7,8 +7,10 @@ use super::open_verified::open_verified;
 use super::shard::{Segment, Shard};
 use crate::ids::{Nanos, SegmentId};
 use crate::journal::Facts;
-use crate::node::calls::find::Located;
-use crate::node::state::request::{HealthRequest, ShardRequest};
+use crate::node::calls::find::{Located, locate};
+use crate::node::calls::health::{bring, figures, scrub};
+use crate::node::state::request::from_now;
+use crate::segment::Identity;
 use crate::shard::MissingFiles;
 use crate::types::error::LocateError;
 use crate::types::health::{ScrubReport, ShardHealth};
@@ -18,20 +20,33 @@ use crate::types::reply::Reply;
 impl Shard {
     /// Returns the health of the shard's segments on this node.
     pub fn health(&self) -> Reply<ShardHealth> {
-        self.ask(|replier| ShardRequest::Health(HealthRequest::Figures(replier)))
+        self.ask(async move |shard| Ok(figures(shard)))
     }
 
     /// Returns the time in seconds since 1970 at which this node last verified each path's segment, or `None` for a
     /// path whose segment is not here.
     pub fn verified_at(&self, paths: Vec<String>) -> Reply<Vec<Option<u64>>> {
-        self.ask(|replier| ShardRequest::Health(HealthRequest::Verified(paths, replier)))
+        self.ask(async move |shard| {
+            let machine = shard.group().machine();
+            let state = machine.borrow();
+            Ok(paths.iter().map(|path| shard.verified_at(state.by_path(path)?.id)).collect())
+        })
     }
 
     /// Returns for each path whether the metadata is that of the file which this node has verified, or `None` for a
     /// path whose segment is not here. The call reads no file, and begins no repair.
     #[doc(hidden)]
     pub fn are_stored_files(&self, files: Vec<(String, Facts)>) -> Reply<Vec<Option<bool>>> {
-        self.ask(|replier| ShardRequest::Health(HealthRequest::Stored(files, replier)))
+        self.ask(async move |shard| {
+            let machine = shard.group().machine();
+            let state = machine.borrow();
+            let is_stored = |(path, facts): &(String, Facts)| {
+                let Identity { bytes, inode, modified, .. } =
+                    shard.store().record(state.by_path(path)?.id)?.identity;
+                Some(facts.describes(bytes, inode, modified))
+            };
+            Ok(files.iter().map(is_stored).collect())
+        })
     }
 
     /// Reads every segment on this node again, from the disk, and repairs those that are damaged. Answers when all of
@@ -48,7 +63,7 @@ impl Shard {
     /// ```
     pub fn scrub(&self, timeout: impl Into<Nanos>) -> Reply<ScrubReport, LocateError> {
         let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::Health(HealthRequest::Scrub(None, timeout, replier)))
+        self.ask(async move |shard| scrub(shard, None, timeout).await)
     }
 
     /// Reads the segments at these paths again, as [`scrub`](Self::scrub) does with all.
@@ -57,20 +72,23 @@ impl Shard {
         paths: impl IntoIterator<Item = String>,
         timeout: impl Into<Nanos>,
     ) -> Reply<ScrubReport, LocateError> {
-        let (which, timeout) = (paths.into_iter().map(SegmentRef::Path).collect(), timeout.into());
-        self.ask(|replier| ShardRequest::Health(HealthRequest::Scrub(Some(which), timeout, replier)))
+        let (which, timeout): (Vec<_>, _) =
+            (paths.into_iter().map(SegmentRef::Path).collect(), timeout.into());
+        self.ask(async move |shard| scrub(shard, Some(&which), timeout).await)
     }
 
     pub(crate) fn scrub_segment(&self, id: SegmentId) -> Reply<ScrubReport, LocateError> {
-        let which = vec![SegmentRef::Id(id)];
-        self.ask(|replier| ShardRequest::Health(HealthRequest::Scrub(Some(which), Nanos::default(), replier)))
+        self.ask(async move |shard| scrub(shard, Some(&[SegmentRef::Id(id)]), Nanos::default()).await)
     }
 
     /// Gives a file of this node's engine the content that was registered under its path. What has the name now is
     /// moved to the folder `.ringway/quarantine`. Returns false if the file has that content already.
     pub fn restore_file(&self, path: impl Into<String>) -> Reply<bool, LocateError> {
-        let path = path.into();
-        self.ask(|replier| ShardRequest::Health(HealthRequest::Restore(path, replier)))
+        let which = SegmentRef::Path(path.into());
+        self.ask(async move |shard| {
+            let id = locate(shard, &which)?.id;
+            shard.restore_file(id).await.map_err(|why| LocateError::File { why })
+        })
     }
 
     /// Brings back files that somebody has removed from the shard's directory, and that the manifest still has. They
@@ -84,7 +102,10 @@ impl Shard {
         timeout: impl Into<Nanos>,
     ) -> Reply<MissingFiles, LocateError> {
         let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::Health(HealthRequest::RestoreMissing(paths, timeout, replier)))
+        self.ask(async move |shard| {
+            let done = Box::pin(shard.restore_missing(paths, from_now(timeout))).await;
+            done.map_err(|error| LocateError::File { why: error.to_string() })
+        })
     }
 
     /// Opens the verified file of a segment, by its path or its id. A segment that is not here yet, or that is damaged,
@@ -132,12 +153,14 @@ impl Shard {
     }
 
     fn bring(&self, which: SegmentRef, within: Duration) -> Reply<Located, LocateError> {
-        let within = Nanos::from(within);
-        self.ask(|replier| ShardRequest::Health(HealthRequest::Bring(which, within, replier)))
+        self.ask(async move |shard| bring(shard, &which, within.into()).await)
     }
 
     /// Makes the node look at a file that could not be opened, so that it is repaired.
     pub(crate) fn look_again(&self, id: SegmentId) -> Reply<(), LocateError> {
-        self.ask(|replier| ShardRequest::Health(HealthRequest::LookAgain(id, replier)))
+        self.ask(async move |shard| {
+            shard.look_again(id).await;
+            Ok(())
+        })
     }
 }

@@ -2,8 +2,13 @@
 
 use super::engine::Engine;
 use crate::ids::{Nanos, NodeId, ShardId};
-use crate::node::control::recovery::command::GenerationRequest;
-use crate::node::state::request::{ClusterRequest, PlacementRequest, Request, ask};
+use crate::node::control::membership::change_members::remove_member;
+use crate::node::control::placing::change::set_rules;
+use crate::node::control::placing::pins::set_pin;
+use crate::node::control::placing::report::placement_report;
+use crate::node::control::placing::vacate::wait_for_copies;
+use crate::node::control::recovery::command::recover;
+use crate::node::state::request::{ask_control, from_now};
 use crate::types::copies::{CopyReport, RemovalOptions};
 use crate::types::duties::DutyError;
 use crate::types::members::MemberError;
@@ -27,8 +32,8 @@ impl Engine {
     /// level 6 of the cluster.
     pub fn set_placement(&self, change: PlacementChange, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
         let timeout = timeout.into();
-        ask(self.first_core(), |replier| {
-            Request::Cluster(ClusterRequest::Placing(PlacementRequest::Change(change, timeout, replier)))
+        ask_control(self.first_core(), async move |control| {
+            Box::pin(set_rules(control, change, from_now(timeout))).await
         })
     }
 
@@ -57,10 +62,8 @@ impl Engine {
         timeout: impl Into<Nanos>,
     ) -> Reply<CopyReport, MemberError> {
         let timeout = timeout.into();
-        ask(self.first_core(), |replier| {
-            Request::Cluster(ClusterRequest::Placing(PlacementRequest::Remove(
-                node, options, timeout, replier,
-            )))
+        ask_control(self.first_core(), async move |control| {
+            Box::pin(remove_member(control, (node, options), timeout)).await
         })
     }
 
@@ -69,21 +72,19 @@ impl Engine {
     /// that has begun is completed, so the answer may take some seconds longer.
     pub fn wait_for_copies(&self, timeout: impl Into<Nanos>) -> Reply<CopyReport, MemberError> {
         let timeout = timeout.into();
-        ask(self.first_core(), |replier| {
-            Request::Cluster(ClusterRequest::Placing(PlacementRequest::WaitForCopies(timeout, replier)))
+        ask_control(self.first_core(), async move |control| {
+            Box::pin(wait_for_copies(control, from_now(timeout))).await
         })
     }
 
     fn set_pin(&self, pin: (ShardId, NodeId), is_pinned: bool, timeout: Nanos) -> Reply<(), DutyError> {
-        ask(self.first_core(), |replier| {
-            Request::Cluster(ClusterRequest::Placing(PlacementRequest::Pin(pin, is_pinned, timeout, replier)))
+        ask_control(self.first_core(), async move |control| {
+            Box::pin(set_pin(control, pin, is_pinned, from_now(timeout))).await
         })
     }
 
     fn ask_placement(&self, change: Option<PlacementChange>) -> Reply<PlacementReport> {
-        ask(self.first_core(), |replier| {
-            Request::Cluster(ClusterRequest::Placing(PlacementRequest::Report(change, replier)))
-        })
+        ask_control(self.first_core(), async move |control| Ok(placement_report(control, change)))
     }
 
     /// Continues a shard that has lost its majority for good, while the other shards run. The shard goes on from the
@@ -99,8 +100,8 @@ impl Engine {
         timeout: impl Into<Nanos>,
     ) -> Reply<ShardRecovery, ShardRecoveryError> {
         let timeout = timeout.into();
-        ask(self.first_core(), |to| {
-            Request::Generation(GenerationRequest::Recover(shard, options, timeout, to))
+        ask_control(self.first_core(), async move |control| {
+            Box::pin(recover(control, shard, options, from_now(timeout))).await
         })
     }
 }

@@ -3,11 +3,12 @@
 
 use super::shard::Shard;
 use crate::ids::Nanos;
-use crate::node::state::request::{RegistrarRequest, ShardRequest};
+use crate::node::calls::change::{admit_queued, spawn_change};
+use crate::node::state::request::from_now;
 use crate::types::change::Change;
-use crate::types::presence::ShardFailure;
 use crate::types::registrar::{EnqueueError, RefusedChange, RegistrarStatus, Ticket};
-use crate::types::reply::{Replier, Reply};
+use crate::types::reply::Reply;
+use crate::uring::Core;
 
 impl Shard {
     /// Queues a change, and answers when it is durable on this node. The change is registered later and once, in the
@@ -27,7 +28,7 @@ impl Shard {
     /// - `NotHolder` if the writer lease is on, and this node does not hold it for the shard
     /// - `Disk` if this node's disk refuses
     pub fn enqueue(&self, change: Change) -> Reply<Ticket, EnqueueError> {
-        self.registrar_ask(|replier| RegistrarRequest::Enqueue(change, None, replier))
+        self.enqueue_within(change, None)
     }
 
     /// Queues a change like `enqueue`, and waits for space in the queue for this time. Callers get space in the order
@@ -36,19 +37,25 @@ impl Shard {
     /// # Errors
     /// As `enqueue`. `Full` also means that the time has run out, or that 1024 callers wait already.
     pub fn enqueue_waiting(&self, change: Change, within: impl Into<Nanos>) -> Reply<Ticket, EnqueueError> {
-        let within = within.into();
-        self.registrar_ask(|replier| RegistrarRequest::Enqueue(change, Some(within), replier))
+        self.enqueue_within(change, Some(within.into()))
     }
 
     /// Returns the state of the registrar on this node.
     pub fn registrar(&self) -> Reply<RegistrarStatus> {
-        self.registrar_ask(RegistrarRequest::Status)
+        self.ask(async move |shard| Ok(shard.registrar(Core::current().wall())))
     }
 
     /// Returns the refused changes after a ticket, in order. Only the latest 1024 are kept, also over restarts.
     /// `Ticket(0)` is before the first.
     pub fn refused(&self, after: Ticket) -> Reply<Vec<RefusedChange>> {
-        self.registrar_ask(|replier| RegistrarRequest::Refused(after, replier))
+        self.ask(async move |shard| {
+            let refused = shard.refused_after(after.0).into_iter().map(|refused| RefusedChange {
+                ticket: Ticket(refused.number),
+                path: refused.path,
+                why: refused.why,
+            });
+            Ok(refused.collect())
+        })
     }
 
     /// Waits until the queue is empty, at most for this time, and returns the number of changes that are left. These
@@ -59,13 +66,14 @@ impl Shard {
     /// settled. Only [`sync`](Self::sync) tells whether a node has caught up.
     pub fn drain(&self, within: impl Into<Nanos>) -> Reply<u64> {
         let within = within.into();
-        self.registrar_ask(|replier| RegistrarRequest::Drain(within, replier))
+        self.ask(async move |shard| Ok(shard.drain(from_now(within)).await))
     }
 
-    fn registrar_ask<T, E: ShardFailure>(
-        &self,
-        make: impl FnOnce(Replier<Result<T, E>>) -> RegistrarRequest,
-    ) -> Reply<T, E> {
-        self.ask(|replier| ShardRequest::Registrar(make(replier)))
+    fn enqueue_within(&self, change: Change, within: Option<Nanos>) -> Reply<Ticket, EnqueueError> {
+        self.on_core(move |node, id, replier| {
+            spawn_change(admit_queued(node, id), replier, async move |shard| {
+                shard.enqueue(&change, within.map(from_now)).await.map(Ticket)
+            });
+        })
     }
 }

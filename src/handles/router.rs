@@ -12,9 +12,10 @@ use std::time::{Duration, Instant};
 use super::engine::Engine;
 use crate::cluster::{Capability, Duty, LeaseId, LeaseKind};
 use crate::ids::{Nanos, NodeId, ShardId};
-use crate::node::state::request::DutyRequest;
+use crate::node::control::duties::send::send;
+use crate::node::state::request::ask_control;
 use crate::types::duties::{ClusterMember, ClusterReport, SendError};
-use crate::types::reply::{NODE_STOPPED, NoAnswer, Reply};
+use crate::types::reply::{NODE_STOPPED, NoAnswer};
 
 /// Time for which a report on the cluster is used.
 const REPORT_AGE_MAX: Duration = Duration::from_secs(1);
@@ -177,9 +178,10 @@ impl Router {
         let targets: Vec<NodeId> = targets.map(|member| NodeId(member.node)).collect();
         let first = *targets.first().ok_or(RouteError::NoNode { work })?;
         *self.lock().stats.active.entry(first).or_default() += 1;
-        let sent: Reply<_, SendError> = self
-            .engine
-            .ask_duties(|replier| DutyRequest::Send(work, targets, request, self.timeout, replier));
+        let timeout = self.timeout;
+        let sent = ask_control(self.engine.first_core(), async move |control| {
+            Box::pin(send(control, work, (targets, request), timeout)).await
+        });
         let sent = sent.await;
         let mut state = self.lock();
         let active = state.stats.active.entry(first).or_default();

@@ -2,6 +2,7 @@
 
 use std::fs::File;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 use std::sync::Arc;
 
 use futures_util::stream::{self, Stream, StreamExt};
@@ -10,15 +11,17 @@ use super::open_verified::open_verified;
 use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use crate::limits::OPEN_ATTEMPTS_MAX;
-use crate::node::calls::find::Located;
+use crate::node::calls::events::{answer_events, wait_installed};
+use crate::node::calls::find::{Located, are_registered, chunks, find, locate, segments};
+use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
-use crate::node::state::request::{Preconditions, Request, ShardRequest, ask};
-use crate::shard::{Event, EventCursor, Pin};
+use crate::node::state::request::{Need, Request, ask, ask_shard};
+use crate::shard::{self, BatchRequest, Event, EventCursor, Pin};
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment};
 use crate::types::error::{EventsError, LocateError, WaitError};
 use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
-use crate::types::presence::{AbsenceWatch, ShardError, ShardFailure, ShardPresence};
-use crate::types::reply::{Replier, Reply};
+use crate::types::presence::{ShardError, ShardFailure, ShardPresence};
+use crate::types::reply::{NoAnswer, Replier, Reply};
 use crate::types::status::SegmentPage;
 use crate::types::sync::{SyncError, Synced};
 use crate::uring::MailSender;
@@ -30,7 +33,7 @@ pub struct Shard {
     pub(super) core: MailSender<Request>,
     pub(super) segments: PathBuf,
     pub(crate) duties: Arc<DutyBoard>,
-    pub(super) presence: Arc<ShardPresence>,
+    pub(crate) presence: Arc<ShardPresence>,
 }
 
 /// Segment whose verified file is stored on this node.
@@ -86,18 +89,6 @@ impl Shard {
         &self.segments
     }
 
-    pub(crate) fn ask<T, E: ShardFailure>(
-        &self,
-        make: impl FnOnce(Replier<Result<T, E>>) -> ShardRequest,
-    ) -> Reply<T, E> {
-        let watch = self.watch_absence();
-        ask(&self.core, |replier| Request::Shard(self.id, make(replier))).of_shard(watch)
-    }
-
-    pub(crate) fn watch_absence(&self) -> AbsenceWatch {
-        self.presence.watch()
-    }
-
     /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
     /// [recovery](Engine::recover_shard), after which the manifest may lack changes that were acknowledged.
     #[must_use]
@@ -109,11 +100,6 @@ impl Shard {
     pub fn check_open(&self) -> Reply<(), ShardError> {
         let asked = self.registrar().or_elsewhere();
         Reply::of(async move { asked.await.map(drop) })
-    }
-
-    /// Sends a request that has no answer. Returns false if the core did not take it.
-    pub(crate) fn tell(&self, request: ShardRequest) -> bool {
-        self.core.try_send(Request::Shard(self.id, request)).is_ok()
     }
 
     /// Registers a sealed file that is in the shard's directory on this node.
@@ -144,8 +130,8 @@ impl Shard {
         timeout: impl Into<Nanos>,
     ) -> Reply<Vec<bool>, ChangeError> {
         let timeout = timeout.into();
-        let watch = self.watch_absence();
-        let asked = self.ask(|replier| ShardRequest::AreRegistered(paths, timeout, replier));
+        let watch = self.presence.watch();
+        let asked = self.ask(async move |shard| are_registered(shard, &paths, timeout).await);
         // The call changes nothing, so its outcome is never in doubt.
         let explained = move |error| match watch.holders() {
             Some(holders) if error == ChangeError::OutcomeUnknown => ChangeError::Elsewhere(holders),
@@ -156,14 +142,14 @@ impl Shard {
 
     /// Performs changes as one log entry: either all of them or none.
     pub fn batch(&self, changes: Vec<Change>, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.ask(|replier| ShardRequest::Change(Preconditions::default(), changes, ask, replier))
+        self.change(ask.batch(Vec::new(), changes), None)
     }
 
     /// Waits until every segment up to the log index is stored on this node, superseded or deleted. Returns the index
     /// up to which all entries are installed.
     pub fn wait_installed(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<LogIndex, WaitError> {
         let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::WaitInstalled(index, timeout, replier))
+        self.ask(async move |shard| wait_installed(shard, index, timeout).await)
     }
 
     /// Waits until this node stores everything that any node had committed when the call began. The node first compares
@@ -171,27 +157,27 @@ impl Shard {
     /// call fails, the verified data stays and the next call continues from there.
     pub fn sync(&self, timeout: impl Into<Nanos>) -> Reply<Synced, SyncError> {
         let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::Sync(timeout, replier))
+        self.ask_sync(async move |shard| Box::pin(shard.sync(timeout)).await)
     }
 
     /// Waits until another member of the shard's group reports that it stores everything that any node had committed
     /// when the call began. Returns the log index up to which that is.
     pub fn sync_member(&self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<LogIndex, SyncError> {
         let timeout = timeout.into();
-        self.ask(|replier| ShardRequest::SyncMember(node, timeout, replier))
+        self.ask_sync(async move |shard| Box::pin(shard.sync_member(node, timeout)).await)
     }
 
     /// Returns a page of the manifest as this node has applied it: at most 1000 segments after the path `after`, sorted
     /// by path.
     pub fn segments(&self, after: Option<String>, limit: usize) -> Reply<SegmentPage> {
-        self.ask(|replier| ShardRequest::Segments(after, limit, replier))
+        self.ask(async move |shard| Ok(segments(shard, after.as_deref(), limit)))
     }
 
     /// Returns the cursor after the shard's last event on this node. A new consumer calls this first, then walks the
     /// manifest with `segments`, then asks for the events after the cursor. After a restart of the node, the call
     /// answers once the log has been replayed up to the last stored event.
     pub fn events_now(&self) -> Reply<EventCursor> {
-        self.ask(ShardRequest::EventsNow)
+        self.ask(async move |shard| shard.events_end().await.ok_or(NoAnswer::Stopped))
     }
 
     /// Returns the shard's events on this node after a cursor, in order, and waits until there is at least one. To
@@ -199,13 +185,17 @@ impl Shard {
     /// shard never waits for a consumer: one that is too far behind gets `EventsError::Gap`. Dropping the reply ends
     /// the wait, and loses no event.
     pub fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
-        self.ask(|replier| ShardRequest::Events(after, None, replier))
+        self.ask_with(Need::Read, async move |shard, replier| {
+            answer_events(shard, after, None, replier).await
+        })
     }
 
     /// Returns the events after a cursor as [`events`](Self::events) does, but waits at most `within` for the first
     /// one. The list is empty if none has come. Events that exist already are returned also with a time of zero.
     pub fn events_within(&self, after: EventCursor, within: Nanos) -> Reply<Vec<Event>, EventsError> {
-        self.ask(|replier| ShardRequest::Events(after, Some(within), replier))
+        self.ask_with(Need::Read, async move |shard, replier| {
+            answer_events(shard, after, Some(within), replier).await
+        })
     }
 
     /// Pins a segment, as [`pin_file`](Self::pin_file) does.
@@ -222,6 +212,11 @@ impl Shard {
     /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
     pub async fn open_segment(&self, which: SegmentRef) -> Result<Segment, LocateError> {
         self.open_file(which).await
+    }
+
+    /// Returns the location of a segment's verified file.
+    pub(crate) fn locate(&self, which: SegmentRef) -> Reply<Located, LocateError> {
+        self.ask(async move |shard| locate(shard, &which))
     }
 
     /// Opens a file whose location `locate` returns.
@@ -307,8 +302,7 @@ impl Shard {
         options: impl Into<ChangeOptions>,
     ) -> Reply<Committed, ChangeError> {
         let (conditions, changes) = (conditions.into_iter().collect(), changes.into_iter().collect());
-        let (preconditions, options) = (Preconditions { conditions, token: None }, options.into());
-        self.ask(|replier| ShardRequest::Change(preconditions, changes, options, replier))
+        self.change(options.into().batch(conditions, changes), None)
     }
 
     /// Performs changes as [`apply_if`](Self::apply_if) does, at most once for this token. If they were applied with it
@@ -331,9 +325,7 @@ impl Shard {
             return Reply::of(std::future::ready(Err(ChangeError::Refused { ordinal: None, why })));
         }
         let (conditions, changes) = (conditions.into_iter().collect(), changes.into_iter().collect());
-        let (preconditions, options) =
-            (Preconditions { conditions, token: Some(token.to_owned()) }, options.into());
-        self.ask(|replier| ShardRequest::Change(preconditions, changes, options, replier))
+        self.change(options.into().batch(conditions, changes), Some(token.to_owned()))
     }
 
     /// Opens the verified file of a segment, by its path for the latest content or by its id. The opened file is always
@@ -345,10 +337,7 @@ impl Shard {
     /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
     pub fn open_file(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
         let (shard, which) = (self.clone(), which.into());
-        self.open_located(move || {
-            let which = which.clone();
-            shard.ask(|replier| ShardRequest::Locate(which, replier))
-        })
+        self.open_located(move || shard.locate(which.clone()))
     }
 
     /// Pins a segment whose verified file is stored on this node, by its path for the latest content or by its id. Pins
@@ -359,9 +348,11 @@ impl Shard {
     /// The manifest does not have the segment, or its file is not on this node yet.
     pub fn pin_file(&self, which: impl Into<SegmentRef>) -> Reply<PinnedSegment, LocateError> {
         let (which, directory) = (which.into(), self.directory().to_owned());
-        let pinned = self.ask(|replier| ShardRequest::Pin(which, replier));
+        let pinned = self.ask_with(Need::Pin, async move |shard, replier| {
+            replier.answer(locate(shard, &which).map(|located| (shard.pin(located.id), located)));
+        });
         Reply::of(async move {
-            let (located, pin) = pinned.await?;
+            let (pin, located) = pinned.await?;
             Ok(PinnedSegment::new(located, &directory, pin))
         })
     }
@@ -369,7 +360,7 @@ impl Shard {
     /// Returns the digests of the chunks of a segment whose file is on this node.
     pub fn chunks(&self, which: impl Into<SegmentRef>) -> Reply<SegmentChunks, LocateError> {
         let which = which.into();
-        self.ask(|replier| ShardRequest::Chunks(which, replier))
+        self.ask(async move |shard| Box::pin(chunks(shard, &which)).await)
     }
 
     /// Returns a page of the segments that a filter selects, as this node has applied the manifest. Pass the cursor of
@@ -390,7 +381,7 @@ impl Shard {
     /// # }
     /// ```
     pub fn find(&self, filter: SegmentFilter, after: Option<FindCursor>) -> Reply<FoundSegments> {
-        self.ask(|replier| ShardRequest::Find(filter, after, replier))
+        self.ask(async move |shard| Ok(find(shard, &filter, after)))
     }
 
     /// Returns the shard's events on this node after a cursor, as a stream that waits for new ones. The stream ends
@@ -414,5 +405,66 @@ impl Shard {
             }
         });
         Box::pin(pages.flat_map(stream::iter))
+    }
+}
+
+/// Ways to the shard's core. If the shard is closed during a call, the reply's error says so.
+impl Shard {
+    /// Runs work that begins no change as a task of the shard. If the shard is not open, the error names its holders.
+    pub(crate) fn ask<T: Send + 'static, E: ShardFailure>(
+        &self,
+        work: impl AsyncFnOnce(&shard::Shard) -> Result<T, E> + Send + 'static,
+    ) -> Reply<T, E> {
+        let watch = self.presence.watch();
+        ask_shard(&self.core, self.id, work).of_shard(watch)
+    }
+
+    /// Runs work like `ask`, for any need. The work answers by itself.
+    pub(super) fn ask_with<T: Send + 'static, E: ShardFailure>(
+        &self,
+        need: Need,
+        work: impl AsyncFnOnce(&shard::Shard, Replier<Result<T, E>>) + Send + 'static,
+    ) -> Reply<T, E> {
+        self.on_core(move |node, id, replier| node.spawn_call(id, need, replier, work))
+    }
+
+    /// Calls a function on the shard's core, whether the shard is open or not.
+    pub(crate) fn on_core<T: Send + 'static, E: ShardFailure>(
+        &self,
+        call: impl FnOnce(&Rc<CoreNode>, ShardId, Replier<Result<T, E>>) + Send + 'static,
+    ) -> Reply<T, E> {
+        let (id, watch) = (self.id, self.presence.watch());
+        ask(&self.core, |replier| Request::call(move |node| call(node, id, replier))).of_shard(watch)
+    }
+
+    /// Sends work that has no answer, and that a closed shard does not need. Returns false if the core did not take it.
+    pub(super) fn tell(&self, work: impl FnOnce(&shard::Shard) + Send + 'static) -> bool {
+        let id = self.id;
+        let call = Request::call(move |node| {
+            if let Ok(shard) = node.shard_for(id, Need::Read) {
+                shard.clone().spawn_call(async move { work(&shard) });
+            }
+        });
+        self.core.try_send(call).is_ok()
+    }
+
+    /// Applies a batch, at most once for a token.
+    pub(super) fn change(&self, batch: BatchRequest, token: Option<String>) -> Reply<Committed, ChangeError> {
+        let watch = self.presence.watch();
+        ask(&self.core, |replier| Request::Change(self.id, batch, token, replier)).of_shard(watch)
+    }
+
+    /// Runs work like `ask`. Released programs match `NotAMember` for a shard that is away.
+    fn ask_sync<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&shard::Shard) -> Result<T, SyncError> + Send + 'static,
+    ) -> Reply<T, SyncError> {
+        self.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
+            Ok(shard) => shard.clone().spawn_call(async move { replier.answer(work(&shard).await) }),
+            Err(holders) if holders.is_away() => {
+                replier.answer(Err(SyncError::NotAMember { node: node.parts.config.node }))
+            }
+            Err(holders) => replier.absent(holders),
+        })
     }
 }

@@ -1,11 +1,14 @@
 //! Handle with which an engine appends to a growing file.
 
+use std::rc::Rc;
 use std::sync::Arc;
+
+use futures_util::future::try_join;
 
 use super::shard::Shard;
 use crate::ids::Nanos;
-use crate::node::calls::tail::TailRequest;
-use crate::node::state::request::ShardRequest;
+use crate::node::calls::tail::{may_write, seal};
+use crate::node::state::request::Need;
 use crate::shard::{Advanced, OpenedTail, ShardTails, TailError, TailOptions};
 use crate::tail::TailPlace;
 use crate::types::change::{ChangeError, ChangeOptions, Committed, NewSegment};
@@ -47,8 +50,12 @@ impl Shard {
     /// ```
     pub fn open_tail(&self, path: impl Into<String>, options: TailOptions) -> Reply<Tail, TailError> {
         let (shard, path) = (self.clone(), path.into());
-        let opening =
-            self.ask(|replier| ShardRequest::Tail(TailRequest::Open(path.clone(), options, replier)));
+        let (duties, name) = (Arc::clone(&self.duties), path.clone());
+        let opening = self.ask_with(Need::Change, async move |shard, replier| {
+            let (may_write, is_wanted) = (may_write(duties, shard), || !replier.is_abandoned());
+            let opened = Box::pin(shard.open_tail(&name, options, may_write, &is_wanted)).await;
+            replier.answer(opened);
+        });
         Reply::of(async move {
             let OpenedTail { epoch, place, advanced } = opening.await?;
             Ok(Tail { shard, path, epoch, start: place, advanced })
@@ -58,21 +65,20 @@ impl Shard {
     /// Ends a growing file without a segment, with or without a writer. Every node gives its copy up. If this node's
     /// engine has the file, it deletes that by itself. Returns false if the shard has no such file. Needs level 10.
     pub fn remove_tail(&self, path: impl Into<String>, timeout: impl Into<Nanos>) -> Reply<bool, TailError> {
-        self.ask(|replier| {
-            ShardRequest::Tail(TailRequest::Remove(path.into(), true, timeout.into(), replier))
-        })
+        self.end_tail(path.into(), true, timeout.into())
     }
 
     /// Ends a growing file as [`remove_tail`](Self::remove_tail) does, for an operator. No engine deletes the file of
     /// a former writer on this node then, so it goes to the quarantine.
     #[doc(hidden)]
     pub fn discard_tail(&self, path: &str, timeout: Nanos) -> Reply<bool, TailError> {
-        self.ask(|replier| ShardRequest::Tail(TailRequest::Remove(path.to_owned(), false, timeout, replier)))
+        self.end_tail(path.to_owned(), false, timeout)
     }
 
     /// Returns the paths of the shard's growing files, as the leader knows them. Needs level 10.
     pub fn growing_files(&self, timeout: impl Into<Nanos>) -> Reply<Vec<String>, TailError> {
-        self.ask(|replier| ShardRequest::Tail(TailRequest::List(timeout.into(), replier)))
+        let timeout = timeout.into();
+        self.ask(async move |shard| Box::pin(shard.growing_files(timeout)).await)
     }
 
     /// Waits until this node's copy of a growing file has every append that was acknowledged before the call. Returns
@@ -82,7 +88,8 @@ impl Shard {
         path: impl Into<String>,
         timeout: impl Into<Nanos>,
     ) -> Reply<TailPlace, TailError> {
-        self.ask(|replier| ShardRequest::Tail(TailRequest::CatchUp(path.into(), timeout.into(), replier)))
+        let (path, timeout) = (path.into(), timeout.into());
+        self.ask(async move |shard| Box::pin(shard.catch_up_tail(&path, timeout)).await)
     }
 
     /// Lets a growing file go on with the copies that answer, although too many voters are gone. Its acknowledged
@@ -92,13 +99,28 @@ impl Shard {
     /// The acceptance counts for ten minutes, or until the file is opened again. It removes no copy. Returns false if
     /// no member that answers has such a file.
     pub fn accept_tail_loss(&self, path: impl Into<String>) -> Reply<bool> {
-        self.ask(|replier| ShardRequest::Tail(TailRequest::AcceptLoss(path.into(), replier)))
+        let paths = [path.into()];
+        self.ask(async move |shard| Ok(!Box::pin(shard.accept_tail_loss(&paths)).await.is_empty()))
     }
 
     /// Returns the shard's growing files as this node knows them, and their readers. A node without the shard names the
     /// holders in [`ShardTails::elsewhere`].
     pub fn tails(&self) -> Reply<ShardTails> {
-        self.ask(|replier| ShardRequest::Tail(TailRequest::Status(replier)))
+        self.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
+            Ok(shard) => shard.clone().spawn_call(async move { replier.answer(Ok(shard.tails())) }),
+            Err(holders) => {
+                replier.answer(Ok(ShardTails { elsewhere: Some(holders), ..ShardTails::default() }))
+            }
+        })
+    }
+
+    /// Ends a file without a segment. `by_engine` says that the engine asks, and deletes its own file.
+    fn end_tail(&self, path: String, by_engine: bool, timeout: Nanos) -> Reply<bool, TailError> {
+        let duties = Arc::clone(&self.duties);
+        self.ask_with(Need::Change, async move |shard, replier| match may_write(duties, shard)() {
+            Ok(()) => replier.answer(Box::pin(shard.remove_tail(&path, by_engine, timeout)).await),
+            Err(refusal) => replier.answer(Err(refusal)),
+        })
     }
 }
 
@@ -140,8 +162,8 @@ impl Tail {
     /// If the file is shorter, the next wait or seal fails with [`TailError::Short`].
     pub fn advance(&self, len: u64) {
         if self.advanced.raise(len) {
-            let told = self.shard.tell(ShardRequest::Tail(TailRequest::Advanced(self.id())));
-            if !told {
+            let (path, epoch) = self.id();
+            if !self.shard.tell(move |shard| shard.tail_advanced(&path, epoch)) {
                 self.advanced.is_untold(); // The core looks by itself within half a second.
             }
         }
@@ -170,14 +192,17 @@ impl Tail {
     /// them durably. An append that is answered with `Busy` is not in the file. One whose time is over stays in it.
     #[doc(hidden)]
     pub fn append(&self, bytes: Vec<u8>, timeout: impl Into<Nanos>) -> Reply<u64, TailError> {
-        let timeout = timeout.into();
-        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Append(self.id(), bytes, timeout, replier)))
+        let ((path, epoch), timeout) = (self.id(), timeout.into());
+        self.shard.ask_with(Need::Read, async move |shard, replier| {
+            shard.append_tail((&path, epoch), bytes, timeout, Box::new(|end| replier.answer(end)));
+        })
     }
 
     /// Tells that the engine has cut its file to `len` bytes, which may be 0 if it uses the file again. Flush the
     /// file first, and call this before the next append. Readers that had read more are told.
     pub fn cut(&self, len: u64) -> Reply<TailPlace, TailError> {
-        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Cut(self.id(), len, replier)))
+        let (path, epoch) = self.id();
+        self.shard.ask(async move |shard| Box::pin(shard.cut_tail(&path, epoch, len)).await)
     }
 
     /// Registers the file as a segment, once a majority has all of it. No bytes move: the
@@ -188,8 +213,14 @@ impl Tail {
     /// the voters gets every byte in time.
     pub fn seal(&self, mut new: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
         new.path.clone_from(&self.path);
-        let (handle, new) = (Arc::clone(&self.advanced), Box::new(new));
-        self.shard.ask(|replier| ShardRequest::Tail(TailRequest::Seal(self.epoch, handle, new, ask, replier)))
+        // The task holds the writer, so that the writer stays.
+        let (epoch, writer) = (self.epoch, Arc::clone(&self.advanced));
+        self.shard.on_core(move |node, id, replier| {
+            let own = Rc::clone(node);
+            node.spawn_call(id, Need::Change, replier, async move |shard, replier| {
+                replier.answer(Box::pin(seal(&own, shard, (epoch, &writer), new, ask)).await);
+            });
+        })
     }
 
     fn wait(&self, replicas: Option<usize>, timeout: Nanos) -> Reply<usize, TailError> {
@@ -197,9 +228,10 @@ impl Tail {
         if let Some(why @ (TailError::Removed | TailError::Superseded { .. })) = self.ended() {
             return Reply::of(std::future::ready(Err(why)));
         }
-        let len = self.advanced.get();
-        self.shard.ask(|replier| {
-            ShardRequest::Tail(TailRequest::WaitDurable(self.id(), len, replicas, timeout, replier))
+        let ((path, epoch), len) = (self.id(), self.advanced.get());
+        self.shard.ask(async move |shard| {
+            let durable = shard.wait_tail_durable((&path, epoch), len, replicas, timeout);
+            try_join(shard.check_given((&path, epoch), len), durable).await.map(|((), count)| count)
         })
     }
 
@@ -210,7 +242,8 @@ impl Tail {
 
 impl Drop for Tail {
     fn drop(&mut self) {
+        let (path, epoch) = self.id();
         // If the core is busy, it notices by itself within half a second that the handle is gone.
-        let _told = self.shard.tell(ShardRequest::Tail(TailRequest::Close(self.id())));
+        let _told = self.shard.tell(move |shard| shard.close_tail(&path, epoch));
     }
 }

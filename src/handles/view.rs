@@ -7,12 +7,11 @@ use futures_util::stream::{self, Stream};
 
 use super::shard::{Segment, Shard};
 use crate::ids::{LogIndex, Nanos};
-use crate::node::calls::find::Wanted;
-use crate::node::state::request::{ShardRequest, ViewRequest};
+use crate::node::calls::find::{Wanted, find_in, find_replaced, hold, hold_with_ends, locate_in};
+use crate::node::state::request::from_now;
 use crate::shard::{AbsentFile, GrowingEnd, HeldVersion};
 use crate::types::error::{LocateError, ViewError};
 use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
-use crate::types::presence::ShardFailure;
 use crate::types::reply::Reply;
 
 /// Time-out of `Shard::view`, which waits only on a node that has just started.
@@ -83,7 +82,9 @@ impl Shard {
     /// The node has no such view.
     #[doc(hidden)]
     pub fn view_for_backup(&self, stale: bool) -> Result<(View, Vec<GrowingEnd>), ViewError> {
-        let hold = |within| self.view_ask(|replier| ViewRequest::HoldWithEnds(stale, within, replier)).wait();
+        let hold = |within| {
+            self.ask(async move |shard| Box::pin(hold_with_ends(shard, stale, from_now(within))).await).wait()
+        };
         let (version, growing, ends) = match hold(LEADER_TIME) {
             Err(ViewError::NotReadable { .. }) if !stale => hold(CATCH_UP_TIME)?,
             held => held?,
@@ -92,16 +93,10 @@ impl Shard {
     }
 
     fn hold(&self, wanted: Wanted, timeout: Nanos) -> Reply<View, ViewError> {
-        let shard = self.clone();
-        self.view_ask(|replier| {
-            let on_held = move |held: Result<(Vec<String>, _), ViewError>| {
-                replier.answer(held.map(|(growing, version)| View {
-                    shard,
-                    version,
-                    growing: growing.into(),
-                }));
-            };
-            ViewRequest::Hold(wanted, timeout, Box::new(on_held))
+        let handle = self.clone();
+        self.ask(async move |shard| {
+            let version = hold(shard, wanted, from_now(timeout)).await?;
+            Ok(View { shard: handle, growing: shard.growing_since(version.index()).into(), version })
         })
     }
 
@@ -126,13 +121,6 @@ impl Shard {
             }
         });
         Box::pin(next)
-    }
-
-    fn view_ask<T, E: ShardFailure>(
-        &self,
-        make: impl FnOnce(crate::types::reply::Replier<Result<T, E>>) -> ViewRequest,
-    ) -> Reply<T, E> {
-        self.ask(|replier| ShardRequest::View(make(replier)))
     }
 }
 
@@ -161,7 +149,13 @@ impl View {
     /// belong to this version.
     pub fn find(&self, filter: SegmentFilter, after: Option<FindCursor>) -> Reply<FoundSegments, ViewError> {
         let version = Arc::clone(&self.version);
-        self.shard.view_ask(|replier| ViewRequest::Find(version, filter, after, replier))
+        self.shard.ask(async move |shard| {
+            find_replaced(shard).await;
+            match version.has_ended() {
+                true => Err(ViewError::Ended),
+                false => Ok(find_in(shard, version.index(), &filter, after)),
+            }
+        })
     }
 
     /// Opens the file of a segment in this version, by its path or its id. The file is opened when the reply is
@@ -173,7 +167,10 @@ impl View {
         let (shard, version, which) = (self.shard.clone(), Arc::clone(&self.version), which.into());
         self.shard.open_located(move || {
             let (version, which) = (Arc::clone(&version), which.clone());
-            shard.view_ask(|replier| ViewRequest::Locate(version, which, replier))
+            shard.ask(async move |shard| {
+                find_replaced(shard).await;
+                locate_in(shard, &version, &which)
+            })
         })
     }
 }

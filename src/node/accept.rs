@@ -5,11 +5,12 @@ use std::sync::Arc;
 
 use super::control::cluster_rpc;
 use super::generation::answer as answer_generation;
+use super::leader::transfer_leader;
 use crate::config::{Direction, Work};
 use crate::ids::GroupId;
 use crate::node::control::cluster_rpc::HandOver;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::{Request, ask};
+use crate::node::state::request::ask_core;
 use crate::shard::Shard;
 use crate::transfer::{Holdings, serve};
 use crate::transport::{Incoming, Stream};
@@ -41,7 +42,7 @@ impl CoreNode {
             return;
         };
         if group == GroupId::CLUSTER {
-            let group = self.cluster.as_ref().map(|seat| seat.group().clone());
+            let group = self.control.as_ref().map(|control| control.group.clone());
             match (group, purpose) {
                 (Some(group), Purpose::Raft) => {
                     drop(core.spawn(Priority::Urgent, async move { group.serve(stream).await }));
@@ -80,7 +81,7 @@ impl CoreNode {
         let (config, cores) = (Arc::clone(&self.parts.config), self.parts.cores.clone());
         Box::new(move |group, to| {
             let core = &cores[usize::from(config.core_of(group))];
-            ask(core, |replier| Request::TransferLeader { group, to, asks_leader: false, replier })
+            ask_core(core, async move |node| transfer_leader(node, group, to).await)
         })
     }
 

@@ -2,39 +2,29 @@
 
 use std::collections::BTreeSet;
 
-use crate::auth::CertificateRole;
+use crate::auth::{CertificateRole, SecretSet};
 use crate::config::TlsMode;
 use crate::ids::{Nanos, NodeId};
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::AccessRequest;
 use crate::problems::{Problem, ProblemKind, ProblemReporter};
 use crate::root::tls_peers;
 use crate::transport::Transport;
 use crate::types::access::{AccessStatus, PlainConnection, replace_secrets};
 use crate::uring::{Core, Dir, Priority};
 
-/// Handles a request about the access to the core.
-pub(super) fn answer_access(node: &CoreNode, request: AccessRequest) {
-    match request {
-        AccessRequest::Set(secrets, replier) => {
-            let before = node.transport.tls();
-            replace_secrets(&node.transport, &secrets);
-            if before.is_none() && node.cluster.is_some() {
-                let (root, transport) = (node.generation.root.clone(), node.transport.clone());
-                let remember = async move { remember_tls_peers(&root, &transport).await };
-                drop(Core::current().spawn(Priority::Urgent, remember));
-            }
-            replier.answer(Ok(()));
-        }
-        AccessRequest::Timeouts(timeouts, replier) => {
-            node.transport.set_timeouts(&timeouts);
-            replier.answer(Ok(()));
-        }
-        AccessRequest::Status(replier) => replier.answer(Ok(status(node))),
+/// Replaces the secrets and certificates of a core.
+pub(crate) fn set_secrets(node: &CoreNode, secrets: &SecretSet) {
+    let before = node.transport.tls();
+    replace_secrets(&node.transport, secrets);
+    if before.is_none() && node.control.is_some() {
+        let (root, transport) = (node.generation.root.clone(), node.transport.clone());
+        let remember = async move { remember_tls_peers(&root, &transport).await };
+        drop(Core::current().spawn(Priority::Urgent, remember));
     }
 }
 
-fn status(node: &CoreNode) -> AccessStatus {
+/// Returns the state of the access to a core.
+pub(crate) fn access_status(node: &CoreNode) -> AccessStatus {
     let Some(tls) = node.transport.tls() else { return AccessStatus::default() };
     let connections = node.transport.connections().into_iter();
     let plain = connections.filter(|connection| !connection.is_encrypted).map(|connection| PlainConnection {

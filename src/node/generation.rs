@@ -12,7 +12,7 @@ use crate::cluster::{Generation, Lineage, LogEnd, Relation, Standing};
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::limits::CHUNK_BYTES;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::{Request, ask as ask_core};
+use crate::node::state::request::{Request, read_core};
 use crate::offline::generation::ask::{COPIES, PIECE, TAKEN, ask, ask_growing, asking_transport};
 use crate::offline::generation::taken::{Extent, Taken};
 use crate::offline::growing::StoppedShard;
@@ -33,10 +33,10 @@ const ASK_TIMEOUT: Nanos = Nanos::from_millis(700);
 
 /// Asks members that are not heard, until the cluster group stops or this node is left behind.
 pub(crate) async fn watch(node: Rc<CoreNode>) {
-    let Some(seat) = &node.cluster else { return };
+    let Some(control) = &node.control else { return };
     let transport = asking_transport(node.transport.secrets());
     let mut unheard: BTreeMap<NodeId, Nanos> = BTreeMap::new();
-    while seat.group().watermarks().role != GroupRole::Stopped && node.generation.left_behind().is_none() {
+    while control.group.watermarks().role != GroupRole::Stopped && node.generation.left_behind().is_none() {
         sleep(LOOK_INTERVAL).await;
         let now = Core::current().now();
         let connected: BTreeSet<NodeId> =
@@ -109,7 +109,7 @@ fn has_log(standing: &Standing) -> bool {
 
 /// Whether this node has not heard yet what the cluster has agreed on.
 fn is_outside(node: &CoreNode) -> bool {
-    node.cluster.as_ref().is_some_and(|seat| seat.group().machine().borrow().cluster().is_none())
+    node.control.as_ref().is_some_and(|control| control.group.machine().borrow().cluster().is_none())
 }
 
 /// Stops serving, and has the next start join the later generation.
@@ -136,7 +136,7 @@ async fn leave(node: &Rc<CoreNode>, member: NodeId, next: &Generation, lineage: 
     seat.left_behind.set(Some(told));
     for core in &node.parts.cores {
         // A full mailbox is waited for: the core would go on serving.
-        let _stopped_already = core.send(Request::Leave).await;
+        let _stopped_already = core.send(Request::task(async |node| node.stop().await)).await;
     }
     seat.waiting.take().into_iter().for_each(|replier| replier.answer(Ok(told)));
 }
@@ -159,7 +159,7 @@ pub(crate) async fn answer(node: Rc<CoreNode>, stream: Stream) {
         }
         let mut ends = Vec::new();
         for core in &node.parts.cores {
-            ends.extend(ask_core(core, Request::LogEnds).await.unwrap_or_default());
+            ends.extend(read_core(core, log_ends).await.unwrap_or_default());
         }
         let standing =
             Standing { cluster: node.parts.config.cluster, lineage: node.generation.lineage().clone(), ends };
@@ -184,9 +184,9 @@ async fn growing(node: &CoreNode, question: &[u8]) -> Option<Taken> {
 }
 
 /// Returns the last entry of each group on a core.
-pub(crate) fn log_ends(node: &CoreNode) -> Vec<LogEnd> {
+fn log_ends(node: &CoreNode) -> Vec<LogEnd> {
     let end = |group, last: crate::raft::LogPosition| LogEnd { group, term: last.term, index: last.index };
-    let cluster = node.cluster.iter().map(|seat| end(GroupId::CLUSTER, seat.group().figures().last));
+    let cluster = node.control.iter().map(|control| end(GroupId::CLUSTER, control.group.figures().last));
     let shards = node.shards.values().map(|shard| end(shard.id().group(), shard.group().figures().last));
     cluster.chain(shards).collect()
 }

@@ -9,13 +9,13 @@
 //! describes the core, `observe` logs changes, and `generation` stops a node that a recovery has left behind.
 
 mod accept;
-mod access;
+pub(crate) mod access;
 pub(crate) mod calls;
 pub(crate) mod control;
-mod dispatch;
 mod generation;
+pub(crate) mod leader;
 mod links;
-mod observe;
+pub(crate) mod observe;
 mod one_way;
 pub(crate) mod open;
 mod own_problems;
@@ -23,5 +23,5 @@ mod shards;
 mod sleeping;
 pub(crate) mod state;
 pub(crate) mod status_gather;
-mod status_report;
+pub(crate) mod status_report;
 mod trash_keeper;

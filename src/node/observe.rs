@@ -10,7 +10,8 @@ use super::own_problems::{LOST_AFTER, look_for_problems};
 use crate::ids::{GroupId, Nanos, NodeId, ShardId};
 use crate::node::control::placing::waits::{placement_problems, removal_problem};
 use crate::node::shards::place::emptied;
-use crate::node::state::core_node::{CoreNode, Presence};
+use crate::node::state::control::{Control, Presence};
+use crate::node::state::core_node::CoreNode;
 use crate::problems::{Problem, ProblemChange};
 use crate::raft::{Group, GroupRole, Machine};
 use crate::shard::Shard;
@@ -49,18 +50,18 @@ pub(crate) async fn observe(node: Rc<CoreNode>) {
     loop {
         sleep(LOOK_INTERVAL).await;
         let now = Core::current().now();
-        if let Some(seat) = &node.cluster {
-            if seat.group().watermarks().role == GroupRole::Stopped && node.is_stopping() {
+        if let Some(control) = &node.control {
+            if control.group.watermarks().role == GroupRole::Stopped && node.is_stopping() {
                 return;
             }
-            observer.look_at_group(&node, seat.group(), now);
-            look_at_members(&node, now);
-            removal.set(removal_problem(&node));
+            observer.look_at_group(&node, &control.group, now);
+            look_at_members(control, now);
+            removal.set(removal_problem(control));
             store_tls_peers(&node, &mut observer.tls_peers, &records).await;
             plain.set(plain_traffic(&node, &mut had_tls).await);
             if now >= placement_due {
                 placement_due = now.plus(PLACEMENT_INTERVAL);
-                placement.set(placement_problems(&node));
+                placement.set(placement_problems(control));
             }
         }
         for shard in node.shards.values() {
@@ -69,7 +70,7 @@ pub(crate) async fn observe(node: Rc<CoreNode>) {
         }
         groups.set(group_problems(&node));
         look_for_problems(&node);
-        if node.cluster.is_some() {
+        if node.control.is_some() {
             node.parts.problems.observe(now).iter().for_each(log);
         }
     }
@@ -77,7 +78,7 @@ pub(crate) async fn observe(node: Rc<CoreNode>) {
 
 /// Returns the problems of the logs, snapshots and queues on a core.
 fn group_problems(node: &CoreNode) -> Vec<Problem> {
-    let mut problems = node.cluster.as_ref().map_or_else(Vec::new, |seat| seat.group().problems());
+    let mut problems = node.control.as_ref().map_or_else(Vec::new, |control| control.group.problems());
     for shard in node.shards.values() {
         problems.extend(shard.group().problems().into_iter().chain(shard.queue_problems()));
     }
@@ -147,12 +148,12 @@ pub(crate) fn warnings(node: &CoreNode) -> Vec<String> {
 }
 
 /// Notes which members have a connection with this node's first core.
-fn look_at_members(node: &CoreNode, now: Nanos) {
-    let own = node.parts.config.node;
-    let Some(placement) = node.admission.placement() else { return };
+fn look_at_members(control: &Control, now: Nanos) {
+    let own = control.parts.config.node;
+    let Some(placement) = control.admission.placement() else { return };
     let connected: BTreeSet<NodeId> =
-        node.transport.connections().into_iter().filter_map(|info| info.peer.node).collect();
-    let mut heard = node.heard.borrow_mut();
+        control.transport.connections().into_iter().filter_map(|info| info.peer.node).collect();
+    let mut heard = control.heard.borrow_mut();
     heard.retain(|member, _| placement.nodes.contains_key(member));
     for member in placement.nodes.keys().filter(|member| **member != own) {
         let is_heard = connected.contains(member);
@@ -165,11 +166,10 @@ fn look_at_members(node: &CoreNode, now: Nanos) {
 }
 
 /// Returns whether each member is heard, and since when.
-pub(crate) fn heard(node: &CoreNode) -> Vec<HeardStatus> {
+pub(crate) fn heard(control: &Control) -> Vec<HeardStatus> {
     let now = Core::current().now();
-    let facts = |member| node.cluster.as_ref().and_then(|seat| seat.facts().of(member));
     let status = |(member, known): (&NodeId, &Presence)| {
-        let facts = facts(*member);
+        let facts = control.facts.of(*member);
         HeardStatus {
             node: member.0,
             heard: known.is_heard,
@@ -179,5 +179,5 @@ pub(crate) fn heard(node: &CoreNode) -> Vec<HeardStatus> {
             version: facts.map(|facts| facts.version),
         }
     };
-    node.heard.borrow().iter().map(status).collect()
+    control.heard.borrow().iter().map(status).collect()
 }

@@ -18,15 +18,16 @@ use crate::cluster::Lineage;
 use crate::config::NodeConfig;
 use crate::host::capabilities;
 use crate::host::file_owners::FileOwners;
-use crate::node::control::cluster_group::{ClusterSeat, SeatParts};
+use crate::node::calls::change::perform;
+use crate::node::control::cluster_group::open_control;
 use crate::node::control::membership::moved::follow_moves;
 use crate::node::control::placing::oversee::oversee_placement;
 use crate::node::control::placing::pins::request_pins;
-use crate::node::dispatch;
 use crate::node::shards::follow::follow_placement;
 use crate::node::shards::open::{open_shards, release_after_large_start};
 use crate::node::shards::place::confirm_placement;
 use crate::node::state::admission::PeerAdmission;
+use crate::node::state::control::Control;
 use crate::node::state::core_node::{CoreNode, Stopping};
 use crate::node::state::core_parts::{CoreParts, congestion};
 use crate::node::state::generation::GenerationSeat;
@@ -83,26 +84,33 @@ pub(crate) async fn run_watched(
     let node = Rc::new(node);
     hooks.opened(&node);
     drop(Core::current().spawn(Priority::Urgent, Rc::clone(&node).accept_forever()));
-    drop(Core::current().spawn(Priority::Urgent, cluster_rpc::ask_forever(Rc::clone(&node))));
-    drop(Core::current().spawn(Priority::Urgent, follow_moves(Rc::clone(&node))));
+    node.spawn_control(Priority::Urgent, async |control| cluster_rpc::ask_forever(control).await);
+    node.spawn_control(Priority::Urgent, async |control| follow_moves(control).await);
     drop(Core::current().spawn(Priority::Urgent, observe(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, watch(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, look_after_sleep(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Urgent, confirm_placement(Rc::clone(&node))));
     drop(Core::current().spawn(Priority::Bulk, follow_placement(Rc::clone(&node))));
-    if node.cluster.is_some() {
-        drop(Core::current().spawn(Priority::Bulk, oversee_placement(Rc::clone(&node))));
-        drop(Core::current().spawn(Priority::Bulk, request_pins(Rc::clone(&node))));
+    if node.control.is_some() {
+        node.spawn_control(Priority::Bulk, async |control| oversee_placement(control).await);
+        node.spawn_control(Priority::Bulk, async |control| request_pins(control).await);
     }
     if let Some(trash) = node.trash.clone() {
         drop(Core::current().spawn(Priority::Urgent, keep_trash(Rc::clone(&node), trash)));
     }
     while let Some(request) = mail.receive().await {
-        if let Request::Stop(replier) = request {
-            node.stop().await;
-            return replier.answer(Ok(()));
+        match request {
+            Request::Call(call) => call(&node),
+            Request::Change(id, batch, token, replier) => perform(&node, id, batch, token, replier),
+            Request::HandOver(hand_over) => node.transport.adopt(hand_over),
+            Request::Lend(loan) => node.help(*loan),
+            Request::Inquire(inquiry) => node.tell(*inquiry),
+            Request::Placement(placement) => node.place(&placement),
+            Request::Stop(replier) => {
+                node.stop().await;
+                return replier.answer(Ok(()));
+            }
         }
-        dispatch::answer(&node, request);
     }
 }
 
@@ -127,26 +135,22 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     release_after_large_start(&shards);
     let own = Rc::clone(&shards);
     let fetches = move || own.values().any(|shard| shard.is_fetching());
-    let (cluster, helper) = (None, Rc::new(Helper::unless(fetches)));
-    let own_address = Cell::new(config.members.get(&config.node).copied());
+    let helper = Rc::new(Helper::unless(fetches));
     let mut node = CoreNode {
         reporter: parts.problems.reporter(),
-        parts,
+        parts: Rc::new(parts),
         identity,
         generation: GenerationSeat::new(root.clone(), lineage),
         stopping: Stopping::default(),
         transport,
         addresses,
         moved: RefCell::default(),
-        told: Rc::default(),
-        heard: RefCell::default(),
         leaderless: RefCell::default(),
         is_root_new: Cell::new(is_root_new),
         is_emptied: Cell::default(),
-        own_address,
         admission,
         shards,
-        cluster,
+        control: None,
         desk,
         helper,
         root: root.clone(),
@@ -157,22 +161,22 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     };
     let mut address = None;
     if node.parts.index == 0 {
-        node.cluster = Some(ClusterSeat::open(seat_parts(&node, &root, hooks)).await?);
-        address = Some(listen(&node).await?);
+        let control = Rc::new(open_control(&node).await?);
+        address = Some(listen(node.control.insert(control)).await?);
     }
     Ok((node, address))
 }
 
 /// Begins to listen, and returns the address.
-async fn listen(node: &CoreNode) -> Result<SocketAddr, OpenError> {
-    let listen = node.parts.config.listen;
-    let listening = node.transport.listen(listen).await;
+async fn listen(control: &Control) -> Result<SocketAddr, OpenError> {
+    let listen = control.parts.config.listen;
+    let listening = control.transport.listen(listen).await;
     let bound = listening.map_err(|error| OpenError::Listen { address: listen, why: error.to_string() })?;
     // With port 0, the system has chosen the port at which other nodes reach this one.
-    let mut addresses = node.addresses.borrow_mut();
-    if let Some(own) = addresses.get_mut(&node.parts.config.node).filter(|own| own.port() == 0) {
+    let mut addresses = control.addresses.borrow_mut();
+    if let Some(own) = addresses.get_mut(&control.parts.config.node).filter(|own| own.port() == 0) {
         own.set_port(bound.port());
-        node.own_address.set(Some(*own));
+        control.own_address.set(Some(*own));
     }
     Ok(bound)
 }
@@ -197,18 +201,4 @@ async fn identify(config: &NodeConfig, root: &Dir, hooks: &Hooks) -> Result<(Ide
     });
     let identity = identity.map_err(|error| OpenError::root(&config.root, error.is_disk_full(), &error))?;
     enter(config, root, identity).await
-}
-
-fn seat_parts<'a>(node: &'a CoreNode, root: &'a Dir, hooks: &Hooks) -> SeatParts<'a> {
-    SeatParts {
-        core: &node.parts,
-        root,
-        identity: node.identity,
-        transport: &node.transport,
-        addresses: &node.addresses,
-        admission: &node.admission,
-        group_config: hooks.group_config(&node.parts.config.raft),
-        supported_level: hooks.supported_level(),
-        raises_new_level: hooks.raises_new_level(),
-    }
 }

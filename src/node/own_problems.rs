@@ -8,6 +8,7 @@ use super::one_way::undialled;
 use super::status_report::other_shards;
 use crate::cluster::Role;
 use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
+use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::{Group, Machine, MemberState};
@@ -31,8 +32,11 @@ pub(crate) fn look_for_problems(node: &CoreNode) -> Vec<Problem> {
     let warnings = warnings(node);
     let mut problems = warnings.clone();
     let is_member = warnings.iter().all(|problem| problem.kind != ProblemKind::NotAMember);
-    if node.cluster.is_some() && is_member {
-        of_members(node, &mut problems);
+    if let Some(control) = &node.control
+        && is_member
+    {
+        of_members(control, &mut problems);
+        problems.extend(other_shards(node).map(|what| Problem::new(ProblemKind::ConfigNotInForce, what, "")));
         of_cluster(node, &mut problems);
     }
     problems.extend(undialled(node));
@@ -46,11 +50,12 @@ fn warnings(node: &CoreNode) -> Vec<Problem> {
     let now = Core::current().now();
     let mut unproven = node.transport.unproven();
     // A failed dial is remembered, even if the member has connected by itself since.
-    unproven.retain(|member| node.heard.borrow().get(member).is_some_and(|known| !known.is_heard));
+    let is_lost = |member: &NodeId| Some(!node.control.as_ref()?.heard.borrow().get(member)?.is_heard);
+    unproven.retain(|member| is_lost(member) == Some(true));
     let since = node.leaderless.borrow();
     let is_due = |group: GroupId| since.get(&group).is_some_and(|since| now.since(*since) >= LOST_AFTER);
-    let cluster = node.cluster.iter().filter(|_| is_due(GroupId::CLUSTER));
-    let mut problems: Vec<_> = cluster.map(|seat| leaderless(node, seat.group(), &unproven)).collect();
+    let cluster = node.control.iter().filter(|_| is_due(GroupId::CLUSTER));
+    let mut problems: Vec<_> = cluster.map(|control| leaderless(node, &control.group, &unproven)).collect();
     let shards = node.shards.values().filter(|shard| is_due(shard.id().group()));
     problems.extend(shards.map(|shard| leaderless(node, shard.group(), &unproven)));
     if !problems.is_empty() && is_no_member(node) {
@@ -68,7 +73,7 @@ fn warnings(node: &CoreNode) -> Vec<Problem> {
         problems.push(Problem::new(ProblemKind::SecretsDiffer, what, ""));
     }
     problems.extend(node.generation.problems());
-    problems.extend(node.cluster.as_ref().and_then(|_| certificate_problem(node)));
+    problems.extend(node.control.as_ref().and_then(|_| certificate_problem(node)));
     problems
 }
 
@@ -128,22 +133,20 @@ fn is_no_member(node: &CoreNode) -> bool {
     !placement.nodes.contains_key(&own) || (!node.transport.disowning().is_empty() && is_alone())
 }
 
-fn of_members(node: &CoreNode, problems: &mut Vec<Problem>) {
+fn of_members(control: &Control, problems: &mut Vec<Problem>) {
     let now = Core::current().now();
-    let heard = node.heard.borrow();
+    let heard = control.heard.borrow();
     let lost = heard.iter().filter(|(_, known)| !known.is_heard && now.since(known.since) >= LOST_AFTER);
     problems.extend(lost.map(|(member, _)| {
         let remedy =
             "start it on its host, or remove it with `ringway members remove` if it is gone for good";
         Problem::new(ProblemKind::MemberLost, "a member does not answer", remedy).of_node(*member)
     }));
-    let differs = |what| Problem::new(ProblemKind::ConfigNotInForce, what, "");
-    problems.extend(other_shards(node).map(differs));
 }
 
 fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
-    let Some(seat) = &node.cluster else { return };
-    let machine = seat.group().machine();
+    let Some(control) = &node.control else { return };
+    let machine = control.group.machine();
     let state = machine.borrow();
     if state.cluster().is_none() {
         let remedy = "start the other members, and one node with `--bootstrap`; in a running cluster, run `ringway \
@@ -157,7 +160,7 @@ fn of_cluster(node: &CoreNode, problems: &mut Vec<Problem>) {
             "it votes when it has caught up; the problems of the leaders tell what else they wait for";
         problems.push(Problem::new(ProblemKind::NotVoting, what, remedy));
     }
-    problems.extend(seat.duties().vacancies());
+    problems.extend(control.duties.vacancies());
 }
 
 fn of_shard(shard: &Shard, problems: &mut Vec<Problem>) {

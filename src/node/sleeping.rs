@@ -13,8 +13,8 @@ const ROUNDS: u64 = 10;
 /// Looks after the sleep of the shards' groups until the node stops. The cluster group never sleeps.
 pub(crate) async fn look_after_sleep(node: Rc<CoreNode>) {
     let signs = Arc::clone(&node.parts.signs);
-    if let Some(seat) = &node.cluster {
-        let exchange = seat.group().clone().exchange_signs(Arc::clone(&signs));
+    if let Some(control) = &node.control {
+        let exchange = control.group.clone().exchange_signs(Arc::clone(&signs));
         drop(Core::current().spawn(Priority::Urgent, exchange));
     }
     for round in 1_u64.. {

@@ -36,11 +36,11 @@ pub(crate) fn core(node: &CoreNode) -> CoreReport {
             told.node
         ));
     }
-    if let Some(seat) = &node.cluster {
+    if let Some(control) = &node.control {
         report.rates = node.parts.limits.figures().into_iter().map(RateStatus::from).collect();
-        report.groups.push(group(GroupId::CLUSTER, seat.group()));
-        report.not_ready.extend(log_not_ready(GroupId::CLUSTER, seat.group()));
-        if seat.group().machine().borrow().cluster().is_none() {
+        report.groups.push(group(GroupId::CLUSTER, &control.group));
+        report.not_ready.extend(log_not_ready(GroupId::CLUSTER, &control.group));
+        if control.group.machine().borrow().cluster().is_none() {
             let why = match node.generation.problems().is_empty() {
                 true => {
                     "no cluster yet: start one node with --bootstrap, or check that this node reaches the others"
@@ -50,7 +50,7 @@ pub(crate) fn core(node: &CoreNode) -> CoreReport {
             report.not_ready.push(why.to_owned());
         }
         // If the founder is stopped now, the cluster stays at level 1 for a day. A silent member delays no readiness.
-        if seat.levels().is_raising.get() && node.heard.borrow().values().all(|member| member.is_heard) {
+        if control.levels.is_raising.get() && control.heard.borrow().values().all(|member| member.is_heard) {
             report.not_ready.push("the new cluster is getting its level".to_owned());
         }
         let own = node.parts.config.node;
@@ -276,8 +276,8 @@ fn members(node: &CoreNode) -> Vec<MemberStatus> {
         let leaving = || member(id, String::new(), life.to_string(), "leaving".to_owned());
         members.entry(id).or_insert_with(leaving).seats.push(seat);
     };
-    if let Some(cluster) = &node.cluster {
-        seats(cluster.group(), |_| None).into_iter().for_each(|(id, life, seat)| sit(id, life, seat));
+    if let Some(control) = &node.control {
+        seats(&control.group, |_| None).into_iter().for_each(|(id, life, seat)| sit(id, life, seat));
     }
     for shard in node.shards.values() {
         let installed = |id| shard.installed_at(id).map(|index| index.0);

@@ -1,5 +1,5 @@
 //! Operations on the root of a stopped node: verify its files, give its root to another node, move it, replace its
-//! damaged logs, and read how far it had applied the manifest.
+//! damaged logs, recover the cluster from it, and read how far it had applied the manifest.
 
 pub(crate) mod adopt;
 pub(crate) mod applied_index;

@@ -1,4 +1,5 @@
-//! Fixed names and small files of a node's root: its layout, its identity, and the boot in which it was written.
+//! Fixed names and small files of a node's root: its layout, its identity, its generations, and the boot in which it
+//! was written.
 
 mod birth;
 pub(crate) mod boot_id;

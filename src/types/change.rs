@@ -8,6 +8,7 @@ use super::reply::NoAnswer;
 use crate::ids::{Digest, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
 use crate::segment::{ATTRIBUTES_LABEL, Attributes};
+use crate::shard::BatchRequest;
 
 pub use crate::journal::{Change, NewSegment};
 pub use crate::shard::{Committed, Condition, Durability};
@@ -32,6 +33,12 @@ impl ChangeOptions {
     #[must_use]
     pub fn within(self, timeout: impl Into<Nanos>) -> Self {
         Self { timeout: timeout.into(), ..self }
+    }
+
+    /// Returns a batch with these options.
+    pub(crate) fn batch(self, conditions: Vec<Condition>, changes: Vec<Change>) -> BatchRequest {
+        let Self { durability, timeout } = self;
+        BatchRequest { conditions, changes, captured: Vec::new(), durability, timeout, compacts: false }
     }
 }
 

@@ -130,7 +130,7 @@ pub enum LogError {
         /// Reason.
         why: String,
     },
-    /// The record is longer than [`Log::RECORD_BYTES_MAX`](super::Log::RECORD_BYTES_MAX).
+    /// The record is longer than [`Log::RECORD_BYTES_MAX`](crate::engine::Log::RECORD_BYTES_MAX).
     TooLarge {
         /// Length of the record.
         bytes: usize,

@@ -1,4 +1,4 @@
-//! Types of the public API, and the requests that carry them from the handles to the cores.
+//! Options, results and errors of the public API. A `reply` carries a result from a core to any thread.
 
 pub(crate) mod access;
 pub(crate) mod change;

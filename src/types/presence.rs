@@ -51,7 +51,7 @@ pub(crate) struct AbsenceWatch {
 }
 
 /// Error of a call to a shard.
-pub(crate) trait ShardFailure: From<NoAnswer> {
+pub(crate) trait ShardFailure: From<NoAnswer> + Send + 'static {
     /// Returns the error of a call that was not taken, because the shard is not open.
     fn absent(holders: Holders) -> Self;
 

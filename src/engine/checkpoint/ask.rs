@@ -13,7 +13,7 @@ use super::capture::Capture;
 use super::lease::{Lease, Over};
 use crate::handles::shard::Shard;
 use crate::ids::Nanos;
-use crate::node::state::request::{CheckpointRequest, ShardRequest};
+use crate::node::calls::change::{admit_capture, admit_change, change_error, spawn_change};
 use crate::types::change::{ChangeOptions, Committed};
 use crate::types::checkpoint::CheckpointError;
 use crate::types::reply::{Reply, reply};
@@ -117,8 +117,12 @@ fn work(
     lease: &Arc<Lease>,
     ask: ChangeOptions,
 ) -> Option<Result<Checkpointed, CheckpointError>> {
-    let begin = |replier| ShardRequest::Checkpoint(CheckpointRequest::Begin(replier));
-    let place = match shard.ask(begin).wait() {
+    let begun = shard.on_core(|node, id, replier| {
+        spawn_change(admit_capture(node, id), replier, async |shard| {
+            shard.begin_checkpoint().ok_or(CheckpointError::Busy)
+        });
+    });
+    let place = match begun.wait() {
         Ok(place) => place,
         Err(error) => return Some(Err(error)),
     };
@@ -136,11 +140,14 @@ fn work(
         Ok(files) => files,
         Err(error) => return Some(Err(error)),
     };
-    let count = files.len();
-    let register =
-        |replier| ShardRequest::Checkpoint(CheckpointRequest::Register(files, frozen.deleted, ask, replier));
-    let registered = shard.ask(register).wait();
-    Some(registered.map_err(CheckpointError::from).map(|committed| Checkpointed {
+    let (count, deleted) = (files.len(), frozen.deleted);
+    let registered = shard.on_core(move |node, id, replier| {
+        spawn_change(admit_change(node, id, false), replier, async move |shard| {
+            let done = Box::pin(shard.checkpoint(files, deleted, ask.durability, ask.timeout)).await;
+            done.map_err(change_error)
+        });
+    });
+    Some(registered.wait().map_err(CheckpointError::from).map(|committed| Checkpointed {
         committed,
         files: count,
         linked: capture.linked,

@@ -7,7 +7,7 @@ use crate::handles::shard::Shard;
 use crate::ids::Nanos;
 use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::{SafePath, State};
-use crate::node::state::request::ShardRequest;
+use crate::node::state::request::Need;
 use crate::shard::{self, TailError};
 use crate::tail::{log_path, log_prefix, parse_log_path};
 use crate::types::change::{Change, ChangeOptions};
@@ -51,14 +51,12 @@ impl Files {
         work: impl FnOnce(Self, shard::Shard, &Replier<Result<T, LogError>>) -> F + Send + 'static,
     ) -> Reply<T, LogError> {
         let files = self.clone();
-        self.shard.ask(|replier| {
-            ShardRequest::Log(Box::new(move |shard| match shard {
-                Ok(shard) => {
-                    let work = Box::pin(work(files, shard.clone(), &replier));
-                    shard.spawn_call(async move { replier.answer(work.await) });
-                }
-                Err(holders) => replier.answer(Err(LogError::Elsewhere(holders))),
-            }))
+        self.shard.on_core(move |node, id, replier| match node.shard_for(id, Need::Read) {
+            Ok(shard) => {
+                let work = Box::pin(work(files, shard.clone(), &replier));
+                shard.spawn_call(async move { replier.answer(work.await) });
+            }
+            Err(holders) => replier.answer(Err(LogError::Elsewhere(holders))),
         })
     }
 

@@ -45,7 +45,7 @@ impl Drop for Ending {
 }
 
 pub(super) fn spawn_rotation(shard: &shard::Shard, shared: Arc<Shared>) {
-    let watch = shared.files.shard.watch_absence();
+    let watch = shared.files.shard.presence.watch();
     let (own, mut ending) = (shard.clone(), Ending(shared, LogError::Stopped, watch));
     shard.spawn_call(async move {
         let ending = &mut ending;

@@ -6,9 +6,10 @@ use super::source::TrashSource;
 use crate::cuts::saved::real_path;
 use crate::handles::engine::Engine;
 use crate::ids::{Digest, Nanos, NodeId, SegmentId, ShardId};
-use crate::node::calls::trash::TrashRequest;
+use crate::node::calls::trash::answer_question;
 use crate::node::calls::trash_question::{Page, TrashQuestion};
-use crate::node::state::request::{Request, ask};
+use crate::node::control::trash::ask_about_trash;
+use crate::node::state::request::{ask_control, ask_core};
 use crate::segment::{SegmentVersion, TrashCause, TrashNote, TrashState, TrashStatus};
 use crate::types::reply::Reply;
 use crate::types::trash::{TrashError, TrashListing, TrashedFile, UnaskedNode};
@@ -16,17 +17,27 @@ use crate::types::trash::{TrashError, TrashListing, TrashedFile, UnaskedNode};
 impl Engine {
     /// Returns the size of this node's trash. [`Builder::trash`](crate::engine::Builder::trash) switches it on.
     pub fn trash_status(&self) -> Reply<TrashStatus> {
-        ask(self.first_core(), |replier| Request::Trash(TrashRequest::Status(replier)))
+        ask_core(self.first_core(), async |node| {
+            Ok(node.trash.as_ref().map(|trash| trash.index().status()).unwrap_or_default())
+        })
     }
 
     /// Removes the files in this node's trash for good: those of one shard, or all. Returns their number and size.
     pub fn empty_trash(&self, shard: Option<ShardId>) -> Reply<TrashStatus, TrashError> {
-        ask(self.first_core(), |replier| Request::Trash(TrashRequest::Empty(shard, replier)))
+        ask_core(self.first_core(), async move |node| match &node.trash {
+            Some(trash) => trash.empty(shard).await.map_err(TrashError::failed),
+            None => Ok(TrashStatus::default()),
+        })
     }
 
     fn ask_trash(&self, node: u64, question: TrashQuestion) -> Reply<Vec<u8>, TrashError> {
-        let request = |replier| TrashRequest::Ask(Some(NodeId(node)), question.encode(), replier);
-        ask(self.first_core(), |replier| Request::Trash(request(replier)))
+        let (member, question) = (NodeId(node), question.encode());
+        if member == self.config().node {
+            return ask_core(self.first_core(), async move |node| answer_question(node, &question).await);
+        }
+        ask_control(self.first_core(), async move |control| {
+            Box::pin(ask_about_trash(control, member, question)).await.map_err(TrashError::failed)
+        })
     }
 }
 
@@ -42,8 +53,10 @@ impl TrashSource for Engine {
             |text| SegmentVersion::parse(text).ok_or_else(|| TrashError::failed("there is no such position"));
         let question = TrashQuestion::List(shard, after.map(parse).transpose()?);
         // This node comes first, so that its own files are read first.
-        let others: Reply<Vec<u64>> =
-            ask(self.first_core(), |replier| Request::Trash(TrashRequest::Others(replier)));
+        let others: Reply<Vec<u64>> = ask_control(self.first_core(), async |control| {
+            let members = control.group.agreed_members().into_keys();
+            Ok(members.filter(|member| *member != control.parts.config.node).map(|member| member.0).collect())
+        });
         let nodes =
             [self.config().node.0].into_iter().chain(others.wait()?).filter(|node| !skipped.contains(node));
         let asked: Vec<_> = nodes.map(|node| (node, self.ask_trash(node, question))).collect();

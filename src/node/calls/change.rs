@@ -1,79 +1,101 @@
-//! Admission of requests by the leases of their shard.
+//! Changes of a shard: their admission by placement and leases, and their errors as the API has them.
 
 use std::rc::Rc;
-use std::sync::Arc;
 
 use crate::broken::{self, Broken};
 use crate::ids::ShardId;
 use crate::manifest::Refusal;
-use crate::node::state::duty_board::{ChangeUnderLease, DutyBoard, Tenure};
-use crate::node::state::request::{CheckpointRequest, RegistrarRequest, ShardRequest};
+use crate::node::state::core_node::CoreNode;
+use crate::node::state::duty_board::Tenure;
+use crate::node::state::request::Need;
 use crate::segment::DigestError;
-use crate::shard::{Condition, ProposalError, Recognition, Shard as Served};
-use crate::types::change::ChangeError;
-use crate::types::registrar::{EnqueueError, RefusedChange, Ticket};
+use crate::shard::{BatchRequest, Condition, ProposalError, Recognition, Shard};
+use crate::types::change::{ChangeError, Committed};
+use crate::types::checkpoint::CheckpointError;
+use crate::types::presence::ShardFailure;
+use crate::types::registrar::EnqueueError;
 use crate::types::reply::Replier;
-use crate::uring::Core;
 
-/// Returns a request if this node may perform it, with a guard for as long as it is under way, and answers it
-/// otherwise. A change needs the shard's lease for its work if that is on.
-pub(crate) fn admitted(
-    duties: &Arc<DutyBoard>,
-    shard: ShardId,
-    request: ShardRequest,
-) -> Option<(ShardRequest, Option<ChangeUnderLease>)> {
-    let compacts = matches!(request, ShardRequest::Compact(..));
-    let writes = matches!(
-        request,
-        ShardRequest::Change(..)
-            | ShardRequest::Checkpoint(CheckpointRequest::Register(..))
-            | ShardRequest::Registrar(RegistrarRequest::Enqueue(..))
-    );
-    let is_free = broken::is(Broken::QueueUnleased) && matches!(request, ShardRequest::Registrar(_));
-    if (!compacts && !writes) || is_free {
-        return Some((request, None));
+/// Applies a batch. Many of these tasks run at the same time, so their future should stay small.
+pub(crate) fn perform(
+    node: &CoreNode,
+    id: ShardId,
+    batch: BatchRequest,
+    token: Option<String>,
+    replier: Replier<Result<Committed, ChangeError>>,
+) {
+    match admit_change(node, id, batch.compacts) {
+        Ok((shard, guards)) => shard.clone().spawn_call(async move {
+            let _until_answered = guards;
+            let recognition = recognition(token, &batch.conditions, &replier);
+            replier.answer(shard.perform_once(batch, recognition).await.map_err(change_error));
+        }),
+        Err(error) => replier.answer(Err(error)),
     }
-    let Tenure { epoch, holder, .. } = match duties.admit(shard, compacts) {
-        Ok(_) if matches!(request, ShardRequest::Registrar(_)) && duties.has_queue_ended(shard) => {
-            Tenure::default()
-        }
-        Ok(under_way) => return Some((request, under_way)),
-        Err(tenure) => tenure,
-    };
-    if let ShardRequest::Compact(_, _, _, replier)
-    | ShardRequest::Change(_, _, _, replier)
-    | ShardRequest::Checkpoint(CheckpointRequest::Register(_, _, _, replier)) = request
-    {
-        replier.answer(Err(ChangeError::NotHolder { epoch, holder }));
-    } else if let ShardRequest::Registrar(RegistrarRequest::Enqueue(_, _, replier)) = request {
-        replier.answer(Err(EnqueueError::NotHolder { holder }));
-    }
-    None
 }
 
-/// Answers one request.
-pub(crate) async fn answer(shard: &Served, request: RegistrarRequest) {
-    let until = |within| Core::current().now().plus(within);
-    match request {
-        RegistrarRequest::Enqueue(change, within, replier) => {
-            let enqueued = shard.enqueue(&change, within.map(until)).await;
-            replier.answer(enqueued.map(Ticket));
-        }
-        RegistrarRequest::Status(replier) => replier.answer(Ok(shard.registrar(Core::current().wall()))),
-        RegistrarRequest::Refused(after, replier) => {
-            let refused = shard.refused_after(after.0).into_iter().map(|refused| RefusedChange {
-                ticket: Ticket(refused.number),
-                path: refused.path,
-                why: refused.why,
-            });
-            replier.answer(Ok(refused.collect()));
-        }
-        RegistrarRequest::Drain(within, replier) => replier.answer(Ok(shard.drain(until(within)).await)),
+/// Runs an admitted change as a task of its shard, or answers with the refusal.
+pub(crate) fn spawn_change<T: 'static, E: 'static>(
+    admitted: Result<(Shard, impl Sized + 'static), E>,
+    replier: Replier<Result<T, E>>,
+    work: impl AsyncFnOnce(&Shard) -> Result<T, E> + 'static,
+) {
+    match admitted {
+        Ok((shard, guards)) => shard.clone().spawn_call(async move {
+            let _until_answered = guards;
+            replier.answer(work(&shard).await);
+        }),
+        Err(error) => replier.answer(Err(error)),
     }
+}
+
+/// Returns the shard if this node may change it, with guards for as long as the change is under way. A change needs
+/// the shard's lease for its work if that is on.
+pub(crate) fn admit_change(
+    node: &CoreNode,
+    id: ShardId,
+    compacts: bool,
+) -> Result<(Shard, impl Sized + use<>), ChangeError> {
+    let shard = node.shard_for(id, Need::Change).map_err(ChangeError::Elsewhere)?;
+    let not_holder = |Tenure { epoch, holder, .. }| ChangeError::NotHolder { epoch, holder };
+    let guards = (node.parts.duties.admit(id, compacts).map_err(not_holder)?, shard.begin_change());
+    Ok((shard, guards))
+}
+
+/// Admits a change to the registrar's queue, as `admit_change` does.
+pub(crate) fn admit_queued(
+    node: &CoreNode,
+    id: ShardId,
+) -> Result<(Shard, impl Sized + use<>), EnqueueError> {
+    let shard = node.shard_for(id, Need::Change).map_err(|holders| match holders.is_away() {
+        // Released programs match this error for a shard that is away.
+        true => EnqueueError::Invalid { why: holders.to_string() },
+        false => EnqueueError::Elsewhere(holders),
+    })?;
+    let (duties, mut lease) = (&node.parts.duties, None);
+    if !broken::is(Broken::QueueUnleased) {
+        lease =
+            duties.admit(id, false).map_err(|Tenure { holder, .. }| EnqueueError::NotHolder { holder })?;
+        if duties.has_queue_ended(id) {
+            return Err(EnqueueError::NotHolder { holder: None });
+        }
+    }
+    let guards = (lease, shard.begin_change());
+    Ok((shard, guards))
+}
+
+/// Admits the beginning of a checkpoint, which needs no lease yet.
+pub(crate) fn admit_capture(
+    node: &CoreNode,
+    id: ShardId,
+) -> Result<(Shard, impl Sized + use<>), CheckpointError> {
+    let shard = node.shard_for(id, Need::Change).map_err(CheckpointError::absent)?;
+    let guard = shard.begin_change();
+    Ok((shard, guard))
 }
 
 /// Returns the means by which the repetition of a change is recognised.
-pub(crate) fn recognition<T: 'static>(
+fn recognition<T: 'static>(
     token: Option<String>,
     conditions: &[Condition],
     replier: &Replier<T>,

@@ -1,8 +1,9 @@
 //! Waits for the events of a shard, and for its installed index.
 
-use crate::ids::Nanos;
+use crate::ids::{LogIndex, Nanos};
+use crate::node::state::request::from_now;
 use crate::shard::{Event, EventCursor, EventsGone, Shard};
-use crate::types::error::EventsError;
+use crate::types::error::{EventsError, WaitError};
 use crate::types::reply::Replier;
 use crate::uring::{Core, deadline};
 
@@ -37,5 +38,23 @@ async fn events(shard: &Shard, after: EventCursor) -> Result<Vec<Event>, EventsE
             let now = shard.events_end().await.ok_or(EventsError::Stopped)?;
             Err(EventsError::Gap { now })
         }
+    }
+}
+
+/// Waits until everything up to an index is installed here.
+pub(crate) async fn wait_installed(
+    shard: &Shard,
+    index: LogIndex,
+    timeout: Nanos,
+) -> Result<LogIndex, WaitError> {
+    let installed = || shard.watermarks().installed;
+    let reached = async {
+        while installed() < index {
+            shard.changed().await;
+        }
+    };
+    match deadline(from_now(timeout), reached).await {
+        Ok(()) => Ok(installed()),
+        Err(_) => Err(WaitError::TimedOut { installed: installed() }),
     }
 }

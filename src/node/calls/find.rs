@@ -8,7 +8,6 @@ use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
-use crate::node::state::request::ViewRequest;
 use crate::segment::Identity;
 use crate::shard::{HeldVersion, Shard, SyncError, TailError, VersionPage};
 use crate::types::change::ChangeError;
@@ -53,7 +52,7 @@ pub(crate) fn find(shard: &Shard, filter: &SegmentFilter, after: Option<FindCurs
     find_in(shard, index, filter, after)
 }
 
-fn find_in(
+pub(crate) fn find_in(
     shard: &Shard,
     index: LogIndex,
     filter: &SegmentFilter,
@@ -93,32 +92,11 @@ fn find_in(
     FoundSegments { index, segments: entries.iter().map(info).collect(), next }
 }
 
-/// Answers a request of a view.
-pub(crate) async fn answer_view(shard: &Shard, request: ViewRequest) {
-    match request {
-        ViewRequest::Hold(wanted, within, on_held) => {
-            let held = hold(shard, wanted, Core::current().now().plus(within)).await;
-            on_held(held.map(|version| (shard.growing_since(version.index()), version)));
-        }
-        ViewRequest::HoldWithEnds(is_stale, within, replier) => {
-            replier
-                .answer(Box::pin(hold_with_ends(shard, is_stale, Core::current().now().plus(within))).await);
-        }
-        ViewRequest::Find(version, filter, after, replier) => {
-            find_replaced(shard).await;
-            replier.answer(match version.has_ended() {
-                true => Err(ViewError::Ended),
-                false => Ok(find_in(shard, version.index(), &filter, after)),
-            });
-        }
-        ViewRequest::Locate(version, which, replier) => {
-            find_replaced(shard).await;
-            replier.answer(locate_in(shard, &version, &which));
-        }
-    }
-}
-
-async fn hold_with_ends(shard: &Shard, is_stale: bool, until: Nanos) -> Result<VersionWithEnds, ViewError> {
+pub(crate) async fn hold_with_ends(
+    shard: &Shard,
+    is_stale: bool,
+    until: Nanos,
+) -> Result<VersionWithEnds, ViewError> {
     let growing = shard.growing_now(is_stale, until).await;
     let growing = growing.map_err(|error| {
         if error == TailError::Stopped { ViewError::Stopped } else { ViewError::NoLeader }
@@ -128,7 +106,7 @@ async fn hold_with_ends(shard: &Shard, is_stale: bool, until: Nanos) -> Result<V
     Ok((version, paths, ends))
 }
 
-async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<Arc<HeldVersion>, ViewError> {
+pub(crate) async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<Arc<HeldVersion>, ViewError> {
     let held = match wanted {
         Wanted::Complete(index) => shard.hold_version(index, until).await,
         Wanted::Partial(index) => shard.hold_partial_version(index, until).await,
@@ -142,7 +120,7 @@ async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<Arc<HeldVer
 }
 
 /// Waits for the list of pins if files of a view may have been replaced. Only their pins keep such files.
-async fn find_replaced(shard: &Shard) {
+pub(crate) async fn find_replaced(shard: &Shard) {
     if shard.store().knows_pins() || shard.leaving() == 0 {
         return;
     }
@@ -150,7 +128,11 @@ async fn find_replaced(shard: &Shard) {
     let _logged_by_the_shard = shard.store().list_pins().await;
 }
 
-fn locate_in(shard: &Shard, version: &Arc<HeldVersion>, which: &SegmentRef) -> Result<Located, LocateError> {
+pub(crate) fn locate_in(
+    shard: &Shard,
+    version: &Arc<HeldVersion>,
+    which: &SegmentRef,
+) -> Result<Located, LocateError> {
     if version.has_ended() {
         return Err(LocateError::File { why: ViewError::Ended.to_string() });
     }

@@ -1,58 +1,14 @@
-//! Answers the requests about a shard's health, and those that bring a segment before it is opened.
+//! Reports and scrubs the segments of a shard, and brings a segment before it is opened.
 
 use super::find::{Located, RETRY_AFTER_MILLIS, locate};
 use crate::ids::Nanos;
-use crate::journal::Facts;
-use crate::node::state::request::HealthRequest;
-use crate::segment::Identity;
 use crate::shard::Shard;
 use crate::types::error::LocateError;
 use crate::types::health::{DamagedSegment, ScrubReport, ShardHealth};
 use crate::types::lookup::SegmentRef;
 use crate::uring::{Core, deadline};
 
-pub(crate) async fn answer_health(shard: &Shard, request: HealthRequest) {
-    match request {
-        HealthRequest::Figures(replier) => replier.answer(Ok(figures(shard))),
-        HealthRequest::Verified(paths, replier) => {
-            let machine = shard.group().machine();
-            let state = machine.borrow();
-            let verified = |path: &String| shard.verified_at(state.by_path(path)?.id);
-            replier.answer(Ok(paths.iter().map(verified).collect()));
-        }
-        HealthRequest::Stored(files, replier) => {
-            let machine = shard.group().machine();
-            let state = machine.borrow();
-            let is_stored = |(path, facts): &(String, Facts)| {
-                let Identity { bytes, inode, modified, .. } =
-                    shard.store().record(state.by_path(path)?.id)?.identity;
-                Some(facts.describes(bytes, inode, modified))
-            };
-            replier.answer(Ok(files.iter().map(is_stored).collect()));
-        }
-        HealthRequest::Scrub(which, within, replier) => {
-            replier.answer(scrub(shard, which.as_deref(), within).await);
-        }
-        HealthRequest::Bring(which, within, replier) => replier.answer(bring(shard, &which, within).await),
-        HealthRequest::LookAgain(id, replier) => {
-            shard.look_again(id).await;
-            replier.answer(Ok(()));
-        }
-        HealthRequest::RestoreMissing(paths, within, replier) => {
-            let done = Box::pin(shard.restore_missing(paths, Core::current().now().plus(within))).await;
-            replier.answer(done.map_err(|error| LocateError::File { why: error.to_string() }));
-        }
-        HealthRequest::Restore(path, replier) => {
-            let restored = match locate(shard, &SegmentRef::Path(path)) {
-                Ok(located) => shard.restore_file(located.id).await.map_err(|why| LocateError::File { why }),
-                Err(error) => Err(error),
-            };
-            replier.answer(restored);
-        }
-    }
-}
-
-fn figures(shard: &Shard) -> ShardHealth {
+pub(crate) fn figures(shard: &Shard) -> ShardHealth {
     let figures = shard.health();
     ShardHealth {
         shard: shard.id().0,
@@ -69,7 +25,7 @@ fn figures(shard: &Shard) -> ShardHealth {
     }
 }
 
-async fn scrub(
+pub(crate) async fn scrub(
     shard: &Shard,
     which: Option<&[SegmentRef]>,
     within: Nanos,
@@ -118,7 +74,7 @@ fn find(shard: &Shard, which: &SegmentRef) -> Result<crate::ids::SegmentId, Loca
 
 /// Waits until the file of a segment is here. A segment counts as unknown only once this node has applied everything
 /// that was committed when the request came.
-async fn bring(shard: &Shard, which: &SegmentRef, within: Nanos) -> Result<Located, LocateError> {
+pub(crate) async fn bring(shard: &Shard, which: &SegmentRef, within: Nanos) -> Result<Located, LocateError> {
     let until = Core::current().now().plus(within);
     let (mut is_caught_up, mut is_hurried) = (false, false);
     loop {

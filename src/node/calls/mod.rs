@@ -1,10 +1,9 @@
 //! Work of a core for the calls that need more than a few lines. The closure of such a call names a function here.
 
-pub(super) mod change;
-mod elsewhere;
-pub(super) mod events;
+pub(crate) mod change;
+pub(crate) mod events;
 pub(crate) mod find;
-pub(super) mod health;
+pub(crate) mod health;
 pub(crate) mod tail;
 pub(crate) mod trash;
 pub(crate) mod trash_question;

@@ -1,72 +1,13 @@
-//! Answers the requests about the trash on the first core: those of this node's program, and those of other members.
-
-use std::rc::Rc;
+//! Answers the questions about this node's trash: those of its own program, and those of other members.
 
 use super::trash_question::{Page, TrashQuestion};
-use crate::cluster::Level;
-use crate::ids::{Nanos, NodeId, ShardId};
+use crate::ids::ShardId;
 use crate::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX};
-use crate::node::control::duties::send::ask_about_trash;
 use crate::node::state::core_node::CoreNode;
-use crate::segment::{SegmentVersion, TrashStatus};
-use crate::types::reply::{NoAnswer, Replier};
+use crate::segment::SegmentVersion;
 use crate::types::trash::TrashError;
 
-/// Time for another member to answer.
-const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(20);
-/// Time for a member to answer with which this node has no connection.
-const UNHEARD_TIMEOUT: Nanos = Nanos::from_secs(2);
-
-/// Request about the trash.
-pub(crate) enum TrashRequest {
-    /// Returns the size of the trash.
-    Status(Replier<Result<TrashStatus, NoAnswer>>),
-    /// Returns the other members of the cluster.
-    Others(Replier<Result<Vec<u64>, NoAnswer>>),
-    /// Empties the trash of one shard, or of all.
-    Empty(Option<ShardId>, Replier<Result<TrashStatus, TrashError>>),
-    /// Puts an encoded `TrashQuestion` to a member, or to this node.
-    Ask(Option<NodeId>, Vec<u8>, Replier<Result<Vec<u8>, TrashError>>),
-}
-
-/// Answers a request about the trash.
-pub(crate) async fn answer_trash(node: Rc<CoreNode>, request: TrashRequest) {
-    match request {
-        TrashRequest::Status(replier) => {
-            replier.answer(Ok(node.trash.as_ref().map(|trash| trash.index().status()).unwrap_or_default()));
-        }
-        TrashRequest::Others(replier) => {
-            let members = node.cluster.iter().flat_map(|seat| seat.group().agreed_members().into_keys());
-            let others = members.filter(|member| *member != node.parts.config.node);
-            replier.answer(Ok(others.map(|member| member.0).collect()));
-        }
-        TrashRequest::Empty(shard, replier) => replier.answer(match &node.trash {
-            Some(trash) => trash.empty(shard).await.map_err(TrashError::failed),
-            None => Ok(TrashStatus::default()),
-        }),
-        TrashRequest::Ask(member, question, replier) => {
-            replier.answer(match member.filter(|member| *member != node.parts.config.node) {
-                Some(member) => Box::pin(ask_member(&node, member, question)).await,
-                None => answer_question(&node, &question).await,
-            });
-        }
-    }
-}
-
-async fn ask_member(node: &CoreNode, member: NodeId, question: Vec<u8>) -> Result<Vec<u8>, TrashError> {
-    let group = node.cluster.as_ref().ok_or(NoAnswer::Stopped)?.group();
-    if group.machine().borrow().level() < Level::TRASH {
-        return Err(TrashError::failed(format!(
-            "other nodes are asked from level {} of the cluster on",
-            Level::TRASH
-        )));
-    }
-    let is_lost = node.heard.borrow().get(&member).is_some_and(|presence| !presence.is_heard);
-    let within = if is_lost { UNHEARD_TIMEOUT } else { ANSWER_TIMEOUT };
-    ask_about_trash(group, member, question, within).await.map_err(TrashError::failed)
-}
-
-async fn answer_question(node: &CoreNode, question: &[u8]) -> Result<Vec<u8>, TrashError> {
+pub(crate) async fn answer_question(node: &CoreNode, question: &[u8]) -> Result<Vec<u8>, TrashError> {
     match TrashQuestion::decode(question).ok_or_else(|| TrashError::failed("the question is not valid"))? {
         TrashQuestion::List(shard, after) => Ok(page(node, shard, after).encode()),
         TrashQuestion::Read(shard, version, offset) => {

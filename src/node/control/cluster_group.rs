@@ -1,146 +1,88 @@
 //! This node's replica of the cluster group, which is group 0 and runs on core 0. Every core receives what the group
 //! has agreed on.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use super::serve::serve_questions;
 use crate::broken::{self, Broken};
-use crate::cluster::{
-    Bootstrap, ClusterState, Command, Level, NodeDirectory, NodeRecord, Outcome, Replicas, Role,
-};
+use crate::cluster::{Bootstrap, ClusterState, Command, NodeRecord, Outcome, Replicas, Role};
 use crate::config::NodeConfig;
 use crate::ids::{GroupId, Incarnation, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::node::control::duties::keeper::KeeperParts;
 use crate::node::control::membership::founding::name_founding;
 use crate::node::control::membership::reconcile::reconcile_cluster;
 use crate::node::control::placing::lead::lead_placement;
-use crate::node::state::admission::PeerAdmission;
-use crate::node::state::core_parts::{CoreParts, resolver};
+use crate::node::state::control::{Control, HeardDirectory};
+use crate::node::state::core_node::CoreNode;
+use crate::node::state::core_parts::resolver;
 use crate::node::state::duty_keeper::DutyKeeper;
 use crate::node::state::facts::FactsHeard;
 use crate::node::state::level_keeper::LevelKeeper;
 use crate::node::state::placement::Placement;
 use crate::node::state::request::Request;
-use crate::raft::{Group, GroupConfig, GroupOptions, GroupRole, MemberState};
-use crate::root::identity::Identity;
+use crate::raft::{Group, GroupOptions, GroupRole, MemberState};
 use crate::root::layout::{folder, group_place};
-use crate::shard::Addresses;
-use crate::transport::Transport;
 use crate::types::error::OpenError;
-use crate::uring::{Core, Dir, MailSender, Notify, Priority, SendError, sleep};
+use crate::uring::{Core, MailSender, Priority, SendError, sleep};
 
 /// Pause between attempts to reach a member or a leader.
 const RETRY: Nanos = Nanos::from_millis(50);
 
-/// Arguments for opening a replica of the cluster group.
-pub(crate) struct SeatParts<'a> {
-    pub(crate) core: &'a CoreParts,
-    pub(crate) root: &'a Dir,
-    pub(crate) identity: Identity,
-    pub(crate) transport: &'a Transport,
-    pub(crate) addresses: &'a Addresses,
-    pub(crate) admission: &'a Rc<PeerAdmission>,
-    pub(crate) group_config: GroupConfig,
-    /// Highest level of the cluster that the node takes part in.
-    pub(crate) supported_level: Level,
-    /// Whether the node raises the level of a cluster that it founds.
-    pub(crate) raises_new_level: bool,
-}
-
-/// This node's replica of the cluster group.
-pub(crate) struct ClusterSeat {
-    group: Group<ClusterState>,
-    /// Reason for which the group refused to found the cluster.
-    pub(super) refusal: Rc<RefCell<Option<String>>>,
-    /// Node directory from another node, received while this node lagged.
-    heard: Heard,
-    changed: Rc<Notify>,
-    levels: Rc<LevelKeeper>,
-    facts: FactsHeard,
-    duties: Rc<DutyKeeper>,
-}
-
-type Heard = Rc<RefCell<Option<NodeDirectory>>>;
-
-impl ClusterSeat {
-    /// Recovers the group's files and starts the replica.
-    pub(crate) async fn open(parts: SeatParts<'_>) -> Result<Self, OpenError> {
-        let SeatParts { core: own_core, root, identity, admission, .. } = parts;
-        let config = &own_core.config;
-        let (above, name) = group_place(config, GroupId::CLUSTER);
-        let path = above.join(name);
-        let dir = folder(root, name).await.map_err(OpenError::disk(&path))?;
-        let cores = own_core.cores.clone();
-        let changed: Rc<Notify> = Rc::default();
-        let hooked = Rc::clone(&changed);
-        let options = GroupOptions {
-            group: GroupId::CLUSTER,
-            node: config.node,
-            root: Some(root.clone()),
-            dir,
-            gate: Some(own_core.gate.clone()),
-            transport: parts.transport.clone(),
-            resolve: Some(resolver(parts.addresses)),
-            hook: Some(Rc::new(move |_| hooked.notify())),
-            config: parts.group_config,
-        };
-        let group = Group::open(options).await.map_err(OpenError::group(&path))?;
-        let core = Core::current();
-        let (refusal, heard): (_, Heard) = Default::default();
-        let told = (Rc::clone(&heard), Rc::clone(&changed));
-        let own = (config.node, identity.incarnation);
-        let found = found_forever(group.clone(), Arc::clone(config), Rc::clone(&refusal));
-        drop(core.spawn(Priority::Urgent, tell_forever(group.clone(), own, cores, told)));
-        drop(core.spawn(Priority::Urgent, reconcile_cluster(group.clone(), Rc::clone(admission))));
-        drop(core.spawn(Priority::Urgent, found));
-        drop(core.spawn(Priority::Bulk, name_founding(group.clone())));
-        drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Arc::clone(&own_core.duties))));
-        let levels =
-            LevelKeeper::new(root.clone(), identity, (parts.supported_level, parts.raises_new_level));
-        levels.begin(&group, admission, own_core.problems.reporter());
-        let facts = FactsHeard::begin(&group, root.clone());
-        let duties = DutyKeeper::begin(KeeperParts {
-            group: group.clone(),
-            root: root.clone(),
-            incarnation: own.1,
-            board: Arc::clone(&own_core.duties),
-            cores: own_core.cores.clone(),
-            config: Arc::clone(config),
-            problems: own_core.problems.clone(),
-        });
-        Ok(Self { group, refusal, heard, changed, levels, facts, duties })
-    }
-
-    /// Stores another node's directory. It counts as long as it is newer than the state that this node has applied.
-    pub(crate) fn heard(&self, roll: NodeDirectory) {
-        let known = self.heard.borrow().as_ref().map(|known| known.changed);
-        if known.is_none_or(|known| known < roll.changed) {
-            self.heard.replace(Some(roll));
-            self.changed.notify();
-        }
-    }
-
-    /// Returns the level that this node has promised, and what it knows of the others'.
-    pub(crate) fn levels(&self) -> &LevelKeeper {
-        &self.levels
-    }
-
-    /// Returns what the other members say of themselves.
-    pub(crate) fn facts(&self) -> &FactsHeard {
-        &self.facts
-    }
-
-    /// Returns the keeper of the leases.
-    pub(crate) fn duties(&self) -> &Rc<DutyKeeper> {
-        &self.duties
-    }
-
-    /// Returns the group's handle.
-    pub(crate) fn group(&self) -> &Group<ClusterState> {
-        &self.group
-    }
+/// Recovers the group's files, and starts the replica with the tasks that follow it.
+pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> {
+    let CoreNode { parts, root, identity, transport, addresses, admission, hooks, .. } = node;
+    let config = &parts.config;
+    let group_config = hooks.group_config(&config.raft);
+    let level_rules = (hooks.supported_level(), hooks.raises_new_level());
+    let (above, name) = group_place(config, GroupId::CLUSTER);
+    let path = above.join(name);
+    let dir = folder(root, name).await.map_err(OpenError::disk(&path))?;
+    let directory = Rc::<HeardDirectory>::default();
+    let hooked = Rc::clone(&directory);
+    let options = GroupOptions {
+        group: GroupId::CLUSTER,
+        node: config.node,
+        root: Some(root.clone()),
+        dir,
+        gate: Some(parts.gate.clone()),
+        transport: transport.clone(),
+        resolve: Some(resolver(addresses)),
+        hook: Some(Rc::new(move |_| hooked.changed.notify())),
+        config: group_config,
+    };
+    let group = Group::open(options).await.map_err(OpenError::group(&path))?;
+    let (core, own, refusal) = (Core::current(), (config.node, identity.incarnation), Rc::default());
+    let tell = tell_forever(group.clone(), own, parts.cores.clone(), Rc::clone(&directory));
+    let found = found_forever(group.clone(), Arc::clone(config), Rc::clone(&refusal));
+    drop(core.spawn(Priority::Urgent, tell));
+    drop(core.spawn(Priority::Urgent, reconcile_cluster(group.clone(), Rc::clone(admission))));
+    drop(core.spawn(Priority::Urgent, found));
+    drop(core.spawn(Priority::Bulk, name_founding(group.clone())));
+    drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Arc::clone(&parts.duties))));
+    let levels = LevelKeeper::new(root.clone(), *identity, level_rules);
+    levels.begin(&group, admission, parts.problems.reporter());
+    let facts = FactsHeard::begin(&group, root.clone());
+    let duties = DutyKeeper::begin(parts, group.clone(), root.clone(), identity.incarnation);
+    serve_questions(&duties);
+    Ok(Control {
+        parts: Rc::clone(parts),
+        transport: transport.clone(),
+        addresses: Rc::clone(addresses),
+        admission: Rc::clone(admission),
+        group,
+        levels,
+        facts,
+        duties,
+        refusal,
+        directory,
+        heard: RefCell::default(),
+        told: Rc::default(),
+        own_address: Cell::new(config.members.get(&config.node).copied()),
+        generation: node.generation.lineage().number(),
+        is_stopping: Cell::default(),
+    })
 }
 
 /// Sends the agreed placement to every core, now and after every change.
@@ -152,13 +94,13 @@ async fn tell_forever(
     group: Group<ClusterState>,
     own: (NodeId, Incarnation),
     cores: Vec<MailSender<Request>>,
-    (heard, changed): (Heard, Rc<Notify>),
+    heard: Rc<HeardDirectory>,
 ) {
     let mut last: Option<Arc<Placement>> = None;
     loop {
-        let notified = changed.notified();
+        let notified = heard.changed.notified();
         let members = group.agreed_members();
-        let now = Placement::of(&group.machine().borrow(), &members, heard.borrow().as_ref());
+        let now = Placement::of(&group.machine().borrow(), &members, heard.latest.borrow().as_ref());
         let counts_early = broken::is(Broken::PlacementEarly);
         if (group.is_log_lost() || group.lacks_entries()) && !counts_early {
             // The log may have everything a moment after a snapshot has changed the state.

@@ -6,16 +6,15 @@
 //!
 //! Requests are rare, so each has a stream of its own.
 
-use std::rc::Rc;
-
 use crate::cluster::{ClusterState, Command, CommandV2, NodeDirectory, Outcome};
 use crate::ids::{GroupId, LogIndex, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::node::state::level_keeper::{log_bytes, raise};
+use crate::node::state::request::from_now;
 use crate::raft::{CommandBytes, Group, GroupRole};
-use crate::shard::Attempt;
-use crate::transport::{Peer, Stream};
+use crate::shard::{Addresses, Attempt};
+use crate::transport::{Peer, Stream, Transport};
 use crate::types::error::TransferLeaderError;
 use crate::types::reply::Reply;
 use crate::uring::{Core, deadline, sleep};
@@ -81,18 +80,22 @@ pub(crate) enum NoOutcome {
 
 /// Makes the leader commit a command, and returns its outcome. The command may be committed twice, and has to allow
 /// that.
-pub(crate) async fn propose(node: &CoreNode, command: &Command, until: Nanos) -> Result<Outcome, NoOutcome> {
+pub(crate) async fn propose(
+    control: &Control,
+    command: &Command,
+    until: Nanos,
+) -> Result<Outcome, NoOutcome> {
     let bytes = command.encode();
-    propose_bytes(node, &bytes.clone().into(), &bytes, until).await
+    propose_bytes(control, &bytes.clone().into(), &bytes, until).await
 }
 
 /// Does the same as `propose` with a command of level 2.
 pub(super) async fn propose_v2(
-    node: &CoreNode,
+    control: &Control,
     command: CommandV2,
     until: Nanos,
 ) -> Result<Outcome, NoOutcome> {
-    propose_bytes(node, &log_bytes(command), &write_raise(command), until).await
+    propose_bytes(control, &log_bytes(command), &write_raise(command), until).await
 }
 
 fn write_raise(command: CommandV2) -> Vec<u8> {
@@ -108,22 +111,21 @@ fn read_raise(bytes: &[u8]) -> Option<CommandV2> {
 
 /// Makes the leader commit a command: `own` if this node leads, otherwise `request` is sent to the leader.
 async fn propose_bytes(
-    node: &CoreNode,
+    control: &Control,
     own: &CommandBytes,
     request: &[u8],
     until: Nanos,
 ) -> Result<Outcome, NoOutcome> {
-    let Some(seat) = &node.cluster else { return Err(NoOutcome::Stopped) };
     let (mut was_sent, mut last) = (false, None);
     loop {
-        let leader = seat.group().watermarks().leader;
+        let leader = control.group.watermarks().leader;
         last = leader.or(last);
         let attempt = match leader {
             None => Attempt::NotTaken(None),
-            Some(leader) if leader == node.parts.config.node => {
-                Attempt::of(seat.group().propose(own.clone(), PROPOSE_TIMEOUT).await)
+            Some(leader) if leader == control.parts.config.node => {
+                Attempt::of(control.group.propose(own.clone(), PROPOSE_TIMEOUT).await)
             }
-            Some(leader) => ask(node, leader, request, until).await,
+            Some(leader) => ask(control, leader, request, until).await,
         };
         match attempt {
             Attempt::Applied(_, outcome) => match Outcome::decode(&outcome) {
@@ -133,7 +135,7 @@ async fn propose_bytes(
                     return Err(NoOutcome::Unknown);
                 }
             },
-            Attempt::Stopped if has_stopped(seat.group()) => return Err(NoOutcome::Stopped),
+            Attempt::Stopped if has_stopped(&control.group) => return Err(NoOutcome::Stopped),
             Attempt::Unknown => was_sent = true,
             Attempt::Stopped | Attempt::NotTaken(_) | Attempt::Foreign => {}
         }
@@ -146,14 +148,20 @@ async fn propose_bytes(
 
 /// Sends a request to another node and returns its answer. The time-out is `ANSWER_TIMEOUT`: a leader that has fallen
 /// silent has a successor by then.
-async fn ask(node: &CoreNode, of: NodeId, bytes: &[u8], until: Nanos) -> Attempt {
-    ask_until(node, of, bytes, until.min(Core::current().now().plus(ANSWER_TIMEOUT))).await
+async fn ask(control: &Control, of: NodeId, bytes: &[u8], until: Nanos) -> Attempt {
+    let until = until.min(from_now(ANSWER_TIMEOUT));
+    ask_until((&control.transport, &control.addresses), of, bytes, until).await
 }
 
-async fn ask_until(node: &CoreNode, of: NodeId, bytes: &[u8], until: Nanos) -> Attempt {
-    let Some(address) = node.addresses.borrow().get(&of).copied() else { return Attempt::NotTaken(None) };
+async fn ask_until(
+    (transport, addresses): (&Transport, &Addresses),
+    of: NodeId,
+    bytes: &[u8],
+    until: Nanos,
+) -> Attempt {
+    let Some(address) = addresses.borrow().get(&of).copied() else { return Attempt::NotTaken(None) };
     let peer = Peer { node: Some(of), address };
-    let open = node.transport.open_stream(peer, GroupId::CLUSTER, Class::Control, Purpose::Manifest);
+    let open = transport.open_stream(peer, GroupId::CLUSTER, Class::Control, Purpose::Manifest);
     let Ok(Ok(mut stream)) = deadline(until, open).await else { return Attempt::NotTaken(None) };
     if stream.send(Propose { id: 1, bytes }).await.is_err() {
         return Attempt::NotTaken(None);
@@ -167,7 +175,7 @@ async fn ask_until(node: &CoreNode, of: NodeId, bytes: &[u8], until: Nanos) -> A
 
 /// Asks the leader of a group to hand leadership to another node.
 pub(crate) async fn hand_over(
-    node: &CoreNode,
+    links: (&Transport, &Addresses),
     leader: NodeId,
     group: GroupId,
     to: NodeId,
@@ -175,7 +183,7 @@ pub(crate) async fn hand_over(
     let mut bytes = group.0.to_le_bytes().to_vec();
     bytes.extend(to.0.to_le_bytes());
     let until = Core::current().now().plus(PROPOSE_TIMEOUT).plus(ANSWER_TIMEOUT);
-    match ask_until(node, leader, &bytes, until).await {
+    match ask_until(links, leader, &bytes, until).await {
         Attempt::Applied(_, answer) => decode_handed(&answer, to),
         Attempt::Unknown => Err(TransferLeaderError::TimedOut),
         Attempt::NotTaken(_) | Attempt::Stopped | Attempt::Foreign => {
@@ -230,27 +238,26 @@ fn decode_handed(bytes: &[u8], to: NodeId) -> Result<(), TransferLeaderError> {
 
 /// Asks another node for its node directory whenever a peer was refused. The peer may have joined while this node was
 /// away. It may even be the leader, from which alone this node would hear of it.
-pub(crate) async fn ask_forever(node: Rc<CoreNode>) {
-    let Some(seat) = &node.cluster else { return };
-    let own = node.parts.config.node;
+pub(crate) async fn ask_forever(control: &Control) {
+    let own = control.parts.config.node;
     let mut turn = 0;
-    while !has_stopped(seat.group()) {
-        node.admission.turned_away().await;
+    while !has_stopped(&control.group) {
+        control.admission.turned_away().await;
         let others: Vec<NodeId> =
-            node.addresses.borrow().keys().copied().filter(|other| *other != own).collect();
+            control.addresses.borrow().keys().copied().filter(|other| *other != own).collect();
         if let Some(other) = others.get(turn % others.len().max(1)).copied() {
             turn += 1;
-            if let Some(roll) = roll_of(&node, other).await {
-                seat.heard(roll);
+            if let Some(roll) = roll_of(control, other).await {
+                control.directory.note(roll);
             }
         }
         sleep(ASK_REST).await;
     }
 }
 
-async fn roll_of(node: &CoreNode, other: NodeId) -> Option<NodeDirectory> {
+async fn roll_of(control: &Control, other: NodeId) -> Option<NodeDirectory> {
     let until = Core::current().now().plus(ANSWER_TIMEOUT);
-    let Attempt::Applied(LogIndex(_), bytes) = ask(node, other, &[], until).await else { return None };
+    let Attempt::Applied(LogIndex(_), bytes) = ask(control, other, &[], until).await else { return None };
     NodeDirectory::decode(&bytes).inspect_err(|error| tracing::warn!(%error, %other, "no roll of nodes")).ok()
 }
 

@@ -1,12 +1,11 @@
 //! Raises the cluster's level (D21): asks the members what their builds can do, has them promise a higher level, and
 //! commits it.
 
-use super::cluster_group::ClusterSeat;
 use super::cluster_rpc::NoOutcome;
 use crate::cluster::{CommandV2, Level, Outcome, Refusal};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::FOUNDED_WITHIN;
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::node::state::level_keeper::{ANSWER_TIMEOUT, Survey};
 use crate::raft::{GroupRole, Member, MemberLevel};
 use crate::types::duties::DutyError;
@@ -17,12 +16,11 @@ use crate::uring::{Core, sleep};
 const RETRY: Nanos = Nanos::from_millis(50);
 
 /// Raises the cluster's level to the highest one that every member supports, and returns it.
-pub(crate) async fn raise_level(node: &CoreNode, within: Nanos) -> Result<u32, LevelError> {
+pub(crate) async fn raise_level(control: &Control, within: Nanos) -> Result<u32, LevelError> {
     let until = Core::current().now().plus(within);
-    let Some(seat) = &node.cluster else { return Err(LevelError::Stopped) };
-    let (group, keeper) = (seat.group(), seat.levels());
+    let (group, keeper) = (&control.group, &control.levels);
     loop {
-        let Some(due) = Survey::of(group, &node.admission) else {
+        let Some(due) = Survey::of(group, &control.admission) else {
             let is_founded = group.machine().borrow().cluster().is_some();
             if !is_founded || Core::current().now() >= until {
                 return Err(LevelError::NotFounded);
@@ -46,7 +44,7 @@ pub(crate) async fn raise_level(node: &CoreNode, within: Nanos) -> Result<u32, L
             }
         };
         let command = CommandV2::RaiseLevel { level: level.0, seen: due.seen };
-        match super::cluster_rpc::propose_v2(node, command, until).await {
+        match super::cluster_rpc::propose_v2(control, command, until).await {
             Ok(Outcome::Refused(Refusal::Stale { .. })) if Core::current().now() < until => {
                 sleep(RETRY).await;
             }
@@ -59,8 +57,8 @@ pub(crate) async fn raise_level(node: &CoreNode, within: Nanos) -> Result<u32, L
 }
 
 /// Checks that the cluster has a level. Waits for the level of a cluster that was just founded.
-pub(crate) async fn reach_level(seat: &ClusterSeat, level: Level, until: Nanos) -> Result<(), DutyError> {
-    let (group, now) = (seat.group(), || Core::current().now());
+pub(crate) async fn reach_level(control: &Control, level: Level, until: Nanos) -> Result<(), DutyError> {
+    let (group, now) = (&control.group, || Core::current().now());
     let known = || group.machine().borrow().level();
     if group.members().is_empty() {
         return Err(DutyError::NotFounded);
@@ -77,7 +75,7 @@ pub(crate) async fn reach_level(seat: &ClusterSeat, level: Level, until: Nanos) 
     }
     // Only the founder knows that the level is being raised.
     let soon = now().plus(FOUNDED_WITHIN);
-    while known() == Level::FIRST && now() < until && (seat.levels().is_raising.get() || now() < soon) {
+    while known() == Level::FIRST && now() < until && (control.levels.is_raising.get() || now() < soon) {
         sleep(RETRY).await;
     }
     group.machine().borrow().cluster().ok_or(DutyError::NotFounded)?;
@@ -85,13 +83,12 @@ pub(crate) async fn reach_level(seat: &ClusterSeat, level: Level, until: Nanos) 
 }
 
 /// Checks that a node that is about to join can take part at the cluster's level, and has it promise that level.
-pub(super) async fn check_newcomer(node: &CoreNode, newcomer: (NodeId, &Member)) -> Result<(), String> {
-    let Some(seat) = &node.cluster else { return Ok(()) };
-    let level = seat.group().machine().borrow().level();
+pub(super) async fn check_newcomer(control: &Control, newcomer: (NodeId, &Member)) -> Result<(), String> {
+    let level = control.group.machine().borrow().level();
     if level == Level::FIRST {
         return Ok(());
     }
-    match seat.group().level_of(newcomer, level, ANSWER_TIMEOUT).await {
+    match control.group.level_of(newcomer, level, ANSWER_TIMEOUT).await {
         Ok(MemberLevel { supported, .. }) if supported < level => {
             Err(format!("its build has level {supported} and the cluster {level}; upgrade it first"))
         }

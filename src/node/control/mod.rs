@@ -1,6 +1,7 @@
 //! Control plane: agrees on members, leases and placement in the cluster group, and lets every group follow.
 //!
-//! Its context is `Control`, on the first core. It reaches the cores through their mailboxes. From the bottom up:
+//! Its context is `Control`, on the first core. Only `membership::reconcile` and the reports of a move's progress run
+//! beside each shard. From the bottom up:
 //!
 //! 1. `cluster_rpc` and `question` carry proposals and questions between the members. `level` raises the level.
 //! 2. `duties` judges the members' health, and grants the leases.
@@ -10,10 +11,11 @@
 
 pub(super) mod cluster_group;
 pub(super) mod cluster_rpc;
-pub(super) mod duties;
-pub(super) mod level;
+pub(crate) mod duties;
+pub(crate) mod level;
 pub(crate) mod membership;
-pub(super) mod placing;
+pub(crate) mod placing;
 mod question;
 pub(crate) mod recovery;
-pub(super) mod serve;
+mod serve;
+pub(crate) mod trash;

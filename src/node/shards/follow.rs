@@ -22,11 +22,14 @@ use crate::cluster::{Level, MoveReason, Replica, ReplicaChange, ReplicaState};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::control::membership::reconcile::confirmed;
 use crate::node::control::placing::inquiry::Inquiry;
+use crate::node::control::placing::progress::tell_progress;
+use crate::node::control::placing::report::placement_report;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::placement::Placement;
-use crate::node::state::request::{ClusterRequest, PlacementRequest, Request, ask};
+use crate::node::state::request::ask_control;
 use crate::raft::Member;
 use crate::shard::Shard;
+use crate::types::reply::Reply;
 use crate::uring::{Core, Priority, Semaphore, timeout};
 
 /// Interval between two comparisons without a change.
@@ -96,9 +99,9 @@ impl Confirmations {
         let now = Core::current().now();
         if now >= self.wanted.borrow().1 {
             self.wanted.replace((BTreeSet::new(), now.plus(PLAN_INTERVAL)));
-            let question =
-                |replier| Request::Cluster(ClusterRequest::Placing(PlacementRequest::Report(None, replier)));
-            let report = ask(&node.parts.cores[0], question).await.ok().filter(|report| !report.held);
+            let asked: Reply<_> =
+                ask_control(&node.parts.cores[0], async |control| Ok(placement_report(control, None)));
+            let report = asked.await.ok().filter(|report| !report.held);
             let moves = report.iter().flat_map(|report| &report.plan);
             let own = moves.filter(|one| one.to.contains(&node.parts.config.node.0));
             self.wanted.borrow_mut().0 = own.map(|one| one.shard).collect();
@@ -316,8 +319,7 @@ fn may_delete(
 fn report(node: &CoreNode, shard: ShardId, replica: Option<Replica>, to: Option<ReplicaState>) -> bool {
     let Some(Replica { since: seen, reason, .. }) = replica else { return false };
     let change = ReplicaChange { shard, node: node.parts.config.node, seen, to, reason };
-    let told = Request::Cluster(ClusterRequest::Placing(PlacementRequest::Progress(vec![change])));
     // If the mailbox is full, the next look reports it again.
-    let _is_told = node.parts.cores[0].try_send(told);
+    let _is_told = tell_progress(&node.parts.cores[0], vec![change]);
     true
 }

@@ -22,7 +22,7 @@ use crate::node::state::admission::PeerAdmission;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::core_parts::{CoreParts, resolver, shard_times};
 use crate::node::state::open_shards::OpenShards;
-use crate::node::state::request::{ClusterRequest, Request};
+use crate::node::state::request::Request;
 use crate::node::state::test_hooks::Hooks;
 use crate::node::state::unopened::ShardOpenError;
 use crate::raft::{Group, GroupOptions, StoredGroup};
@@ -83,9 +83,10 @@ async fn tell_founded(parts: &CoreParts, root: &Dir, id: ShardId) {
         Err(error) => error == LogMarkError::Damaged,
     };
     if has_taken_part {
-        let (first, unknown) = (parts.cores[0].clone(), ClusterRequest::Voters(id.group(), BTreeSet::new()));
+        let first = parts.cores[0].clone();
+        let unknown = Request::call(move |node| node.admission.has_voters(id.group(), BTreeSet::new()));
         drop(Core::current().spawn(Priority::Urgent, async move {
-            let _node_has_stopped = first.send(Request::Cluster(unknown)).await;
+            let _node_has_stopped = first.send(unknown).await;
         }));
     }
 }

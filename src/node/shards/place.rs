@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use crate::cluster::Level;
 use crate::ids::{Nanos, NodeId};
-use crate::node::control::cluster_group::ClusterSeat;
 use crate::node::control::membership::reconcile::confirmed;
+use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::placement::Placement;
 use crate::node::state::request::Request;
@@ -83,13 +83,15 @@ pub(crate) fn obey(shard: &Shard, placement: &Placement) {
 /// Warns if this process has created the root of a node that the cluster knew with another one.
 pub(crate) fn tell_refill(node: &CoreNode) {
     let own = node.parts.config.node;
-    let has_returned = |seat: &ClusterSeat| seat.group().machine().borrow().has_returned(own);
-    if node.is_root_new.get() && node.cluster.as_ref().is_some_and(has_returned) {
+    let has_returned = |control: &Control| control.group.machine().borrow().has_returned(own);
+    if node.is_root_new.get() && node.control.as_deref().is_some_and(has_returned) {
         node.is_root_new.set(false);
         node.is_emptied.set(true);
         tracing::warn!("{}", emptied(node));
         for core in &node.parts.cores {
-            let _too_busy_to_tell = core.try_send(Request::RootWasEmpty);
+            let report =
+                Request::call(|node| node.shards.values().for_each(|shard| shard.report_empty_root()));
+            let _too_busy_to_tell = core.try_send(report);
         }
     }
 }

@@ -11,10 +11,12 @@ use crate::ids::{LogIndex, Nanos, ShardId, Term};
 use crate::journal::LogMark;
 use crate::manifest::State;
 use crate::node::control::membership::reconcile::confirmed;
-use crate::node::control::recovery::command::GenerationRequest;
+use crate::node::control::placing::progress::tell_progress;
+use crate::node::control::recovery::command::begin_generation;
+use crate::node::control::recovery::survey::survey;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::placement::Placement;
-use crate::node::state::request::{ClusterRequest, PlacementRequest, Request, ask};
+use crate::node::state::request::ask_control;
 use crate::offline::generation::growing::Plan;
 use crate::offline::generation::rewrite::{
     finish_rename, forget_segments, new_name, open_store, read_group, write_group,
@@ -28,6 +30,7 @@ use crate::root::layout::group_place;
 use crate::root::shard_generation::{add_to_list, list_name};
 use crate::segment::{Store, hold};
 use crate::shard::land_logged_files;
+use crate::types::reply::Reply;
 use crate::uring::{OpenOptions, sleep};
 
 /// Pause between two attempts to lock the files of a shard that was just closed, and their number.
@@ -111,8 +114,11 @@ async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(
         }
     }
     if founds {
-        let begin = |replier| Request::Generation(GenerationRequest::Begin(id, latest.id, replier));
-        ask(&node.parts.cores[0], begin).await.map_err(text)?;
+        let generation = latest.id;
+        let begun = ask_control(&node.parts.cores[0], async move |control| {
+            begin_generation(control, id, generation).await
+        });
+        begun.await.map_err(text)?;
     }
     Ok(())
 }
@@ -197,8 +203,9 @@ async fn present_copies(
 ) -> Result<Vec<Extent>, String> {
     let holders = now.holders(id).into_iter().chain([latest.source.node]);
     let holders = holders.filter(|holder| *holder != node.parts.config.node).collect();
-    let asked = |replier| Request::Generation(GenerationRequest::Survey(id, holders, replier));
-    let mut answers = ask(&node.parts.cores[0], asked).await.map_err(text)?;
+    let asked: Reply<_> =
+        ask_control(&node.parts.cores[0], async move |control| Ok(survey(control, id, Some(&holders)).await));
+    let mut answers = asked.await.map_err(text)?;
     answers.retain(|_, log| log.generation == latest.id && log.exists());
     if answers.is_empty() {
         return Err("no holder of the recovered shard answers, so this node keeps its log".to_owned());
@@ -219,8 +226,7 @@ fn offer_files(node: &CoreNode, shard: ShardId, now: &Placement) -> Result<(), S
     let (seen, to) = (replica.map_or(LogIndex(0), |replica| replica.since), Some(ReplicaState::Copying));
     let change = ReplicaChange { shard, node: own, seen, to, reason: MoveReason::Rules };
     // If the mailbox is full, the next step asks again.
-    let _is_told = node.parts.cores[0]
-        .try_send(Request::Cluster(ClusterRequest::Placing(PlacementRequest::Progress(vec![change]))));
+    let _is_told = tell_progress(&node.parts.cores[0], vec![change]);
     Err("the node has asked to become a holder again".to_owned())
 }
 

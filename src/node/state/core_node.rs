@@ -1,14 +1,14 @@
-//! State of one running core of a node: its connections and its shards. Core 0 also has the cluster group and the
-//! listener. `open.rs` creates it, and `dispatch.rs` answers the requests of other threads.
+//! State of one running core of a node: its connections and its shards. Core 0 also has the control plane and the
+//! listener. `node::open` creates it.
 //!
 //! A core runs as an ordinary task: on a pinned thread in production, and under the simulator in tests.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
 use std::rc::Rc;
 
 use super::admission::PeerAdmission;
+use super::control::Control;
 use super::core_parts::CoreParts;
 use super::generation::GenerationSeat;
 use super::open_shards::OpenShards;
@@ -16,7 +16,6 @@ use super::placement::Moved;
 use super::test_hooks::Hooks;
 use crate::ids::{GroupId, Nanos, NodeId};
 use crate::limits::REGISTRAR_STOP_TIMEOUT;
-use crate::node::control::cluster_group::ClusterSeat;
 use crate::problems::ProblemReporter;
 use crate::root::identity::Identity;
 use crate::segment::Trash;
@@ -25,18 +24,9 @@ use crate::transfer::{ContentLookup, HelpRequest, Helper, ServeLimiter};
 use crate::transport::Transport;
 use crate::uring::{Core, Dir, File, Notify, Priority};
 
-/// Connection state of each other member.
-pub(crate) type Heard = BTreeMap<NodeId, Presence>;
-
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct Presence {
-    pub(crate) is_heard: bool,
-    pub(crate) since: Nanos,
-}
-
 /// Running core of a node.
 pub(crate) struct CoreNode {
-    pub(crate) parts: CoreParts,
+    pub(crate) parts: Rc<CoreParts>,
     pub(crate) identity: Identity,
     pub(crate) generation: GenerationSeat,
     pub(crate) stopping: Stopping,
@@ -44,10 +34,6 @@ pub(crate) struct CoreNode {
     pub(crate) addresses: Addresses,
     /// Members that answer at another address than the one that the cluster agreed on.
     pub(crate) moved: RefCell<BTreeMap<NodeId, Moved>>,
-    /// Addresses that members announced, and that were not tried yet.
-    pub(crate) told: Rc<RefCell<BTreeMap<NodeId, SocketAddr>>>,
-    /// Connection state of each other member; on core 0.
-    pub(crate) heard: RefCell<Heard>,
     /// Groups without a leader, with the time at which each lost it.
     pub(crate) leaderless: RefCell<BTreeMap<GroupId, Nanos>>,
     /// Reporter of the problems that follow from the state of this core.
@@ -56,11 +42,10 @@ pub(crate) struct CoreNode {
     pub(crate) is_root_new: Cell<bool>,
     /// The cluster knew the node with another root before.
     pub(crate) is_emptied: Cell<bool>,
-    /// Address of this node by its configuration.
-    pub(crate) own_address: Cell<Option<SocketAddr>>,
     pub(crate) admission: Rc<PeerAdmission>,
     pub(crate) shards: Rc<OpenShards>,
-    pub(crate) cluster: Option<ClusterSeat>,
+    /// Context of the control plane; on core 0.
+    pub(crate) control: Option<Rc<Control>>,
     pub(crate) desk: Rc<ServeLimiter>,
     pub(crate) root: Dir,
     /// Lock of the data root; on core 0. The locks of the stores do not suffice, because no shard may be open.
@@ -82,6 +67,20 @@ pub(crate) struct Stopping {
 }
 
 impl CoreNode {
+    /// Starts a task of the control plane. It does nothing on a core other than the first.
+    pub(crate) fn spawn_control(
+        self: &Rc<Self>,
+        priority: Priority,
+        work: impl AsyncFnOnce(&Rc<Control>) + 'static,
+    ) {
+        let node = Rc::clone(self);
+        drop(Core::current().spawn(priority, async move {
+            if let Some(control) = &node.control {
+                work(control).await;
+            }
+        }));
+    }
+
     /// Uses the address at which a member was found, until the cluster agrees on another one.
     pub(crate) fn has_moved(&self, moved: Moved) {
         self.addresses.borrow_mut().insert(moved.node, moved.found);
@@ -113,6 +112,7 @@ impl CoreNode {
             let has_ended = || self.stopping.has_ended.get().then_some(());
             return self.stopping.news.until(has_ended).await;
         }
+        self.control.iter().for_each(|control| control.is_stopping.set(true));
         self.stop_all().await;
         self.stopping.has_ended.set(true);
         self.stopping.news.notify();
@@ -131,8 +131,8 @@ impl CoreNode {
         }
         self.helper.stop().await;
         self.transport.shut_down();
-        let Some(cluster) = &self.cluster else { return };
-        if let Err(error) = cluster.group().shut_down().await {
+        let Some(control) = &self.control else { return };
+        if let Err(error) = control.group.shut_down().await {
             tracing::error!(%error, "the cluster group's log had stopped before");
         }
     }

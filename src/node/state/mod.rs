@@ -6,9 +6,10 @@
 //!   `facts`.
 //! - All cores and the handles share `duty_board` and `placing_board`.
 
-pub(super) mod absent;
+mod absent;
 pub(super) mod admission;
-pub(super) mod core_node;
+pub(super) mod control;
+pub(crate) mod core_node;
 pub(crate) mod core_parts;
 pub(crate) mod duty_board;
 pub(super) mod duty_keeper;

@@ -91,7 +91,7 @@ impl Seat {
     /// Returns the cluster group, if this is core 0.
     #[must_use]
     pub fn cluster(&self) -> Option<Group<ClusterState>> {
-        Some(self.0.upgrade()?.cluster.as_ref()?.group().clone())
+        Some(self.0.upgrade()?.control.as_ref()?.group.clone())
     }
 
     /// Returns the limits of the node's bytes per second.

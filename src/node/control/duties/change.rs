@@ -9,7 +9,7 @@ use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::cluster_rpc::NoOutcome;
 use crate::node::control::level::reach_level;
 use crate::node::control::question::{lease_command, propose_as};
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::raft::CommandFormat;
 use crate::types::duties::{DutyChange, DutyError, PlanChange};
 use crate::uring::{Core, deadline};
@@ -20,39 +20,38 @@ const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(3);
 
 /// Commits a change. After a switchover the new holder has the lease.
 pub(crate) async fn change_duties(
-    node: &CoreNode,
+    control: &Control,
     change: DutyChange,
     within: Nanos,
 ) -> Result<(), DutyError> {
     let until = Core::current().now().plus(within);
-    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
     let shard = match change {
         DutyChange::Rule(lease, _) | DutyChange::HandOver(lease, _) => lease.shard,
         DutyChange::Plan(..) | DutyChange::Depart(_) => None,
     };
-    if let Some(shard) = shard.filter(|shard| shard.0 >= node.parts.config.shards) {
+    if let Some(shard) = shard.filter(|shard| shard.0 >= control.parts.config.shards) {
         return Err(DutyError::Refused { why: format!("there is no shard {shard}") });
     }
-    reach_level(seat, if shard.is_some() { Level::SHARDS } else { Level::DUTIES }, until).await?;
+    reach_level(control, if shard.is_some() { Level::SHARDS } else { Level::DUTIES }, until).await?;
     let v5 = |command: CommandV5| (CommandFormat::V5, command.encode());
     match change {
         DutyChange::Plan(of, change) => {
             let planned = || {
-                let machine = seat.group().machine();
+                let machine = control.group.machine();
                 let (plan, seen) = machine.borrow().duties().plan(of);
                 v5(CommandV5::SetPlan { node: of, plan: with(plan, &change), seen })
             };
-            commit(node, &planned, until).await
+            commit(control, &planned, until).await
         }
         DutyChange::Depart(of) => {
             let planned = || {
-                let (plan, seen) = seat.group().machine().borrow().duties().plan(of);
+                let (plan, seen) = control.group.machine().borrow().duties().plan(of);
                 v5(CommandV5::SetPlan { node: of, plan: plan.departing(), seen })
             };
-            commit(node, &planned, until).await
+            commit(control, &planned, until).await
         }
         DutyChange::Rule(id, rule)
-            if rule.mode == LeaseMode::Off && seat.group().machine().borrow().has_implied_rule(id) =>
+            if rule.mode == LeaseMode::Off && control.group.machine().borrow().has_implied_rule(id) =>
         {
             let why =
                 "the lease stays on while a node has a section with `engine` or `markers` for the shard";
@@ -66,9 +65,9 @@ pub(crate) async fn change_duties(
                     CommandV11::Leases(LeaseCommand::SetRule { kind, shard, rule }).encode(),
                 ),
             };
-            commit(node, &ruled, until).await
+            commit(control, &ruled, until).await
         }
-        DutyChange::HandOver(lease, to) => hand_over(node, lease, to, until).await,
+        DutyChange::HandOver(lease, to) => hand_over(control, lease, to, until).await,
     }
 }
 
@@ -84,20 +83,19 @@ fn with(plan: NodePlan, change: &PlanChange) -> NodePlan {
 /// Asks the holder to hand its lease over, and waits until another node has it. The shards that go along with the
 /// cluster's lease are waited for too.
 async fn hand_over(
-    node: &CoreNode,
+    control: &Control,
     lease: LeaseId,
     to: Option<NodeId>,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
-    let (group, machine) = (seat.group(), seat.group().machine());
+    let (group, machine) = (&control.group, control.group.machine());
     let cut = machine.borrow().cut_shard(lease);
     if let Some(shard) = cut {
-        return Box::pin(choose_writer(node, shard, to, until)).await;
+        return Box::pin(choose_writer(control, shard, to, until)).await;
     }
     let to = match to {
         Some(to) => to,
-        None => match seat.duties().best_successors(&[lease], false).await.pop() {
+        None => match control.duties.best_successors(&[lease], false).await.pop() {
             Some(change) => change.to,
             None if lease.shard.is_some() && machine.borrow().follows_cluster(lease) => {
                 return Err(DutyError::Refused { why: Unfit::NotPrimary.to_string() });
@@ -111,13 +109,13 @@ async fn hand_over(
     }
     let is_fit = machine.borrow().unfit(to, lease).is_none();
     if let Some(shard) = lease.shard.filter(|_| is_fit) {
-        let report = seat.duties().reports(|node| node == to).await.remove(&to);
+        let report = control.duties.reports(|node| node == to).await.remove(&to);
         if report.is_some_and(|report| report.groups.iter().all(|one| one.group != shard.group().0)) {
             return Err(DutyError::Refused { why: format!("node {to} has not opened shard {shard}") });
         }
     }
     let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
-    commit(node, &|| lease_command(vec![change]), until).await?;
+    commit(control, &|| lease_command(vec![change]), until).await?;
     let is_done = || {
         let state = machine.borrow();
         let is_coming = |id| lease.shard.is_none() && state.successor(id) == Some(to);
@@ -128,31 +126,30 @@ async fn hand_over(
 
 /// Names the writer of a shard with sections, and waits until it has the lease. Naming the holder ends a hand-over.
 async fn choose_writer(
-    node: &CoreNode,
+    control: &Control,
     shard: ShardId,
     to: Option<NodeId>,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
-    let (group, machine, lease) = (seat.group(), seat.group().machine(), LeaseId::writer(shard));
+    let (group, machine, lease) = (&control.group, control.group.machine(), LeaseId::writer(shard));
     let catch_up = || group.read_barrier(until.since(Core::current().now()));
     let refused = |why: String| DutyError::Refused { why };
     let to = match to {
         Some(to) => to,
         None => {
-            let offers = seat.duties().gather_offers(|_| true).await;
-            let best = seat.duties().choice(&machine.borrow(), shard, &offers).best();
+            let offers = control.duties.gather_offers(|_| true).await;
+            let best = control.duties.choice(&machine.borrow(), shard, &offers).best();
             best.map_err(|why| refused(format!("{why}; {}", why.remedy(shard))))?
         }
     };
     let is_member = machine.borrow().node(to).is_some();
-    if is_member && !check_member(node, to, ANSWER_TIMEOUT).await {
+    if is_member && !check_member(control, to, ANSWER_TIMEOUT).await {
         return Err(refused(format!("node {to} does not answer")));
     }
     let _else_the_commit_fails = catch_up().await;
     let seen = machine.borrow().lease(lease).epoch;
     let change = LeaseChange { lease, to, seen, way: Way::HandOver { is_chosen: true } };
-    commit(node, &|| lease_command(vec![change]), until).await?;
+    commit(control, &|| lease_command(vec![change]), until).await?;
     catch_up().await.map_err(|_| DutyError::OutcomeUnknown)?;
     let has_ended = || (machine.borrow().next_writer(shard) != Some(to)).then_some(());
     deadline(until, group.changed().until(has_ended)).await.map_err(|_| DutyError::HandOverWaits)?;
@@ -161,18 +158,17 @@ async fn choose_writer(
 }
 
 async fn commit(
-    node: &CoreNode,
+    control: &Control,
     make: &dyn Fn() -> (CommandFormat, ValueBytes),
     until: Nanos,
 ) -> Result<(), DutyError> {
-    let Some(seat) = &node.cluster else { return Err(DutyError::Stopped) };
     loop {
         let (format, command) = make();
-        return match propose_as(seat.group(), (format, &command), until).await {
+        return match propose_as(&control.group, (format, &command), until).await {
             Ok(Outcome::Applied | Outcome::Unchanged) => Ok(()),
             Ok(Outcome::Refused(Refusal::Stale { changed })) => {
-                let applied = || (seat.group().machine().borrow().applied() >= changed).then_some(());
-                let applied = seat.group().changed().until(applied);
+                let applied = || (control.group.machine().borrow().applied() >= changed).then_some(());
+                let applied = control.group.changed().until(applied);
                 deadline(until, applied).await.map_err(|_| DutyError::OutcomeUnknown)?;
                 continue;
             }

@@ -15,7 +15,7 @@ use crate::limits::PROPOSE_TIMEOUT;
 use crate::node::control::question::{lease_command, propose_as};
 use crate::node::state::duty_board::{Tenure, lease_at};
 use crate::node::state::duty_keeper::{DutyKeeper, Known};
-use crate::node::state::request::{RegistrarRequest, Request, ShardRequest, ask};
+use crate::node::state::request::ask_shard;
 use crate::raft::GroupRole;
 use crate::types::duties::ClusterEvent;
 use crate::types::reply::Reply;
@@ -258,8 +258,8 @@ impl DutyKeeper {
     async fn has_queued(&self, shards: &[ShardId]) -> bool {
         for shard in shards {
             let core = &self.cores[usize::from(self.config.core_of(shard.group()))];
-            let drain = |replier| ShardRequest::Registrar(RegistrarRequest::Drain(Nanos(0), replier));
-            let left: Reply<u64> = ask(core, |replier| Request::Shard(*shard, drain(replier)));
+            let left: Reply<u64> =
+                ask_shard(core, *shard, async |shard| Ok(shard.drain(Core::current().now()).await));
             if left.await.is_ok_and(|left| left > 0) {
                 return true;
             }

@@ -14,15 +14,12 @@ use std::sync::Arc;
 
 use super::lead::Leading;
 use crate::cluster::{ClusterState, Level};
-use crate::config::NodeConfig;
 use crate::ids::{Incarnation, Nanos, NodeId};
-use crate::node::state::duty_board::DutyBoard;
+use crate::node::state::core_parts::CoreParts;
 use crate::node::state::duty_keeper::{DutyKeeper, Holding, RequestQueue};
-use crate::node::state::request::Request;
-use crate::problems::Problems;
 use crate::raft::{Group, GroupRole};
 use crate::types::duties::ClusterEvent;
-use crate::uring::{Core, Dir, MailSender, Notify, Priority, deadline};
+use crate::uring::{Core, Dir, Notify, Priority, deadline};
 
 /// Interval between two looks while no lease is on.
 const LOOK_INTERVAL: Nanos = Nanos::from_millis(500);
@@ -34,35 +31,28 @@ pub(super) fn next_lease_look() -> Nanos {
     Nanos((Core::current().now().0 + 1).next_multiple_of(LEASE_INTERVAL.0))
 }
 
-/// Arguments of `DutyKeeper::begin`.
-pub(crate) struct KeeperParts {
-    pub(crate) group: Group<ClusterState>,
-    pub(crate) root: Dir,
-    pub(crate) incarnation: Incarnation,
-    pub(crate) board: Arc<DutyBoard>,
-    pub(crate) cores: Vec<MailSender<Request>>,
-    pub(crate) config: Arc<NodeConfig>,
-    pub(crate) problems: Problems,
-}
-
 impl DutyKeeper {
     /// Begins to keep the leases, until the group stops.
-    pub(crate) fn begin(parts: KeeperParts) -> Rc<Self> {
-        let KeeperParts { group, root, incarnation, board, cores, config, problems } = parts;
+    pub(crate) fn begin(
+        parts: &CoreParts,
+        group: Group<ClusterState>,
+        root: Dir,
+        incarnation: Incarnation,
+    ) -> Rc<Self> {
         let keeper = Rc::new(Self {
             group,
             root,
             incarnation,
-            board,
-            cores,
-            problems,
+            board: Arc::clone(&parts.duties),
+            cores: parts.cores.clone(),
+            problems: parts.problems.clone(),
             started: Core::current().wall(),
             verdicts: RefCell::default(),
             offers: RefCell::default(),
             tells_sections: Cell::default(),
             requests: RequestQueue::default(),
             reads: RequestQueue::default(),
-            config,
+            config: Arc::clone(&parts.config),
             events: RefCell::default(),
             events_gone: Cell::default(),
             has_events: Notify::default(),
@@ -70,11 +60,6 @@ impl DutyKeeper {
             placement: RefCell::default(),
             holding: Holding::default(),
         });
-        let answering = Rc::downgrade(&keeper);
-        keeper.group.serve_questions(Rc::new(move |peer, bytes| {
-            let keeper = answering.upgrade();
-            Box::pin(async move { keeper.ok_or("the node stops")?.answer(peer, &bytes).await })
-        }));
         drop(Core::current().spawn(Priority::Urgent, Rc::clone(&keeper).watch()));
         drop(Core::current().spawn(Priority::Urgent, Rc::clone(&keeper).hold_leases()));
         keeper

@@ -1,21 +1,17 @@
 //! Duties of the nodes' engines, and the leases for work that only one node may do.
 //!
-//! 1. The cluster group holds the plans and the leases (`cluster::Duties`). [`change`] commits changes by an operator.
-//! 2. [`keeper`] runs on every node. On the leader of the cluster group, [`lead`] judges the members' health and grants
-//!    the leases. [`hold`] follows the leases of this node, and hands them over.
+//! 1. The cluster group holds the plans and the leases (`cluster::Duties`). `change` commits changes by an operator.
+//! 2. `keeper` runs on every node. On the leader of the cluster group, `lead` judges the members' health and grants
+//!    the leases. `hold` follows the leases of this node, notes them on the `DutyBoard`, and hands them over.
 //! 3. Each shard's log enforces the leases (`shard::Shard::demand_fence`).
-//! 4. [`board`] tells every core and the engine's threads which leases this node holds, and [`admit`] admits changes.
-//! 5. [`question`] has the questions that members ask each other, and [`serve`] answers them. [`report`] gathers the
-//!    answers of all members, and [`vacancy`] says why no node can use a lease.
-//! 6. [`placed`] reports changes of the shards' placement.
-//! 7. [`calls`] is the engine's side. [`router`] sends the engine's requests to the right node, by
-//!    [`send`](self::send()).
-//! 8. Shards that replicate cuts choose their writers differently. [`sections`] is each node's side, and [`offers`] is
-//!    the leader's.
+//! 4. `report` and `problems` gather the state of all members, and `vacancy` says why no node can use a lease.
+//! 5. `placed` reports changes of the shards' placement, and `send` takes the engine's requests to other nodes.
+//! 6. Shards that replicate cuts choose their writers differently. `sections` is each node's side, and `offers` is the
+//!    leader's.
 
 pub(crate) mod change;
 mod hold;
-pub(super) mod keeper;
+mod keeper;
 mod lead;
 mod offers;
 mod placed;

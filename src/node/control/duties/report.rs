@@ -7,20 +7,22 @@ use super::vacancy::{shown_leases, vacancy};
 use crate::cluster::{Capability, ClusterState, Lease, LeaseId, LeaseKind, Node, Offers, Role};
 use crate::ids::{GroupId, Nanos, NodeId, ShardId};
 use crate::node::control::question::MemberReport;
-use crate::node::state::core_node::{CoreNode, Presence};
-use crate::node::state::duty_keeper::Verdict;
-use crate::types::duties::{ClusterMember, ClusterReport, EngineStats, LeaseStatus};
+use crate::node::state::control::{Control, Presence};
+use crate::node::state::core_node::CoreNode;
+use crate::node::state::duty_keeper::{DutyKeeper, Verdict};
+use crate::node::state::request::read_core;
+use crate::shard::Shard;
+use crate::types::duties::{ClusterMember, ClusterReport, EngineStats, GroupReport, LeaseStatus};
 use crate::uring::Core;
 
 /// Gathers the report. Returns an empty one before the cluster is founded.
-pub(crate) async fn report_cluster(node: &CoreNode) -> ClusterReport {
-    let Some(seat) = &node.cluster else { return ClusterReport::default() };
-    let reports = seat.duties().reports(|_| true).await;
-    let mut problems = seat.duties().problems_of(reports.keys().copied()).await;
-    let offers = seat.duties().gather_offers(|node| reports.contains_key(&node)).await;
-    let leader = seat.group().live_leader();
-    let heard = node.heard.borrow().clone();
-    let machine = seat.group().machine();
+pub(crate) async fn report_cluster(control: &Control) -> ClusterReport {
+    let reports = control.duties.reports(|_| true).await;
+    let mut problems = control.duties.problems_of(reports.keys().copied()).await;
+    let offers = control.duties.gather_offers(|node| reports.contains_key(&node)).await;
+    let leader = control.group.live_leader();
+    let heard = control.heard.borrow().clone();
+    let machine = control.group.machine();
     let state = machine.borrow();
     let verdicts = leader.and_then(|leader| reports.get(&leader)).map(|report| &report.verdicts);
     let verdicts: BTreeMap<u64, &Verdict> =
@@ -42,7 +44,7 @@ pub(crate) async fn report_cluster(node: &CoreNode) -> ClusterReport {
     let warnings = warnings(&state, &members);
     ClusterReport {
         cluster: state.cluster().map(|id| id.to_string()).unwrap_or_default(),
-        node: node.parts.config.node.0,
+        node: control.parts.config.node.0,
         leader: leader.map(|leader| leader.0),
         level: state.level().0,
         members,
@@ -215,4 +217,45 @@ fn warnings(state: &ClusterState, members: &[ClusterMember]) -> Vec<String> {
         ));
     }
     warnings
+}
+
+impl DutyKeeper {
+    /// Returns what this node tells of itself.
+    pub(crate) async fn report(&self) -> MemberReport {
+        let marks = self.group.watermarks();
+        let own = GroupReport {
+            group: GroupId::CLUSTER.0,
+            leads: marks.leader == Some(self.group.node()),
+            committed: marks.committed.0,
+            installed: marks.applied.0,
+        };
+        let mut groups = vec![own];
+        let asked: Vec<_> = self.cores.iter().map(|core| read_core(core, shard_groups)).collect();
+        for core in asked {
+            groups.extend(core.await.unwrap_or_default());
+        }
+        let space = self.root.space().await.ok();
+        let (client_address, stats) = self.board.told();
+        MemberReport {
+            version: env!("CARGO_PKG_VERSION").to_owned(),
+            started_at: self.started.0 / Nanos::SECOND.0,
+            disk_free: space.as_ref().map_or(0, |space| space.available),
+            disk_total: space.as_ref().map_or(0, |space| space.total),
+            client_address,
+            stats: stats.to_array(),
+            groups,
+            verdicts: self.verdicts.borrow().clone(),
+        }
+    }
+}
+
+/// Returns the state of the shards' groups on this core.
+fn shard_groups(node: &CoreNode) -> Vec<GroupReport> {
+    let group = |shard: Shard| {
+        let marks = shard.watermarks();
+        let leads = shard.group().live_leader() == Some(node.parts.config.node);
+        let (committed, installed) = (marks.committed.0, marks.installed.0);
+        GroupReport { group: shard.id().group().0, leads, committed, installed }
+    };
+    node.shards.values().map(group).collect()
 }

@@ -1,10 +1,10 @@
 //! Sends requests of this node's engine to the engines of other nodes.
 
-use crate::cluster::{Capability, ClusterState};
+use crate::cluster::Capability;
 use crate::ids::{Nanos, NodeId};
 use crate::node::control::question::{CAPABILITIES, Question, report_of};
-use crate::node::state::core_node::CoreNode;
-use crate::raft::{CallError, Group};
+use crate::node::state::control::Control;
+use crate::raft::CallError;
 use crate::types::duties::SendError;
 use crate::uring::{Core, sleep};
 
@@ -16,13 +16,12 @@ const PAUSE_MAX: Nanos = Nanos::from_millis(500);
 /// Sends a request to the first of these nodes whose engine takes it, and returns the answer. A node that may have done
 /// the work is not followed by another one, except for queries, which change nothing.
 pub(crate) async fn send(
-    node: &CoreNode,
+    control: &Control,
     work: Capability,
     (targets, bytes): (Vec<NodeId>, Vec<u8>),
     within: Nanos,
 ) -> Result<(NodeId, Vec<u8>), SendError> {
     let until = Core::current().now().plus(within);
-    let Some(seat) = &node.cluster else { return Err(SendError::NotTaken { why: String::new() }) };
     let number = CAPABILITIES.iter().position(|one| *one == work).unwrap_or_default();
     let question = Question::Request { work: number as u8, bytes }.encode();
     let (mut pause, mut why) = (FIRST_PAUSE, "there is no such node".to_owned());
@@ -35,8 +34,8 @@ pub(crate) async fn send(
         if left == Nanos(0) {
             break;
         }
-        let Some(member) = seat.group().agreed_members().remove(&to) else { continue };
-        match seat.group().ask((to, &member), question.clone(), left).await {
+        let Some(member) = control.group.agreed_members().remove(&to) else { continue };
+        match control.group.ask((to, &member), question.clone(), left).await {
             Ok(answer) => return Ok((to, answer)),
             Err(CallError::Refused { text }) => why = text,
             Err(error) if work == Capability::Query || !may_have_come(&error) => why = error.to_string(),
@@ -53,37 +52,24 @@ fn may_have_come(error: &CallError) -> bool {
 
 /// Sends a request that only reads to the program that runs another member, and returns the answer.
 pub(crate) async fn read_at(
-    node: &CoreNode,
+    control: &Control,
     member: NodeId,
     bytes: Vec<u8>,
     within: Nanos,
 ) -> Result<Vec<u8>, SendError> {
     let not_taken = |why: String| SendError::NotTaken { why };
-    let group = node.cluster.as_ref().ok_or_else(|| not_taken(String::new()))?.group();
+    let group = &control.group;
     let known = group.agreed_members().remove(&member);
     let known = known.ok_or_else(|| not_taken("there is no such node".to_owned()))?;
     let answer = group.ask_for_content((member, &known), Question::Read(bytes).encode(), within).await;
     answer.map_err(|error| not_taken(error.to_string()))
 }
 
-/// Puts a question to a member about its trash, and returns the answer.
-pub(crate) async fn ask_about_trash(
-    group: &Group<ClusterState>,
-    member: NodeId,
-    bytes: Vec<u8>,
-    within: Nanos,
-) -> Result<Vec<u8>, String> {
-    let known = group.agreed_members().remove(&member).ok_or("there is no such node")?;
-    let answer = group.ask_for_content((member, &known), Question::Trash(bytes).encode(), within).await;
-    answer.map_err(|error| error.to_string())
-}
-
 /// Returns whether a member answers within this time.
-pub(crate) async fn check_member(node: &CoreNode, member: NodeId, within: Nanos) -> bool {
-    let Some(seat) = &node.cluster else { return false };
-    if member == node.parts.config.node {
+pub(crate) async fn check_member(control: &Control, member: NodeId, within: Nanos) -> bool {
+    if member == control.parts.config.node {
         return true;
     }
-    let Some(known) = seat.group().agreed_members().remove(&member) else { return false };
-    report_of(seat.group(), (member, &known), within).await.is_ok()
+    let Some(known) = control.group.agreed_members().remove(&member) else { return false };
+    report_of(&control.group, (member, &known), within).await.is_ok()
 }

@@ -10,7 +10,7 @@ use crate::node::control::cluster_rpc::{NoOutcome, propose};
 use crate::node::control::duties::change::change_duties;
 use crate::node::control::level::check_newcomer;
 use crate::node::control::placing::vacate::{catch_up, member_error, vacate};
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::raft::Member;
 use crate::types::copies::{CopyReport, RemovalOptions};
 use crate::types::duties::{DutyChange, PlanChange};
@@ -35,57 +35,55 @@ pub(crate) enum MemberChange {
 
 /// Commits a membership change. Commits nothing if the leader confirms that the membership is as requested.
 pub(crate) async fn change_members(
-    node: &CoreNode,
+    control: &Control,
     change: MemberChange,
     within: Nanos,
 ) -> Result<(), MemberError> {
     let until = Core::current().now().plus(within);
-    let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
     if let MemberChange::Remove(leaving) = change {
-        return match Box::pin(remove_member(node, (leaving, RemovalOptions::default()), within)).await {
+        return match Box::pin(remove_member(control, (leaving, RemovalOptions::default()), within)).await {
             Err(MemberError::CopiesNeeded { report, .. }) if report.moving > 0 => {
                 Err(MemberError::HoldsShards { node: leaving, shards: report.moving as usize })
             }
             done => done.map(drop),
         };
     }
-    wait_for_groups(node, until).await?;
-    commit(node, change, until).await?;
+    wait_for_groups(control, until).await?;
+    commit(control, change, until).await?;
     // Adding a node cancels a removal that has not been completed.
     if let MemberChange::Add(added, ..) = change
-        && seat.group().machine().borrow().departing().any(|id| id == added)
+        && control.group.machine().borrow().departing().any(|id| id == added)
     {
         let stays = DutyChange::Plan(added, PlanChange::Drained(false));
-        Box::pin(change_duties(node, stays, within)).await.map_err(member_error)?;
+        Box::pin(change_duties(control, stays, within)).await.map_err(member_error)?;
     }
     Ok(())
 }
 
 /// Removes a node once its copies may go, and returns the report on them.
 pub(crate) async fn remove_member(
-    node: &CoreNode,
+    control: &Control,
     (leaving, options): (NodeId, RemovalOptions),
     within: Nanos,
 ) -> Result<CopyReport, MemberError> {
     let until = Core::current().now().plus(within);
-    wait_for_groups(node, until).await?;
-    let report = Box::pin(vacate(node, (leaving, options), until)).await?;
+    wait_for_groups(control, until).await?;
+    let report = Box::pin(vacate(control, (leaving, options), until)).await?;
     let until = until.max(Core::current().now().plus(within.min(COMMIT_TIME)));
-    commit(node, MemberChange::Remove(leaving), until).await?;
+    commit(control, MemberChange::Remove(leaving), until).await?;
     for file in report.at_risk.iter().chain(&report.lost).take(LOGGED_MAX) {
         tracing::warn!(node = %leaving, "a node was removed; {file}");
     }
     Ok(report)
 }
 
-async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(), MemberError> {
-    let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
+async fn commit(control: &Control, change: MemberChange, until: Nanos) -> Result<(), MemberError> {
     // A removal has caught up before it checked the copies, and must not meet a node that was added since.
     let mut is_current = matches!(change, MemberChange::Remove(_));
     loop {
         // This node's state may be outdated. The leader then answers `Stale`.
         let (seen, wished) = {
-            let machine = seat.group().machine();
+            let machine = control.group.machine();
             let state = machine.borrow();
             state.cluster().ok_or(MemberError::NotFounded)?;
             let known = match change {
@@ -98,24 +96,24 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
         let command = match wished {
             PlannedChange::Nothing if is_current => return Ok(()),
             PlannedChange::Nothing => {
-                Box::pin(catch_up(node, seat.group(), until)).await?;
+                Box::pin(catch_up(control, until)).await?;
                 is_current = true;
                 continue;
             }
             PlannedChange::Gone(id) => Command::RemoveNode { node: id, seen },
             PlannedChange::Known(record) => Command::SetNode { record, seen },
             PlannedChange::New(id, address, role) => {
-                node.admission.expect(id, address);
-                let life = life_of(node, id, || address, until).await;
+                control.admission.expect(id, address);
+                let life = life_of(control, id, || address, until).await;
                 let checked = match life {
                     Ok(incarnation) => {
                         let member = Member { address: address.to_string(), incarnation };
-                        check_newcomer(node, (id, &member)).await.map(|()| incarnation)
+                        check_newcomer(control, (id, &member)).await.map(|()| incarnation)
                     }
                     Err(why) => Err(why.to_string()),
                 };
-                node.admission.expect_no_more(id);
-                if seat.group().machine().borrow().node(id).is_some() {
+                control.admission.expect_no_more(id);
+                if control.group.machine().borrow().node(id).is_some() {
                     continue;
                 }
                 let incarnation = checked.map_err(|why| MemberError::Unreachable { node: id, why })?;
@@ -124,13 +122,13 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
                 Command::SetNode { record, seen }
             }
         };
-        match propose(node, &command, until).await {
+        match propose(control, &command, until).await {
             Ok(Outcome::Applied | Outcome::Unchanged) => return Ok(()),
             Ok(Outcome::Refused(Refusal::Stale { changed })) => {
-                let applied = seat
-                    .group()
+                let applied = control
+                    .group
                     .changed()
-                    .until(|| (seat.group().machine().borrow().nodes_changed() >= changed).then_some(()));
+                    .until(|| (control.group.machine().borrow().nodes_changed() >= changed).then_some(()));
                 if deadline(until, applied).await.is_err() {
                     return Err(MemberError::OutcomeUnknown);
                 }
@@ -145,16 +143,15 @@ async fn commit(node: &CoreNode, change: MemberChange, until: Nanos) -> Result<(
 }
 
 /// Waits until the shards' groups are founded. The first node may be about to found them with the present members.
-async fn wait_for_groups(node: &CoreNode, until: Nanos) -> Result<(), MemberError> {
-    let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
+async fn wait_for_groups(control: &Control, until: Nanos) -> Result<(), MemberError> {
     let as_founded = {
-        let machine = seat.group().machine();
+        let machine = control.group.machine();
         let state = machine.borrow();
         state.is_as_founded().then(|| state.shards().count())
     };
     if let Some(shards) = as_founded {
-        let founded = deadline(until, node.admission.founded(shards)).await;
-        founded.map_err(|_| MemberError::NoLeader { last: seat.group().leader() })?;
+        let founded = deadline(until, control.admission.founded(shards)).await;
+        founded.map_err(|_| MemberError::NoLeader { last: control.group.leader() })?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use crate::broken::{self, Broken};
 use crate::ids::{Incarnation, Nanos, NodeId, ShardId};
 use crate::limits::{BOOTSTRAP_TIMEOUT, DIAL_BACKOFF_MAX};
 use crate::node::control::level::raise_level;
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::raft::Member;
 use crate::transport::{DialError, Peer, RefusedCode};
 use crate::types::error::BootstrapError;
@@ -25,47 +25,45 @@ const LISTEN: Nanos = DIAL_BACKOFF_MAX.plus(Nanos::from_secs(1));
 
 /// Founds the cluster with the configured members: reads each member's incarnation, bootstraps group 0, and waits until
 /// its leader has committed the cluster's definition.
-pub(crate) async fn bootstrap(node: Rc<CoreNode>, within: Nanos) -> Result<(), BootstrapError> {
-    let Some(seat) = &node.cluster else {
-        return Err(BootstrapError::Refused { why: "this core has no seat in the cluster group".to_owned() });
-    };
+pub(crate) async fn bootstrap(control: &Rc<Control>, within: Nanos) -> Result<(), BootstrapError> {
     let until = Core::current().now().plus(within);
-    if seat.group().machine().borrow().cluster().is_some() {
+    if control.group.machine().borrow().cluster().is_some() {
         return Err(BootstrapError::AlreadyFounded);
     }
-    if seat.group().is_log_lost() {
+    if control.group.is_log_lost() {
         return Err(BootstrapError::AlreadyFounded);
     }
-    let config = &node.parts.config;
+    let config = &control.parts.config;
     // Nobody can be asked, but the members of a cluster that knows this node call it. Nodes on a loopback address are
     // tried out, and do not wait.
     let is_alone = config.members.len() == 1 && !config.listen.ip().is_loopback();
-    if is_alone && seat.group().members().is_empty() && !broken::is(Broken::FoundedUnheard) {
+    if is_alone && control.group.members().is_empty() && !broken::is(Broken::FoundedUnheard) {
         let end = Core::current().now().plus(LISTEN);
-        if deadline(end, node.admission.called()).await.is_ok() {
+        if deadline(end, control.admission.called()).await.is_ok() {
             return Err(BootstrapError::AlreadyFounded);
         }
     }
-    let mut lives: BTreeMap<NodeId, Incarnation> = BTreeMap::from([(config.node, node.identity.incarnation)]);
+    let mut lives: BTreeMap<NodeId, Incarnation> =
+        BTreeMap::from([(config.node, control.transport.incarnation())]);
     for (member, address) in config.members.iter().filter(|(member, _)| **member != config.node) {
-        let life = life_of_first(&node, *member, *address, until).await;
+        let life = life_of_first(control, *member, *address, until).await;
         lives.insert(*member, life.map_err(|why| not_reached(*member, why))?);
     }
     let refused = |why: &dyn fmt::Display| BootstrapError::Refused { why: why.to_string() };
-    let unopened = (0..config.shards).map(ShardId).find(|id| node.parts.presences.is_unopened(*id));
-    if let Some(id) = unopened.filter(|_| seat.group().members().is_empty()) {
+    let unopened = (0..config.shards).map(ShardId).find(|id| control.parts.presences.is_unopened(*id));
+    if let Some(id) = unopened.filter(|_| control.group.members().is_empty()) {
         // The level and the members of a cluster cannot change before the groups of all shards exist.
-        let problem = node.parts.problems.list().into_iter().find(|problem| problem.shard == Some(id.0));
+        let problem = control.parts.problems.list().into_iter().find(|problem| problem.shard == Some(id.0));
         return Err(refused(
             &problem.map_or_else(|| format!("shard {id} is not open"), |one| one.to_string()),
         ));
     }
-    let addresses = node.addresses.borrow().clone();
+    let addresses = control.addresses.borrow().clone();
     let members = lives.iter().map(|(member, incarnation)| {
         let address = addresses[member].to_string();
         (*member, Member { address, incarnation: *incarnation })
     });
-    match seat.group().bootstrap(members.collect()).await {
+    match control.group.bootstrap(members.collect()).await {
         // `Done` means that an earlier attempt was killed before it committed the definition, or that the definition is
         // not applied here yet.
         Ok(()) | Err(crate::raft::BootstrapError::Done) => {}
@@ -73,15 +71,15 @@ pub(crate) async fn bootstrap(node: Rc<CoreNode>, within: Nanos) -> Result<(), B
     }
     // Whichever node leads the group commits the definition (see `found_forever`).
     loop {
-        let changed = seat.group().changed().notified();
-        if seat.group().machine().borrow().cluster().is_some() {
-            if seat.levels().raises_new() {
-                seat.levels().is_raising.set(true);
-                drop(Core::current().spawn(Priority::Urgent, raise_level_of_new(Rc::clone(&node))));
+        let changed = control.group.changed().notified();
+        if control.group.machine().borrow().cluster().is_some() {
+            if control.levels.raises_new() {
+                control.levels.is_raising.set(true);
+                drop(Core::current().spawn(Priority::Urgent, raise_level_of_new(Rc::clone(control))));
             }
             return Ok(());
         }
-        if let Some(why) = seat.refusal.borrow_mut().take() {
+        if let Some(why) = control.refusal.borrow_mut().take() {
             return Err(refused(&why));
         }
         if deadline(until, changed).await.is_err() {
@@ -92,12 +90,12 @@ pub(crate) async fn bootstrap(node: Rc<CoreNode>, within: Nanos) -> Result<(), B
 
 /// Raises the level of a cluster that was just founded. Its members have run no older build, so there is no way back to
 /// keep open. If a member has an older build all the same, the level is raised later, like that of any cluster.
-async fn raise_level_of_new(node: Rc<CoreNode>) {
-    match raise_level(&node, BOOTSTRAP_TIMEOUT).await {
+async fn raise_level_of_new(control: Rc<Control>) {
+    match raise_level(&control, BOOTSTRAP_TIMEOUT).await {
         Ok(level) => tracing::debug!(level, "the new cluster has the highest level of its members"),
         Err(error) => tracing::info!(%error, "the new cluster keeps its level for now"),
     }
-    node.cluster.iter().for_each(|seat| seat.levels().is_raising.set(false));
+    control.levels.is_raising.set(false);
 }
 
 /// Reason for which a node's incarnation is not known.
@@ -128,35 +126,35 @@ fn not_reached(node: NodeId, why: NoLife) -> BootstrapError {
 /// Returns the incarnation of a first member, and keeps the address at which it has answered. The attempts alternate
 /// between the configured address and a suggested one, because a host name may get its address after this node's start.
 async fn life_of_first(
-    node: &CoreNode,
+    control: &Control,
     member: NodeId,
     configured: SocketAddr,
     until: Nanos,
 ) -> Result<Incarnation, NoLife> {
     let mut tried = None;
     let next = || {
-        let suggested = node.told.borrow().get(&member).copied().filter(|_| tried == Some(configured));
+        let suggested = control.told.borrow().get(&member).copied().filter(|_| tried == Some(configured));
         *tried.insert(suggested.unwrap_or(configured))
     };
-    let life = life_of(node, member, next, until).await?;
+    let life = life_of(control, member, next, until).await?;
     if let Some(found) = tried.filter(|found| *found != configured) {
-        node.addresses.borrow_mut().insert(member, found);
+        control.addresses.borrow_mut().insert(member, found);
     }
     Ok(life)
 }
 
 /// Returns the incarnation of a node's data root, as proven by the handshake. Each attempt calls `address`.
 pub(crate) async fn life_of(
-    node: &CoreNode,
+    control: &Control,
     member: NodeId,
     mut address: impl FnMut() -> SocketAddr,
     until: Nanos,
 ) -> Result<Incarnation, NoLife> {
     let is_member =
-        || node.admission.placement().is_some_and(|placement| placement.nodes.contains_key(&member));
+        || control.admission.placement().is_some_and(|placement| placement.nodes.contains_key(&member));
     loop {
         let peer = Peer { node: Some(member), address: address() };
-        let why = match deadline(until, node.transport.identify(peer)).await {
+        let why = match deadline(until, control.transport.identify(peer)).await {
             Ok(Ok(found)) => return Ok(found.incarnation),
             // Another node has become the member with this number meanwhile.
             Ok(Err(error @ DialError::NotAdmitted { code: RefusedCode::Incarnation })) if is_member() => {

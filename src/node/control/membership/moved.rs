@@ -14,9 +14,8 @@ use std::rc::Rc;
 use crate::cluster::{Command, NodeRecord};
 use crate::ids::{Incarnation, Nanos, NodeId};
 use crate::limits::PROPOSE_TIMEOUT;
-use crate::node::control::cluster_group::ClusterSeat;
 use crate::node::control::cluster_rpc::propose;
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::node::state::placement::Moved;
 use crate::node::state::request::Request;
 use crate::raft::{GroupRole, Member};
@@ -31,28 +30,27 @@ const TELLS_FOR: Nanos = Nanos::from_secs(60);
 const DIAL_TIMEOUT: Nanos = Nanos::from_millis(700);
 
 /// Follows members that move, until the cluster group stops.
-pub(crate) async fn follow_moves(node: Rc<CoreNode>) {
-    let Some(seat) = &node.cluster else { return };
-    let told = Rc::clone(&node.told);
-    seat.group().serve_address(Rc::new(move |member, address| {
+pub(crate) async fn follow_moves(control: &Control) {
+    let told = Rc::clone(&control.told);
+    control.group.serve_address(Rc::new(move |member, address| {
         told.borrow_mut().insert(member, address);
     }));
     loop {
         sleep(LOOK_INTERVAL).await;
-        let role = seat.group().watermarks().role;
+        let role = control.group.watermarks().role;
         if role == GroupRole::Stopped {
             return;
         }
-        tell_own(&node, seat).await;
-        for record in suspects(&node, seat, role) {
-            if let Some(moved) = find(&node, &record).await {
-                if node.addresses.borrow().get(&moved.node) != Some(&moved.found) {
+        tell_own(control).await;
+        for record in suspects(control, role) {
+            if let Some(moved) = find(control, &record).await {
+                if control.addresses.borrow().get(&moved.node) != Some(&moved.found) {
                     tracing::warn!(node = %moved.node, from = %moved.agreed, to = %moved.found, "a member has moved");
                 }
-                for core in &node.parts.cores {
-                    let _told_again_later = core.try_send(Request::Moved(moved));
+                for core in &control.parts.cores {
+                    let _told_again_later = core.try_send(Request::call(move |node| node.has_moved(moved)));
                 }
-                commit(&node, seat, record, moved.found).await;
+                commit(control, record, moved.found).await;
             }
         }
     }
@@ -61,15 +59,15 @@ pub(crate) async fn follow_moves(node: Rc<CoreNode>) {
 /// Tells every member this node's address, if the agreed one differs from the configured one. A follower whose leader
 /// calls it is reached at the agreed address, unless it had to call back. Many hosts resolve their own name to a
 /// loopback address, which says nothing to the others.
-async fn tell_own(node: &Rc<CoreNode>, seat: &ClusterSeat) {
-    let own = node.parts.config.node;
-    let Some(address) = node.own_address.get() else { return };
-    let asked = node.transport.asked_to_call_back();
+async fn tell_own(control: &Control) {
+    let own = control.parts.config.node;
+    let Some(address) = control.own_address.get() else { return };
+    let asked = control.transport.asked_to_call_back();
     let is_dialled = asked.is_none_or(|at| Core::current().now().since(at) > TELLS_FOR);
-    if is_dialled && seat.group().live_leader().is_some_and(|leader| leader != own) {
+    if is_dialled && control.group.live_leader().is_some_and(|leader| leader != own) {
         return;
     }
-    let members = members(seat);
+    let members = members(control);
     let agreed = members.get(&own).and_then(|agreed| agreed.address.parse::<SocketAddr>().ok());
     let is_news =
         |agreed: SocketAddr| agreed != address && (agreed.ip().is_loopback() || !address.ip().is_loopback());
@@ -77,7 +75,7 @@ async fn tell_own(node: &Rc<CoreNode>, seat: &ClusterSeat) {
         return;
     }
     for (id, member) in members.into_iter().filter(|(id, _)| *id != own) {
-        if let Err(error) = seat.group().tell_address((id, &member), address, DIAL_TIMEOUT).await {
+        if let Err(error) = control.group.tell_address((id, &member), address, DIAL_TIMEOUT).await {
             tracing::debug!(%error, node = %id, "the member has not heard of this node's new address");
         }
     }
@@ -85,8 +83,8 @@ async fn tell_own(node: &Rc<CoreNode>, seat: &ClusterSeat) {
 
 /// Returns the addresses that the members have agreed on. A follower that was killed may have the cluster's state in
 /// its log without knowing that it is committed. The members of the group's log do as well then.
-fn members(seat: &ClusterSeat) -> BTreeMap<NodeId, Member> {
-    let machine = seat.group().machine();
+fn members(control: &Control) -> BTreeMap<NodeId, Member> {
+    let machine = control.group.machine();
     let state = machine.borrow();
     let records = state.nodes().map(|node| &node.record);
     let agreed: BTreeMap<NodeId, Member> = records
@@ -96,7 +94,7 @@ fn members(seat: &ClusterSeat) -> BTreeMap<NodeId, Member> {
         })
         .collect();
     match agreed.is_empty() {
-        true => seat.group().members().into_iter().map(|member| (member.node, member.member)).collect(),
+        true => control.group.members().into_iter().map(|member| (member.node, member.member)).collect(),
         false => agreed,
     }
 }
@@ -107,11 +105,11 @@ fn members(seat: &ClusterSeat) -> BTreeMap<NodeId, Member> {
 ///
 /// A connection counts only if it leads to the address that is in use. One to the configured address may have been
 /// opened before the node heard of the agreed one.
-fn suspects(node: &CoreNode, seat: &ClusterSeat, role: GroupRole) -> Vec<NodeRecord> {
-    let own = node.parts.config.node;
-    let leader = seat.group().live_leader();
-    let in_use = node.addresses.borrow();
-    let connected: BTreeSet<NodeId> = node
+fn suspects(control: &Control, role: GroupRole) -> Vec<NodeRecord> {
+    let own = control.parts.config.node;
+    let leader = control.group.live_leader();
+    let in_use = control.addresses.borrow();
+    let connected: BTreeSet<NodeId> = control
         .transport
         .connections()
         .into_iter()
@@ -120,7 +118,7 @@ fn suspects(node: &CoreNode, seat: &ClusterSeat, role: GroupRole) -> Vec<NodeRec
         .filter(|(node, address)| in_use.get(node) == Some(address))
         .map(|(node, _)| node)
         .collect();
-    let machine = seat.group().machine();
+    let machine = control.group.machine();
     let state = machine.borrow();
     let others = state.nodes().map(|node| &node.record).filter(|record| record.id != own);
     // The address at which a member was found is used at once, and proposed until it is the agreed one.
@@ -131,25 +129,25 @@ fn suspects(node: &CoreNode, seat: &ClusterSeat, role: GroupRole) -> Vec<NodeRec
         Some(_) if is_proposed(record) => true,
         None => !connected.contains(&record.id),
         Some(_) if role == GroupRole::Leader => !connected.contains(&record.id),
-        Some(_) => node.told.borrow().contains_key(&record.id),
+        Some(_) => control.told.borrow().contains_key(&record.id),
     };
     others.filter(is_suspect).cloned().collect()
 }
 
 /// Looks for a member at the agreed address, at the one that it has told, at the one in use, and at the configured one.
 /// Returns `None` if the agreed one is right, or the member answers nowhere.
-async fn find(node: &Rc<CoreNode>, record: &NodeRecord) -> Option<Moved> {
+async fn find(control: &Control, record: &NodeRecord) -> Option<Moved> {
     let agreed: SocketAddr = record.address.parse().ok()?;
-    let told = node.told.borrow().get(&record.id).copied();
-    let in_use = node.addresses.borrow().get(&record.id).copied();
-    let configured = node.parts.config.members.get(&record.id).copied();
+    let told = control.told.borrow().get(&record.id).copied();
+    let in_use = control.addresses.borrow().get(&record.id).copied();
+    let configured = control.parts.config.members.get(&record.id).copied();
     let mut tried = BTreeSet::new();
     for address in [Some(agreed), told, in_use, configured].into_iter().flatten() {
         if !tried.insert(address) {
             continue;
         }
-        if incarnation_at(node, record.id, address).await == Some(record.incarnation) {
-            node.told.borrow_mut().remove(&record.id);
+        if incarnation_at(control, record.id, address).await == Some(record.incarnation) {
+            control.told.borrow_mut().remove(&record.id);
             return (address != agreed).then_some(Moved { node: record.id, agreed, found: address });
         }
     }
@@ -157,19 +155,19 @@ async fn find(node: &Rc<CoreNode>, record: &NodeRecord) -> Option<Moved> {
 }
 
 /// Returns the incarnation of a member if it answers at the address. Tries once: there are more addresses to try.
-async fn incarnation_at(node: &CoreNode, member: NodeId, address: SocketAddr) -> Option<Incarnation> {
+async fn incarnation_at(control: &Control, member: NodeId, address: SocketAddr) -> Option<Incarnation> {
     let peer = Peer { node: Some(member), address };
-    let found = deadline(Core::current().now().plus(DIAL_TIMEOUT), node.transport.identify(peer)).await;
+    let found = deadline(Core::current().now().plus(DIAL_TIMEOUT), control.transport.identify(peer)).await;
     Some(found.ok()?.ok()?.incarnation)
 }
 
 /// Commits the address at which a member was found. The next look repeats this if it fails.
-async fn commit(node: &Rc<CoreNode>, seat: &ClusterSeat, record: NodeRecord, found: SocketAddr) {
-    let seen = seat.group().machine().borrow().nodes_changed();
+async fn commit(control: &Control, record: NodeRecord, found: SocketAddr) {
+    let seen = control.group.machine().borrow().nodes_changed();
     let record = NodeRecord { address: found.to_string(), ..record };
     let until = Core::current().now().plus(PROPOSE_TIMEOUT);
     let id = record.id;
-    match propose(node, &Command::SetNode { record, seen }, until).await {
+    match propose(control, &Command::SetNode { record, seen }, until).await {
         Ok(outcome) => {
             tracing::info!(node = %id, address = %found, ?outcome, "proposed the new address of a member")
         }

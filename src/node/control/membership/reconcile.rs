@@ -23,10 +23,10 @@ use crate::node::control::placing::away::away;
 use crate::node::control::placing::progress::ProgressReporter;
 use crate::node::state::admission::{PeerAdmission, Returned};
 use crate::node::state::placement::Placement;
-use crate::node::state::request::{ClusterRequest, Request};
+use crate::node::state::request::{Request, ask_control};
 use crate::raft::{Group, GroupRole, Machine, MemberState, MembersError};
 use crate::shard::Shard;
-use crate::types::reply::{NoAnswer, Replier, reply};
+use crate::types::reply::NoAnswer;
 use crate::uring::{Core, MailSender, sleep, timeout};
 
 /// Interval between two comparisons.
@@ -134,7 +134,8 @@ pub(crate) async fn reconcile_shard(
             }
         }
         if voters != told {
-            let telling = Request::Cluster(ClusterRequest::Voters(group, voters.clone()));
+            let known = voters.clone();
+            let telling = Request::call(move |node| node.admission.has_voters(group, known));
             told = if cluster.try_send(telling).is_ok() { voters } else { told };
         }
         let placement = admission.placement().filter(|_| role == GroupRole::Leader);
@@ -218,19 +219,17 @@ fn takes_away(members: &[MemberState], placement: &Placement) -> bool {
 
 /// Returns the latest placement, if the cluster's leader confirms it.
 pub(crate) async fn confirmed(cluster: &MailSender<Request>) -> Option<Arc<Placement>> {
-    let (replier, waiting) = reply::<_, NoAnswer>();
-    cluster.try_send(Request::Cluster(ClusterRequest::Placement(replier))).ok()?;
-    waiting.await.ok()
+    ask_control(cluster, async |control| confirm(&control.group).await).await.ok()
 }
 
-/// Answers with a placement that includes everything that the cluster agreed on before the request.
-pub(crate) async fn confirm(group: Group<ClusterState>, replier: Replier<Result<Arc<Placement>, NoAnswer>>) {
+/// Returns a placement that includes everything that the cluster agreed on before the request.
+async fn confirm(group: &Group<ClusterState>) -> Result<Arc<Placement>, NoAnswer> {
     if let Err(error) = group.read_barrier(STEP_TIMEOUT).await {
         tracing::debug!(%error, "no member tells the state of the cluster");
-        return replier.answer(Err(NoAnswer::Busy));
+        return Err(NoAnswer::Busy);
     }
     let placement = Placement::of(&group.machine().borrow(), &group.agreed_members(), None);
-    replier.answer(placement.map(Arc::new).ok_or(NoAnswer::Busy));
+    placement.map(Arc::new).ok_or(NoAnswer::Busy)
 }
 
 /// Waits until the next comparison is due; `busy` is when the last step was taken. Returns this node's role in the

@@ -1,55 +1,15 @@
-//! Answers the requests about placement: changes of the rules, reports, and the progress of moves.
+//! Changes the rules of placement.
 
-use std::rc::Rc;
-
-use super::leaders::tell_chosen;
-use super::pins::set_pin;
-use super::progress::commit_progress;
-use super::question::answer;
-use super::report::report;
-use super::vacate::wait_for_copies;
 use crate::cluster::{ClusterState, CommandV6, Level, Outcome, PlacementRules, Refusal};
 use crate::ids::{LogIndex, Nanos};
-use crate::node::control::cluster_group::ClusterSeat;
 use crate::node::control::cluster_rpc::NoOutcome;
 use crate::node::control::level::reach_level;
-use crate::node::control::membership::change_members::remove_member;
 use crate::node::control::question::propose_v6;
-use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::PlacementRequest;
+use crate::node::state::control::Control;
 use crate::raft::Group;
 use crate::types::duties::DutyError;
 use crate::types::placement::PlacementChange;
-use crate::uring::{Core, deadline};
-
-/// Answers a request about placement on the core of the cluster group.
-pub(crate) async fn answer_placement(node: Rc<CoreNode>, request: PlacementRequest) {
-    let Some(seat) = &node.cluster else { return };
-    match request {
-        PlacementRequest::Change(change, within, replier) => {
-            let until = Core::current().now().plus(within);
-            replier.answer(Box::pin(set_rules(seat, change, until)).await);
-        }
-        PlacementRequest::Report(change, replier) => replier.answer(Ok(report(&node, change))),
-        PlacementRequest::Pin(pin, is_pinned, within, replier) => {
-            let until = Core::current().now().plus(within);
-            replier.answer(Box::pin(set_pin(seat, pin, is_pinned, until)).await);
-        }
-        PlacementRequest::Question(question, replier) => {
-            replier.answer(Box::pin(answer(&node, question)).await)
-        }
-        PlacementRequest::Chosen(shard, leader) => {
-            Box::pin(tell_chosen(&node, seat.group(), shard, leader)).await
-        }
-        PlacementRequest::WaitForCopies(within, replier) => {
-            replier.answer(Box::pin(wait_for_copies(&node, Core::current().now().plus(within))).await);
-        }
-        PlacementRequest::Remove(leaving, options, within, replier) => {
-            replier.answer(Box::pin(remove_member(&node, (leaving, options), within)).await);
-        }
-        PlacementRequest::Progress(changes) => commit_progress(seat.group(), changes).await,
-    }
-}
+use crate::uring::deadline;
 
 pub(crate) fn changed(rules: PlacementRules, change: PlacementChange) -> PlacementRules {
     PlacementRules {
@@ -60,9 +20,13 @@ pub(crate) fn changed(rules: PlacementRules, change: PlacementChange) -> Placeme
     }
 }
 
-async fn set_rules(seat: &ClusterSeat, change: PlacementChange, until: Nanos) -> Result<(), DutyError> {
-    reach_level(seat, Level::PLACEMENT, until).await?;
-    let group = seat.group();
+pub(crate) async fn set_rules(
+    control: &Control,
+    change: PlacementChange,
+    until: Nanos,
+) -> Result<(), DutyError> {
+    reach_level(control, Level::PLACEMENT, until).await?;
+    let group = &control.group;
     loop {
         let (rules, seen) = group.machine().borrow().placements().rules();
         let command = CommandV6::SetRules { rules: changed(rules, change), seen };

@@ -12,10 +12,9 @@ use crate::cluster::{
     ClusterState, LeaseId, LeaseKind, LedGroup, Level, ReplicaState, Role, ShardReplicas, Stall,
     spread_leaders,
 };
-use crate::ids::{GroupId, Nanos, NodeId, ShardId};
-use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::{ClusterRequest, PlacementRequest, Request};
-use crate::raft::{Group, GroupRole};
+use crate::ids::{Nanos, NodeId, ShardId};
+use crate::node::state::control::Control;
+use crate::raft::GroupRole;
 use crate::shard::Shard;
 use crate::types::reply::{NoAnswer, Replier};
 use crate::uring::{Core, sleep};
@@ -72,7 +71,8 @@ fn writer(state: &ClusterState, shard: ShardId) -> Option<NodeId> {
 
 impl LeaderSpreader {
     /// Hands some groups over, if the leaders have been uneven for long enough.
-    pub(super) async fn look(&mut self, (node, group): (&CoreNode, &Group<ClusterState>), answers: &Answers) {
+    pub(super) async fn look(&mut self, control: &Control, answers: &Answers) {
+        let group = &control.group;
         let now = Core::current().now();
         self.note(answers, now);
         let nodes: Vec<NodeId> = self.steady.iter().map(|(node, _)| *node).collect();
@@ -83,7 +83,7 @@ impl LeaderSpreader {
         for (shard, from, to) in changes.into_iter().take(GROUPS_MAX) {
             let Some(member) = group.agreed_members().remove(&from) else { continue };
             let question = PlacingQuestion::Offer(shard, to);
-            let answer = ask_member((node, group), (from, &member), question, OFFER_TIMEOUT).await;
+            let answer = ask_member(control, (from, &member), question, OFFER_TIMEOUT).await;
             let is_taken = answer == Some(PlacingAnswer::Offer(Offer::Taken));
             self.offered.push((shard, is_taken.then_some(to), Core::current().now()));
             if is_taken {
@@ -187,20 +187,9 @@ async fn is_up_to_date(shard: &Shard, node: NodeId) -> bool {
     false
 }
 
-/// Lets the first core tell a leader that an operator has chosen it.
-pub(crate) fn note_chosen(node: &CoreNode, group: GroupId, leader: NodeId) {
-    let Some(shard) = group.shard() else { return };
-    let request = Request::Cluster(ClusterRequest::Placing(PlacementRequest::Chosen(shard, leader)));
-    let _too_busy_to_tell = node.parts.cores[0].try_send(request);
-}
-
 /// Tells a leader that an operator has chosen it. A node that is being drained only gets rid of its groups.
-pub(super) async fn tell_chosen(
-    node: &CoreNode,
-    group: &Group<ClusterState>,
-    shard: ShardId,
-    leader: NodeId,
-) {
+pub(crate) async fn tell_chosen(control: &Control, shard: ShardId, leader: NodeId) {
+    let group = &control.group;
     let counts = {
         let machine = group.machine();
         let state = machine.borrow();
@@ -208,6 +197,6 @@ pub(super) async fn tell_chosen(
             && (leader == group.node() || !state.duties().plan(group.node()).0.is_drained)
     };
     if let Some(member) = group.agreed_members().remove(&leader).filter(|_| counts) {
-        ask_member((node, group), (leader, &member), PlacingQuestion::Chosen(shard), ANSWER_TIMEOUT).await;
+        ask_member(control, (leader, &member), PlacingQuestion::Chosen(shard), ANSWER_TIMEOUT).await;
     }
 }

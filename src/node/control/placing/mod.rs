@@ -1,21 +1,17 @@
-//! Placement of the shards in a running cluster, from level 6 on.
+//! Placement of the shards in a running cluster, from level 6 on. On each core, `node::shards` follows it.
 //!
-//! 1. The cluster group holds the rules and the replicas (`cluster::Placements`). [`change`] commits new rules.
-//! 2. [`lead`] runs on the leader of the cluster group and commits the next step of each move.
-//! 3. [`progress`] runs beside the leader of each shard's group, and reports the replicas that are complete or
-//!    have left.
-//! 4. [`follow`] runs on every core. It opens the shards that are placed on this node, and closes and deletes the
-//!    others.
-//! 5. [`report`] describes replicas, moves, and the reasons for which shards wait.
-//! 6. [`vacate`](self::vacate()) empties a node before it is removed. [`survey`] asks every shard whether it can do
-//!    without that node. [`inquiry`] repeats the same question for steps 3 and 4.
-//! 7. [`hooks`] calls functions of the engine for every event of the cluster.
+//! 1. The cluster group holds the rules and the replicas (`cluster::Placements`). `change` commits new rules.
+//! 2. `lead` runs on the leader of the cluster group and commits the next step of each move.
+//! 3. `progress` runs beside the leader of each shard's group, and reports the replicas that are complete or have left.
+//! 4. `report` describes replicas and moves, and `waits` the reasons for which shards wait.
+//! 5. `vacate` empties a node before it is removed. `survey` asks every shard whether it can do without that node.
+//!    `inquiry` repeats the same question for a single copy that is about to go.
 //!
 //! From level 11 on:
 //!
-//! - [`pins`] commits the pins of an operator, and those that this node requests.
-//! - [`oversee`] finds out why moves make no progress, and [`leaders`] spreads the leaders of the shards' groups. Both
-//!   run on the leader of the cluster group, and ask the members by [`question`]. [`board`] keeps the results.
+//! - `pins` commits the pins of an operator, and those that this node requests.
+//! - `oversee` finds out why moves make no progress, and `leaders` spreads the leaders of the shards' groups. Both
+//!   run on the leader of the cluster group, and ask the members by `question`. The `PlacingBoard` keeps the results.
 
 pub(super) mod away;
 pub(crate) mod change;
@@ -24,9 +20,9 @@ pub(super) mod lead;
 pub(crate) mod leaders;
 pub(crate) mod oversee;
 pub(crate) mod pins;
-pub(super) mod progress;
-pub(crate) mod question;
-mod report;
+pub(crate) mod progress;
+pub(super) mod question;
+pub(crate) mod report;
 pub(super) mod survey;
-pub(super) mod vacate;
+pub(crate) mod vacate;
 pub(crate) mod waits;

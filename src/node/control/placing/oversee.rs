@@ -2,16 +2,14 @@
 //! learns which shards have no leader and which copies make no progress, and spreads the leaders. The other nodes fetch
 //! its findings, so that every node gives the same reasons for what waits.
 
-use std::rc::Rc;
-
 use futures_util::future::join_all;
 
 use super::leaders::{LeaderSpreader, may_spread};
 use super::question::{MemberShards, PlacingAnswer, PlacingQuestion, ask_member};
 use crate::cluster::{ClusterState, Conditions, Level, ReplicaState, ShardReplicas, Stall};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
-use crate::node::state::core_node::CoreNode;
-use crate::raft::{Group, GroupRole};
+use crate::node::state::control::Control;
+use crate::raft::GroupRole;
 use crate::uring::{Core, sleep};
 
 /// Interval between two questions while a copy moves, or something is wrong.
@@ -53,11 +51,10 @@ struct Overseer {
 }
 
 /// Oversees the shards while this node leads the cluster, and otherwise fetches the findings, until the node stops.
-pub(crate) async fn oversee_placement(node: Rc<CoreNode>) {
-    let Some(seat) = &node.cluster else { return };
-    let (group, board) = (seat.group(), &node.parts.duties.placing);
+pub(crate) async fn oversee_placement(control: &Control) {
+    let (group, board) = (&control.group, &control.parts.duties.placing);
     let mut overseer = Overseer::default();
-    while !node.is_stopping() {
+    while !control.is_stopping.get() {
         sleep(BUSY_INTERVAL).await;
         let (is_placed, is_wanted, moves) = {
             let machine = group.machine();
@@ -68,28 +65,30 @@ pub(crate) async fn oversee_placement(node: Rc<CoreNode>) {
         };
         if is_wanted && group.watermarks().role == GroupRole::Leader {
             let is_troubled = board.conditions().is_some_and(|known| known != Conditions::default());
-            Box::pin(overseer.look(&node, group, moves || is_troubled)).await;
+            Box::pin(overseer.look(control, moves || is_troubled)).await;
             continue;
         }
         overseer = Overseer::default();
         board.set_surveyed(None);
-        if is_placed && let Some(conditions) = Box::pin(fetch_conditions(&node, group)).await {
+        if is_placed && let Some(conditions) = Box::pin(fetch_conditions(control)).await {
             board.set_conditions(conditions);
         }
     }
 }
 
-async fn fetch_conditions(node: &CoreNode, group: &Group<ClusterState>) -> Option<Conditions> {
+async fn fetch_conditions(control: &Control) -> Option<Conditions> {
+    let group = &control.group;
     let leader = group.live_leader().filter(|leader| *leader != group.node())?;
     let member = group.agreed_members().remove(&leader)?;
-    let answer = ask_member((node, group), (leader, &member), PlacingQuestion::Conditions, ANSWER_TIMEOUT);
+    let answer = ask_member(control, (leader, &member), PlacingQuestion::Conditions, ANSWER_TIMEOUT);
     let PlacingAnswer::Conditions(conditions) = answer.await? else { return None };
     conditions
 }
 
 impl Overseer {
-    async fn look(&mut self, node: &CoreNode, group: &Group<ClusterState>, is_busy: bool) {
-        let (board, now) = (&node.parts.duties.placing, Core::current().now());
+    async fn look(&mut self, control: &Control, is_busy: bool) {
+        let group = &control.group;
+        let (board, now) = (&control.parts.duties.placing, Core::current().now());
         let is_busy = is_busy || !self.leaderless.is_empty() || self.leaders.is_busy(now);
         if !is_busy && self.surveyed.is_some_and(|at| now.since(at) < REST_INTERVAL) {
             return;
@@ -98,13 +97,13 @@ impl Overseer {
         let known = board.conditions().unwrap_or_default();
         let members = group.agreed_members();
         let asked = members.iter().filter(|(id, _)| !known.is_silent(**id)).map(|(id, member)| async move {
-            let answer = ask_member((node, group), (*id, member), PlacingQuestion::Shards, ANSWER_TIMEOUT);
+            let answer = ask_member(control, (*id, member), PlacingQuestion::Shards, ANSWER_TIMEOUT);
             let PlacingAnswer::Shards(shards) = answer.await? else { return None };
             Some((*id, shards))
         });
         let answers = Answers(join_all(asked).await.into_iter().flatten().collect());
         board.set_surveyed(Some(self.judge(&group.machine().borrow(), &answers, &known)));
-        self.leaders.look((node, group), &answers).await;
+        self.leaders.look(control, &answers).await;
     }
 
     /// Returns the conditions that follow from the answers. `known` has the nodes that were not asked.

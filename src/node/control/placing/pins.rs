@@ -1,14 +1,11 @@
 //! Commits the pins of an operator, and keeps the pins that this node has requested equal to its configuration.
 
-use std::rc::Rc;
-
 use super::change::no_outcome;
 use crate::cluster::{ClusterState, CommandV11, Level, Outcome, PinCommand, Refusal};
 use crate::ids::{Nanos, NodeId, ShardId};
-use crate::node::control::cluster_group::ClusterSeat;
 use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::Group;
 use crate::types::duties::DutyError;
@@ -21,28 +18,30 @@ const RETRY: Nanos = Nanos::from_secs(1);
 
 /// Sets or removes an operator's pin.
 pub(crate) async fn set_pin(
-    seat: &ClusterSeat,
+    control: &Control,
     (shard, node): (ShardId, NodeId),
     is_pinned: bool,
     until: Nanos,
 ) -> Result<(), DutyError> {
-    reach_level(seat, Level::SHARDS, until).await.map_err(|error| match error == DutyError::LevelTooLow {
-        true => refused("pins need level 11; upgrade all members, then raise the level"),
-        false => error,
+    reach_level(control, Level::SHARDS, until).await.map_err(|error| {
+        match error == DutyError::LevelTooLow {
+            true => refused("pins need level 11; upgrade all members, then raise the level"),
+            false => error,
+        }
     })?;
-    commit(seat.group(), PinCommand::Set { shard, node, is_pinned }, until).await
+    commit(&control.group, PinCommand::Set { shard, node, is_pinned }, until).await
 }
 
 /// Requests and withdraws this node's pins until the node stops.
-pub(crate) async fn request_pins(node: Rc<CoreNode>) {
-    let Some(group) = node.cluster.as_ref().map(ClusterSeat::group) else { return };
-    let (own, reporter) = (group.node(), node.parts.problems.reporter());
-    let configured = node.parts.duties.placing.pinned();
+pub(crate) async fn request_pins(control: &Control) {
+    let group = &control.group;
+    let (own, reporter) = (group.node(), control.parts.problems.reporter());
+    let configured = control.parts.duties.placing.pinned();
     let problem = |shard: &ShardId, why: &str, remedy: &str| {
         let message = format!("this node asks to keep the shard, and {why}");
         Problem::new(ProblemKind::PinWaits, message, remedy).in_shard(*shard)
     };
-    while !node.is_stopping() {
+    while !control.is_stopping.get() {
         let applied = group.machine().borrow().applied();
         let (shards, is_due, waiting) = {
             let machine = group.machine();

@@ -12,7 +12,7 @@ use crate::cluster::{ClusterState, CommandV6, ReplicaChange, ReplicaState};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::node::control::question::propose_v6;
 use crate::node::state::placement::Placement;
-use crate::node::state::request::{ClusterRequest, PlacementRequest, Request};
+use crate::node::state::request::Request;
 use crate::raft::Group;
 use crate::shard::{CopyQuestion, Departure, Shard};
 use crate::uring::{Core, MailSender};
@@ -124,8 +124,7 @@ impl ProgressReporter {
             return;
         }
         let changes = self.progress(shard, placement);
-        let request = Request::Cluster(ClusterRequest::Placing(PlacementRequest::Progress(changes.clone())));
-        if cluster.try_send(request).is_ok() {
+        if tell_progress(cluster, changes.clone()) {
             (self.told, self.at) = (changes, now);
         }
     }
@@ -171,8 +170,14 @@ pub(super) fn is_due(state: &ClusterState, change: &ReplicaChange) -> bool {
         == change.seen
 }
 
+/// Reports replicas that have reached their next state to the first core. Returns false if that core is too busy.
+pub(crate) fn tell_progress(first: &MailSender<Request>, changes: Vec<ReplicaChange>) -> bool {
+    let commit = Request::control_task(async move |control| commit_progress(&control.group, changes).await);
+    first.try_send(commit).is_ok()
+}
+
 /// Commits what the leader of a shard's group or a node has reported.
-pub(super) async fn commit_progress(group: &Group<ClusterState>, changes: Vec<ReplicaChange>) {
+async fn commit_progress(group: &Group<ClusterState>, changes: Vec<ReplicaChange>) {
     let changes: Vec<ReplicaChange> = {
         let machine = group.machine();
         let state = machine.borrow();

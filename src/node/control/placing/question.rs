@@ -4,17 +4,18 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::leaders::Offer;
-use crate::cluster::{ClusterState, Conditions, Stall};
+use super::leaders::{Offer, offer_lead};
+use crate::cluster::{Conditions, Stall};
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::question::Question;
+use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::{ClusterRequest, PlacementRequest, Request, ask};
+use crate::node::state::request::{Request, ask, ask_control, read_core};
 use crate::problems::ProblemKind;
-use crate::raft::{Group, Member};
+use crate::raft::Member;
 use crate::shard::Shard;
-use crate::types::reply::NoAnswer;
-use crate::uring::{MailSender, timeout};
+use crate::types::reply::{NoAnswer, Reply};
+use crate::uring::{Core, MailSender, Priority, timeout};
 use crate::wire::{decode_value, encode_value};
 
 /// Problems that keep a new copy from becoming complete.
@@ -83,39 +84,44 @@ impl MemberShards {
 
 /// Asks a member, which may be this node. Returns `None` without an answer.
 pub(super) async fn ask_member(
-    (node, group): (&CoreNode, &Group<ClusterState>),
+    control: &Control,
     member: (NodeId, &Member),
     question: PlacingQuestion,
     within: Nanos,
 ) -> Option<PlacingAnswer> {
-    if member.0 == group.node() {
-        return timeout(within, Box::pin(answer(node, question))).await.ok()?.ok();
+    if member.0 == control.group.node() {
+        return timeout(within, Box::pin(answer(control, question))).await.ok()?.ok();
     }
     let bytes = Question::Placing(encode_value(&question).to_vec()).encode();
-    decode_value(&group.ask(member, bytes, within).await.ok()?).ok()
+    decode_value(&control.group.ask(member, bytes, within).await.ok()?).ok()
 }
 
 /// Passes the question of another member to the first core, and returns the bytes of the answer.
 pub(crate) async fn answer_placing(first: &MailSender<Request>, bytes: &[u8]) -> Result<Vec<u8>, String> {
     let question: PlacingQuestion = decode_value(bytes).map_err(|error| error.to_string())?;
-    let request =
-        |replier| Request::Cluster(ClusterRequest::Placing(PlacementRequest::Question(question, replier)));
-    let answer = ask(first, request).await.map_err(|error| error.to_string())?;
+    let answer = ask_control(first, async move |control| Box::pin(answer(control, question)).await);
+    let answer = answer.await.map_err(|error| error.to_string())?;
     Ok(encode_value(&answer).to_vec())
 }
 
 /// Answers a question on the first core.
-pub(super) async fn answer(node: &CoreNode, question: PlacingQuestion) -> Result<PlacingAnswer, NoAnswer> {
-    let (board, config) = (&node.parts.duties.placing, &node.parts.config);
+async fn answer(control: &Control, question: PlacingQuestion) -> Result<PlacingAnswer, NoAnswer> {
+    let (board, config) = (&control.parts.duties.placing, &control.parts.config);
     Ok(match question {
-        PlacingQuestion::Shards => PlacingAnswer::Shards(own_shards(node).await?),
+        PlacingQuestion::Shards => PlacingAnswer::Shards(own_shards(control).await?),
         PlacingQuestion::Conditions => PlacingAnswer::Conditions(board.conditions()),
         PlacingQuestion::Offer(shard, _) | PlacingQuestion::Chosen(shard) if shard.0 >= config.shards => {
             PlacingAnswer::Offer(Offer::Declined)
         }
         PlacingQuestion::Offer(shard, to) => {
-            let core = &node.parts.cores[usize::from(config.core_of(shard.group()))];
-            PlacingAnswer::Offer(ask(core, |replier| Request::OfferLead(shard, to, replier)).await?)
+            let core = &control.parts.cores[usize::from(config.core_of(shard.group()))];
+            let offer: Reply<Offer> = ask(core, |replier| {
+                Request::call(move |node| {
+                    let offering = offer_lead(node.shards.get(&shard), to, replier);
+                    drop(Core::current().spawn(Priority::Urgent, offering));
+                })
+            });
+            PlacingAnswer::Offer(offer.await?)
         }
         PlacingQuestion::Chosen(shard) => {
             board.choose(shard);
@@ -125,7 +131,7 @@ pub(super) async fn answer(node: &CoreNode, question: PlacingQuestion) -> Result
 }
 
 /// Returns the state of the shards that are open on one core.
-pub(crate) fn open_shards(node: &CoreNode) -> Vec<(ShardId, MemberShard)> {
+fn open_shards(node: &CoreNode) -> Vec<(ShardId, MemberShard)> {
     let state = |shard: Shard| {
         let (marks, fetched) = (shard.watermarks(), shard.stats().bytes_fetched.get());
         let leads = shard.group().live_leader() == Some(node.parts.config.node);
@@ -135,18 +141,18 @@ pub(crate) fn open_shards(node: &CoreNode) -> Vec<(ShardId, MemberShard)> {
     node.shards.values().map(state).collect()
 }
 
-async fn own_shards(node: &CoreNode) -> Result<MemberShards, NoAnswer> {
-    let mut shards = vec![MemberShard::default(); node.parts.config.shards as usize];
-    for core in &node.parts.cores {
-        for (id, open) in ask(core, Request::OpenShards).await? {
+async fn own_shards(control: &Control) -> Result<MemberShards, NoAnswer> {
+    let mut shards = vec![MemberShard::default(); control.parts.config.shards as usize];
+    for core in &control.parts.cores {
+        for (id, open) in read_core(core, open_shards).await? {
             shards.get_mut(id.0 as usize).into_iter().for_each(|shard| *shard = open);
         }
     }
-    for chosen in node.parts.duties.placing.chosen(|shard| shards[shard.0 as usize].leads) {
+    for chosen in control.parts.duties.placing.chosen(|shard| shards[shard.0 as usize].leads) {
         shards[chosen.0 as usize].is_chosen = true;
     }
     let (mut is_full, mut lost) = (false, Vec::new());
-    for problem in node.parts.problems.list() {
+    for problem in control.parts.problems.list() {
         lost.extend(problem.node.filter(|_| problem.kind == ProblemKind::MemberLost).map(NodeId));
         let Some((_, stall)) = STALLS.into_iter().find(|(kind, _)| *kind == problem.kind) else { continue };
         is_full |= stall == Stall::DiskFull;

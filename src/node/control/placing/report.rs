@@ -5,20 +5,19 @@ use std::collections::BTreeSet;
 use super::change::changed;
 use crate::cluster::{ClusterState, CommandV6, Conditions, ReplicaState, Role, ShardPin, Targets};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::types::placement::{
     PlacedPin, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
 };
 use crate::uring::Core;
 
 /// Returns the report. With a change, its plan has the moves that would follow from the change.
-pub(crate) fn report(node: &CoreNode, change: Option<PlacementChange>) -> PlacementReport {
-    let Some(seat) = &node.cluster else { return PlacementReport::default() };
-    let machine = seat.group().machine();
+pub(crate) fn placement_report(control: &Control, change: Option<PlacementChange>) -> PlacementReport {
+    let machine = control.group.machine();
     let state = machine.borrow();
     let (rules, _) = state.placements().rules();
-    let conditions = conditions(node, &state);
-    let moves = node.parts.duties.placing.plan(&state, &conditions);
+    let conditions = conditions(control, &state);
+    let moves = control.parts.duties.placing.plan(&state, &conditions);
     let shards = state.shards().map(|shard| PlacedShard {
         shard: shard.0,
         replicas: replicas(&state, shard),
@@ -82,9 +81,9 @@ fn plan(state: &ClusterState, targets: &Targets) -> Vec<PlannedMove> {
 }
 
 /// Returns the conditions that the cluster's leader has observed. Without them, this node's connections decide.
-pub(crate) fn conditions(node: &CoreNode, state: &ClusterState) -> Conditions {
-    node.parts.duties.placing.conditions().unwrap_or_else(|| {
-        let (now, heard) = (Core::current().now(), node.heard.borrow());
+pub(crate) fn conditions(control: &Control, state: &ClusterState) -> Conditions {
+    control.parts.duties.placing.conditions().unwrap_or_else(|| {
+        let (now, heard) = (Core::current().now(), control.heard.borrow());
         let unheard = |limit: Nanos| {
             let unheard = heard.iter().filter(|(_, one)| !one.is_heard && now.since(one.since) >= limit);
             unheard.map(|(node, _)| *node).collect()
@@ -93,7 +92,7 @@ pub(crate) fn conditions(node: &CoreNode, state: &ClusterState) -> Conditions {
             0 => Vec::new(),
             seconds => unheard(Nanos::from_secs(seconds.into())),
         };
-        let silent = unheard(node.parts.duties.health_rules().unhealthy_after);
+        let silent = unheard(control.parts.duties.health_rules().unhealthy_after);
         Conditions { away, silent, ..Conditions::default() }
     })
 }

@@ -7,14 +7,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt};
 
-use crate::cluster::{ClusterState, Level, ReplicaState};
+use crate::cluster::{Level, ReplicaState};
 use crate::config::NodeConfig;
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::question::ask_about_copy;
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::node::state::placement::Placement;
-use crate::node::state::request::{Request, ShardRequest, ask};
-use crate::raft::Group;
+use crate::node::state::request::{Request, ask_shard};
 use crate::shard::{CopyQuestion, CopyVerdict, Departure, FileList, Obstacle};
 use crate::types::copies::{CopyReport, FileAtRisk};
 use crate::types::members::MemberError;
@@ -35,8 +34,7 @@ const VERDICT_TIMEOUT: Nanos = Nanos::from_secs(300);
 
 /// Question to all shards.
 pub(super) struct Survey<'a> {
-    pub(crate) node: &'a CoreNode,
-    pub(crate) group: &'a Group<ClusterState>,
+    pub(crate) control: &'a Control,
     pub(crate) question: CopyQuestion,
 }
 
@@ -66,14 +64,18 @@ impl Survey<'_> {
         let mut findings = Findings::new();
         loop {
             let begun = Core::current().now();
-            let placement = Placement::of(&self.group.machine().borrow(), &self.group.agreed_members(), None);
+            let placement = Placement::of(
+                &self.control.group.machine().borrow(),
+                &self.control.group.agreed_members(),
+                None,
+            );
             let placement = placement.ok_or(MemberError::NotFounded)?;
             let is_whole = findings.values().all(Finding::is_clear);
             let is_due = |shard: &ShardId| is_whole || findings.get(shard).is_some_and(|one| !one.is_clear());
             let shards: Vec<ShardId> = (0..placement.shards).map(ShardId).filter(is_due).collect();
             findings.extend(self.round(&placement, shards).await);
             let is_clear = findings.values().all(Finding::is_clear);
-            if self.node.is_stopping() {
+            if self.control.is_stopping.get() {
                 return Err(MemberError::Stopped);
             }
             if (is_clear && is_whole) || (!is_clear && gives_up(&findings)) {
@@ -86,14 +88,14 @@ impl Survey<'_> {
     }
 
     async fn round(&self, placement: &Placement, shards: Vec<ShardId>) -> Vec<(ShardId, Finding)> {
-        let own = self.node.parts.config.node;
+        let own = self.control.parts.config.node;
         let is_elsewhere =
             |shard: &ShardId| !self.is_here(placement, *shard) && placement.runs(self.question.node, *shard);
         let mut living = BTreeSet::new();
         if shards.iter().any(is_elsewhere) {
             let sign = async |node: NodeId| {
                 let member = placement.nodes[&node].member();
-                self.group.answers((node, &member), SIGN_TIMEOUT).await.then_some(node)
+                self.control.group.answers((node, &member), SIGN_TIMEOUT).await.then_some(node)
             };
             let others = placement.nodes.keys().filter(|node| **node != own);
             living.extend(join_all(others.map(|node| sign(*node))).await.into_iter().flatten());
@@ -106,12 +108,12 @@ impl Survey<'_> {
 
     /// Returns whether this node can ask in a shard.
     fn is_here(&self, placement: &Placement, shard: ShardId) -> bool {
-        let parts = &self.node.parts;
+        let parts = &self.control.parts;
         placement.runs(parts.config.node, shard) && !parts.presences.is_unopened(shard)
     }
 
     async fn find(&self, placement: &Placement, shard: ShardId, living: &BTreeSet<NodeId>) -> Finding {
-        let (parts, leaving) = (&self.node.parts, self.question.node);
+        let (parts, leaving) = (&self.control.parts, self.question.node);
         let is_dead = self.question.departure == Departure::Dead;
         if !placement.runs(leaving, shard) {
             let deletes = placement.replica(leaving, shard).is_some() && !is_dead;
@@ -128,7 +130,8 @@ impl Survey<'_> {
             let bytes = encode_value(&(shard, self.question.clone()));
             for holder in answering {
                 let member = placement.nodes[&holder].member();
-                let answer = ask_about_copy(self.group, (holder, &member), &bytes, VERDICT_TIMEOUT).await;
+                let answer =
+                    ask_about_copy(&self.control.group, (holder, &member), &bytes, VERDICT_TIMEOUT).await;
                 if let Some(verdict) = answer.and_then(|answer| decode_value(&answer).ok()) {
                     return Finding::Verdict(verdict);
                 }
@@ -151,7 +154,7 @@ impl Survey<'_> {
 
     /// Returns the report on these findings.
     pub(crate) fn report(&self, findings: Findings) -> CopyReport {
-        let exact = self.group.machine().borrow().level() >= Level::HOLDINGS;
+        let exact = self.control.group.machine().borrow().level() >= Level::HOLDINGS;
         let mut report = CopyReport { node: self.question.node.0, exact, ..CopyReport::default() };
         for (shard, finding) in findings {
             let Finding::Verdict(verdict) = finding else {
@@ -182,7 +185,7 @@ fn ask_here(
     question: CopyQuestion,
 ) -> Reply<CopyVerdict, NoAnswer> {
     let core = &cores[usize::from(config.core_of(shard.group()))];
-    ask(core, |replier| Request::Shard(shard, ShardRequest::Copies(question, replier)))
+    ask_shard(core, shard, async move |shard| Ok(Box::pin(shard.ask_about_copy(&question)).await))
 }
 
 /// Asks in one of this node's shards for another node, and returns the bytes of the verdict.

@@ -7,7 +7,7 @@ use crate::cluster::{ClusterState, Command, Level, Node, Outcome, Refusal, Role}
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::node::control::duties::change::change_duties;
 use crate::node::control::duties::report::report_cluster;
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::raft::Group;
 use crate::shard::{CopyQuestion, Departure};
 use crate::types::copies::{CopyReport, RemovalOptions};
@@ -26,18 +26,17 @@ const MAJORITY_PATIENCE: Nanos = Nanos::from_secs(5);
 /// A node that does not answer may only be restarting, or be cut off from this one. If files may depend on it, it is
 /// asked again until the cluster takes it for dead.
 pub(crate) async fn vacate(
-    node: &CoreNode,
+    control: &Control,
     (leaving, options): (NodeId, RemovalOptions),
     until: Nanos,
 ) -> Result<CopyReport, MemberError> {
-    let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
     let end = options.wait.map_or(until, |wait| until.min(Core::current().now().plus(wait)));
     loop {
-        let (mut report, is_silent) = Box::pin(ask_shards(node, (leaving, options), until)).await?;
-        let is_departing = seat.group().machine().borrow().departing().any(|id| id == leaving);
+        let (mut report, is_silent) = Box::pin(ask_shards(control, (leaving, options), until)).await?;
+        let is_departing = control.group.machine().borrow().departing().any(|id| id == leaving);
         let lost = report.lost.len() as u64 + report.more_lost;
         let is_doubted = is_silent && !options.accept_loss && (lost > 0 || is_departing);
-        if !is_doubted || Box::pin(is_dead(node, leaving)).await {
+        if !is_doubted || Box::pin(is_dead(control, leaving)).await {
             return Ok(report);
         }
         if Core::current().now() >= end {
@@ -51,28 +50,31 @@ pub(crate) async fn vacate(
 
 /// Returns whether the cluster's leader takes a member for dead. Below the level at which it judges the members, the
 /// time without a connection to this node decides.
-async fn is_dead(node: &CoreNode, member: NodeId) -> bool {
-    let report = report_cluster(node).await;
+async fn is_dead(control: &Control, member: NodeId) -> bool {
+    let report = report_cluster(control).await;
     if report.level >= Level::DUTIES.0 {
         return report.members.iter().any(|one| one.node == member.0 && one.state == "dead");
     }
-    let (now, limit) = (Core::current().now(), node.parts.duties.health_rules().dead_after);
-    node.heard.borrow().get(&member).is_some_and(|known| !known.is_heard && now.since(known.since) >= limit)
+    let (now, limit) = (Core::current().now(), control.parts.duties.health_rules().dead_after);
+    control
+        .heard
+        .borrow()
+        .get(&member)
+        .is_some_and(|known| !known.is_heard && now.since(known.since) >= limit)
 }
 
 /// Asks the shards until they can do without a node. Also returns whether the node was judged as one that is silent.
 async fn ask_shards(
-    node: &CoreNode,
+    control: &Control,
     (leaving, options): (NodeId, RemovalOptions),
     until: Nanos,
 ) -> Result<(CopyReport, bool), MemberError> {
-    let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
-    let group = seat.group();
-    catch_up(node, group, until).await?;
+    let group = &control.group;
+    catch_up(control, until).await?;
     if group.machine().borrow().node(leaving).is_none() || broken::is(Broken::CopiesUnasked) {
         return Ok((CopyReport { node: leaving.0, exact: true, ..CopyReport::default() }, false));
     }
-    let is_alive = options.expect_answer || answers(node, group, leaving).await;
+    let is_alive = options.expect_answer || answers(control, leaving).await;
     let moving = || if is_alive { group.machine().borrow().copies_to_move(leaving) } else { 0 };
     check(&group.machine().borrow(), leaving, moving() > 0 && !options.accept_loss)?;
     if is_alive && !options.accept_loss {
@@ -82,9 +84,9 @@ async fn ask_shards(
     let mut question = CopyQuestion::new(leaving, if is_alive { Departure::Leave } else { Departure::Dead });
     question.accepts_loss = options.accept_loss;
     if is_alive {
-        depart(node, group, leaving, until).await?;
+        depart(control, leaving, until).await?;
         // Of two removals that overlap, the later one has to know of the earlier one.
-        catch_up(node, group, until).await?;
+        catch_up(control, until).await?;
         let level = group.machine().borrow().level();
         if (Level::DUTIES..Level::HOLDINGS).contains(&level) && !options.accept_loss {
             sleep(FAREWELL).await;
@@ -100,7 +102,7 @@ async fn ask_shards(
         true => Core::current().now() >= until.min(begun.plus(MAJORITY_PATIENCE)),
         false => Core::current().now() >= end,
     };
-    let survey = Survey { node, group, question };
+    let survey = Survey { control, question };
     let findings = survey.run(gives_up).await?;
     let is_hopeless = is_hopeless(&findings);
     let mut report = CopyReport { moving: moving() as u64, ..survey.report(findings) };
@@ -122,9 +124,8 @@ fn going(group: &Group<ClusterState>) -> Vec<NodeId> {
 }
 
 /// Waits until every file of this node has a good copy on a node that is not drained. Returns the last report.
-pub(crate) async fn wait_for_copies(node: &CoreNode, until: Nanos) -> Result<CopyReport, MemberError> {
-    let Some(seat) = &node.cluster else { return Err(MemberError::Stopped) };
-    let (group, own) = (seat.group(), node.parts.config.node);
+pub(crate) async fn wait_for_copies(control: &Control, until: Nanos) -> Result<CopyReport, MemberError> {
+    let (group, own) = (&control.group, control.parts.config.node);
     let mut question = CopyQuestion::new(own, Departure::Drain);
     question.also_going = {
         let machine = group.machine();
@@ -134,28 +135,25 @@ pub(crate) async fn wait_for_copies(node: &CoreNode, until: Nanos) -> Result<Cop
         // If all nodes are drained, the whole cluster is about to stop.
         drained.filter(|_| takers(&state, own) > 0).collect()
     };
-    let survey = Survey { node, group, question };
+    let survey = Survey { control, question };
     let findings = survey.run(|_| Core::current().now() >= until).await?;
     Ok(survey.report(findings))
 }
 
 /// Waits until this node has applied everything that the cluster had agreed on.
-pub(crate) async fn catch_up(
-    node: &CoreNode,
-    group: &Group<ClusterState>,
-    until: Nanos,
-) -> Result<(), MemberError> {
+pub(crate) async fn catch_up(control: &Control, until: Nanos) -> Result<(), MemberError> {
+    let group = &control.group;
     loop {
         let is_removed = {
             let machine = group.machine();
             let state = machine.borrow();
             state.cluster().ok_or(MemberError::NotFounded)?;
-            state.node(node.parts.config.node).is_none()
+            state.node(control.parts.config.node).is_none()
         };
         if group.read_barrier(SIGN_TIMEOUT).await.is_ok() {
             return Ok(());
         }
-        if node.is_stopping() {
+        if control.is_stopping.get() {
             return Err(MemberError::Stopped);
         }
         // No leader answers a node that was removed. It knows enough to repeat its own removal.
@@ -170,8 +168,9 @@ pub(crate) async fn catch_up(
 }
 
 /// Returns whether a member gives a sign of life within `SIGN_TIMEOUT`.
-async fn answers(node: &CoreNode, group: &Group<ClusterState>, member: NodeId) -> bool {
-    if member == node.parts.config.node {
+async fn answers(control: &Control, member: NodeId) -> bool {
+    let group = &control.group;
+    if member == control.parts.config.node {
         return true;
     }
     let end = Core::current().now().plus(SIGN_TIMEOUT);
@@ -225,12 +224,8 @@ fn check_sections(state: &ClusterState, leaving: NodeId) -> Result<(), MemberErr
 
 /// Notes in the cluster that the node is about to be removed. It hands its leases and shards over, and then takes no
 /// more changes.
-async fn depart(
-    node: &CoreNode,
-    group: &Group<ClusterState>,
-    leaving: NodeId,
-    until: Nanos,
-) -> Result<(), MemberError> {
+async fn depart(control: &Control, leaving: NodeId, until: Nanos) -> Result<(), MemberError> {
+    let group = &control.group;
     let (level, moves, is_noted) = {
         let machine = group.machine();
         let state = machine.borrow();
@@ -243,7 +238,7 @@ async fn depart(
         (moves && level < Level::HOLDINGS).then_some(DutyChange::Plan(leaving, PlanChange::Priority(0))),
     );
     for change in changes {
-        let planned = change_duties(node, change, until.since(Core::current().now()));
+        let planned = change_duties(control, change, until.since(Core::current().now()));
         Box::pin(planned).await.map_err(member_error)?;
     }
     Ok(())

@@ -3,20 +3,21 @@
 use super::report::conditions;
 use crate::cluster::{Level, PinObstacle, Wait};
 use crate::ids::{NodeId, ShardId};
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
 use crate::problems::{Problem, ProblemKind};
 use crate::raft::GroupRole;
 
 /// Returns the shards that wait and the pins that are not obeyed. Only the cluster group's leader has these problems.
-pub(crate) fn placement_problems(node: &CoreNode) -> Vec<Problem> {
-    let leads = node.cluster.as_ref().filter(|seat| seat.group().watermarks().role == GroupRole::Leader);
-    let Some(seat) = leads else { return Vec::new() };
-    let machine = seat.group().machine();
+pub(crate) fn placement_problems(control: &Control) -> Vec<Problem> {
+    if control.group.watermarks().role != GroupRole::Leader {
+        return Vec::new();
+    }
+    let machine = control.group.machine();
     let state = machine.borrow();
     if !state.placements().is_in_use() {
         return Vec::new();
     }
-    let plan = node.parts.duties.placing.plan(&state, &conditions(node, &state));
+    let plan = control.parts.duties.placing.plan(&state, &conditions(control, &state));
     let waits = plan.waits.iter().map(|(shard, wait)| wait_problem(*shard, wait, state.level()));
     waits.chain(plan.targets.obstacles.iter().map(pin_problem)).collect()
 }
@@ -59,8 +60,8 @@ fn pin_problem((shard, node, obstacle): &(ShardId, NodeId, PinObstacle)) -> Prob
 }
 
 /// Returns the problem of a node whose removal has begun. It lasts until that is completed or cancelled.
-pub(crate) fn removal_problem(node: &CoreNode) -> Option<Problem> {
-    node.admission.placement()?.departing.contains_key(&node.parts.config.node).then(|| {
+pub(crate) fn removal_problem(control: &Control) -> Option<Problem> {
+    control.admission.placement()?.departing.contains_key(&control.parts.config.node).then(|| {
         let message = "the removal of this node has begun; it takes no changes of the shards that it gives up";
         let remedy = "`ringway cluster leave` completes the removal, and shows what it waits for; `ringway drain \
                       --undo` cancels it";

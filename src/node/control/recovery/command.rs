@@ -2,22 +2,21 @@
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
-use super::survey::{ShardLog, Survey, own_log, survey};
+use super::survey::{ShardLog, Survey, survey};
 use crate::cluster::{ClusterState, CommandV11, GenerationCommand, Holder, Level, Outcome, Refusal, Role};
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::node::control::cluster_rpc::NoOutcome;
 use crate::node::control::duties::report::report_cluster;
 use crate::node::control::level::reach_level;
 use crate::node::control::question::propose_v11;
-use crate::node::state::core_node::CoreNode;
+use crate::node::state::control::Control;
+use crate::node::state::request::from_now;
 use crate::raft::Group;
 use crate::types::duties::DutyError;
 use crate::types::recovery::{
     ShardRecovery, ShardRecoveryError, ShardRecoveryOptions, ShardSurvivor, SurvivingFile,
 };
-use crate::types::reply::{NoAnswer, Replier};
 use crate::uring::{Core, sleep};
 
 /// Pause between two looks.
@@ -27,52 +26,30 @@ const STEP_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Longest wait for the leader's verdict on a holder that has just fallen silent.
 const VERDICT_WITHIN: Nanos = Nanos::from_secs(10);
 
-/// Request about the generation of a shard.
-pub(crate) enum GenerationRequest {
-    /// Recovers a shard, on core 0.
-    Recover(ShardId, ShardRecoveryOptions, Nanos, Replier<Result<ShardRecovery, ShardRecoveryError>>),
-    /// Commits that this node has written the group of a generation, on core 0.
-    Begin(ShardId, LogIndex, Replier<Result<(), DutyError>>),
-    /// Asks some members for their logs of a shard, on core 0.
-    Survey(ShardId, BTreeSet<NodeId>, Replier<Result<Survey, NoAnswer>>),
-    /// Returns this node's log, on the shard's core.
-    OwnLog(ShardId, Replier<Result<ShardLog, NoAnswer>>),
+/// Commits that this node has written the group of a generation.
+pub(crate) async fn begin_generation(
+    control: &Control,
+    shard: ShardId,
+    id: LogIndex,
+) -> Result<(), DutyError> {
+    commit(&control.group, GenerationCommand::Begin { shard, id }, from_now(STEP_TIMEOUT)).await
 }
 
-/// Answers a request about the generation of a shard.
-pub(crate) async fn answer_request(node: Rc<CoreNode>, request: GenerationRequest) {
-    let group = node.cluster.as_ref().map(|seat| seat.group());
-    let after = |time| Core::current().now().plus(time);
-    match (request, group) {
-        (GenerationRequest::OwnLog(shard, replier), _) => replier.answer(Ok(own_log(&node, shard).await)),
-        (GenerationRequest::Recover(shard, options, within, replier), Some(_)) => {
-            replier.answer(Box::pin(recover(&node, shard, options, after(within))).await);
-        }
-        (GenerationRequest::Begin(shard, id, replier), Some(group)) => {
-            replier.answer(commit(group, GenerationCommand::Begin { shard, id }, after(STEP_TIMEOUT)).await);
-        }
-        (GenerationRequest::Survey(shard, nodes, replier), Some(group)) => {
-            replier.answer(Ok(survey(&node, group, shard, Some(&nodes)).await));
-        }
-        (_, None) => {}
-    }
-}
-
-async fn recover(
-    node: &CoreNode,
+/// Recovers a shard, or reports what a recovery would do.
+pub(crate) async fn recover(
+    control: &Control,
     shard: ShardId,
     options: ShardRecoveryOptions,
     until: Nanos,
 ) -> Result<ShardRecovery, ShardRecoveryError> {
-    let seat = node.cluster.as_ref().ok_or(DutyError::Stopped)?;
-    if shard.0 >= node.parts.config.shards {
+    if shard.0 >= control.parts.config.shards {
         return Err(ShardRecoveryError::NoSuchShard(shard));
     }
-    reach_level(seat, Level::SHARDS, until).await?;
-    let (group, now) = (seat.group(), || Core::current().now());
+    reach_level(control, Level::SHARDS, until).await?;
+    let (group, now) = (&control.group, || Core::current().now());
     let patience = now().plus(VERDICT_WITHIN).min(until);
     let (report, command) = loop {
-        match plan(node, group, shard, options.accept_loss).await {
+        match plan(control, shard, options.accept_loss).await {
             Err(
                 ShardRecoveryError::StillAnswers(_)
                 | ShardRecoveryError::Opening(_)
@@ -99,7 +76,7 @@ async fn recover(
     let source = NodeId(report.node);
     tracing::warn!(%shard, node = %source, silent = ?report.silent, "an operator has recovered the shard");
     loop {
-        let answers = survey(node, group, shard, Some(&BTreeSet::from([source]))).await;
+        let answers = survey(control, shard, Some(&BTreeSet::from([source]))).await;
         if answers.values().any(|log| log.generation > seen && log.is_led) {
             return Ok(ShardRecovery { done: true, ..report });
         }
@@ -112,15 +89,15 @@ async fn recover(
 
 /// Returns what a recovery would do now, and its command.
 async fn plan(
-    node: &CoreNode,
-    group: &Group<ClusterState>,
+    control: &Control,
     shard: ShardId,
     accepts_loss: bool,
 ) -> Result<(ShardRecovery, GenerationCommand), ShardRecoveryError> {
+    let group = &control.group;
     group.read_barrier(STEP_TIMEOUT).await.map_err(|_| DutyError::NoLeader { last: group.leader() })?;
     let seen = group.machine().borrow().generation_of(shard);
     let was_begun = group.machine().borrow().generations().get(&shard).is_none_or(|latest| latest.is_begun);
-    let answers = survey(node, group, shard, None).await;
+    let answers = survey(control, shard, None).await;
     if let Some((id, _)) = answers.iter().find(|(_, log)| log.is_opening) {
         return Err(ShardRecoveryError::Opening(*id));
     }
@@ -129,13 +106,13 @@ async fn plan(
         return Err(ShardRecoveryError::Unopened(*id));
     }
     // A fault of the network may hide a holder from this node alone.
-    let members = Box::pin(report_cluster(node)).await.members.into_iter();
+    let members = Box::pin(report_cluster(control)).await.members.into_iter();
     let mut heard = members.filter(|member| !matches!(member.state.as_str(), "unhealthy" | "dead"));
     if let Some(member) = heard.find(|member| report.silent.contains(&member.node)) {
         return Err(ShardRecoveryError::StillAnswers(NodeId(member.node)));
     }
     let (taken, answering) = (answers[&source.node].log, answers.keys().copied().collect());
-    let recoveries = node.generation.lineage().number();
+    let recoveries = control.generation;
     Ok((report, GenerationCommand::Recover { shard, seen, was_begun, source, taken, recoveries, answering }))
 }
 

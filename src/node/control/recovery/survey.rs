@@ -6,18 +6,18 @@ use std::rc::Rc;
 use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
 
-use super::command::GenerationRequest;
-use crate::cluster::{ClusterState, NotHere, TakenLog};
+use crate::cluster::{NotHere, TakenLog};
 use crate::config::NodeConfig;
 use crate::ids::{LogIndex, Nanos, NodeId, ShardId};
 use crate::manifest::GrowingFile;
 use crate::node::control::question::ask_about_log;
+use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
-use crate::node::state::request::{Request, ask};
+use crate::node::state::request::{Request, ask_core};
 use crate::offline::generation::growing::is_further;
 use crate::offline::generation::taken::{Extent, Taken};
 use crate::offline::growing::StoppedShard;
-use crate::raft::{Group, GroupRole, Member};
+use crate::raft::{GroupRole, Member};
 use crate::tail::History;
 use crate::types::reply::NoAnswer;
 use crate::uring::MailSender;
@@ -79,7 +79,7 @@ impl ShardLog {
 }
 
 /// Returns this node's log of a shard of this core.
-pub(super) async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
+async fn own_log(node: &CoreNode, id: ShardId) -> ShardLog {
     let config = &node.parts.config;
     let copies = StoppedShard::own(config, id).copies().await.unwrap_or_default();
     let Some(shard) = node.shards.get(&id).filter(|shard| !shard.group().is_log_lost()) else {
@@ -124,7 +124,7 @@ async fn ask_here(
     shard: ShardId,
 ) -> Result<ShardLog, NoAnswer> {
     let core = &cores[usize::from(config.core_of(shard.group()))];
-    ask(core, |replier| Request::Generation(GenerationRequest::OwnLog(shard, replier))).await
+    ask_core(core, async move |node| Ok(own_log(node, shard).await)).await
 }
 
 /// Answers the question of another member.
@@ -141,17 +141,13 @@ pub(crate) async fn answer_survey(
 }
 
 /// Asks these members, or all, for their logs of a shard.
-pub(super) async fn survey(
-    node: &CoreNode,
-    group: &Group<ClusterState>,
-    shard: ShardId,
-    only: Option<&BTreeSet<NodeId>>,
-) -> Survey {
-    let Some(placement) = node.admission.placement() else { return Survey::new() };
+pub(crate) async fn survey(control: &Control, shard: ShardId, only: Option<&BTreeSet<NodeId>>) -> Survey {
+    let group = &control.group;
+    let Some(placement) = control.admission.placement() else { return Survey::new() };
     let members = placement.nodes.iter().filter(|(id, _)| only.is_none_or(|only| only.contains(id)));
     let members = members.map(|(id, placed)| (*id, placed.member()));
-    let asked = async |(id, member): (NodeId, Member)| match id == node.parts.config.node {
-        true => Some((id, ask_here(&node.parts.cores, &node.parts.config, shard).await.ok()?)),
+    let asked = async |(id, member): (NodeId, Member)| match id == control.parts.config.node {
+        true => Some((id, ask_here(&control.parts.cores, &control.parts.config, shard).await.ok()?)),
         false => {
             Some((id, decode_value(&ask_about_log(group, (id, &member), shard, ANSWER_TIMEOUT).await?).ok()?))
         }
