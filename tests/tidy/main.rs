@@ -8,6 +8,7 @@ use std::fs;
 use std::path::Path;
 
 mod can_fail;
+mod circles;
 mod coverage;
 mod openings;
 mod public_api;
