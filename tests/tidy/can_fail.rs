@@ -7,7 +7,7 @@ use super::*;
 const TABLE: &str = "\
 | 9 | `not-the-table` |
 
-| row | room | owns |
+| row | module | owns |
 |---|---|---|
 | 0 | `ids` `limits` | values |
 | 1 | `wire/` | frames |

@@ -61,7 +61,7 @@ type Rooms = BTreeMap<String, (u32, usize)>;
 
 fn rooms(architecture: &str) -> Rooms {
     let mut rooms = Rooms::new();
-    let table = architecture.lines().skip_while(|line| !line.starts_with("| row | room |"));
+    let table = architecture.lines().skip_while(|line| !line.starts_with("| row | module |"));
     for line in table.take_while(|line| line.starts_with('|')) {
         let mut cells = line.trim_matches('|').split('|').map(str::trim);
         let Some(row) = cells.next().and_then(|cell| cell.parse::<u32>().ok()) else { continue };
