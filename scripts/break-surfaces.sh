@@ -50,23 +50,24 @@ attempt() {
 
 attempt API '`Shard::drain` has another name' src/handles/registrar.rs 's/pub fn drain\(/pub fn drain_all(/' \
     public_api::a_program_of_the_last_release_still_compiles
-attempt flags '`up --root` is `up --data`' src/cli/args.rs \
+attempt flags '`up --root` is `up --data`' src/cli/up/args.rs \
     's/long, default_value = "ringway-data"/long = "data", default_value = "ringway-data"/' \
     cli::reference_tests::the_page_has_every_command_with_every_argument --bin ringway
-attempt exit-codes '5 and 7 are exchanged' src/cli/exit.rs 's/DiskFull = 5/DiskFull = 7/; s/Damaged = 7/Damaged = 5/' \
-    cli::exit::tests::every_code_keeps_its_meaning --bin ringway
-attempt TOML '`secret_file` is `secret`' src/daemon/file.rs \
+attempt exit-codes '5 and 7 are exchanged' src/cli/process/exit.rs \
+    's/DiskFull = 5/DiskFull = 7/; s/Damaged = 7/Damaged = 5/' \
+    cli::process::exit::tests::every_code_keeps_its_meaning --bin ringway
+attempt TOML '`secret_file` is `secret`' src/daemon/config/file.rs \
     '/struct NodeFile/,/^}/ s/pub\(crate\) secret_file/#[serde(rename = "secret")] &/' \
     daemon::reference_tests::the_page_has_every_configuration_key --bin ringway
 attempt JSON '`not_ready` of a status is `reasons`' src/types/status.rs \
     's/pub not_ready:/#[cfg_attr(feature = "daemon", serde(rename = "reasons"))] &/' \
     daemon::reference_tests::the_page_has_every_field_of_a_status --bin ringway
-attempt routes '`/livez` is `/alive`' src/daemon/admin.rs 's|"/livez"|"/alive"|' \
+attempt routes '`/livez` is `/alive`' src/daemon/admin/routes.rs 's|"/livez"|"/alive"|' \
     daemon::reference_tests::the_page_has_every_route --bin ringway
-attempt metrics '`ringway_node_ready` is `ringway_ready`' src/daemon/families/node.rs \
+attempt metrics '`ringway_node_ready` is `ringway_ready`' src/daemon/metrics/node.rs \
     's/"ringway_node_ready"/"ringway_ready"/' \
     daemon::reference_tests::the_page_has_every_metric_with_its_labels --bin ringway
-attempt labels '`direction` is `way`' src/daemon/labelled.rs 's/"direction"/"way"/' \
+attempt labels '`direction` is `way`' src/daemon/metrics/node.rs 's/"direction"/"way"/' \
     daemon::reference_tests::the_page_has_every_metric_with_its_labels --bin ringway
 attempt page 'the page and the program lose `/livez` together' docs/reference.md 's|/livez|/alive|' \
     released::reference::every_name_of_level_1_is_still_there --test system

@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use clap::{Arg, Command, CommandFactory};
-
-use super::args::Cli;
 use support::page::{lines, same};
+
+use super::command::Cli;
 
 /// Returns an argument as the page writes it: with its possible values if they are a closed list, else with their name.
 fn argument(arg: &Arg) -> String {
@@ -57,7 +57,7 @@ fn the_page_has_every_command_with_every_argument() {
 
 #[test]
 fn the_page_and_the_help_have_every_exit_code() {
-    let (_, codes) = include_str!("exit.rs").split_once("enum Exit {").expect("the codes");
+    let (_, codes) = include_str!("process/exit.rs").split_once("enum Exit {").expect("the codes");
     let (codes, _) = codes.split_once("\n}").expect("an end");
     let codes = codes.lines().filter_map(|line| line.trim().strip_suffix(',')?.split_once(" = "));
     let codes: BTreeSet<_> = codes.map(|(_, code)| code.to_owned()).chain(["0".to_owned()]).collect();

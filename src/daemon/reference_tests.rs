@@ -10,29 +10,31 @@ use ringway::engine::{
 };
 use serde::Serialize;
 use serde::de::DeserializeOwned;
+use support::page::{fields, lines, same, table};
 
-use super::admin::{
-    Disk, ErrorBody, LevelBody, LevelReport, MemberBody, MemberRole, SyncBody, SyncReport, TransferBody,
+use super::admin::access::ReloadReport;
+use super::admin::change::{ChangeBody, ChangeReport};
+use super::admin::content::{ChunksBody, ChunksReport, ContentBody};
+use super::admin::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
+use super::admin::health::{RestoreBody, RestoreReport, ScrubBody, SyncBody, SyncReport};
+use super::admin::members::{
+    CopiesBody, LevelBody, LevelReport, MemberBody, MemberRole, RemovalReport, TransferBody,
 };
-use super::admin_access::ReloadReport;
-use super::change::{ChangeBody, ChangeReport};
-use super::content::{ChunksBody, ChunksReport, ContentBody};
-use super::copies::{CopiesBody, RemovalReport};
+use super::admin::placement::{PinBody, PlacementBody};
+use super::admin::recovery;
+use super::admin::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
+use super::admin::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
+use super::admin::views::{ViewBody, ViewPage};
+use super::config::file::NodeFile;
+use super::config::load::load;
 use super::cuts::requests::{ShardCuts, WaitBody, WaitReport};
 use super::cuts::runners::{RunBody, RunReport};
-use super::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
-use super::file::{NodeFile, load};
-use super::health::{RestoreBody, RestoreReport, ScrubBody};
-use super::metrics::{self, HostFacts, Sources};
+use super::http::ErrorBody;
+use super::metrics::{self, Disk, HostFacts, Sources};
 use super::overview::Overview;
-use super::placement::{PinBody, PlacementBody};
 use super::recent::LogReport;
 use super::sample::sample;
-use super::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
-use super::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
-use super::views::{ViewBody, ViewPage};
 use super::watch::{DeletionsBody, DeletionsReport};
-use support::page::{fields, lines, same, table};
 
 /// Returns each field of a type, with the type of its value in JSON.
 fn fields_of<T: Serialize + DeserializeOwned>() -> BTreeSet<String> {
@@ -102,7 +104,7 @@ fn arms(file: &'static str, head: &str) -> impl Iterator<Item = Vec<&'static str
 
 /// Returns all routes, each with its method.
 fn routes() -> BTreeSet<String> {
-    let all = arms(include_str!("admin.rs"), "fn route(").flat_map(|words| {
+    let all = arms(include_str!("admin/routes.rs"), "fn route(").flat_map(|words| {
         let (method, paths) = words.split_first().expect("there is one");
         let is_route = ["GET", "POST"].contains(method);
         paths.iter().filter(|_| is_route).map(|path| format!("{method} {path}")).collect::<Vec<_>>()
@@ -175,7 +177,7 @@ fn the_page_has_every_parameter_and_field_of_requests() {
         },
     ];
     let members = members.iter().flat_map(|body| fields(&serde_json::to_value(body).expect("plain data")));
-    let parameters = arms(include_str!("elsewhere.rs"), "fn read(query")
+    let parameters = arms(include_str!("admin/elsewhere.rs"), "fn read(query")
         .map(|words| format!("GET /v1/segments | {} | parameter", words[0]));
     let asked = under("POST /v1/change", fields_of::<ChangeBody>())
         .chain(under("POST /v1/chunks", fields_of::<ChunksBody>()))
@@ -191,7 +193,7 @@ fn the_page_has_every_parameter_and_field_of_requests() {
         .chain(under("POST /v1/members", members.collect()))
         .chain(under("POST /v1/pin", fields_of::<PinBody>()))
         .chain(under("POST /v1/placement", fields_of::<PlacementBody>()))
-        .chain(under("POST /v1/recover", fields_of::<super::recovery::RecoveryBody>()))
+        .chain(under("POST /v1/recover", fields_of::<recovery::RecoveryBody>()))
         .chain(under("POST /v1/restore", fields_of::<RestoreBody>()))
         .chain(under("POST /v1/scrub", fields_of::<ScrubBody>()))
         .chain(under("POST /v1/sync", fields_of::<SyncBody>()))

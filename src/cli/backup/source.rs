@@ -6,11 +6,10 @@ use ringway::engine::{
 };
 use ringway::ids::{LogIndex, ShardId};
 
-use crate::cli::args::Steered;
-use crate::cli::ask::{Endpoint, Trouble, steered, token};
-use crate::cli::exit::Failure;
-use crate::cli::fetch::repeated;
-use crate::cli::follow::read;
+use crate::cli::client::args::Steered;
+use crate::cli::client::endpoint::{Endpoint, Trouble, repeated, steered, token};
+use crate::cli::files::follow::read;
+use crate::cli::process::exit::Failure;
 use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, TailBody, ViewBody, ViewPage, ViewRow};
 
 /// Time in which a node of an older version has to catch up with its leader.

@@ -7,10 +7,9 @@ use ringway::config::NodeConfig;
 use ringway::engine::{NewSegment, NodeError, PlacementReport, RestoreTarget};
 use ringway::ids::{Digest, ShardId};
 
-use crate::cli::ask::{Endpoint, PAGE};
-use crate::cli::exit::{Exit, Failure};
-use crate::cli::fetch::repeated;
-use crate::cli::secret;
+use crate::cli::access::secret;
+use crate::cli::client::endpoint::{Endpoint, PAGE, repeated};
+use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::{self, ChangeBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport};
 
 /// Time limit of one registration. The answer has to come before the client gives the request up.

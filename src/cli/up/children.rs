@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use super::plan::{Plan, Seat};
 use super::run::Verbosity;
-use crate::cli::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure};
 
 /// Time for a node to stop before it is killed.
 const STOP_TIME: Duration = Duration::from_secs(20);

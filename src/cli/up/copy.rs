@@ -17,8 +17,8 @@ use serde::{Deserialize, Serialize};
 use super::import::{From, Item};
 use super::plan::Plan;
 use super::root::{sync_dir, write_durably};
-use crate::cli::exit::{Exit, Failure};
-use crate::cli::open_files;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::open_files;
 
 /// Number of parallel copies, so that their waits for the disk overlap.
 const WORKERS: usize = 4;

@@ -9,7 +9,7 @@ use ring::digest::{SHA256, digest};
 use ringway::engine::{Found, walk};
 
 use super::sample::Sample;
-use crate::cli::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure};
 
 /// File to copy into node 1.
 pub(super) struct Item {

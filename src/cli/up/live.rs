@@ -9,11 +9,11 @@ use std::time::Duration;
 
 use ringway::ids::ShardId;
 
+use super::args::Up;
 use super::import;
 use super::plan::Plan;
-use crate::cli::args::Up;
-use crate::cli::ask::{Endpoint, token};
-use crate::cli::exit::{Exit, Failure};
+use crate::cli::client::endpoint::{Endpoint, token};
+use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::cuts::presets;
 use crate::daemon::cuts::requests::{WaitBody, WaitReport};
 use crate::daemon::{Loaded, NodeFile, Registering, StatusReport};

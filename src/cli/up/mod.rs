@@ -8,6 +8,7 @@
 //!
 //! The command changes the cluster only through the admin endpoint of node 1.
 
+mod args;
 mod children;
 mod copy;
 mod import;
@@ -19,5 +20,6 @@ mod run;
 mod sample;
 mod watch;
 
+pub(crate) use args::Up;
 pub(crate) use plan::CONFIG;
 pub(crate) use run::{Verbosity, run};

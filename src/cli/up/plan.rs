@@ -10,13 +10,14 @@ use std::sync::atomic::AtomicBool;
 
 use ringway::ids::ClusterId;
 
+use super::args::Up;
 use super::children::wait_for_ports;
 use super::live::Live;
 use super::root::write_durably;
-use crate::cli::args::Up;
-use crate::cli::exit::{Exit, Failure};
-use crate::cli::secret::{self, read_random};
-use crate::cli::{log, placement};
+use crate::cli::access::secret::{self, read_random};
+use crate::cli::cluster::placement;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::log;
 use crate::daemon::{self, NodeFile};
 
 /// Name of a node's configuration file in the node's root.

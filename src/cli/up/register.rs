@@ -3,17 +3,16 @@
 //! Every request can be repeated after a failure, because a registration that succeeded is recognised.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
-use std::sync::Mutex;
-use std::sync::PoisonError;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use super::copy::Placed;
 use super::import::Item;
 use super::plan::Plan;
-use crate::cli::ask::{Endpoint, PAGE, Trouble, token};
-use crate::cli::exit::{Exit, Failure};
+use crate::cli::client::endpoint::{Endpoint, PAGE, Trouble, token};
+use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::ChangeBody;
 
 /// Maximum number of files in a batch.

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
-use crate::cli::exit::{Exit, Failure};
+use crate::cli::process::exit::{Exit, Failure};
 
 /// Locked root. No other `ringway up` can use it while this value exists.
 pub(super) struct Root {

@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use serde::Serialize;
 
+use super::args::Up;
 use super::children::{Children, Ended};
 use super::copy::{Pending, Placed, place};
 use super::import::{self, Item};
@@ -15,11 +16,10 @@ use super::plan::Plan;
 use super::register::register;
 use super::root::Root;
 use super::watch::{View, Watch};
-use crate::cli::args::{Output, Up};
-use crate::cli::exit::{Exit, Failure};
-use crate::cli::output::{bytes, count, print, shell_word};
-use crate::cli::progress_bar::bar;
-use crate::cli::stop::stop_signal;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, bytes, count, print, shell_word};
+use crate::cli::process::progress_bar::bar;
+use crate::cli::process::stop::stop_signal;
 
 /// Interval between two checks of the nodes.
 const LOOK_INTERVAL: Duration = Duration::from_millis(50);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use ringway::engine::NodeStatus;
 
 use super::plan::Plan;
-use crate::cli::ask::Endpoint;
+use crate::cli::client::endpoint::Endpoint;
 use crate::daemon::StatusReport;
 
 const ASK_TIME: Duration = Duration::from_secs(5);

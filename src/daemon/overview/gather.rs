@@ -13,9 +13,8 @@ use super::events::{Event, Events};
 use super::figures::{Figures, ShardFigures};
 use super::grid::{Known, ShardRow};
 use super::verdict::Verdict;
-use crate::daemon::admin::json;
-use crate::daemon::elsewhere;
-use crate::daemon::http::Refusal;
+use crate::daemon::admin::elsewhere;
+use crate::daemon::http::{Refusal, json};
 
 /// Time for a member to tell its figures.
 const ANSWER_TIME: Nanos = Nanos::from_secs(3);

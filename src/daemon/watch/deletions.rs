@@ -1,21 +1,18 @@
 //! Deletions that a watched directory holds back: their record on the disk, and the route that ends the hold.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
-use std::io;
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::thread;
 use std::time::{Duration, Instant};
+use std::{fs, io, thread};
 
 use ringway::engine::{Engine, MissingFiles, PathFilter, SegmentStatus, Shard, ShardError, is_cut_file};
 use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::Refusal;
-
 use super::outlines::Outlines;
 use super::replace_durably;
+use crate::daemon::http::Refusal;
 
 /// Number of segments in one page of a manifest, and of paths in an answer.
 const PAGE: usize = 1000;

@@ -1,0 +1,295 @@
+//! `ringway certs`: makes an authority and certificates signed by it, and renews those that end soon.
+//!
+//! Each certificate is in one file with its private key, so that a node never reads half of a renewal.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::fs::{self, DirBuilder, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::{DirBuilderExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::Args;
+use rcgen::{
+    BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
+    KeyPair, KeyUsagePurpose,
+};
+use ringway::engine::{CertificateRole, Certificates};
+use ringway::ids::NodeId;
+use serde::Serialize;
+use time::OffsetDateTime;
+use x509_parser::extensions::GeneralName;
+use x509_parser::oid_registry::OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER;
+use x509_parser::parse_x509_certificate;
+
+use super::credentials::read_public;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, print};
+use crate::daemon::units::Unit;
+
+const AUTHORITY: &str = "authority.pem";
+const AUTHORITY_KEY: &str = "authority.key";
+/// Beginning of the name of every authority that this command makes.
+const AUTHORITY_TITLE: &str = "Ringway authority of";
+/// Modes of a file with a key, and of one without.
+const PRIVATE: u32 = 0o600;
+const PUBLIC: u32 = 0o644;
+/// Days for which an authority is valid.
+const AUTHORITY_DAYS: i64 = 3650;
+const DAY_SECONDS: i64 = 24 * 3600;
+/// Hosts of every node's admin address. Another node's key is of no use there without control of this machine.
+const LOCAL: [&str; 3] = ["localhost", "127.0.0.1", "::1"];
+
+/// `ringway certs`.
+#[derive(Args, Debug)]
+pub(crate) struct Certs {
+    /// Directory of the certificates; created if missing. Keep it where only the operator can read it.
+    dir: PathBuf,
+    /// Make a certificate for this node: its number, and optionally the hosts of its admin address, as in
+    /// `1=10.0.0.1,db1.example`. Can be repeated.
+    #[arg(long, value_name = "NODE", value_parser = certified)]
+    node: Vec<Certified>,
+    /// Make a certificate for an end of `serve` and `pull` with this name. Can be repeated.
+    #[arg(long, value_name = "NAME", value_parser = peer_name)]
+    peer: Vec<String>,
+    /// Days for which new certificates are valid.
+    /// Also with a unit, as in 2w.
+    #[arg(long, default_value_t = 365)]
+    #[arg(value_parser = Unit::Days.flag(1..=3650_u32))]
+    days: u32,
+    /// Renew the certificates of the directory that end within this number of days.
+    /// Also with a unit, as in 2w.
+    #[arg(long, value_name = "DAYS", default_value_t = 60)]
+    #[arg(value_parser = Unit::Days.flag(0..=u32::MAX))]
+    renew_within: u32,
+}
+
+/// Node that gets a certificate.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(crate) struct Certified {
+    node: u64,
+    hosts: Vec<String>,
+}
+
+#[derive(Serialize)]
+struct Report {
+    authority: String,
+    made: Vec<String>,
+    renewed: Vec<String>,
+    kept: Vec<String>,
+}
+
+/// Certificate of the directory.
+struct Present {
+    names: Vec<String>,
+    ends_at: i64,
+    /// Whether an earlier version made the certificate without the authority key identifier.
+    is_outdated: bool,
+}
+
+/// Authority of the directory.
+struct Signer {
+    issuer: Issuer<'static, KeyPair>,
+    pem: Vec<u8>,
+    ends_at: i64,
+}
+
+pub(crate) fn run(asked: &Certs, output: Output) -> Result<(), Failure> {
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(&asked.dir);
+    made.map_err(|error| Failure::from(error).at(asked.dir.display()))?;
+    let authority = authority(&asked.dir)?;
+    let (now, mut wished) = (now(), wished(asked));
+    let days = (authority.ends_at - now).max(0) / DAY_SECONDS;
+    if days < i64::from(asked.renew_within) {
+        let file = asked.dir.join(AUTHORITY);
+        tracing::warn!(?file, "the authority has {days} days left; make its successor in another directory");
+    }
+    let mut report = Report {
+        authority: asked.dir.join(AUTHORITY).display().to_string(),
+        made: Vec::new(),
+        renewed: Vec::new(),
+        kept: Vec::new(),
+    };
+    let ends_at = now + i64::from(asked.days) * DAY_SECONDS;
+    for (file, present) in present(&asked.dir)? {
+        let names = wished.remove(&file).unwrap_or_default();
+        let is_covered = names.iter().all(|name| present.names.contains(name));
+        let left = present.ends_at - now;
+        let is_sufficient = is_covered && left > i64::from(asked.renew_within) * DAY_SECONDS;
+        if is_sufficient && !present.is_outdated {
+            report.kept.push(file);
+            continue;
+        }
+        let mut names: Vec<String> = present.names.into_iter().chain(names).collect();
+        names.sort();
+        names.dedup();
+        // The operator has not asked for this renewal, and may rely on the present end.
+        let ends_at = if is_sufficient { ends_at.max(present.ends_at) } else { ends_at };
+        sign(&asked.dir.join(&file), names, &authority, now, ends_at)?;
+        report.renewed.push(file);
+    }
+    for (file, names) in wished {
+        sign(&asked.dir.join(&file), names, &authority, now, ends_at)?;
+        report.made.push(file);
+    }
+    print(output, &report, |out| {
+        writeln!(out, "authority: {}", report.authority)?;
+        for (what, files) in [("made", &report.made), ("renewed", &report.renewed), ("kept", &report.kept)] {
+            files.iter().try_for_each(|file| writeln!(out, "{what}: {}", asked.dir.join(file).display()))?;
+        }
+        Ok(())
+    })
+}
+
+fn now() -> i64 {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    i64::try_from(now).unwrap_or(i64::MAX)
+}
+
+/// Returns the names of each requested certificate, by its file.
+fn wished(asked: &Certs) -> BTreeMap<String, Vec<String>> {
+    let nodes = asked.node.iter().map(|certified| {
+        let names = Certificates::names(Some(NodeId(certified.node))).into_iter();
+        let hosts = certified.hosts.iter().cloned().chain(LOCAL.map(str::to_owned));
+        (format!("node-{}.pem", certified.node), names.chain(hosts).collect())
+    });
+    let peers = asked.peer.iter().map(|peer| (format!("{peer}.pem"), Certificates::names(None)));
+    nodes.chain(peers).collect()
+}
+
+/// Returns the authority of the directory, which is made if there is none.
+fn authority(dir: &Path) -> Result<Signer, Failure> {
+    let (certificate, key) = (dir.join(AUTHORITY), dir.join(AUTHORITY_KEY));
+    if !certificate.exists() && !key.exists() {
+        make_authority(&certificate, &key)?;
+    }
+    let unusable = |why: &dyn fmt::Display| Failure::new(Exit::Config, why).at(certificate.display());
+    let pair = KeyPair::from_pem(&String::from_utf8_lossy(&read_public(&key)?)).map_err(|_| {
+        let why = "this is no supported key in PKCS #8 without a passphrase; convert it with `openssl pkey`";
+        Failure::new(Exit::Config, why).at(key.display())
+    })?;
+    let pem = read_public(&certificate)?;
+    // The file has several authorities while one replaces another.
+    for der in Certificates::decode(&pem).map_err(|why| unusable(&why))? {
+        let (_, parsed) = parse_x509_certificate(&der).map_err(|error| unusable(&error))?;
+        if *parsed.public_key().subject_public_key.data == *pair.public_key_raw() {
+            let issuer = Issuer::from_ca_cert_der(&der, pair).map_err(|error| unusable(&error))?;
+            return Ok(Signer { issuer, pem, ends_at: parsed.validity().not_after.timestamp() });
+        }
+    }
+    Err(unusable(&format!("the authority does not belong to {AUTHORITY_KEY}")))
+}
+
+fn make_authority(certificate: &Path, key: &Path) -> Result<(), Failure> {
+    // Peers recognise an authority by its name, so each one has its own.
+    let title = format!("{AUTHORITY_TITLE} {}", now());
+    let mut params = params(Vec::new(), &title, now(), now() + AUTHORITY_DAYS * DAY_SECONDS)?;
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
+    params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
+    let pair = KeyPair::generate().map_err(Failure::failed)?;
+    let signed = params.self_signed(&pair).map_err(Failure::failed)?;
+    // Without its key, the authority would be of no use. So the key is durable first.
+    replace(key, &pair.serialize_pem(), PRIVATE)?;
+    replace(certificate, &signed.pem(), PUBLIC)
+}
+
+fn params(names: Vec<String>, title: &str, now: i64, ends_at: i64) -> Result<CertificateParams, Failure> {
+    let at = |seconds: i64| OffsetDateTime::from_unix_timestamp(seconds).map_err(Failure::failed);
+    let mut params = CertificateParams::new(names).map_err(|error| Failure::new(Exit::Usage, error))?;
+    params.distinguished_name = DistinguishedName::new();
+    params.distinguished_name.push(DnType::CommonName, title);
+    // The clocks of other hosts may be behind.
+    params.not_before = at(now - DAY_SECONDS)?;
+    params.not_after = at(ends_at)?;
+    Ok(params)
+}
+
+/// Writes a new certificate with a new key.
+fn sign(path: &Path, names: Vec<String>, authority: &Signer, now: i64, ends_at: i64) -> Result<(), Failure> {
+    let title = path.file_stem().unwrap_or_default().to_string_lossy().into_owned();
+    let mut params = params(names, &title, now, ends_at)?;
+    // RFC 5280 asks for both key identifiers. rcgen writes the subject's only beside basic constraints.
+    params.use_authority_key_identifier_extension = true;
+    params.is_ca = IsCa::ExplicitNoCa;
+    params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
+    params.extended_key_usages =
+        vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
+    let pair = KeyPair::generate().map_err(Failure::failed)?;
+    let signed = params.signed_by(&pair, &authority.issuer).map_err(Failure::failed)?;
+    let text = signed.pem() + &pair.serialize_pem();
+    // An authority of another tool may have constraints.
+    Certificates::from_pem(&authority.pem, text.as_bytes(), text.as_bytes())
+        .and_then(|made| made.check(CertificateRole::Pull, now.cast_unsigned()))
+        .map_err(|error| Failure::new(Exit::Config, error.why).at(path.display()))?;
+    replace(path, &text, PRIVATE)
+}
+
+/// Writes a file. After a power cut, it has the old content or the new one.
+fn replace(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
+    let new = path.with_extension("new");
+    let write = || -> io::Result<()> {
+        // A file that an interrupted run has left would keep its mode.
+        let _mostly_missing = fs::remove_file(&new);
+        let mut file = OpenOptions::new().write(true).create_new(true).mode(mode).open(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, path)?;
+        fs::File::open(path.parent().unwrap_or(path))?.sync_all()
+    };
+    write().map_err(|error| Failure::from(error).at(path.display()))
+}
+
+/// Returns the certificates of the directory, by file.
+fn present(dir: &Path) -> Result<BTreeMap<String, Present>, Failure> {
+    let at = |error: io::Error| Failure::from(error).at(dir.display());
+    let mut found = BTreeMap::new();
+    for entry in fs::read_dir(dir).map_err(at)? {
+        let name = entry.map_err(at)?.file_name().to_string_lossy().into_owned();
+        if name.ends_with(".pem") && name != AUTHORITY {
+            let bytes = fs::read(dir.join(&name)).map_err(at)?;
+            let read =
+                read(&bytes).ok_or_else(|| Failure::new(Exit::Config, "not a certificate").at(&name))?;
+            found.insert(name, read);
+        }
+    }
+    Ok(found)
+}
+
+#[expect(clippy::wildcard_enum_match_arm, reason = "Ringway makes only names and addresses")]
+fn read(pem: &[u8]) -> Option<Present> {
+    let der = Certificates::decode(pem).ok()?.swap_remove(0);
+    let (_, certificate) = parse_x509_certificate(&der).ok()?;
+    let names = certificate.subject_alternative_name().ok()??;
+    let names = names.value.general_names.iter().filter_map(|name| match name {
+        GeneralName::DNSName(name) => Some((*name).to_owned()),
+        GeneralName::IPAddress(bytes) => match bytes.len() {
+            4 => <[u8; 4]>::try_from(*bytes).ok().map(|bytes| std::net::Ipv4Addr::from(bytes).to_string()),
+            _ => <[u8; 16]>::try_from(*bytes).ok().map(|bytes| std::net::Ipv6Addr::from(bytes).to_string()),
+        },
+        _ => None,
+    });
+    let is_outdated = certificate.issuer().to_string().contains(AUTHORITY_TITLE)
+        && certificate
+            .iter_extensions()
+            .all(|extension| extension.oid != OID_X509_EXT_AUTHORITY_KEY_IDENTIFIER);
+    Some(Present {
+        names: names.collect(),
+        is_outdated,
+        ends_at: certificate.validity().not_after.timestamp(),
+    })
+}
+
+fn certified(text: &str) -> Result<Certified, String> {
+    let (node, hosts) = text.split_once('=').unwrap_or((text, ""));
+    let node = node.parse().ok().filter(|node| *node > 0).ok_or("not a node number from 1")?;
+    let hosts = hosts.split(',').filter(|host| !host.is_empty()).map(str::to_owned).collect();
+    Ok(Certified { node, hosts })
+}
+
+fn peer_name(text: &str) -> Result<String, String> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || byte == b'-';
+    let is_reserved = text == "authority" || text.starts_with("node-");
+    let is_name = !text.is_empty() && text.bytes().all(is_plain) && !is_reserved;
+    if is_name { Ok(text.to_owned()) } else { Err("not a name of letters, digits and hyphens".to_owned()) }
+}

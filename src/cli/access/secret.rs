@@ -1,0 +1,165 @@
+//! `ringway secret new`, and reading of secrets for the other commands.
+
+use std::env;
+use std::fs::{File, OpenOptions};
+use std::io::{self, Read, Write};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
+use std::path::{Path, PathBuf};
+
+use clap::Subcommand;
+use ringway::engine::{OpenError, admin_token};
+use serde::Serialize;
+
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, print};
+use crate::daemon::{home, text};
+
+/// Largest file with a secret or a certificate. The rest of a larger one is not read.
+const PRIVATE_BYTES_MAX: u64 = 64 << 10;
+/// Beginning of a token of `ringway token`.
+const TOKEN_START: &str = "ringway.";
+
+/// `ringway secret`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum SecretCommand {
+    /// Write a new random secret to a file that only its owner can read.
+    New {
+        /// File to create; an existing file is never overwritten.
+        file: PathBuf,
+    },
+}
+
+#[derive(Serialize)]
+struct Made {
+    secret_file: String,
+}
+
+pub(crate) fn run(file: &Path, output: Output) -> Result<(), Failure> {
+    new(file)?;
+    let made = Made { secret_file: file.display().to_string() };
+    print(output, &made, |out| writeln!(out, "created secret: {}", made.secret_file))
+}
+
+/// Writes a new secret. An existing file is never overwritten.
+pub(crate) fn new(path: &Path) -> Result<(), Failure> {
+    let mut random = [0; 32];
+    read_random(&mut random)?;
+    let mut text: String = random.iter().map(|byte| format!("{byte:02x}")).collect();
+    text.push('\n');
+    let made = OpenOptions::new().write(true).create_new(true).mode(0o600).open(path);
+    let mut file = made.map_err(|error| {
+        if error.kind() == io::ErrorKind::AlreadyExists {
+            Failure::failed(format!("{}: the file exists and is kept; choose another name", path.display()))
+        } else {
+            Failure::from(error).at(path.display())
+        }
+    })?;
+    file.write_all(text.as_bytes())
+        .and_then(|()| file.sync_all())
+        .map_err(|error| Failure::from(error).at(path.display()))
+}
+
+/// Reads the file of a secret. A file that other users can read is refused, as is a text that is not a secret.
+pub(crate) fn read(path: &Path) -> Result<String, Failure> {
+    read_with_token(path).map(|(text, _)| text)
+}
+
+/// Reads the file of a secret like `read`. Returns also the token for admin endpoints that is derived from the secret.
+pub(crate) fn read_with_token(path: &Path) -> Result<(String, String), Failure> {
+    let bad =
+        |why: &dyn std::fmt::Display| Failure::new(Exit::Config, format!("secret {}: {why}", path.display()));
+    let text = text::decode(read_private("secret", path)?).map_err(|error| bad(&error))?;
+    let token = admin_token(&text)
+        .map_err(|error| bad(&if let OpenError::Secret { why } = error { why } else { error.to_string() }))?;
+    Ok((text, token))
+}
+
+/// Reads the token for an admin endpoint from a file that has one, or that has the secret from which it is derived.
+pub(crate) fn read_token(path: &Path) -> Result<String, Failure> {
+    let text = String::from_utf8(read_private("token", path)?).unwrap_or_default();
+    if text.starts_with(TOKEN_START) { Ok(text.trim().to_owned()) } else { Ok(read_with_token(path)?.1) }
+}
+
+/// Reads a file that other users may not read.
+pub(crate) fn read_private(what: &str, path: &Path) -> Result<Vec<u8>, Failure> {
+    let bad =
+        |why: &dyn std::fmt::Display| Failure::new(Exit::Config, format!("{what} {}: {why}", path.display()));
+    let path = home::expand(Path::new(""), path, env::var_os("HOME"))
+        .ok_or_else(|| bad(&format!("it is not {}", home::NOT_EXPANDED)))?;
+    let file = File::open(&path).map_err(|error| bad(&error))?;
+    let facts = file.metadata().map_err(|error| bad(&error))?;
+    if !facts.is_file() {
+        return Err(bad(&"not a regular file"));
+    }
+    let mode = facts.mode() & 0o777;
+    let is_credential = env::var_os("CREDENTIALS_DIRECTORY").is_some_and(|folder| path.starts_with(folder));
+    if !is_private(mode, facts.uid() == 0 || is_credential) {
+        return Err(bad(&format!("others may read or write it (mode {mode:04o}); chmod 600 it")));
+    }
+    let mut bytes = Vec::new();
+    (&file).take(PRIVATE_BYTES_MAX).read_to_end(&mut bytes).map_err(|error| bad(&error))?;
+    Ok(bytes)
+}
+
+/// Whether a file of this mode may hold a secret. systemd's credentials and Kubernetes' volumes give a service the file
+/// by its group, which may read it only. A service cannot change the mode of such a file.
+fn is_private(mode: u32, is_provided: bool) -> bool {
+    let others = if is_provided { 0o037 } else { 0o077 };
+    mode & others == 0
+}
+
+/// Fills `out` with random bytes.
+pub(crate) fn read_random(out: &mut [u8]) -> io::Result<()> {
+    const SOURCE: &str = "/dev/urandom";
+    let unread = |error: io::Error| io::Error::new(error.kind(), format!("{SOURCE}: {error}"));
+    File::open(SOURCE).and_then(|mut file| file.read_exact(out)).map_err(unread)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_file_that_a_service_gets_may_be_read_by_its_group_and_by_nobody_else() {
+        for mode in [0o600, 0o400] {
+            assert!(is_private(mode, false) && is_private(mode, true), "{mode:o}");
+        }
+        for mode in [0o440, 0o640] {
+            assert!(!is_private(mode, false) && is_private(mode, true), "{mode:o}");
+        }
+        for mode in [0o444, 0o604, 0o660, 0o602] {
+            assert!(!is_private(mode, false) && !is_private(mode, true), "{mode:o}");
+        }
+    }
+
+    #[test]
+    fn a_secret_in_utf_16_is_refused_with_what_to_do() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("wide");
+        OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)
+            .and_then(|mut file| file.write_all(b"\xff\xfe0\x000\x00"))
+            .expect("written");
+        assert!(read(&path).expect_err("UTF-16").message.contains("save it as UTF-8"));
+    }
+
+    #[test]
+    fn a_secret_that_is_too_short_is_refused_with_the_name_of_its_file() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("brief");
+        OpenOptions::new()
+            .write(true)
+            .create_new(true)
+            .mode(0o600)
+            .open(&path)
+            .and_then(|mut file| file.write_all(b"abc\n"))
+            .expect("written");
+        let failure = read(&path).expect_err("too short");
+        assert_eq!(failure.exit, Exit::Config);
+        assert!(failure.message.contains("brief") && failure.message.contains("characters"), "{failure:?}");
+        assert!(!failure.message.contains("abc"), "{failure:?}");
+    }
+}

@@ -1,0 +1,69 @@
+//! `ringway token` and `ringway cluster token`: tokens for admin endpoints, and for nodes that join.
+
+use std::path::PathBuf;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use clap::Args;
+use ringway::engine::{JoinToken, TokenRight, limited_token};
+use serde::Serialize;
+
+use super::credentials::now;
+use super::secret;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, print};
+use crate::daemon::units::Unit;
+
+/// `ringway token`.
+#[derive(Args, Debug)]
+pub(crate) struct Token {
+    /// File with the cluster's secret.
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
+    secret_file: PathBuf,
+    /// Permit only to read.
+    #[arg(long)]
+    read_only: bool,
+    /// Days after which the token ends; without this option, it ends with the secret.
+    /// Also with a unit, as in 2w.
+    #[arg(long)]
+    #[arg(value_parser = Unit::Days.flag(0..=u32::MAX))]
+    days: Option<u32>,
+}
+
+/// `ringway cluster token`.
+#[derive(Args, Debug)]
+pub(crate) struct ClusterToken {
+    /// File with the cluster's secret.
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
+    secret_file: PathBuf,
+    /// Seconds for which the token is valid.
+    /// Also with a unit, as in 10m.
+    #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
+    #[arg(value_parser = Unit::Seconds.flag(1..=2_592_000_u32))]
+    valid: u32,
+}
+
+#[derive(serde::Serialize)]
+struct Made {
+    token: String,
+}
+
+/// Runs `ringway token`.
+pub(crate) fn make_token(asked: &Token, output: Output) -> Result<(), Failure> {
+    let (_, token) = secret::read_with_token(&asked.secret_file)?;
+    let right = if asked.read_only { TokenRight::Read } else { TokenRight::Change };
+    let ends_at = asked.days.map(|days| now() + u64::from(days) * 24 * 3600);
+    let made = Made { token: limited_token(&token, right, ends_at) };
+    print(output, &made, |out| writeln!(out, "{}", made.token))
+}
+
+#[derive(Serialize)]
+struct MadeToken {
+    token: String,
+}
+
+pub(crate) fn new_token(asked: &ClusterToken, output: Output) -> Result<(), Failure> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(Failure::failed)?;
+    let token = JoinToken::new(&secret::read(&asked.secret_file)?, now.as_secs() + u64::from(asked.valid));
+    let token = token.map_err(|error| Failure::new(Exit::Config, error))?.to_text();
+    print(output, &MadeToken { token: token.clone() }, |out| writeln!(out, "{token}"))
+}

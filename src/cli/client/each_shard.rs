@@ -1,0 +1,36 @@
+//! Asks a node about several shards in parallel, while another thread prints the progress.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
+use std::time::Duration;
+
+use crate::cli::process::exit::Failure;
+
+/// Interval between two reports of the progress.
+pub(crate) const LOOK: Duration = Duration::from_secs(1);
+
+/// Calls `ask` for every shard at once, and `tell` every second until all have answered. Nothing is told if `quiet` is
+/// set.
+pub(crate) fn each_shard<T: Send>(
+    shards: &[u32],
+    quiet: bool,
+    ask: impl Fn(u32) -> Result<T, Failure> + Sync,
+    tell: impl Fn() + Sync,
+) -> Result<Vec<T>, Failure> {
+    let (is_over, ask) = (AtomicBool::new(quiet), &ask);
+    thread::scope(|scope| {
+        let asks: Vec<_> = shards.iter().map(|shard| scope.spawn(move || ask(*shard))).collect();
+        let watch = scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                thread::park_timeout(LOOK);
+                if !is_over.load(Ordering::Relaxed) {
+                    tell();
+                }
+            }
+        });
+        let answers = asks.into_iter().map(|ask| ask.join().expect("it does not panic")).collect();
+        is_over.store(true, Ordering::Relaxed);
+        watch.thread().unpark();
+        answers
+    })
+}

@@ -1,0 +1,357 @@
+//! HTTP client for the admin endpoint of a running node.
+
+use std::collections::BTreeSet;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+use std::{io, thread};
+
+use ringway::engine::{Certificates, NodeError, NodeStatus, ProblemKind};
+use rustls::crypto::ring;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use ureq::Agent;
+use ureq::http::Response;
+use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
+
+use super::args::{EndpointArgs, Reading, Steered};
+use crate::cli::access::credentials::read_public;
+use crate::cli::access::secret;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::daemon::{ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRows, StatusReport};
+
+/// Time to wait for an answer. For a change, the change's own timeout is added, because the node reads the files first.
+pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(60);
+/// Number of segments in one page.
+pub(crate) const PAGE: usize = 1000;
+/// Largest answer in bytes. A page of segments is smaller, even if all its paths have the maximum length.
+const ANSWER_BYTES_MAX: u64 = 64 << 20;
+
+/// Longest time for a body that keeps moving.
+const BODY_TIME: Duration = Duration::from_secs(3600);
+
+/// Time for a change to be committed, and for a switchover.
+pub(crate) const COMMIT_MILLIS: u64 = 30_000;
+/// Time to wait for an answer, in addition to the time limit of the request.
+pub(crate) const ANSWER_TIME: Duration = Duration::from_secs(5);
+/// Number of attempts at a request that fails for a passing reason.
+const ATTEMPTS: u32 = 5;
+/// Pause between two attempts.
+const PAUSE: Duration = Duration::from_millis(500);
+
+/// Answer without content.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Done {}
+
+/// Reason why a request failed.
+#[derive(Debug)]
+pub(crate) struct Trouble {
+    /// HTTP status of the answer. `None` if there was no answer.
+    status: Option<u16>,
+    message: String,
+}
+
+impl Trouble {
+    /// Whether the node refused the request for good, so that a repetition is refused too.
+    pub(crate) fn is_conflict(&self) -> bool {
+        self.status == Some(409)
+    }
+
+    /// Whether the node does not know the path of the request, because it has an older version.
+    pub(crate) fn is_unknown(&self) -> bool {
+        self.status == Some(404)
+    }
+
+    /// Whether the node asks for a token.
+    pub(crate) fn is_unauthorized(&self) -> bool {
+        self.status == Some(401)
+    }
+
+    /// Whether the request is being carried out and has to be repeated.
+    pub(crate) fn is_locked(&self) -> bool {
+        self.status == Some(423)
+    }
+
+    /// Whether the removal of a dead node waits for a leader or a growing file, and has to be repeated.
+    pub(crate) fn is_hindered(&self) -> bool {
+        self.status == Some(424)
+    }
+
+    /// Whether a repetition of the request may succeed.
+    pub(crate) fn is_passing(&self) -> bool {
+        matches!(self.status, None | Some(503))
+    }
+}
+
+impl From<Trouble> for Failure {
+    fn from(trouble: Trouble) -> Self {
+        let exit = match trouble.status {
+            Some(401) => Exit::Auth,
+            None | Some(503) => Exit::Unreachable,
+            Some(400 | 404) => Exit::Usage,
+            Some(_) => Exit::Failed,
+        };
+        Self::new(exit, trouble.message)
+    }
+}
+
+impl From<Trouble> for NodeError {
+    fn from(trouble: Trouble) -> Self {
+        match trouble.status {
+            None => Self::Unreachable(trouble.message),
+            Some(401) => Self::Unauthorized(trouble.message),
+            Some(503) => Self::Unavailable(trouble.message),
+            Some(_) => Self::Refused(trouble.message),
+        }
+    }
+}
+
+/// Client of a running node's admin endpoint.
+pub(crate) struct Endpoint {
+    /// URL without a path.
+    address: String,
+    agent: Agent,
+    /// Token for requests that only read.
+    token: Option<String>,
+}
+
+impl Endpoint {
+    /// Returns a client that waits for each answer up to `timeout`.
+    pub(crate) fn new(address: SocketAddr, timeout: Duration) -> Self {
+        let agent = agent(timeout, None).expect("no authority is read");
+        Self { address: format!("http://{address}"), agent, token: None }
+    }
+
+    /// Returns the client of the node with this configuration.
+    pub(crate) fn of_node(loaded: &Loaded) -> Result<Self, Failure> {
+        let missing = || Failure::new(Exit::Config, "the configuration has no `admin` address");
+        let mut address = loaded.admin.ok_or_else(missing)?;
+        // No certificate names the unspecified address.
+        if address.ip().is_unspecified() {
+            address.set_ip(if address.is_ipv4() {
+                Ipv4Addr::LOCALHOST.into()
+            } else {
+                Ipv6Addr::LOCALHOST.into()
+            });
+        }
+        match loaded.changeable.tls.as_ref().filter(|_| loaded.changeable.admin_tls) {
+            None => Ok(Self::new(address, ASK_TIMEOUT)),
+            Some(tls) => {
+                let agent = agent(ASK_TIMEOUT, Some(&tls.authority))?;
+                Ok(Self { address: format!("https://{address}"), agent, token: None })
+            }
+        }
+    }
+
+    /// Lets requests that only read have a token.
+    pub(crate) fn with_token(self, token: &str) -> Self {
+        Self { token: Some(token.to_owned()), ..self }
+    }
+
+    fn read<T: DeserializeOwned>(
+        &self,
+        answer: Result<Response<ureq::Body>, ureq::Error>,
+    ) -> Result<T, Trouble> {
+        let unreachable = |error: ureq::Error| {
+            let refused = io::ErrorKind::ConnectionRefused;
+            let hint = if matches!(&error, ureq::Error::Io(error) if error.kind() == refused) {
+                "; does the node run?"
+            } else if error.to_string().contains("invalid peer certificate") {
+                "; the node's certificate must be valid, name this host, and come from the given authority"
+            } else if matches!(error, ureq::Error::Io(_) | ureq::Error::Protocol(_)) {
+                "; is this the address `admin` of its configuration? With TLS, give --authority-file"
+            } else {
+                ""
+            };
+            Trouble { status: None, message: format!("{}: {error}{hint}", self.shown()) }
+        };
+        let mut answer = answer.map_err(unreachable)?;
+        let status = answer.status().as_u16();
+        let body = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX);
+        if status == 200 {
+            return body.read_json().map_err(unreachable);
+        }
+        let problem: ErrorBody = body.read_json().map_err(unreachable)?;
+        Err(Trouble { status: Some(status), message: problem.error })
+    }
+
+    /// Returns the address for messages.
+    fn shown(&self) -> &str {
+        self.address.trim_start_matches("http://")
+    }
+
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Trouble> {
+        let request = self.agent.get(format!("{}{path}", self.address));
+        self.read(match &self.token {
+            Some(token) => request.header("Authorization", format!("Bearer {token}")).call(),
+            None => request.call(),
+        })
+    }
+
+    pub(crate) fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        token: &str,
+        body: &impl Serialize,
+    ) -> Result<T, Trouble> {
+        let request = self.agent.post(format!("{}{path}", self.address));
+        self.read(request.header("Authorization", format!("Bearer {token}")).send_json(body))
+    }
+
+    /// Sends a request whose answer is no document.
+    pub(crate) fn post_for_bytes(
+        &self,
+        path: &str,
+        token: &str,
+        body: &impl Serialize,
+    ) -> Result<Vec<u8>, Trouble> {
+        let request = self.agent.post(format!("{}{path}", self.address));
+        match request.header("Authorization", format!("Bearer {token}")).send_json(body) {
+            Ok(mut answer) if answer.status().as_u16() == 200 => {
+                let read = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
+                read.map_err(|error| Trouble { status: None, message: format!("{}: {error}", self.shown()) })
+            }
+            answer => self.read::<Done>(answer).map(|Done {}| Vec::new()),
+        }
+    }
+
+    /// Returns an answer that is plain text.
+    pub(crate) fn text(&self, path: &str) -> Result<String, Trouble> {
+        let mut request = self.agent.get(format!("{}{path}", self.address));
+        if let Some(token) = &self.token {
+            request = request.header("Authorization", format!("Bearer {token}"));
+        }
+        let failed =
+            |error: ureq::Error| Trouble { status: None, message: format!("{}: {error}", self.shown()) };
+        let mut answer = request.call().map_err(failed)?;
+        let status = answer.status().as_u16();
+        let text =
+            answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string().map_err(failed)?;
+        if status == 200 { Ok(text) } else { Err(Trouble { status: Some(status), message: text }) }
+    }
+
+    /// Returns the status of the node.
+    pub(crate) fn status(&self) -> Result<NodeStatus, Trouble> {
+        self.get("/v1/status")
+    }
+
+    /// Returns the shards that the node has open, or cannot open.
+    pub(crate) fn shards(&self) -> Result<Vec<u32>, Trouble> {
+        let StatusReport { status, problems, .. } = self.get("/v1/status")?;
+        let unopened = problems.iter().filter(|problem| problem.kind == ProblemKind::ShardUnopened);
+        let open = status.shards.iter().map(|shard| shard.shard);
+        let shards: BTreeSet<u32> = open.chain(unopened.filter_map(|problem| problem.shard)).collect();
+        Ok(shards.into_iter().collect())
+    }
+
+    /// Returns a page of a shard's manifest.
+    pub(crate) fn segments(
+        &self,
+        shard: u32,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<SegmentRows, Trouble> {
+        let from = after.map(|path| format!("&after={}", escape(path))).unwrap_or_default();
+        self.get(&format!("/v1/segments?shard={shard}&limit={limit}{from}"))
+    }
+
+    /// Commits a batch.
+    pub(crate) fn change(&self, token: &str, body: &ChangeBody) -> Result<ChangeReport, Trouble> {
+        self.post("/v1/change", token, body)
+    }
+}
+
+pub(crate) fn asked_of(asked: &EndpointArgs) -> Result<Endpoint, Failure> {
+    asked_within(asked, ASK_TIMEOUT)
+}
+
+pub(crate) fn asked_within(asked: &EndpointArgs, timeout: Duration) -> Result<Endpoint, Failure> {
+    let Some(authority) = &asked.authority_file else {
+        let address = asked.endpoint.reach().map_err(|error| Failure::new(Exit::Unreachable, error))?;
+        return Ok(Endpoint::new(address, timeout));
+    };
+    // The certificate names the host as the operator does.
+    let address = format!("https://{}", asked.endpoint.given());
+    Ok(Endpoint { address, agent: agent(timeout, Some(authority))?, token: None })
+}
+
+/// Returns the client of a node that is only read.
+pub(crate) fn reading(asked: &Reading) -> Result<Endpoint, Failure> {
+    let token = asked.secret_file.as_deref().map(token).transpose()?;
+    Ok(Endpoint { token, ..asked_of(&asked.endpoint)? })
+}
+
+/// Returns the client of a node that may be changed.
+pub(crate) fn steered(asked: &Steered) -> Result<Endpoint, Failure> {
+    steered_within(asked, ASK_TIMEOUT)
+}
+
+pub(crate) fn steered_within(asked: &Steered, timeout: Duration) -> Result<Endpoint, Failure> {
+    let token = Some(token(&asked.secret_file)?);
+    Ok(Endpoint { token, ..asked_within(&asked.endpoint, timeout)? })
+}
+
+/// Returns the token in a file, or the one that is derived from the secret in it.
+pub(crate) fn token(secret_file: &Path) -> Result<String, Failure> {
+    secret::read_token(secret_file)
+}
+
+fn escape(text: &str) -> String {
+    let plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte);
+    text.bytes()
+        .map(|byte| if plain(byte) { char::from(byte).to_string() } else { format!("%{byte:02X}") })
+        .collect()
+}
+
+/// Returns a client that waits up to `timeout` for each answer to begin, and then for each further part of it. With an
+/// authority, it speaks TLS.
+fn agent(timeout: Duration, authority: Option<&Path>) -> Result<Agent, Failure> {
+    // The node itself answers, so no proxy is needed. A proxy from the environment could read the token.
+    let config = Agent::config_builder()
+        .timeout_resolve(Some(timeout))
+        .timeout_connect(Some(timeout))
+        .timeout_recv_response(Some(timeout))
+        .timeout_per_read(Some(timeout))
+        .timeout_per_write(Some(timeout))
+        .timeout_send_body(Some(BODY_TIME))
+        .timeout_recv_body(Some(BODY_TIME))
+        .http_status_as_error(false)
+        .proxy(None)
+        .https_only(authority.is_some())
+        .max_redirects(0);
+    let Some(path) = authority else { return Ok(config.build().into()) };
+    let found = Certificates::decode(&read_public(path)?);
+    let found = found.map_err(|why| Failure::new(Exit::Config, why).at(path.display()))?;
+    let roots: Vec<Certificate<'static>> =
+        found.iter().map(|der| Certificate::from_der(der).to_owned()).collect();
+    #[expect(
+        deprecated,
+        reason = "`ring` lacks post-quantum algorithms, and is the provider that we build with"
+    )]
+    let provider = Arc::new(ring::default_provider());
+    let tls = TlsConfig::builder()
+        .provider(TlsProvider::Rustls)
+        .root_certs(RootCerts::new_with_certs(&roots))
+        .unversioned_rustls_crypto_provider(provider)
+        .build();
+    Ok(config.tls_config(tls).build().into())
+}
+
+/// Repeats a request like `repeated`, and fails the command with its last error.
+pub(crate) fn again<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Failure> {
+    repeated(request).map_err(Failure::from)
+}
+
+/// Repeats a request that failed for a passing reason.
+pub(crate) fn repeated<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Trouble> {
+    let mut done = request();
+    for _ in 1..ATTEMPTS {
+        if !done.as_ref().is_err_and(Trouble::is_passing) {
+            break;
+        }
+        thread::sleep(PAUSE);
+        done = request();
+    }
+    done
+}

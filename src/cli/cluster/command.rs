@@ -1,0 +1,121 @@
+//! `ringway cluster` and its subcommands.
+
+use std::path::PathBuf;
+
+use clap::{Args, Subcommand};
+use ringway::engine::ClusterReport;
+
+use super::duties::{HandOver, Lease, Plan, hand_over, lease, plan};
+use super::growing::{self, AcceptLoss, RemoveGrowing};
+use super::placement::{self, Pin, Replicas};
+use super::recover_shard;
+use super::removal::{Removal, remove};
+use super::show;
+use crate::cli::access::token::{ClusterToken, new_token};
+use crate::cli::client::args::{EndpointArgs, Reading};
+use crate::cli::client::endpoint::steered;
+use crate::cli::process::confirm::confirm;
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::Output;
+use crate::daemon::Address;
+
+/// `ringway cluster`.
+#[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(crate) struct Cluster {
+    /// Change to make; without one, the cluster is shown.
+    #[command(subcommand)]
+    command: Option<ClusterCommand>,
+    /// Admin address of any node.
+    #[arg(long, required = true, env = "RINGWAY_ENDPOINT", hide_env_values = true)]
+    endpoint: Option<Address>,
+    /// File with the authority of the node's certificate, for an admin address with TLS.
+    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
+    authority_file: Option<PathBuf>,
+    /// File with the cluster's secret or a token, for a node that asks for it.
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
+    secret_file: Option<PathBuf>,
+    /// Show the cluster again every second.
+    #[arg(long)]
+    watch: bool,
+    /// Show only the verdict and the problems of all nodes, and exit with 8 unless the cluster is healthy.
+    #[arg(long, conflicts_with = "watch")]
+    check: bool,
+}
+
+/// Changes of duties and leases, asked of any node.
+#[derive(Subcommand, Debug)]
+pub(crate) enum ClusterCommand {
+    /// Change the duty of a node, its priority, its zone, or whether it is drained.
+    Plan(Plan),
+    /// Switch a lease on or off, or change its times.
+    ///
+    /// With the writer lease, only the primary writer may change the segments. With the compactor lease, only one node
+    /// may compact.
+    Lease(Lease),
+    /// Hand a lease over to another node.
+    HandOver(HandOver),
+    /// Change the number of copies of each shard, and how shards move between nodes.
+    Replicas(Replicas),
+    /// Show which nodes hold each shard, the shards that move, and what they wait for.
+    Shards(Reading),
+    /// Continue one shard that has lost its majority for good, from its furthest survivor. The other shards run on.
+    ///
+    /// Changes that only the lost nodes have are lost. Start those nodes instead if you can: that loses nothing.
+    Recover(recover_shard::RecoverShard),
+    /// Keep a shard on a node. The shard moves there if the node has no copy.
+    Pin(Pin),
+    /// Remove a pin of `cluster pin`. A pin that the node requests for its `[register.N]` stays.
+    Unpin(Pin),
+    /// Let a growing file go on with the copies that answer; below level 10, let the voters change without it.
+    ///
+    /// Acknowledged appends of that file may then be lost. Ask the node that reports the problem `growing_file_behind`.
+    /// Starting the voters that are down may end the problem too, and loses nothing.
+    AcceptLoss(AcceptLoss),
+    /// Remove a growing file that no engine will seal, with all of its appends.
+    ///
+    /// `ringway segments` lists the growing files. A writer that still has the file is refused from then on.
+    RemoveGrowing(RemoveGrowing),
+    /// Print a token that lets new nodes join until it expires (`ringway join`).
+    Token(ClusterToken),
+    /// Remove the node that is asked from the cluster. Its disk is left as it is.
+    Leave(Removal),
+    /// Remove every member that the leader takes for dead.
+    RemoveDead(Removal),
+}
+
+pub(crate) fn run(asked: Cluster, output: Output) -> Result<(), Failure> {
+    let Cluster { command, endpoint, authority_file, secret_file, watch, check } = asked;
+    match command {
+        None => {
+            let endpoint =
+                EndpointArgs { endpoint: endpoint.expect("the grammar asks for it"), authority_file };
+            let node = Reading { endpoint, secret_file };
+            if check { show::check(&node, output) } else { show::table(&node, output, watch) }
+        }
+        Some(ClusterCommand::Plan(asked)) => plan(asked, output),
+        Some(ClusterCommand::Lease(asked)) => lease(&asked, output),
+        Some(ClusterCommand::HandOver(asked)) => hand_over(&asked, output),
+        Some(ClusterCommand::Replicas(asked)) => placement::replicas(&asked, output),
+        Some(ClusterCommand::Pin(asked)) => placement::pin(&asked, true, output),
+        Some(ClusterCommand::Unpin(asked)) => placement::pin(&asked, false, output),
+        Some(ClusterCommand::Shards(asked)) => placement::shards(&asked, output),
+        Some(ClusterCommand::Recover(asked)) => recover_shard::run(&asked, output),
+        Some(ClusterCommand::AcceptLoss(asked)) => growing::accept_loss(asked, output),
+        Some(ClusterCommand::RemoveGrowing(asked)) => growing::remove_growing(asked, output),
+        Some(ClusterCommand::Token(asked)) => new_token(&asked, output),
+        Some(ClusterCommand::Leave(Removal { asked, accept_loss, yes })) => {
+            let own = steered(&asked)?.status()?.node;
+            confirm(&format!("Remove node {own} from the cluster?"), yes)?;
+            remove(&asked, &[own], accept_loss, output)
+        }
+        Some(ClusterCommand::RemoveDead(Removal { asked, accept_loss, yes })) => {
+            let report: ClusterReport = steered(&asked)?.get("/v1/cluster")?;
+            let dead: Vec<u64> = report.in_state("dead").map(|member| member.node).collect();
+            if !dead.is_empty() {
+                confirm(&format!("Remove the dead nodes {dead:?} from the cluster?"), yes)?;
+            }
+            remove(&asked, &dead, accept_loss, output)
+        }
+    }
+}

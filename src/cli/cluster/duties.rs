@@ -1,0 +1,212 @@
+//! `ringway cluster plan`, `lease` and `hand-over`, and `ringway transfer-leader`: which node does which work.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use ringway::engine::ClusterReport;
+
+use crate::cli::client::args::Steered;
+use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, Done, steered, steered_within, token};
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, print};
+use crate::daemon::units::Unit;
+use crate::daemon::{DutyBody, TransferBody};
+
+/// Level of the cluster from which on a shard can have a lease of its own.
+const SHARD_LEASES_LEVEL: u32 = 11;
+
+/// `ringway transfer-leader`.
+#[derive(Args, Debug)]
+pub(crate) struct TransferLeader {
+    #[command(flatten)]
+    node: Steered,
+    /// Raft group: 0 is the cluster's, shard s has group s + 1.
+    #[arg(long)]
+    group: u32,
+    /// Member that becomes the leader.
+    #[arg(long)]
+    to: u64,
+}
+
+/// `ringway cluster plan`.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("value").required(true).multiple(true))]
+pub(crate) struct Plan {
+    #[command(flatten)]
+    asked: Steered,
+    /// Number of the node.
+    #[arg(long)]
+    node: u64,
+    /// Duty of the node's engine.
+    #[arg(long, value_enum, group = "value")]
+    duty: Option<DutyName>,
+    /// Preference as the holder of a lease; 0 means never.
+    #[arg(long, group = "value")]
+    priority: Option<u32>,
+    /// Whether the node takes no new work and hands its leases over.
+    #[arg(long, group = "value")]
+    drained: Option<bool>,
+    /// Failure domain, such as a rack.
+    #[arg(long, group = "value")]
+    zone: Option<String>,
+}
+
+/// `ringway cluster lease`.
+#[derive(Args, Debug)]
+pub(crate) struct Lease {
+    #[command(flatten)]
+    asked: Steered,
+    /// Lease to change.
+    #[arg(value_enum)]
+    lease: LeaseName,
+    /// Choice of the holder.
+    #[arg(long, value_enum)]
+    mode: ModeName,
+    /// Shard that gets a rule of its own; with `--mode off` it has the cluster's rule again.
+    #[arg(long)]
+    shard: Option<u32>,
+    /// Silence in milliseconds after which the holder has lost the lease.
+    /// Also with a unit, as in 1.5s.
+    #[arg(long, value_name = "MILLIS")]
+    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
+    silence: Option<u32>,
+    /// Time in milliseconds for which a node that lost the lease is avoided.
+    /// Also with a unit, as in 1.5s.
+    #[arg(long, value_name = "MILLIS")]
+    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
+    cool_down: Option<u32>,
+    /// Longest time in milliseconds for which the holder completes its work before it hands the lease over.
+    /// Also with a unit, as in 1.5s.
+    #[arg(long, value_name = "MILLIS")]
+    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
+    hand_over: Option<u32>,
+}
+
+/// `ringway cluster hand-over`.
+#[derive(Args, Debug)]
+pub(crate) struct HandOver {
+    #[command(flatten)]
+    asked: Steered,
+    /// Lease to hand over.
+    #[arg(value_enum)]
+    lease: LeaseName,
+    /// Shard whose lease alone is handed over.
+    #[arg(long)]
+    shard: Option<u32>,
+    /// Number of the next holder. Without it, the best node is chosen.
+    #[arg(long)]
+    to: Option<u64>,
+}
+
+/// Duty of a node's engine.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum DutyName {
+    /// Everything.
+    Standalone,
+    /// Ingestion and queries.
+    Writer,
+    /// Queries.
+    Reader,
+    /// Compaction.
+    Compactor,
+}
+
+/// Work that a lease is for.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum LeaseName {
+    /// Changing the segments.
+    Writer,
+    /// Compaction.
+    Compactor,
+}
+
+/// Choice of a lease's holder.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug)]
+pub(crate) enum ModeName {
+    /// There is no lease.
+    Off,
+    /// The cluster chooses the first holder, and an operator replaces it.
+    Manual,
+    /// The cluster also replaces a holder that does not answer.
+    Automatic,
+}
+
+pub(crate) fn transfer_leader(asked: &TransferLeader, output: Output) -> Result<(), Failure> {
+    let body = TransferBody { group: asked.group, to: asked.to };
+    let token = token(&asked.node.secret_file)?;
+    let done: Done = steered(&asked.node)?.post("/v1/transfer-leader", &token, &body)?;
+    print(output, &done, |out| writeln!(out, "node {} leads group {}", asked.to, asked.group))
+}
+
+fn name(value: impl ValueEnum) -> String {
+    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
+}
+
+fn post(asked: &Steered, body: &DutyBody) -> Result<Done, Failure> {
+    let within = Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME;
+    Ok(steered_within(asked, within)?.post("/v1/duties", &token(&asked.secret_file)?, body)?)
+}
+
+/// Refuses a change of one shard's lease below level 11. A node of an older build would change the cluster's lease.
+fn check_level(asked: &Steered, shard: Option<u32>) -> Result<(), Failure> {
+    if shard.is_none() || steered(asked)?.get::<ClusterReport>("/v1/cluster")?.level >= SHARD_LEASES_LEVEL {
+        return Ok(());
+    }
+    Err(Failure::failed(format!(
+        "leases of single shards need level {SHARD_LEASES_LEVEL}; upgrade all members, then raise the level"
+    )))
+}
+
+pub(super) fn plan(asked: Plan, output: Output) -> Result<(), Failure> {
+    let Plan { asked, node, duty, priority, drained, zone } = asked;
+    let duty = duty.map(name);
+    let body = DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis: COMMIT_MILLIS };
+    print(output, &post(&asked, &body)?, |out| writeln!(out, "the plan for node {node} is committed"))
+}
+
+pub(super) fn lease(asked: &Lease, output: Output) -> Result<(), Failure> {
+    let (lease, mode) = (name(asked.lease), name(asked.mode));
+    if asked.shard.is_some()
+        && mode == "off"
+        && asked.silence.or(asked.cool_down).or(asked.hand_over).is_some()
+    {
+        tracing::warn!("the times have no effect: with `--mode off`, the shard has those of the cluster");
+    }
+    let body = DutyBody::Lease {
+        lease: lease.clone(),
+        mode: mode.clone(),
+        shard: asked.shard,
+        silence_millis: asked.silence,
+        cool_down_millis: asked.cool_down,
+        hand_over_millis: asked.hand_over,
+        timeout_millis: COMMIT_MILLIS,
+    };
+    check_level(&asked.asked, asked.shard)?;
+    print(output, &post(&asked.asked, &body)?, |out| match asked.shard {
+        Some(shard) if mode == "off" => {
+            writeln!(out, "shard {shard} has the cluster's rule for the {lease} lease")
+        }
+        Some(shard) => writeln!(out, "the {lease} lease of shard {shard} is {mode}"),
+        None => writeln!(out, "the {lease} lease is {mode}"),
+    })
+}
+
+pub(super) fn hand_over(asked: &HandOver, output: Output) -> Result<(), Failure> {
+    let lease = name(asked.lease);
+    let body = DutyBody::HandOver {
+        lease: lease.clone(),
+        shard: asked.shard,
+        to: asked.to,
+        timeout_millis: COMMIT_MILLIS,
+    };
+    check_level(&asked.asked, asked.shard)?;
+    let of = asked.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
+    let done = post(&asked.asked, &body)?;
+    let holder = asked.to.or_else(|| {
+        let report: ClusterReport = steered(&asked.asked).ok()?.get("/v1/cluster").ok()?;
+        let mut all = report.leases.iter().chain(&report.shard_leases);
+        all.find(|one| one.lease == lease && one.shard == asked.shard)?.holder
+    });
+    let holder = holder.map_or("another node".to_owned(), |node| format!("node {node}"));
+    print(output, &done, |out| writeln!(out, "{holder} holds the {lease} lease{of}"))
+}

@@ -1,0 +1,57 @@
+//! `ringway cluster accept-loss` and `remove-growing`: give up appends of a growing file, or the whole file.
+
+use clap::Args;
+
+use crate::cli::client::args::{OfShard, Steered};
+use crate::cli::client::endpoint::{Done, steered, token};
+use crate::cli::process::confirm::confirm;
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, print};
+use crate::daemon::TailPathBody;
+
+/// `ringway cluster accept-loss`.
+#[derive(Args, Debug)]
+pub(crate) struct AcceptLoss {
+    #[command(flatten)]
+    node: Steered,
+    #[command(flatten)]
+    shard: OfShard,
+    /// Path of the growing file, as the problem names it.
+    path: String,
+}
+
+/// `ringway cluster remove-growing`.
+#[derive(Args, Debug)]
+pub(crate) struct RemoveGrowing {
+    #[command(flatten)]
+    node: Steered,
+    #[command(flatten)]
+    shard: OfShard,
+    /// Do not ask.
+    #[arg(short, long)]
+    yes: bool,
+    /// Path of the growing file.
+    path: String,
+}
+
+pub(super) fn accept_loss(asked: AcceptLoss, output: Output) -> Result<(), Failure> {
+    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let body = TailPathBody { shard: asked.shard.id, path: asked.path };
+    let _: Done = endpoint.post("/v1/tail-loss", &token, &body)?;
+    print(output, &body, |out| {
+        writeln!(
+            out,
+            "for ten minutes, the voters of shard {} may change without {:?}",
+            body.shard, body.path
+        )
+    })
+}
+
+pub(super) fn remove_growing(asked: RemoveGrowing, output: Output) -> Result<(), Failure> {
+    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let body = TailPathBody { shard: asked.shard.id, path: asked.path };
+    let file = format!("the growing file {:?} of shard {}", body.path, body.shard);
+    confirm(&format!("Remove {file} on every node, with all of its appends?"), asked.yes)?;
+    let _: Done = endpoint.post("/v1/tail-remove", &token, &body)?;
+    print(output, &body, |out| writeln!(out, "removed {file}"))
+}

@@ -1,0 +1,365 @@
+//! `ringway members`: lists, adds, changes and removes the members of the cluster.
+
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use clap::{Args, Subcommand, ValueEnum};
+use ringway::engine::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeStatus, PlacementReport};
+use serde::Serialize;
+
+use super::removal::{remove_member, write_losses};
+use crate::cli::client::args::{EndpointArgs, Reading, Steered};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, reading, steered, token};
+use crate::cli::process::confirm::confirm;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, print};
+use crate::daemon::units::Unit;
+use crate::daemon::{self, Address, LevelBody, LevelReport, MemberBody, MembersReport};
+
+/// Interval between two checks of a committed change.
+const LOOK: Duration = Duration::from_millis(100);
+
+/// `ringway members`.
+#[derive(Args, Debug)]
+#[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]
+pub(crate) struct Members {
+    /// Change to make; without one, the members are listed.
+    #[command(subcommand)]
+    command: Option<MembersCommand>,
+    /// Admin address of the node to ask.
+    #[arg(long, required = true, env = "RINGWAY_ENDPOINT", hide_env_values = true)]
+    endpoint: Option<Address>,
+    /// File with the authority of the node's certificate, for an admin address with TLS.
+    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
+    authority_file: Option<PathBuf>,
+    /// File with the cluster's secret or a token, for a node that asks for it.
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
+    secret_file: Option<PathBuf>,
+}
+
+/// Changes of the members, asked of any of them.
+#[derive(Subcommand, Debug)]
+pub(crate) enum MembersCommand {
+    /// Add a running node. Its configuration has the cluster's secret and id, and lists the members and itself.
+    ///
+    /// The node fetches every segment, and votes once it has them.
+    Add {
+        #[command(flatten)]
+        change: MemberChange,
+        /// Address where the other nodes reach it.
+        #[arg(long)]
+        address: Address,
+        /// Role of the node.
+        #[arg(long, value_enum, default_value_t)]
+        role: MemberRole,
+    },
+    /// Change the role of a member.
+    Role {
+        #[command(flatten)]
+        change: MemberChange,
+        /// Role of the node.
+        #[arg(long, value_enum)]
+        role: MemberRole,
+    },
+    /// Make a non-voter a voter, once it has every segment.
+    Promote(MemberChange),
+    /// Remove a node, dead or alive. Its disk is left as it is.
+    Remove(MemberRemoval),
+    /// Allow the formats of the newest version that every member supports.
+    ///
+    /// Older versions refuse the data roots of the members from then on. A cluster does this by itself once every
+    /// member has run the newer version for a day.
+    RaiseLevel(Steered),
+}
+
+/// Role of a member.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum MemberRole {
+    /// Votes once it has every segment.
+    #[default]
+    Voter,
+    /// Has every segment, and never votes.
+    NonVoter,
+}
+
+/// A change of a member.
+#[derive(Args, Debug)]
+pub(crate) struct MemberChange {
+    #[command(flatten)]
+    asked: Steered,
+    /// Number of the node.
+    #[arg(long)]
+    node: u64,
+    /// Seconds to wait until the change is complete; with 0 the command returns when it is committed.
+    /// Also with a unit, as in 10m.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(value_parser = Unit::Seconds.flag(0..=u64::MAX))]
+    within: u64,
+}
+
+/// `ringway members remove`.
+#[derive(Args, Debug)]
+pub(crate) struct MemberRemoval {
+    #[command(flatten)]
+    change: MemberChange,
+    /// Do not wait for files that too few other nodes have, and list them.
+    #[arg(long)]
+    accept_loss: bool,
+    /// Fail if the node is not a member.
+    #[arg(long)]
+    strict: bool,
+    /// Do not ask.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// Requested state of a member in every group.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Wished {
+    Voter,
+    NonVoter,
+    Gone,
+}
+
+pub(crate) fn run(asked: Members, output: Output) -> Result<(), Failure> {
+    let Members { command, endpoint, authority_file, secret_file } = asked;
+    let millis = COMMIT_MILLIS;
+    match command {
+        None => {
+            let endpoint = endpoint.expect("the grammar asks for it");
+            let endpoint = EndpointArgs { endpoint, authority_file };
+            list(&Reading { endpoint, secret_file }, output)
+        }
+        Some(MembersCommand::Add { change, address, role }) => {
+            let address = address.reach().map_err(|error| Failure::new(Exit::Usage, error))?;
+            let (node, told) = (change.node, told(role));
+            let body = MemberBody::Add { node, address, role: told, timeout_millis: millis };
+            perform_and_tell(&change, &body, wished(role), output)
+        }
+        Some(MembersCommand::Role { change, role }) => give(&change, role, output),
+        Some(MembersCommand::Promote(change)) => give(&change, MemberRole::Voter, output),
+        Some(MembersCommand::Remove(asked)) => remove(&asked, output),
+        Some(MembersCommand::RaiseLevel(asked)) => raise_level(&asked, output),
+    }
+}
+
+fn give(change: &MemberChange, role: MemberRole, output: Output) -> Result<(), Failure> {
+    let body = MemberBody::Role { node: change.node, role: told(role), timeout_millis: COMMIT_MILLIS };
+    perform_and_tell(change, &body, wished(role), output)
+}
+
+fn told(role: MemberRole) -> daemon::MemberRole {
+    match role {
+        MemberRole::Voter => daemon::MemberRole::Voter,
+        MemberRole::NonVoter => daemon::MemberRole::NonVoter,
+    }
+}
+
+fn wished(role: MemberRole) -> Wished {
+    match role {
+        MemberRole::Voter => Wished::Voter,
+        MemberRole::NonVoter => Wished::NonVoter,
+    }
+}
+
+#[derive(Serialize)]
+struct Removed {
+    removed: bool,
+    copies: Vec<CopyReport>,
+}
+
+fn remove(asked: &MemberRemoval, output: Output) -> Result<(), Failure> {
+    let MemberRemoval { change, accept_loss, strict, yes } = asked;
+    let node = change.node;
+    confirm(&format!("Remove node {node} from the cluster?"), *yes)?;
+    let before: MembersReport = steered(&change.asked)?.get("/v1/members")?;
+    let removed = before.members.iter().any(|member| member.node == node);
+    if !removed && *strict {
+        return Err(Failure::failed(format!("node {node} is not a member")));
+    }
+    // The answering node may not know the member yet, so the removal is requested in any case.
+    let copies = Vec::from_iter(remove_member(&change.asked, node, *accept_loss)?);
+    if let Err(failure) = wait_for_groups(change, Wished::Gone) {
+        copies.iter().try_for_each(|report| write_losses(&mut io::stderr(), report))?;
+        return Err(failure);
+    }
+    let done = Removed { removed, copies };
+    print(output, &done, |out| {
+        match removed {
+            true => told_change(out, change, Wished::Gone)?,
+            false => writeln!(out, "node {node} was not a member")?,
+        }
+        done.copies.iter().try_for_each(|report| write_losses(out, report))
+    })
+}
+
+/// Commits a change, waits until all groups have applied it, and prints the result.
+fn perform_and_tell(
+    change: &MemberChange,
+    body: &MemberBody,
+    wished: Wished,
+    output: Output,
+) -> Result<(), Failure> {
+    let done: Done = steered(&change.asked)?.post("/v1/members", &token(&change.asked.secret_file)?, body)?;
+    wait_for_groups(change, wished)?;
+    print(output, &done, |out| told_change(out, change, wished))
+}
+
+/// Waits until all groups have applied a committed change.
+fn wait_for_groups(change: &MemberChange, wished: Wished) -> Result<(), Failure> {
+    let endpoint = steered(&change.asked)?;
+    let until = Instant::now() + Duration::from_secs(change.within.min(u32::MAX.into()));
+    while let Some(left) = left_to_do(&endpoint, change.node, wished).filter(|_| change.within > 0) {
+        if Instant::now() >= until {
+            let why =
+                format!("the change is committed and goes on by itself; after {} s {left}", change.within);
+            return Err(Failure::failed(why));
+        }
+        thread::sleep(LOOK);
+    }
+    Ok(())
+}
+
+fn told_change(out: &mut dyn Write, change: &MemberChange, wished: Wished) -> io::Result<()> {
+    let what = match (wished, change.within) {
+        (_, 0) => "the change is committed",
+        (Wished::Voter, _) => "is a voter in every group",
+        (Wished::NonVoter, _) => "is a non-voter in every group",
+        (Wished::Gone, _) => "was removed from the cluster",
+    };
+    writeln!(out, "node {}: {what}", change.node)
+}
+
+/// Returns the part of the change that the answering node does not see yet. Returns `None` when the change is complete.
+fn left_to_do(endpoint: &Endpoint, node: u64, wished: Wished) -> Option<String> {
+    let status = match endpoint.status() {
+        Ok(status) => status,
+        Err(error) => return Some(Failure::from(error).message),
+    };
+    // A removed node receives no more entries of the groups, so it cannot see the rest of the change.
+    if matches!(wished, Wished::Gone) && status.node == node {
+        return None;
+    }
+    // With a number of copies, a voter has a vote in some of the groups only.
+    let placement = endpoint.get::<PlacementReport>("/v1/placement").ok();
+    if wished == Wished::Voter && placement.is_some_and(|placement| placement.copies.is_some()) {
+        let has_joined = |member: &MemberStatus| member.node == node && member.role == "voter";
+        let is_done = status.members.iter().any(has_joined);
+        return (!is_done).then(|| format!("node {node} has not caught up with the cluster's group"));
+    }
+    left(&status, node, wished)
+}
+
+fn left(status: &NodeStatus, node: u64, wished: Wished) -> Option<String> {
+    let member = status.members.iter().find(|member| member.node == node);
+    let seat = |group: u32| member?.seats.iter().find(|seat| seat.group == group).map(|seat| seat.voter);
+    let not_yet = status.groups.iter().map(|group| group.group).filter(|group| match wished {
+        Wished::Voter => seat(*group) != Some(true),
+        Wished::NonVoter => seat(*group) != Some(false),
+        Wished::Gone => seat(*group).is_some(),
+    });
+    let groups: Vec<String> = not_yet.map(|group| group.to_string()).collect();
+    let what = match wished {
+        Wished::Voter => "has no vote in",
+        Wished::NonVoter => "is not, or still votes, in",
+        Wished::Gone => "is still in",
+    };
+    (!groups.is_empty()).then(|| format!("node {node} {what} group {}", groups.join(", ")))
+}
+
+fn list(asked: &Reading, output: Output) -> Result<(), Failure> {
+    let all: MembersReport = reading(asked)?.get("/v1/members")?;
+    print(output, &all, |out| {
+        all.members.iter().try_for_each(|member| write_member(out, member, &all.heard))?;
+        all.level
+            .as_ref()
+            .filter(|level| level.level < level.supported)
+            .map_or(Ok(()), |low| write_level(out, low))
+    })
+}
+
+fn raise_level(asked: &Steered, output: Output) -> Result<(), Failure> {
+    let body = LevelBody { timeout_millis: COMMIT_MILLIS };
+    let raised: LevelReport = steered(asked)?.post("/v1/level", &token(&asked.secret_file)?, &body)?;
+    print(output, &raised, |out| writeln!(out, "the cluster has level {}", raised.level))
+}
+
+/// Writes the level of the cluster, and the members that hold it back.
+pub(crate) fn write_level(out: &mut dyn Write, level: &ClusterLevel) -> io::Result<()> {
+    if level.level == level.supported && level.held_back_by.is_empty() {
+        return Ok(());
+    }
+    writeln!(out, "cluster level {}, this version supports {}", level.level, level.supported)?;
+    level.held_back_by.iter().try_for_each(|low| {
+        writeln!(out, "  it cannot rise before node {} is ready for it: {}", low.node, low.why)
+    })
+}
+
+fn write_member(out: &mut dyn Write, member: &MemberStatus, heard: &[HeardStatus]) -> io::Result<()> {
+    let (voting, seats) = (member.seats.iter().filter(|seat| seat.voter).count(), member.seats.len());
+    let role = if member.role.is_empty() { "first member" } else { &member.role };
+    let lost = heard.iter().find(|heard| heard.node == member.node && !heard.heard);
+    let lost = lost.map(|lost| format!("  has not answered for {} s", lost.seconds)).unwrap_or_default();
+    let line = format!(
+        "{}  {}  {role}, votes in {voting} of {seats} groups  {}{lost}",
+        member.node, member.address, member.incarnation
+    );
+    writeln!(out, "{}", line.trim_end())
+}
+
+#[cfg(test)]
+mod tests {
+    use ringway::engine::{GroupStatus, SeatStatus};
+
+    use super::*;
+
+    fn status(seats: &[(u32, bool)]) -> NodeStatus {
+        let group = |group| GroupStatus {
+            group,
+            role: "leader".to_owned(),
+            term: 1,
+            leader: Some(1),
+            voters: vec![1],
+            committed: 1,
+            applied: 1,
+            foreign_calls: 0,
+        };
+        let seats = seats.iter().map(|(group, voter)| SeatStatus {
+            group: *group,
+            voter: *voter,
+            installed: None,
+            way: None,
+        });
+        let member = MemberStatus {
+            node: 4,
+            address: String::new(),
+            incarnation: String::new(),
+            role: String::new(),
+            voter: false,
+            seats: seats.collect(),
+        };
+        NodeStatus {
+            node: 1,
+            ready: true,
+            groups: vec![group(0), group(1)],
+            members: vec![member],
+            ..NodeStatus::default()
+        }
+    }
+
+    #[test]
+    fn r2_a_change_is_waited_for_in_every_group() {
+        let left = |seats: &[(u32, bool)], wished| left(&status(seats), 4, wished);
+        assert!(left(&[(0, true)], Wished::Voter).is_some_and(|left| left.ends_with("group 1")));
+        assert!(left(&[(0, true), (1, false)], Wished::Voter).is_some());
+        assert_eq!(left(&[(0, true), (1, true)], Wished::Voter), None);
+        assert!(
+            left(&[(0, true), (1, false)], Wished::NonVoter).is_some_and(|left| left.ends_with("group 0"))
+        );
+        assert_eq!(left(&[(0, false), (1, false)], Wished::NonVoter), None);
+        assert!(left(&[(1, false)], Wished::Gone).is_some_and(|left| left.ends_with("group 1")));
+        assert_eq!(left(&[], Wished::Gone), None);
+    }
+}

@@ -1,0 +1,159 @@
+//! Removes nodes, and waits until other nodes have the files of a node that is removed or drained.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Args;
+use ringway::engine::CopyReport;
+use serde::Serialize;
+
+use crate::cli::client::args::Steered;
+use crate::cli::client::endpoint::{COMMIT_MILLIS, steered_within, token};
+use crate::cli::process::exit::Failure;
+use crate::cli::process::log;
+use crate::cli::process::output::{Output, print};
+use crate::daemon::{CopiesBody, MemberBody, RemovalReport};
+
+/// Time after which the node says what it waits for.
+const WAIT_MILLIS: u64 = 2_000;
+/// Time to wait for an answer. The node completes a question that it has begun, and the holders look at every file.
+const ANSWER_TIME: Duration = Duration::from_secs(900);
+
+/// `ringway cluster leave` and `ringway cluster remove-dead`.
+#[derive(Args, Debug)]
+pub(crate) struct Removal {
+    #[command(flatten)]
+    asked: Steered,
+    /// Do not wait for files that too few other nodes have, and list them.
+    #[arg(long)]
+    accept_loss: bool,
+    /// Do not ask.
+    #[arg(short, long)]
+    yes: bool,
+}
+
+/// Last text about what a command waits for.
+#[derive(Default)]
+struct Waiting(String);
+
+impl Waiting {
+    /// Shows the text if it has changed. The hint follows the first one.
+    fn show(&mut self, text: String, hint: &str) {
+        if text != self.0 {
+            log::say(&format!("waiting: {text}"));
+        }
+        if std::mem::replace(&mut self.0, text).is_empty() {
+            eprintln!("`--accept-loss` goes on without waiting. {hint}");
+        }
+    }
+}
+
+/// Removes a node as soon as its copies may go. Returns no report if an older node answers.
+pub(super) fn remove_member(
+    asked: &Steered,
+    node: u64,
+    accept_loss: bool,
+) -> Result<Option<CopyReport>, Failure> {
+    let (endpoint, token) = (steered_within(asked, ANSWER_TIME)?, token(&asked.secret_file)?);
+    let (mut waiting, mut expect_answer) = (Waiting::default(), false);
+    loop {
+        let (timeout_millis, wait_millis) = (COMMIT_MILLIS, Some(WAIT_MILLIS));
+        let body = MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis };
+        match endpoint.post::<RemovalReport>("/v1/members", &token, &body) {
+            Err(trouble) if trouble.is_locked() => {
+                // A node that falls silent during the wait is not taken for dead: its files were needed a moment ago.
+                expect_answer = true;
+                let hint = "If you interrupt this command, repeat it later, or cancel the removal with `ringway \
+                            drain --undo` on that node.";
+                waiting.show(Failure::from(trouble).message, hint);
+            }
+            Err(trouble) if trouble.is_hindered() => {
+                waiting.show(Failure::from(trouble).message, "Nothing has changed yet.");
+            }
+            done => return Ok(done?.copies),
+        }
+    }
+}
+
+/// Waits until every file of the node has a good copy elsewhere. Returns no report if the node is an older one.
+pub(super) fn wait_for_copies(asked: &Steered, accept_loss: bool) -> Result<Option<CopyReport>, Failure> {
+    let (endpoint, token) = (steered_within(asked, ANSWER_TIME)?, token(&asked.secret_file)?);
+    let body = CopiesBody { timeout_millis: if accept_loss { 0 } else { WAIT_MILLIS } };
+    let mut waiting = Waiting::default();
+    loop {
+        let report = match endpoint.post::<RemovalReport>("/v1/copies", &token, &body) {
+            Err(trouble) if trouble.is_unknown() => {
+                eprintln!("warning: the node's version cannot tell whether other nodes have its files");
+                None
+            }
+            done => done?.copies,
+        };
+        match report {
+            Some(report) if !report.is_safe() && !accept_loss => {
+                waiting.show(report.to_string(), "The node stays drained if you interrupt this command.");
+            }
+            report => return Ok(report),
+        }
+    }
+}
+
+/// Writes what a command has not waited for.
+pub(super) fn write_losses(out: &mut dyn Write, report: &CopyReport) -> io::Result<()> {
+    if report.moving > 0 {
+        writeln!(out, "accepted: {} of the node's shards had not moved to other nodes", report.moving)?;
+    }
+    report.waits.iter().try_for_each(|wait| writeln!(out, "accepted: {wait}"))?;
+    let lists =
+        [("accepted", &report.at_risk, report.more_at_risk), ("lost", &report.lost, report.more_lost)];
+    for (label, files, more) in lists {
+        files.iter().try_for_each(|file| writeln!(out, "{label}: {file}"))?;
+        if more > 0 {
+            writeln!(out, "{label}: {more} more files")?;
+        }
+    }
+    if !report.exact {
+        writeln!(
+            out,
+            "note: below level 9 of the cluster, files are judged by announcements, and named only in the shards of \
+             the node that was asked"
+        )?;
+    }
+    Ok(())
+}
+
+#[derive(Serialize)]
+struct Removed {
+    removed: Vec<u64>,
+    copies: Vec<CopyReport>,
+}
+
+pub(super) fn remove(
+    asked: &Steered,
+    nodes: &[u64],
+    accept_loss: bool,
+    output: Output,
+) -> Result<(), Failure> {
+    let (mut done, mut failure) = (Removed { removed: Vec::new(), copies: Vec::new() }, None);
+    for node in nodes {
+        match remove_member(asked, *node, accept_loss) {
+            Ok(report) => {
+                done.removed.push(*node);
+                done.copies.extend(report);
+            }
+            Err(error) if done.removed.is_empty() => return Err(error),
+            // The files that were lost with the nodes before this one are still named.
+            Err(error) => {
+                failure = Some(error);
+                break;
+            }
+        }
+    }
+    print(output, &done, |out| {
+        if nodes.is_empty() {
+            return writeln!(out, "no member is dead");
+        }
+        done.removed.iter().try_for_each(|node| writeln!(out, "node {node} was removed from the cluster"))?;
+        done.copies.iter().try_for_each(|report| write_losses(out, report))
+    })?;
+    failure.map_or(Ok(()), Err)
+}

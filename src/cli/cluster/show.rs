@@ -1,0 +1,212 @@
+//! Table of `ringway cluster`, and the verdict below it. `--check` prints the verdict alone.
+
+use std::io::{self, IsTerminal, Write};
+use std::thread;
+use std::time::Duration;
+
+use ringway::engine::{
+    ClusterMember, ClusterReport, LeaseStatus, NodeStatus, PlacedReplica, PlacedShard, PlacementReport,
+};
+
+use crate::cli::client::args::Reading;
+use crate::cli::client::endpoint::{Endpoint, Trouble, reading};
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::log;
+use crate::cli::process::output::{Output, bytes, print};
+use crate::daemon::overview::{Grade, NodeRow, Overview, Verdict, numbers};
+
+/// Interval between two looks with `--watch`.
+const WATCH_INTERVAL: Duration = Duration::from_secs(1);
+/// Clears the terminal and moves to its first line.
+const CLEAR: &str = "\x1b[2J\x1b[H";
+
+/// Headings of the table.
+const HEADINGS: [&str; 9] =
+    ["node", "address", "state", "duty", "lease", "leads shards", "lag", "disk free", "version"];
+
+/// Prints the verdict, and fails unless the cluster is healthy.
+pub(super) fn check(node: &Reading, output: Output) -> Result<(), Failure> {
+    let overview = overview(&reading(node)?)?;
+    print(output, &overview, |out| write_verdict(out, &overview))?;
+    match overview.verdict.state {
+        Grade::Healthy => Ok(()),
+        state @ (Grade::Degraded | Grade::Critical) => {
+            Err(Failure::new(Exit::NotReady, format!("the cluster is {state}")))
+        }
+    }
+}
+
+/// Returns a node's overview. If the node has an older version, this program judges its reports.
+fn overview(endpoint: &Endpoint) -> Result<Overview, Trouble> {
+    match endpoint.get("/v1/overview") {
+        Err(trouble) if trouble.is_unknown() => {}
+        answer => return answer,
+    }
+    let cluster = endpoint.get("/v1/cluster")?;
+    let placement = match endpoint.get("/v1/placement") {
+        Err(trouble) if trouble.is_unknown() => on_all_members(&endpoint.status()?, &cluster),
+        answer => answer?,
+    };
+    Ok(Overview::without_figures(cluster, &placement))
+}
+
+/// Returns the placement of a version in which every member holds every shard.
+fn on_all_members(status: &NodeStatus, cluster: &ClusterReport) -> PlacementReport {
+    let (mut placement, mut placed) = (PlacementReport::default(), PlacedShard::default());
+    for member in &cluster.members {
+        let mut replica = PlacedReplica::default();
+        (replica.node, replica.state) = (member.node, "present".to_owned());
+        placed.replicas.push(replica);
+    }
+    for shard in &status.shards {
+        placed.shard = shard.shard;
+        placement.shards.push(placed.clone());
+    }
+    placement
+}
+
+/// Writes the verdict with its problems, notes and warnings.
+fn write_verdict(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
+    let Verdict { state, summary, problems, notes } = &overview.verdict;
+    writeln!(out, "{state}: {summary}")?;
+    for (label, findings) in [("problem", problems), ("note", notes)] {
+        for finding in findings {
+            let place = match finding.nodes.as_slice() {
+                [] => String::new(),
+                [node] => format!(" on node {node}"),
+                nodes => format!(" on nodes {}", numbers(nodes.iter().copied())),
+            };
+            let between = if finding.remedy.is_empty() { "" } else { "; " };
+            writeln!(out, "{label}{place}: {}{between}{}", finding.message, finding.remedy)?;
+        }
+    }
+    overview.cluster.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))
+}
+
+pub(super) fn table(node: &Reading, output: Output, watch: bool) -> Result<(), Failure> {
+    let clears = watch && output == Output::Text && io::stdout().is_terminal();
+    loop {
+        let endpoint = reading(node)?;
+        let printed = match output {
+            Output::Json => {
+                endpoint.get("/v1/cluster").map(|report: ClusterReport| print(output, &report, |_| Ok(())))
+            }
+            Output::Text => overview(&endpoint).map(|overview| {
+                print(output, &overview, |out| {
+                    if clears {
+                        out.write_all(CLEAR.as_bytes())?;
+                    }
+                    write_overview(out, &overview)
+                })
+            }),
+        };
+        match printed {
+            // The node may be starting again.
+            Err(error) if watch => log::say(&Failure::from(error).message),
+            printed => printed??,
+        }
+        if !watch {
+            return Ok(());
+        }
+        thread::sleep(WATCH_INTERVAL);
+    }
+}
+
+fn write_overview(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
+    let report = &overview.cluster;
+    let leader = report.leader.map_or("none".to_owned(), |leader| leader.to_string());
+    writeln!(out, "cluster {}, level {}, leader {leader}", report.cluster, report.level)?;
+    let members =
+        report.members.iter().zip(&overview.nodes).map(|(member, node)| row(overview, member, node));
+    let rows: Vec<[String; 9]> = std::iter::once(HEADINGS.map(str::to_owned)).chain(members).collect();
+    for row in &rows {
+        let mut line = String::new();
+        for (column, cell) in row.iter().enumerate() {
+            let width = rows.iter().map(|row| row[column].chars().count()).max().unwrap_or(0);
+            line.push_str(&format!("{cell:width$}  "));
+        }
+        writeln!(out, "{}", line.trim_end())?;
+    }
+    report.leases.iter().filter(|lease| lease.mode != "off").try_for_each(|lease| write_lease(out, lease))?;
+    write_shard_leases(out, &report.shard_leases)?;
+    write_verdict(out, overview)
+}
+
+fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 9] {
+    let none = || "-".to_owned();
+    let mut leases: Vec<&str> = Vec::new();
+    leases.extend(Some(member.writer.as_str()).filter(|writer| !writer.is_empty()));
+    leases.extend(member.is_compactor.then_some("compactor"));
+    let leads = overview.shards.iter().filter(|shard| shard.leader == Some(member.node));
+    let leads = numbers(leads.map(|shard| u64::from(shard.shard))).replace(", ", ",");
+    // The time is that of the member's health, so it says nothing about a drain. A leader has none for itself.
+    let state = match node.state.as_str() {
+        "healthy" | "unhealthy" | "dead" | "unknown" if member.state_seconds > 0 => {
+            format!("{} {}", node.state, age(member.state_seconds))
+        }
+        _ => node.state.clone(),
+    };
+    [
+        member.node.to_string(),
+        member.address.clone(),
+        state,
+        member.duty.clone(),
+        if leases.is_empty() { none() } else { leases.join(",") },
+        if leads.is_empty() { none() } else { leads },
+        member.lag.map_or_else(none, |lag| lag.to_string()),
+        member.disk_free.map_or_else(none, bytes),
+        member.version.clone().unwrap_or_else(none),
+    ]
+}
+
+/// Returns a time in the largest unit that fits.
+fn age(seconds: u64) -> String {
+    match seconds {
+        0..120 => format!("{seconds}s"),
+        120..7200 => format!("{}m", seconds / 60),
+        7200..172_800 => format!("{}h", seconds / 3600),
+        _ => format!("{}d", seconds / 86_400),
+    }
+}
+
+fn write_lease(out: &mut dyn Write, lease: &LeaseStatus) -> io::Result<()> {
+    let holder = lease.holder.map_or("no node".to_owned(), |holder| format!("node {holder}"));
+    write!(out, "{} lease ({}): {holder}, epoch {}", lease.lease, lease.mode, lease.epoch)?;
+    match lease.successor {
+        Some(successor) => writeln!(out, ", to be handed over to node {successor}"),
+        None => writeln!(out),
+    }
+}
+
+/// Writes one line for all shards with the same holder, or with the same reason for having none.
+fn write_shard_leases(out: &mut dyn Write, leases: &[LeaseStatus]) -> io::Result<()> {
+    let mut lines: Vec<(&str, String, Vec<String>)> = Vec::new();
+    for status in leases {
+        let shard = status.shard.unwrap_or_default();
+        let state = match (&status.vacancy, status.holder) {
+            (None, Some(holder)) => format!("node {holder} ({})", status.mode),
+            (why, _) => format!("none, because {}", why.as_deref().unwrap_or("no node holds the lease")),
+        };
+        match lines.iter_mut().find(|line| line.0 == status.lease && line.1 == state) {
+            Some(line) => line.2.push(shard.to_string()),
+            None => lines.push((&status.lease, state, vec![shard.to_string()])),
+        }
+    }
+    lines.iter().try_for_each(|(lease, state, shards)| {
+        let plural = if shards.len() == 1 { "" } else { "s" };
+        writeln!(out, "{lease} of shard{plural} {}: {state}", shards.join(","))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_time_has_the_unit_that_people_would_choose() {
+        let cases = [(0, "0s"), (119, "119s"), (120, "2m"), (7199, "119m"), (7200, "2h"), (172_800, "2d")];
+        for (seconds, text) in cases {
+            assert_eq!(age(seconds), text);
+        }
+    }
+}

@@ -1,0 +1,294 @@
+//! Entry point of the command line: parses the arguments, runs the command, and returns the exit code.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+use clap::{CommandFactory, Parser, Subcommand};
+
+use super::access::{certs, secret, token};
+use super::client::endpoint::Done;
+use super::cluster::{self, drain, duties, members};
+use super::copy::{digest, pull, serve};
+use super::files::{change, cuts, deletions, fetch, follow, repair, runner, segments, sync, trash};
+use super::node::{config, doctor, join, lifecycle, reload, status, support};
+use super::offline::{adopt, recover, rejoin, seal, verify};
+use super::process::exit::Failure;
+use super::process::output::{Output, print, write};
+use super::process::stop::{
+    end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_stray_signals,
+};
+use super::process::{log, open_files};
+use super::{backup, up};
+
+/// Replicates the immutable files of storage engines to several hosts, verified by SHA-256.
+#[derive(Parser, Debug)]
+#[command(name = "ringway", version, propagate_version = true, max_term_width = 100)]
+#[command(
+    after_help = "Exit codes: 0 done, 1 failed, 2 usage, 3 configuration, secret or root, 4 authentication, \
+5 disk full, 6 no leader or not reachable, 7 damage found, 8 not ready or not healthy, 9 incomplete, \
+130 interrupted."
+)]
+pub(crate) struct Cli {
+    /// Command to run.
+    #[command(subcommand)]
+    pub(crate) command: Command,
+    /// Format of standard output.
+    #[arg(short, long, global = true, value_enum, default_value_t)]
+    pub(crate) output: Output,
+    /// Log more (-v information, -vv debugging).
+    #[arg(short, long, global = true, action = clap::ArgAction::Count)]
+    pub(crate) verbose: u8,
+    /// Log errors only, without progress.
+    #[arg(short, long, global = true, conflicts_with = "verbose")]
+    pub(crate) quiet: bool,
+}
+
+/// The commands.
+#[derive(Subcommand, Debug)]
+pub(crate) enum Command {
+    /// Run a local test cluster, each node in its own process.
+    Up(up::Up),
+    /// Run one node of a cluster.
+    Node(lifecycle::Node),
+    /// Make a new node from a join token, run it, and add it to the cluster.
+    Join(join::Join),
+    /// Run a storage engine while the node on this host has the writer lease of its directory.
+    ///
+    /// Start the command on every node whose `[register.N]` has `engine` or `markers`. The engine finds the directory
+    /// in RINGWAY_DIRECTORY. When it ends, the command waits for a last cut and exits with the engine's code.
+    Run(runner::Run),
+    /// Wait for the cuts of an engine's directory.
+    Cuts {
+        /// Command to run.
+        #[command(subcommand)]
+        command: cuts::CutsCommand,
+    },
+    /// Write the configuration files of a new cluster, or check one.
+    Config {
+        /// Command to run.
+        #[command(subcommand)]
+        command: config::ConfigCommand,
+    },
+    /// Serve a directory to `ringway pull`.
+    Serve(serve::Serve),
+    /// Copy a directory from `ringway serve`. A repeated pull fetches only what changed.
+    Pull(pull::Pull),
+    /// Print digests of files.
+    Digest(digest::Digest),
+    /// Check what this host offers a node, and print what to change.
+    Doctor(doctor::Doctor),
+    /// Show the state of a running node.
+    Status(status::Status),
+    /// List the members of the cluster, or change them.
+    Members(members::Members),
+    /// Show the whole cluster from any node: members, duties, leaders, lag, disks and versions.
+    Cluster(cluster::Cluster),
+    /// List the segments of a shard.
+    Segments(segments::Segments),
+    /// Write the content of a segment to standard output or to a file. Every byte is verified.
+    Fetch(fetch::Fetch),
+    /// Write a growing file as it grows, from any node. An interrupted command goes on where it was.
+    Follow(follow::Follow),
+    /// Register complete files in a shard's directory, so that every replica gets them.
+    Register(change::Register),
+    /// Delete registered files on every replica. The node that registered a file leaves it to its engine.
+    Delete(change::Delete),
+    /// Replace segments by their compaction: register the new files and delete the old ones in one step.
+    Compact(change::Compact),
+    /// Wait until a node is up to date.
+    ///
+    /// The command returns when the node has every segment that was committed when the command began. Writes can go on
+    /// meanwhile.
+    Sync(sync::Sync),
+    /// Make another member the leader of a group. Ask the present leader.
+    TransferLeader(duties::TransferLeader),
+    /// Read segments of a running node again from its disk, and repair the damaged ones.
+    ///
+    /// A node does so by itself, every 14 days for each segment unless it is configured otherwise. The chunks that
+    /// differ come from the other replicas.
+    Scrub(repair::Scrub),
+    /// Decide about a registered file that somebody has changed.
+    ///
+    /// `ringway status` names such files.
+    Repair(repair::Repair),
+    /// Decide about a mass deletion in a watched directory.
+    ///
+    /// If more than half of the bytes of a directory with `[register.N]` vanish, no node deletes them until this
+    /// command confirms it. Ask the node that watches the directory.
+    Deletions(deletions::Deletions),
+    /// Read every segment of a node again and compare it with its digest.
+    ///
+    /// The command lists damaged files, exits with 1 if there are any, and changes nothing. To repair them, start the
+    /// node and run `ringway scrub`. For a directory that `ringway pull` filled, compare `ringway digest` of both ends.
+    Verify {
+        /// Root of a node, or a directory of roots such as `ringway up` makes.
+        #[arg(long)]
+        root: PathBuf,
+    },
+    /// Prepare a node for maintenance: other nodes get its leases and the groups that it leads.
+    Drain(drain::Drain),
+    /// Collect the status, the log and the metrics of a node for a person who helps from afar, without secrets.
+    Support(support::Support),
+    /// Back a running cluster up as plain files, and restore it.
+    Backup(backup::Backup),
+    /// List and restore the files that nodes have deleted or replaced.
+    ///
+    /// Each node keeps such files for a day and up to a tenth of its disk, unless it is configured otherwise.
+    Trash(trash::Trash),
+    /// Turn the copy of a node's root into the root of a new node.
+    ///
+    /// The copy may come from a volume's clone or a backup; no node may run on it. The command removes the logs, votes
+    /// and membership of the original and keeps the segments, which are read and verified. Then start the node and run
+    /// `ringway members add`.
+    Adopt(adopt::Adopt),
+    /// Let the cluster go on from this stopped node after a majority was lost for good.
+    Recover(recover::Recover),
+    /// Seal the root of a stopped node, to move it to another disk or host.
+    ///
+    /// The node no longer starts on the original. Copy it with `cp -a` or `rsync -aH`, then run `ringway take` with the
+    /// configuration of the copy. The node keeps its votes and fetches nothing again.
+    Seal(seal::Seal),
+    /// Unseal the copy of a moved root, so that its node starts there.
+    Take(seal::Take),
+    /// Replace the damaged log or snapshot of a node by its peers'.
+    ///
+    /// The command moves the damaged files aside; the next start fetches the log, but not the segments that the disk
+    /// has. The node stays a member and votes again when it has caught up. The other members need a majority without
+    /// this node, so this does not work in a cluster of two. For a shard that it cannot open, the node may keep
+    /// running.
+    Rejoin(rejoin::Rejoin),
+    /// Make an authority and the certificates of nodes, and renew those that end soon.
+    ///
+    /// The directory has one file for each node, with the certificate and its private key. Copy the file to its node,
+    /// and `authority.pem` to all of them. A running node takes up a new file by itself.
+    Certs(certs::Certs),
+    /// Print a token for admin endpoints that ends, or that permits only to read.
+    Token(token::Token),
+    /// Let a running node read its configuration again, as SIGHUP does.
+    ///
+    /// Secrets, certificates, time limits, rates and the log change at once. The command names every other key that was
+    /// changed and needs a restart.
+    Reload(reload::Reload),
+    /// Create secrets.
+    Secret {
+        /// Command to run.
+        #[command(subcommand)]
+        command: secret::SecretCommand,
+    },
+    /// Print a completion script for a shell.
+    Completions {
+        /// Shell.
+        shell: clap_complete::Shell,
+    },
+    /// Write the manual pages of all commands to a directory.
+    Man {
+        /// Directory to fill; created if missing.
+        dir: PathBuf,
+    },
+}
+
+pub(crate) fn main() -> ExitCode {
+    let cli = Cli::parse();
+    let prepared = prepare_process(&cli.command);
+    log::start(cli.verbose, cli.quiet);
+    match prepared.and_then(|()| run(cli)) {
+        Ok(()) => {
+            log::finish(None);
+            ExitCode::SUCCESS
+        }
+        Err(Failure { exit, message }) => {
+            log::finish(Some(&format!("ringway: {}", open_files::explain(message))));
+            exit.into()
+        }
+    }
+}
+
+/// Sets the handling of signals, the way of the log, and the limit of open files.
+fn prepare_process(command: &Command) -> Result<(), Failure> {
+    let reloads = matches!(command, Command::Node(_) | Command::Join(_));
+    let serves = reloads || matches!(command, Command::Up(_) | Command::Serve(_) | Command::Run(_));
+    // These commands look at the flag themselves, so that they can stop cleanly.
+    if serves || matches!(command, Command::Pull(_)) {
+        stop_signal()?;
+        if reloads { reload_signal().map(drop) } else { stop_on_hang_up() }?;
+    } else {
+        end_on_signal()?;
+    }
+    if serves {
+        survive_stray_signals()?;
+        log::detach()?;
+    }
+    // The engine of `run` would inherit the limit, and may not expect a high one.
+    if !matches!(command, Command::Run(_)) {
+        ringway::engine::raise_open_files();
+    }
+    Ok(())
+}
+
+fn run(cli: Cli) -> Result<(), Failure> {
+    let Cli { command, output, verbose, quiet } = cli;
+    let is_raw = matches!(
+        command,
+        Command::Fetch(_) | Command::Follow(_) | Command::Run(_) | Command::Completions { .. }
+    );
+    if is_raw && output == Output::Json {
+        tracing::warn!("--output has no effect on this command");
+    }
+    match command {
+        Command::Up(asked) => up::run(&asked, output, up::Verbosity { verbose, quiet }),
+        Command::Node(asked) => lifecycle::run(&asked, output),
+        Command::Join(asked) => join::run(&asked, output),
+        Command::Config { command: config::ConfigCommand::Check { config } } => {
+            config::check(&config, output)
+        }
+        Command::Config { command: config::ConfigCommand::Init(asked) } => config::init(&asked, output),
+        Command::Run(asked) => runner::run(&asked, quiet),
+        Command::Cuts { command: cuts::CutsCommand::Wait(of) } => cuts::run(&of, output),
+        Command::Serve(asked) => serve::run(asked, output, quiet),
+        Command::Pull(asked) => pull::run(asked, output, quiet),
+        Command::Digest(asked) => digest::run(&asked, output),
+        Command::Doctor(asked) => doctor::run(&asked, output),
+        Command::Status(asked) => status::run(&asked, output, cli.verbose > 0),
+        Command::Members(asked) => members::run(asked, output),
+        Command::Cluster(asked) => cluster::run(asked, output),
+        Command::Compact(asked) => change::compact(&asked, output),
+        Command::Fetch(asked) => fetch::run(&asked),
+        Command::Follow(asked) => follow::run(&asked),
+        Command::Segments(asked) => segments::run(&asked, output),
+        Command::Register(asked) => change::register(&asked, output),
+        Command::Delete(asked) => change::delete(&asked, output),
+        Command::Sync(asked) => sync::run(&asked, output, quiet),
+        Command::TransferLeader(asked) => duties::transfer_leader(&asked, output),
+        Command::Scrub(asked) => repair::scrub(&asked, output, quiet),
+        Command::Repair(asked) => repair::repair(asked, output),
+        Command::Deletions(asked) => deletions::run(&asked, output),
+        Command::Verify { root } => verify::run(&root, output, quiet),
+        Command::Drain(asked) => drain::run(&asked, output),
+        Command::Support(asked) => support::run(&asked, output),
+        Command::Backup(asked) => backup::run(asked, output, quiet),
+        Command::Trash(asked) => trash::run(asked, output),
+        Command::Adopt(asked) => adopt::run(&asked, output),
+        Command::Recover(asked) => recover::run(&asked, output),
+        Command::Seal(asked) => seal::seal_original(&asked, output),
+        Command::Take(asked) => seal::take_copy(&asked, output),
+        Command::Rejoin(asked) => rejoin::run(&asked, output),
+        Command::Certs(asked) => certs::run(&asked, output),
+        Command::Token(asked) => token::make_token(&asked, output),
+        Command::Reload(asked) => reload::run(&asked, output),
+        Command::Secret { command: secret::SecretCommand::New { file } } => secret::run(&file, output),
+        Command::Completions { shell } => {
+            let mut script = Vec::new();
+            clap_complete::generate(shell, &mut Cli::command(), "ringway", &mut script);
+            write(|out| out.write_all(&script))
+        }
+        Command::Man { dir } => write_manual(&dir, output),
+    }
+}
+
+fn write_manual(dir: &Path, output: Output) -> Result<(), Failure> {
+    fs::create_dir_all(dir)
+        .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
+        .map_err(|error| Failure::from(error).at(dir.display()))?;
+    print(output, &Done {}, |out| writeln!(out, "created manual pages: {}", dir.display()))
+}

@@ -1,0 +1,198 @@
+//! `ringway register`, `ringway delete` and `ringway compact`: change the manifest of a shard.
+
+use std::time::Duration;
+
+use clap::{Args, ValueEnum};
+use serde::Serialize;
+
+use crate::cli::client::args::{OfShard, Steered, Within};
+use crate::cli::client::endpoint::{ANSWER_TIME, ASK_TIMEOUT, PAGE, steered, steered_within, token};
+use crate::cli::process::confirm::confirm;
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, count, print};
+use crate::daemon::{ChangeBody, ChangeReport, CompactBody, SegmentRow};
+
+/// When a change counts as done.
+#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
+pub(crate) enum Level {
+    /// The entry is committed.
+    #[default]
+    Committed,
+    /// The files are on a majority of the replicas.
+    Quorum,
+    /// The files are on every replica.
+    All,
+}
+
+/// `ringway register`.
+#[derive(Args, Debug)]
+pub(crate) struct Register {
+    #[command(flatten)]
+    pub(crate) node: Steered,
+    #[command(flatten)]
+    pub(crate) shard: OfShard,
+    #[command(flatten)]
+    pub(crate) within: Within,
+    /// When the command succeeds.
+    #[arg(long, value_enum, default_value_t)]
+    pub(crate) durability: Level,
+    /// Replace the content of paths that are registered already.
+    #[arg(long)]
+    pub(crate) update: bool,
+    /// Paths relative to the shard's directory.
+    #[arg(required = true)]
+    pub(crate) paths: Vec<String>,
+}
+
+/// `ringway delete`.
+#[derive(Args, Debug)]
+pub(crate) struct Delete {
+    #[command(flatten)]
+    node: Steered,
+    #[command(flatten)]
+    shard: OfShard,
+    #[command(flatten)]
+    within: Within,
+    /// Reason for events and logs.
+    #[arg(long, default_value = "operator")]
+    reason: String,
+    /// Fail and delete nothing if a path is not registered.
+    #[arg(long)]
+    strict: bool,
+    /// List the registered paths, and delete nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask.
+    #[arg(short, long)]
+    yes: bool,
+    /// Paths relative to the shard's directory.
+    #[arg(required = true)]
+    paths: Vec<String>,
+}
+
+/// `ringway compact`.
+#[derive(Args, Debug)]
+pub(crate) struct Compact {
+    #[command(flatten)]
+    node: Steered,
+    #[command(flatten)]
+    shard: OfShard,
+    #[command(flatten)]
+    within: Within,
+    /// Name of the compaction job. The reason of the deletions has it.
+    #[arg(long)]
+    job: String,
+    /// Path of a segment that the new files replace. Can be repeated.
+    #[arg(long, required = true)]
+    source: Vec<String>,
+    /// Paths of the new files, relative to the shard's directory.
+    paths: Vec<String>,
+}
+
+pub(crate) fn register(asked: &Register, output: Output) -> Result<(), Failure> {
+    let durability = match asked.durability {
+        Level::Committed => "committed",
+        Level::Quorum => "quorum",
+        Level::All => "all",
+    };
+    let body = ChangeBody {
+        shard: asked.shard.id,
+        kind: if asked.update { "update" } else { "register" }.to_owned(),
+        paths: asked.paths.clone(),
+        reason: String::new(),
+        durability: durability.to_owned(),
+        timeout_millis: asked.within.millis(),
+        strict: false,
+        facts: Vec::new(),
+    };
+    let report = change(&asked.node, &body)?;
+    print(output, &report, |out| {
+        let ChangeReport { index, landed, replicas, .. } = report;
+        let files = count(asked.paths.len() as u64, "file");
+        let rest = if landed < replicas { "; the others fetch them" } else { "" };
+        writeln!(out, "registered {files} (log entry {index}); copied to {landed} of {replicas} nodes{rest}")
+    })?;
+    match report.reached {
+        true => Ok(()),
+        false => Err(Failure::failed(
+            "registered, but fewer nodes than asked have the files by now; copying goes on",
+        )),
+    }
+}
+
+pub(crate) fn delete(asked: &Delete, output: Output) -> Result<(), Failure> {
+    if asked.dry_run {
+        return would_delete(asked, output);
+    }
+    let what = count(asked.paths.len() as u64, "path");
+    confirm(
+        &format!("Delete {what} of shard {} from the manifest and the replicas?", asked.shard.id),
+        asked.yes,
+    )?;
+    let body = ChangeBody {
+        shard: asked.shard.id,
+        kind: "delete".to_owned(),
+        paths: asked.paths.clone(),
+        reason: asked.reason.clone(),
+        durability: "committed".to_owned(),
+        timeout_millis: asked.within.millis(),
+        strict: asked.strict,
+        facts: Vec::new(),
+    };
+    let report = change(&asked.node, &body)?;
+    print(output, &report, |out| {
+        let deleted = count((asked.paths.len() - report.absent.len()) as u64, "path");
+        writeln!(out, "deleted {deleted} (log entry {})", report.index)?;
+        report.absent.iter().try_for_each(|path| writeln!(out, "not registered: {path}"))
+    })
+}
+
+/// Lists the segments that a deletion would remove.
+fn would_delete(asked: &Delete, output: Output) -> Result<(), Failure> {
+    let (endpoint, mut found) = (steered(&asked.node)?, AllSegments { segments: Vec::new() });
+    let mut after = None;
+    loop {
+        let page = endpoint.segments(asked.shard.id, after.as_deref(), PAGE)?;
+        let is_asked = |row: &SegmentRow| {
+            asked.paths.iter().any(|path| path.trim_start_matches("./") == row.segment.path)
+        };
+        found.segments.extend(page.segments.into_iter().filter(is_asked));
+        after = page.next;
+        if after.is_none() {
+            break;
+        }
+    }
+    print(output, &found, |out| {
+        found.segments.iter().try_for_each(|row| writeln!(out, "would delete {}", row.segment.path))?;
+        let absent = asked.paths.len().saturating_sub(found.segments.len());
+        if absent > 0 { writeln!(out, "not registered: {}", count(absent as u64, "path")) } else { Ok(()) }
+    })
+}
+
+fn change(node: &Steered, body: &ChangeBody) -> Result<ChangeReport, Failure> {
+    let timeout = ASK_TIMEOUT + Duration::from_millis(body.timeout_millis);
+    Ok(steered_within(node, timeout)?.change(&token(&node.secret_file)?, body)?)
+}
+
+#[derive(Serialize)]
+pub(super) struct AllSegments {
+    pub(super) segments: Vec<SegmentRow>,
+}
+
+/// Replaces segments by their compaction.
+pub(crate) fn compact(asked: &Compact, output: Output) -> Result<(), Failure> {
+    let body = CompactBody {
+        shard: asked.shard.id,
+        job: asked.job.clone(),
+        outputs: asked.paths.clone(),
+        sources: asked.source.clone(),
+        timeout_millis: asked.within.millis(),
+    };
+    let within = Duration::from_millis(asked.within.millis()) + ANSWER_TIME;
+    let endpoint = steered_within(&asked.node, within)?;
+    let report: ChangeReport = endpoint.post("/v1/compact", &token(&asked.node.secret_file)?, &body)?;
+    print(output, &report, |out| {
+        let (new, old) = (asked.paths.len() as u64, asked.source.len() as u64);
+        writeln!(out, "{} replaced by {}", count(old, "segment"), count(new, "segment"))
+    })
+}

@@ -1,0 +1,54 @@
+//! `ringway cuts`, and the cuts in the text of `ringway status`.
+
+use std::io::{self, Write};
+use std::time::Duration;
+
+use clap::Subcommand;
+
+use crate::cli::client::args::WatchedShard;
+use crate::cli::client::endpoint::{ANSWER_TIME, steered_within, token};
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, print};
+use crate::daemon::cuts::requests::{ShardCuts, WaitBody, WaitReport};
+
+/// `ringway cuts`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum CutsCommand {
+    /// Wait until a majority has everything that the engine has committed. Ask the engine's node.
+    Wait(WatchedShard),
+}
+
+/// Runs `ringway cuts wait`.
+pub(crate) fn run(of: &WatchedShard, output: Output) -> Result<(), Failure> {
+    let (shard, report) = (of.shard.id, wait(of)?);
+    print(output, &report, |out| match report.cut {
+        Some(cut) => writeln!(out, "shard {shard}: a majority has every commit, in cut {cut}"),
+        None => writeln!(out, "shard {shard}: the engine has committed nothing"),
+    })
+}
+
+/// Waits until a majority has everything that the engine has committed.
+pub(super) fn wait(of: &WatchedShard) -> Result<WaitReport, Failure> {
+    let body = WaitBody { shard: of.shard.id, timeout_millis: of.within.millis() };
+    let endpoint = steered_within(&of.node, Duration::from_millis(body.timeout_millis) + ANSWER_TIME)?;
+    Ok(endpoint.post("/v1/cuts/wait", &token(&of.node.secret_file)?, &body)?)
+}
+
+/// Writes the state of a shard's cuts, if it has any.
+pub(crate) fn write_cuts(out: &mut dyn Write, all: &[ShardCuts], shard: u32) -> io::Result<()> {
+    let Some(cuts) = all.iter().find(|cuts| cuts.shard == shard) else { return Ok(()) };
+    let seconds = |millis| format!("{:.1} s", Duration::from_millis(millis).as_secs_f64());
+    match (cuts.last, cuts.last_node, cuts.last_age_millis) {
+        (Some(cut), Some(node), Some(age)) => {
+            write!(out, "  last cut {cut}, by node {node}, {} ago", seconds(age))?
+        }
+        _ => write!(out, "  no cut yet")?,
+    }
+    match (cuts.is_writer, cuts.landed) {
+        (true, _) => writeln!(out, "; this node makes the cuts")?,
+        (false, Some(cut)) => writeln!(out, "; the directory has cut {cut}")?,
+        (false, None) => writeln!(out, "; the directory has none")?,
+    }
+    let uncut = |age| writeln!(out, "  the commits of the last {} are in no cut", seconds(age));
+    cuts.uncut_age_millis.map_or(Ok(()), uncut)
+}

@@ -1,0 +1,129 @@
+//! `ringway fetch`: writes the content of one segment, or its end from an offset, to a file or to standard output.
+
+use std::fs::{File, OpenOptions};
+use std::io::{self, Write};
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use ringway::engine::SegmentChunks;
+use ringway::ids::Digest;
+
+use crate::cli::client::args::{OfShard, Steered};
+use crate::cli::client::endpoint::{Endpoint, again, steered, token};
+use crate::cli::process::exit::{Exit, Failure};
+use crate::daemon::units::Unit;
+use crate::daemon::{ChunksBody, ChunksReport, ContentBody};
+
+/// Number of attempts at a chunk that arrives damaged.
+const CHUNK_ATTEMPTS: u32 = 5;
+
+/// `ringway fetch`.
+#[derive(Args, Debug)]
+pub(crate) struct Fetch {
+    #[command(flatten)]
+    node: Steered,
+    #[command(flatten)]
+    shard: OfShard,
+    /// Path of the segment.
+    path: String,
+    /// Number of bytes to leave out at the beginning.
+    /// Also with a unit, as in 10MiB.
+    #[arg(long, value_name = "BYTES", default_value_t = 0)]
+    #[arg(value_parser = Unit::Bytes.flag(0..=u64::MAX))]
+    from: u64,
+    /// File to write. With `--from`, the rest is appended to it. Without this option, the content goes to standard
+    /// output.
+    #[arg(long)]
+    to: Option<PathBuf>,
+}
+
+pub(crate) fn run(asked: &Fetch) -> Result<(), Failure> {
+    let failed = |error: io::Error| Failure::new(Exit::Failed, error.to_string());
+    match &asked.to {
+        None => fetch(asked, &mut io::stdout().lock()),
+        Some(path) => {
+            let mut target = Target { path, appends: asked.from > 0, file: None };
+            fetch(asked, &mut target)?;
+            target.file().and_then(|file| file.sync_all()).map_err(failed)
+        }
+    }
+}
+
+/// File for the content. It is opened at the first verified byte, so a fetch that gets none leaves it as it was.
+struct Target<'a> {
+    path: &'a Path,
+    /// Whether the content is the rest of an interrupted fetch.
+    appends: bool,
+    file: Option<File>,
+}
+
+impl Target<'_> {
+    fn file(&mut self) -> io::Result<&mut File> {
+        let mut options = OpenOptions::new();
+        options.create(true).write(true).append(self.appends).truncate(!self.appends);
+        let file = self.file.take().map_or_else(|| options.open(self.path), Ok)?;
+        Ok(self.file.insert(file))
+    }
+}
+
+impl Write for Target<'_> {
+    fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
+        self.file()?.write(bytes)
+    }
+
+    fn flush(&mut self) -> io::Result<()> {
+        Ok(())
+    }
+}
+
+/// Writes the content from the requested offset on. No byte is written before its chunk was verified.
+fn fetch(asked: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
+    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let shard = asked.shard.id;
+    let body = ChunksBody { shard, path: asked.path.clone() };
+    let report: ChunksReport = again(|| endpoint.post("/v1/chunks", &token, &body))?;
+    let chunks = read(&report).ok_or_else(|| damaged("the list of chunks"))?;
+    if asked.from > chunks.bytes() {
+        let why = format!("{} has {} bytes, and not {}", asked.path, chunks.bytes(), asked.from);
+        return Err(Failure::new(Exit::Usage, why));
+    }
+    let size = SegmentChunks::CHUNK_BYTES as u64;
+    let first = u32::try_from(asked.from / size).unwrap_or(u32::MAX);
+    let mut skipped = usize::try_from(asked.from % size).expect("less than a chunk");
+    for chunk in first..chunks.count() {
+        let content = chunk_of(&endpoint, &token, &chunks, (shard, chunk))?;
+        let written = out.write_all(&content[skipped..]);
+        written.map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+        skipped = 0;
+    }
+    out.flush().map_err(|error| Failure::new(Exit::Failed, error.to_string()))
+}
+
+fn read(report: &ChunksReport) -> Option<SegmentChunks> {
+    let digests = report.chunks.iter().map(|digest| digest.parse().ok()).collect::<Option<Vec<Digest>>>()?;
+    SegmentChunks::verify(report.segment.parse().ok()?, report.root.parse().ok()?, report.bytes, digests)
+}
+
+/// Returns the verified content of a chunk. A damaged answer is asked for again.
+fn chunk_of(
+    endpoint: &Endpoint,
+    token: &str,
+    chunks: &SegmentChunks,
+    (shard, chunk): (u32, u32),
+) -> Result<Vec<u8>, Failure> {
+    let body = ContentBody { shard, segment: chunks.id().to_string(), chunk, view: None };
+    for _ in 0..CHUNK_ATTEMPTS {
+        let content = again(|| endpoint.post_for_bytes("/v1/content", token, &body))?;
+        if chunks.is_chunk(chunk, &content) {
+            return Ok(content);
+        }
+    }
+    Err(damaged(&format!("chunk {chunk}")))
+}
+
+fn damaged(what: &str) -> Failure {
+    Failure::new(
+        Exit::Failed,
+        format!("{what} arrived damaged; ask another node, and run `ringway verify` there"),
+    )
+}

@@ -1,0 +1,12 @@
+//! Commands about the files of a running node.
+
+pub(super) mod change;
+pub(super) mod cuts;
+pub(super) mod deletions;
+pub(super) mod fetch;
+pub(super) mod follow;
+pub(super) mod repair;
+pub(super) mod runner;
+pub(super) mod segments;
+pub(super) mod sync;
+pub(super) mod trash;

@@ -1,0 +1,140 @@
+//! `ringway scrub` and `ringway repair`: find damaged files of a running node, and decide about changed ones.
+
+use std::time::Duration;
+
+use clap::Args;
+use ringway::engine::ScrubReport;
+use serde::Serialize;
+
+use super::change::{Level, Register, register};
+use crate::cli::client::args::{OfShard, Steered, Within};
+use crate::cli::client::each_shard::each_shard;
+use crate::cli::client::endpoint::{Endpoint, steered, steered_within, token};
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, bytes, count, print};
+use crate::daemon::units::Unit;
+use crate::daemon::{RestoreBody, RestoreReport, ScrubBody, StatusReport};
+
+/// Time to wait for an answer, in addition to the time limit of the scrub.
+const ANSWER_TIME: Duration = Duration::from_secs(10);
+
+/// `ringway scrub`.
+#[derive(Args, Debug)]
+pub(crate) struct Scrub {
+    #[command(flatten)]
+    node: Steered,
+    /// Shard to read. Without it, all shards of the node; with paths, shard 0.
+    #[arg(long)]
+    shard: Option<u32>,
+    /// Seconds to wait. The scrub goes on after that.
+    /// Also with a unit, as in 10m.
+    #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
+    #[arg(value_parser = Unit::Seconds.flag(1..=2_592_000_u32))]
+    within: u32,
+    /// Paths relative to the shard's directory; all segments without any.
+    paths: Vec<String>,
+}
+
+/// `ringway repair`.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("way").required(true))]
+pub(crate) struct Repair {
+    #[command(flatten)]
+    node: Steered,
+    #[command(flatten)]
+    shard: OfShard,
+    #[command(flatten)]
+    within: Within,
+    /// Give the file its registered content again. The present one moves to `.ringway/quarantine`.
+    #[arg(long, group = "way")]
+    restore: bool,
+    /// Register the present content of the file on every replica.
+    #[arg(long, group = "way")]
+    update: bool,
+    /// Path relative to the shard's directory.
+    path: String,
+}
+
+#[derive(Serialize)]
+struct Report {
+    shards: Vec<Line>,
+}
+
+#[derive(Serialize)]
+struct Line {
+    shard: u32,
+    #[serde(flatten)]
+    report: ScrubReport,
+}
+
+pub(crate) fn scrub(asked: &Scrub, output: Output, quiet: bool) -> Result<(), Failure> {
+    let endpoint = steered(&asked.node)?;
+    let token = token(&asked.node.secret_file)?;
+    let shards = match asked.shard {
+        Some(shard) => vec![shard],
+        None if !asked.paths.is_empty() => vec![0],
+        None => endpoint.shards()?,
+    };
+    let one = |shard: u32| {
+        let within = Duration::from_secs(asked.within.into());
+        let endpoint = steered_within(&asked.node, within + ANSWER_TIME)?;
+        let timeout_millis = u64::from(asked.within) * 1000;
+        let body = ScrubBody { shard, paths: asked.paths.clone(), timeout_millis };
+        Ok(Line { shard, report: endpoint.post("/v1/scrub", &token, &body)? })
+    };
+    let lines = each_shard(&shards, quiet, one, || tell(&endpoint, &shards))?;
+    let report = Report { shards: lines };
+    print(output, &report, |out| {
+        for Line { shard, report } in &report.shards {
+            let read = count(report.segments - report.unread, "segment");
+            writeln!(out, "shard {shard}: read {read}, {} damaged", report.damaged.len())?;
+            for found in &report.damaged {
+                let what = match found.chunks {
+                    0 => "the file was gone or had changed".to_owned(),
+                    chunks => count(u64::from(chunks), "damaged chunk"),
+                };
+                let end = if found.repaired { "repaired" } else { "not repaired yet" };
+                writeln!(out, "  {}: {what}, {end}", found.path)?;
+            }
+        }
+        Ok(())
+    })?;
+    let reports = || report.shards.iter().map(|line| &line.report);
+    let unread: u64 = reports().map(|report| report.unread).sum();
+    let left = reports().flat_map(|report| &report.damaged).filter(|found| !found.repaired).count();
+    match (unread, left) {
+        (0, 0) => Ok(()),
+        (0, left) => Err(Failure::failed(format!(
+            "{} not repaired yet; `ringway status` names those that no node can serve",
+            count(left as u64, "segment")
+        ))),
+        (unread, _) => {
+            Err(Failure::failed(format!("{} not read yet; the scrub goes on", count(unread, "segment"))))
+        }
+    }
+}
+
+/// Prints the progress on standard error.
+fn tell(endpoint: &Endpoint, shards: &[u32]) {
+    let status = endpoint.get::<StatusReport>("/v1/status");
+    for of in status.iter().flat_map(|status| &status.health).filter(|of| shards.contains(&of.shard)) {
+        let (read, waiting) = (bytes(of.bytes_scrubbed), count(of.waiting, "segment"));
+        eprintln!("shard {}: {read} read since the node's start, {waiting} to read", of.shard);
+    }
+}
+
+pub(crate) fn repair(asked: Repair, output: Output) -> Result<(), Failure> {
+    let Repair { node, shard, within, restore, update: _, path } = asked;
+    if !restore {
+        let register_again =
+            Register { node, shard, within, durability: Level::default(), update: true, paths: vec![path] };
+        return register(&register_again, output);
+    }
+    let body = RestoreBody { shard: shard.id, path };
+    let token = token(&node.secret_file)?;
+    let done: RestoreReport = steered(&node)?.post("/v1/restore", &token, &body)?;
+    print(output, &done, |out| match done.restored {
+        true => writeln!(out, "{} has its registered content again", body.path),
+        false => writeln!(out, "{} has its registered content already", body.path),
+    })
+}

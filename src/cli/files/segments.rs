@@ -1,0 +1,70 @@
+//! `ringway segments`: lists the segments and the growing files of a shard.
+
+use clap::Args;
+use clap::builder::RangedU64ValueParser;
+use ringway::engine::TailStatus;
+use serde::Serialize;
+
+use super::follow::write_tail;
+use crate::cli::client::args::{OfShard, Reading};
+use crate::cli::client::endpoint::{PAGE, reading};
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, print};
+use crate::daemon::SegmentRow;
+
+/// `ringway segments`.
+#[derive(Args, Debug)]
+pub(crate) struct Segments {
+    #[command(flatten)]
+    node: Reading,
+    #[command(flatten)]
+    shard: OfShard,
+    /// Path after which the list begins.
+    #[arg(long)]
+    after: Option<String>,
+    /// Largest number of segments; all without it.
+    #[arg(long, value_parser = RangedU64ValueParser::<usize>::new().range(1..))]
+    limit: Option<usize>,
+}
+
+/// Segments and growing files of a shard.
+#[derive(Serialize, Default)]
+struct Listing {
+    segments: Vec<SegmentRow>,
+    growing: Vec<TailStatus>,
+}
+
+pub(crate) fn run(asked: &Segments, output: Output) -> Result<(), Failure> {
+    let mut all = Listing::default();
+    let endpoint = reading(&asked.node)?;
+    let mut after = asked.after.clone();
+    loop {
+        let rest = asked.limit.map_or(PAGE, |limit| limit.saturating_sub(all.segments.len()).min(PAGE));
+        let page = endpoint.segments(asked.shard.id, after.as_deref(), rest)?;
+        all.segments.extend(page.segments);
+        all.growing.extend(page.growing);
+        after = page.next;
+        if after.is_none() || asked.limit.is_some_and(|limit| all.segments.len() >= limit) {
+            break;
+        }
+    }
+    print(output, &all, |out| {
+        let width =
+            all.segments.iter().map(|row| row.segment.segment.len()).fold("segment".len(), usize::max);
+        if !all.segments.is_empty() {
+            writeln!(out, "{:<width$}  {:>12}  {:<7}  {:<64}  path", "segment", "bytes", "file", "root")?;
+        }
+        all.segments.iter().map(|row| &row.segment).try_for_each(|segment| {
+            let here = if segment.here { "here" } else { "missing" };
+            writeln!(
+                out,
+                "{:<width$}  {:>12}  {here:<7}  {}  {}",
+                segment.segment, segment.bytes, segment.root, segment.path
+            )
+        })?;
+        if !all.growing.is_empty() {
+            writeln!(out, "growing files:")?;
+        }
+        all.growing.iter().try_for_each(|tail| write_tail(out, tail))
+    })
+}

@@ -1,0 +1,138 @@
+//! `ringway sync`: brings the shards of a node up to date in parallel, each with its own result.
+
+use std::thread;
+use std::time::Duration;
+
+use clap::Args;
+use ringway::engine::NodeStatus;
+use serde::Serialize;
+
+use crate::cli::client::args::Steered;
+use crate::cli::client::each_shard::{LOOK, each_shard};
+use crate::cli::client::endpoint::{Endpoint, steered, steered_within, token};
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, bytes, count, print};
+use crate::daemon::units::Unit;
+use crate::daemon::{SyncBody, SyncReport};
+
+/// Time to wait for an answer, in addition to the time limit of the attempt.
+const ANSWER_TIME: Duration = Duration::from_secs(10);
+
+/// `ringway sync`.
+#[derive(Args, Debug)]
+pub(crate) struct Sync {
+    #[command(flatten)]
+    node: Steered,
+    /// Shard to wait for; all shards of the node without it.
+    #[arg(long)]
+    shard: Option<u32>,
+    /// Another member to wait for.
+    #[arg(long, value_name = "NODE")]
+    to: Option<u64>,
+    /// Seconds for each attempt.
+    /// Also with a unit, as in 10m.
+    #[arg(long, value_name = "SECONDS", default_value_t = 60)]
+    #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]
+    within: u32,
+    /// Attempts for each shard.
+    #[arg(long, default_value_t = 3, value_parser = clap::value_parser!(u32).range(1..=1000))]
+    attempts: u32,
+}
+
+#[derive(Serialize)]
+struct Report {
+    shards: Vec<Line>,
+}
+
+#[derive(Serialize)]
+struct Line {
+    shard: u32,
+    attempts: u32,
+    #[serde(flatten)]
+    done: Option<SyncReport>,
+    error: Option<String>,
+}
+
+pub(crate) fn run(asked: &Sync, output: Output, quiet: bool) -> Result<(), Failure> {
+    let endpoint = steered(&asked.node)?;
+    let token = token(&asked.node.secret_file)?;
+    let shards = match asked.shard {
+        Some(shard) => vec![shard],
+        None => endpoint.shards()?,
+    };
+    let one = |shard| sync_shard(asked, shard, &token);
+    let lines = each_shard(&shards, quiet, one, || tell(&endpoint, asked.to, &shards))?;
+    let report = Report { shards: lines };
+    let told = print(output, &report, |out| {
+        report.shards.iter().try_for_each(|line| match (&line.done, &line.error) {
+            (Some(done), _) => {
+                let way =
+                    done.snapshot.map_or_else(String::new, |index| format!(", by the snapshot of {index}"));
+                write!(out, "shard {}: has all to {}{way}", line.shard, done.due)?;
+                if let (Some(landed), Some(fetched)) = (done.landed, done.bytes_fetched) {
+                    write!(out, "; {} landed, {}", count(landed, "segment"), bytes(fetched))?;
+                }
+                writeln!(out)
+            }
+            (None, error) => {
+                let (why, tries) = (error.as_deref().unwrap_or_default(), count(line.attempts, "attempt"));
+                writeln!(out, "shard {}: {why}, after {tries}", line.shard)
+            }
+        })
+    });
+    told?;
+    let failed = report.shards.iter().filter(|line| line.done.is_none()).count();
+    if failed == 0 {
+        return Ok(());
+    }
+    let (failed, all) = (count(failed as u64, "shard"), report.shards.len());
+    Err(Failure::failed(format!("{failed} of {all} not up to date; what is verified stays, ask again")))
+}
+
+/// Brings one shard up to date, with repeated attempts. Only temporary failures are tried again.
+fn sync_shard(asked: &Sync, shard: u32, token: &str) -> Result<Line, Failure> {
+    let within = Duration::from_secs(asked.within.into());
+    let endpoint = steered_within(&asked.node, within + ANSWER_TIME)?;
+    let body = SyncBody { shard, to: asked.to, timeout_millis: u64::from(asked.within) * 1000 };
+    let mut attempts = 0;
+    loop {
+        attempts += 1;
+        match endpoint.post::<SyncReport>("/v1/sync", token, &body) {
+            Ok(done) => return Ok(Line { shard, attempts, done: Some(done), error: None }),
+            Err(trouble) if !trouble.is_passing() => return Err(trouble.into()),
+            Err(trouble) if attempts >= asked.attempts => {
+                let Failure { message, .. } = trouble.into();
+                return Ok(Line { shard, attempts, done: None, error: Some(message) });
+            }
+            // The node may still be starting.
+            Err(_) => thread::sleep(LOOK),
+        }
+    }
+}
+
+/// Prints the progress on standard error.
+fn tell(endpoint: &Endpoint, to: Option<u64>, shards: &[u32]) {
+    let status = endpoint.status();
+    if let (Some(node), Ok(status)) = (to, &status) {
+        return tell_of(node, status, shards);
+    }
+    for shard in status.iter().flat_map(|status| &status.shards).filter(|of| shards.contains(&of.shard)) {
+        let (missing, installed) = (count(shard.missing, "segment"), shard.installed);
+        let (fetching, fetched) = (shard.fetching, bytes(shard.bytes_fetched));
+        eprintln!(
+            "shard {}: {installed} of {} installed, {missing} missing, {fetching} being fetched, {fetched} came",
+            shard.shard, shard.committed
+        );
+    }
+}
+
+/// Prints the progress of another member, as far as the answering node knows it.
+fn tell_of(node: u64, status: &NodeStatus, shards: &[u32]) {
+    let seats = status.members.iter().filter(|member| member.node == node).flat_map(|member| &member.seats);
+    for (seat, shard) in seats.filter_map(|seat| Some((seat, seat.group.checked_sub(1)?))) {
+        let of = status.shards.iter().find(|of| of.shard == shard && shards.contains(&shard));
+        if let (Some(installed), Some(of)) = (seat.installed, of) {
+            eprintln!("shard {shard}: {installed} of {} installed on node {node}", of.committed);
+        }
+    }
+}

@@ -1,0 +1,383 @@
+//! `ringway trash`: lists, restores and empties the trash, through a running node.
+
+use std::collections::BTreeMap;
+use std::io::{self, Write};
+use std::path::PathBuf;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use clap::{Args, Subcommand};
+use ringway::engine::{
+    TrashError, TrashListing, TrashRestored, TrashSelection, TrashSource, TrashStatus, TrashedFile,
+    UnaskedNode,
+};
+use ringway::ids::{Digest, SegmentId, ShardId};
+use serde::Serialize;
+use time::{Date, Month, Time, UtcDateTime};
+
+use crate::cli::client::args::Steered;
+use crate::cli::client::endpoint::{Endpoint, again, steered, steered_within, token};
+use crate::cli::process::confirm::confirm;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, bytes, count, print};
+use crate::daemon::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody, units};
+
+/// Time to wait for a node that restores or empties. It answers when it has done all.
+const WORK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
+
+/// `ringway trash`.
+#[derive(Args, Debug)]
+pub(crate) struct Trash {
+    /// Command to run.
+    #[command(subcommand)]
+    command: TrashCommand,
+}
+
+/// Commands about the trash.
+#[derive(Subcommand, Debug)]
+pub(crate) enum TrashCommand {
+    /// List the files in the trashes of all nodes.
+    List(Selected),
+    /// Bring deleted files back into their shard, or copy them to a directory.
+    ///
+    /// The content comes from any node that has it, and is verified. Files that are missing in a watched directory come
+    /// back too, if the command asks the node that watches it. The command goes on after a file that fails, and can be
+    /// repeated.
+    Restore(RestoreTrash),
+    /// Remove the files in the trash of one node for good.
+    Empty(EmptyTrash),
+}
+
+/// Files of the trash.
+#[derive(Args, Debug)]
+pub(crate) struct Selected {
+    #[command(flatten)]
+    node: Steered,
+    /// Shard of the files. Without it, all shards; with paths or a segment, shard 0.
+    #[arg(long)]
+    shard: Option<u32>,
+    /// Only files removed since then: an age such as 90s, 15m, 2h or 1d, or a time such as 2026-12-24T18:00:00Z.
+    #[arg(long, value_name = "TIME", value_parser = since)]
+    since: Option<u64>,
+    /// Only the version with this id, as `list` shows it.
+    #[arg(long, value_name = "ID")]
+    segment: Option<SegmentId>,
+    /// Only these files or folders, relative to the shard's directory.
+    paths: Vec<String>,
+}
+
+/// `ringway trash restore`.
+#[derive(Args, Debug)]
+#[command(group = clap::ArgGroup::new("files").args(["since", "segment", "paths"]).required(true).multiple(true))]
+pub(crate) struct RestoreTrash {
+    #[command(flatten)]
+    files: Selected,
+    /// Copy the files to this directory on this host, with a folder for each shard, and leave the shards as they are.
+    #[arg(long, value_name = "DIR")]
+    to: Option<PathBuf>,
+    /// Replace newer files that have the same paths. Without it, the command names them and leaves them.
+    #[arg(long)]
+    overwrite: bool,
+}
+
+/// `ringway trash empty`.
+#[derive(Args, Debug)]
+pub(crate) struct EmptyTrash {
+    #[command(flatten)]
+    node: Steered,
+    /// Shard whose files go; all shards without it.
+    #[arg(long)]
+    shard: Option<u32>,
+    /// Do not ask.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Serialize)]
+struct Listed {
+    files: Vec<TrashedFile>,
+    unasked: Vec<UnaskedNode>,
+}
+
+#[derive(Serialize)]
+struct Restored {
+    restored: u64,
+    present: u64,
+    failed: u64,
+    shards: Vec<ShardRestored>,
+}
+
+#[derive(Serialize)]
+struct ShardRestored {
+    shard: u32,
+    #[serde(flatten)]
+    done: TrashRestored,
+    /// Reason why the restore of the shard has ended early.
+    error: Option<String>,
+}
+
+#[derive(Serialize)]
+struct Emptied {
+    files: u64,
+    bytes: u64,
+}
+
+/// Trashes of a cluster, as a node's admin endpoint shows them.
+struct Remote {
+    endpoint: Endpoint,
+    token: String,
+}
+
+pub(crate) fn run(asked: Trash, output: Output) -> Result<(), Failure> {
+    match asked.command {
+        TrashCommand::List(asked) => list(&asked, output),
+        TrashCommand::Restore(asked) => restore(&asked, output),
+        TrashCommand::Empty(asked) => empty(&asked, output),
+    }
+}
+
+impl Remote {
+    fn new(node: &Steered) -> Result<Self, Failure> {
+        Ok(Self { endpoint: steered(node)?, token: token(&node.secret_file)? })
+    }
+
+    /// Returns the shards of a command, and the selection of its files.
+    fn select(&self, asked: &Selected) -> Result<(Vec<u32>, TrashSelection), Failure> {
+        let mut selection = TrashSelection::default();
+        // `find .` and shell completion write paths with this prefix, and folders with a last slash.
+        let plain = |path: &String| path.trim_start_matches("./").trim_end_matches('/').to_owned();
+        selection.paths = asked.paths.iter().map(plain).collect();
+        if let Some(path) =
+            asked.paths.iter().find(|path| path.starts_with('/') || matches!(&*plain(path), "" | "."))
+        {
+            let why = format!("{path:?} is no path below the shard's directory; `--since` selects all files");
+            return Err(Failure::new(Exit::Usage, why));
+        }
+        (selection.since, selection.segment) = (asked.since, asked.segment.map(|id| id.to_string()));
+        let is_named = !asked.paths.is_empty() || asked.segment.is_some();
+        let only = asked.shard.or(is_named.then_some(0));
+        // This request also gives a refused token or shard its exit code, which the trait's errors lack.
+        let body = TrashListBody { shard: only.unwrap_or(0), after: None, skipped: Vec::new() };
+        let first: TrashListing = self.endpoint.post("/v1/trash/list", &self.token, &body)?;
+        let shards = only.map_or_else(|| (0..first.shards).collect(), |shard| vec![shard]);
+        Ok((shards, selection))
+    }
+
+    /// Returns whether a trash that was not read may have more files of a selection: one by time, or of a folder.
+    fn may_lack(&self, restored: &ShardRestored, selection: &TrashSelection) -> bool {
+        let names_files = || {
+            let is_named = |file: &TrashedFile| selection.paths.contains(&file.name());
+            self.trashed(ShardId(restored.shard), selection)
+                .is_ok_and(|listed| listed.files.iter().all(is_named))
+        };
+        !restored.done.unasked.is_empty()
+            && selection.segment.is_none()
+            && (selection.paths.is_empty() || !names_files())
+    }
+}
+
+impl TrashSource for Remote {
+    fn trash_page(
+        &self,
+        shard: ShardId,
+        after: Option<&str>,
+        skipped: &[u64],
+    ) -> Result<TrashListing, TrashError> {
+        let body =
+            TrashListBody { shard: shard.0, after: after.map(str::to_owned), skipped: skipped.to_vec() };
+        let page = again(|| self.endpoint.post("/v1/trash/list", &self.token, &body));
+        page.map_err(|failure| TrashError::failed(failure.message))
+    }
+
+    fn read_trashed(
+        &self,
+        node: u64,
+        (shard, id, root): (ShardId, SegmentId, Digest),
+        offset: u64,
+    ) -> Result<Vec<u8>, TrashError> {
+        let body = TrashContentBody {
+            shard: shard.0,
+            segment: id.to_string(),
+            root: root.to_string(),
+            node,
+            offset,
+        };
+        let piece = again(|| self.endpoint.post_for_bytes("/v1/trash/content", &self.token, &body));
+        piece.map_err(|failure| TrashError::failed(failure.message))
+    }
+}
+
+fn list(asked: &Selected, output: Output) -> Result<(), Failure> {
+    let remote = Remote::new(&asked.node)?;
+    let (shards, selection) = remote.select(asked)?;
+    let mut listed = Listed { files: Vec::new(), unasked: Vec::new() };
+    for shard in shards {
+        let listing = remote.trashed(ShardId(shard), &selection).map_err(Failure::failed)?;
+        listed.files.extend(listing.files);
+        listed.unasked.extend(listing.unasked);
+    }
+    listed.files.sort_by_key(|file| file.removed_at);
+    listed.unasked.sort_by_key(|unasked| unasked.node);
+    listed.unasked.dedup_by_key(|unasked| unasked.node);
+    print(output, &listed, |out| {
+        if !listed.files.is_empty() {
+            writeln!(
+                out,
+                "{:20}  {:8}  {:>5}  {:>12}  {:>10}  {:8}  path",
+                "removed", "cause", "shard", "segment", "size", "nodes"
+            )?;
+        }
+        for file in &listed.files {
+            let nodes: Vec<String> = file.nodes.iter().map(ToString::to_string).collect();
+            let none = if file.pending { "pending" } else { "dropped" };
+            let nodes = if nodes.is_empty() { none.to_owned() } else { nodes.join(",") };
+            let (at, size, name) = (utc_text(file.removed_at), bytes(file.bytes), shown(&file.name()));
+            writeln!(
+                out,
+                "{at}  {:8}  {:>5}  {:>12}  {size:>10}  {nodes:8}  {name}",
+                file.cause, file.shard, file.segment
+            )?;
+        }
+        let kept = || listed.files.iter().filter(|file| !file.nodes.is_empty());
+        let size = bytes(kept().map(|file| file.bytes).sum());
+        writeln!(out, "{} of {size} in the trash", count(kept().count() as u64, "file"))?;
+        write_unasked(out, listed.unasked.iter())
+    })
+}
+
+fn restore(asked: &RestoreTrash, output: Output) -> Result<(), Failure> {
+    let remote = Remote::new(&asked.files.node)?;
+    let (shards, mut selection) = remote.select(&asked.files)?;
+    selection.overwrite = asked.overwrite;
+    let patient = steered_within(&asked.files.node, WORK_TIMEOUT)?;
+    let (mut all, mut exit) = (Restored { restored: 0, present: 0, failed: 0, shards: Vec::new() }, None);
+    for shard in shards {
+        let done = match &asked.to {
+            Some(dir) => {
+                let dir = dir.join(format!("shard-{shard:04}"));
+                remote.restore_trashed_to(ShardId(shard), &selection, &dir).map_err(Failure::failed)
+            }
+            None => {
+                let body = TrashRestoreBody { shard, selection: selection.clone() };
+                patient.post("/v1/trash/restore", &remote.token, &body).map_err(Failure::from)
+            }
+        };
+        let error = done.as_ref().err().map(|failure| failure.message.clone());
+        exit = exit.or(done.as_ref().err().map(|failure| failure.exit));
+        let done: TrashRestored = done.unwrap_or_default();
+        (all.restored, all.present) = (all.restored + done.restored, all.present + done.present);
+        all.failed += done.failed;
+        all.shards.push(ShardRestored { shard, done, error });
+    }
+    print(output, &all, |out| write_restored(out, &all))?;
+    match (all.restored + all.present > 0, exit) {
+        (true, None) if all.failed == 0 && all.shards.iter().any(|one| remote.may_lack(one, &selection)) => {
+            Err(Failure::new(Exit::Incomplete, "the trashes that were not read may have more files"))
+        }
+        (true, None) if all.failed == 0 => Ok(()),
+        (true, _) => Err(Failure::new(Exit::Incomplete, "some files were not restored")),
+        (false, None) if all.failed == 0 => {
+            Err(Failure::failed("no such file is in the trash; see `ringway trash list`"))
+        }
+        (false, exit) => Err(Failure::new(exit.unwrap_or(Exit::Failed), "no file was restored")),
+    }
+}
+
+fn write_restored(out: &mut dyn Write, all: &Restored) -> io::Result<()> {
+    let present = if all.present > 0 { format!("; {} there already", all.present) } else { String::new() };
+    writeln!(out, "restored {}{present}", count(all.restored, "file"))?;
+    for ShardRestored { shard, done, error } in &all.shards {
+        error.iter().try_for_each(|error| writeln!(out, "shard {shard}: {}", shown(error)))?;
+        for failure in &done.failures {
+            writeln!(out, "not restored: shard {shard}, {}: {}", shown(&failure.path), shown(&failure.why))?;
+        }
+        if let more @ 1.. = done.failed.saturating_sub(done.failures.len() as u64) {
+            writeln!(out, "not restored: shard {shard}, {more} more")?;
+        }
+        for node in &done.watched_by {
+            writeln!(
+                out,
+                "node {node} watches shard {shard}; for files that are missing only there, ask that node"
+            )?;
+        }
+    }
+    write_unasked(out, all.shards.iter().flat_map(|shard| &shard.done.unasked))
+}
+
+fn write_unasked<'a>(out: &mut dyn Write, unasked: impl Iterator<Item = &'a UnaskedNode>) -> io::Result<()> {
+    let nodes: BTreeMap<u64, &str> = unasked.map(|unasked| (unasked.node, &*unasked.why)).collect();
+    nodes
+        .iter()
+        .try_for_each(|(node, why)| writeln!(out, "the trash of node {node} was not read: {}", shown(why)))
+}
+
+fn empty(asked: &EmptyTrash, output: Output) -> Result<(), Failure> {
+    confirm("Remove the files in this node's trash for good?", asked.yes)?;
+    let (body, token) = (TrashEmptyBody { shard: asked.shard }, token(&asked.node.secret_file)?);
+    let gone: TrashStatus =
+        steered_within(&asked.node, WORK_TIMEOUT)?.post("/v1/trash/empty", &token, &body)?;
+    print(output, &Emptied { files: gone.files, bytes: gone.bytes }, |out| {
+        writeln!(out, "removed {} of {} from this node's trash", count(gone.files, "file"), bytes(gone.bytes))
+    })
+}
+
+/// Writes the line of `ringway status` about the trash, if it has files.
+pub(crate) fn write_trash(out: &mut dyn Write, trash: &TrashStatus) -> io::Result<()> {
+    if trash.files == 0 {
+        return Ok(());
+    }
+    writeln!(out, "trash: {} of {}", count(trash.files, "file"), bytes(trash.bytes))
+}
+
+/// Returns a text with its control characters escaped.
+fn shown(text: &str) -> String {
+    let escaped =
+        |letter: char| if letter.is_control() { letter.escape_default().to_string() } else { letter.into() };
+    text.chars().map(escaped).collect()
+}
+
+/// Parses an age or a time in UTC. Returns seconds since 1970.
+fn since(text: &str) -> Result<u64, &'static str> {
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default().as_secs();
+    let since = age(text).map(|age| now.saturating_sub(age)).or_else(|| utc(text));
+    since.ok_or("give an age such as 90s, 15m, 2h or 1d, or a time in UTC such as 2026-12-24T18:00:00Z")
+}
+
+fn age(text: &str) -> Option<u64> {
+    units::duration(text).map(|age| age.as_secs())
+}
+
+fn utc(text: &str) -> Option<u64> {
+    let (date, time) = text.strip_suffix('Z')?.split_once('T')?;
+    let (year, date) = date.split_once('-')?;
+    let numbers = date.split('-').chain(time.split(':')).map(|part| part.parse().ok());
+    let [month, day, hour, minute, second] = numbers.collect::<Option<Vec<u8>>>()?.try_into().ok()?;
+    let date = Date::from_calendar_date(year.parse().ok()?, Month::try_from(month).ok()?, day).ok()?;
+    UtcDateTime::new(date, Time::from_hms(hour, minute, second).ok()?).unix_timestamp().try_into().ok()
+}
+
+/// Returns a time as `--since` takes it.
+fn utc_text(seconds: u64) -> String {
+    let at = i64::try_from(seconds).ok().and_then(|seconds| UtcDateTime::from_unix_timestamp(seconds).ok());
+    let at = at.unwrap_or(UtcDateTime::MAX);
+    let (month, (hour, minute, second)) = (u8::from(at.month()), at.as_hms());
+    format!("{:04}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}Z", at.year(), at.day())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_printed_time_reads_back_and_one_without_a_unit_or_zone_is_refused() {
+        assert_eq!(utc_text(1_798_135_200), "2026-12-24T18:00:00Z");
+        for seconds in (0..1000).map(|step| step * 7_654_321) {
+            assert_eq!(utc(&utc_text(seconds)), Some(seconds));
+        }
+        assert_eq!(["90s", "15m", "2h", "1d"].map(age), [90, 900, 7200, 86_400].map(Some));
+        for text in
+            ["", "5", "h", "-1h", "10M", "999999999999999999d", "2026-12-24T18:00:00", "2026-02-30T00:00:00Z"]
+        {
+            assert!(since(text).is_err(), "{text}");
+        }
+    }
+}

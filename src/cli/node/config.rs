@@ -1,0 +1,187 @@
+//! `ringway config`: writes the secret and the configurations of a new cluster, or checks one configuration.
+
+use std::collections::BTreeSet;
+use std::fs::{self, OpenOptions};
+use std::io::Write;
+use std::net::IpAddr;
+use std::path::{self, Path, PathBuf};
+
+use clap::{Args, Subcommand};
+use ringway::engine::{Problem, new_cluster_id};
+use serde::Serialize;
+
+use super::start;
+use crate::cli::access::credentials::{self, OwnTls};
+use crate::cli::access::secret;
+use crate::cli::cluster::placement;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::log;
+use crate::cli::process::output::{Output, count, print};
+use crate::daemon::{self, Address};
+
+/// `ringway config`.
+#[derive(Subcommand, Debug)]
+pub(crate) enum ConfigCommand {
+    /// Write the secret of a new cluster, and the configuration of each of its nodes.
+    Init(Init),
+    /// Check a configuration file as `ringway node` would.
+    Check {
+        /// Configuration file of the node (TOML).
+        #[arg(long)]
+        config: PathBuf,
+    },
+}
+
+/// `ringway config init`.
+#[derive(Args, Debug)]
+pub(crate) struct Init {
+    /// Directory for the files; created if missing.
+    dir: PathBuf,
+    /// Address of a node for the others, such as 10.0.0.1:7400. Once for each node, in the order of their numbers.
+    #[arg(long, value_name = "ADDRESS", required = true)]
+    member: Vec<Address>,
+    /// Number of shards, which stays as it is.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=1024))]
+    shards: u32,
+    /// Number of nodes that hold each shard. Without it, every node holds every shard.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=1000))]
+    copies: Option<u16>,
+    /// Directory of each node's own files on its host. If several nodes share a host, each gets its number as an end.
+    #[arg(long, default_value = "/var/lib/ringway/node")]
+    root: PathBuf,
+}
+
+#[derive(Serialize)]
+struct Made {
+    cluster: String,
+    files: Vec<String>,
+}
+
+pub(crate) fn init(asked: &Init, output: Output) -> Result<(), Failure> {
+    let admin_ports = admin_ports(&asked.member)?;
+    placement::warn_of_few_nodes(asked.copies.map(u32::from), asked.member.len());
+    fs::create_dir_all(&asked.dir).map_err(|error| Failure::from(error).at(asked.dir.display()))?;
+    let mut made = Made { cluster: new_cluster_id().to_string(), files: Vec::new() };
+    let secret_file = asked.dir.join("secret");
+    secret::new(&secret_file)?;
+    made.files.push(secret_file.display().to_string());
+    for (node, port) in (1..).zip(&admin_ports) {
+        let path = asked.dir.join(format!("node-{node}.toml"));
+        write_new(&path, &text(asked, &made.cluster, node, *port)?)?;
+        made.files.push(path.display().to_string());
+    }
+    print(output, &made, |out| {
+        made.files.iter().try_for_each(|file| writeln!(out, "created {file}"))?;
+        (1..)
+            .zip(&admin_ports)
+            .try_for_each(|(node, port)| writeln!(out, "node {node}: admin on 127.0.0.1:{port}"))?;
+        writeln!(
+            out,
+            "Copy node-N.toml to host N as /etc/ringway/node.toml, and the secret beside it. Then start `ringway \
+             node` on each host, the first time with --bootstrap on one of them."
+        )
+    })
+}
+
+/// Returns the host and the port of a member. All loopback addresses are one host.
+fn host_and_port(member: &Address) -> (String, u16) {
+    let (host, port) = member.given().rsplit_once(':').expect("an address has a port");
+    let host = match host.trim_matches(['[', ']']).parse::<IpAddr>().map(|ip| ip.to_canonical()) {
+        Ok(ip) if ip.is_loopback() => "localhost".to_owned(),
+        Ok(ip) => ip.to_string(),
+        Err(_) => host.to_lowercase(),
+    };
+    (host, port.parse().expect("an address has a port"))
+}
+
+/// Returns the admin port of each member: the first one after its own that no node of its host uses.
+fn admin_ports(members: &[Address]) -> Result<Vec<u16>, Failure> {
+    let mut taken: BTreeSet<_> = members.iter().map(host_and_port).collect();
+    let choose = |(index, member): (usize, &Address)| {
+        let wrong = |why| Failure::new(Exit::Usage, why).at(member.given());
+        if members[..index].contains(member) {
+            return Err(wrong("two members have this address"));
+        }
+        let (host, own) = host_and_port(member);
+        let free = (own..=u16::MAX).find(|port| taken.insert((host.clone(), *port))).filter(|_| own > 0);
+        free.ok_or_else(|| {
+            wrong("a port from 1 to 65534 is needed, and a free one after it for the admin endpoint")
+        })
+    };
+    members.iter().enumerate().map(choose).collect()
+}
+
+/// Returns whether several nodes have the same host, as on a machine for trials.
+fn share_a_host(members: &[Address]) -> bool {
+    members.iter().map(|member| host_and_port(member).0).collect::<BTreeSet<_>>().len() < members.len()
+}
+
+fn text(asked: &Init, cluster: &str, node: usize, port: u16) -> Result<String, Failure> {
+    let own = asked.member[node - 1].given();
+    let root = match share_a_host(&asked.member) {
+        true => format!("{}-{node}", asked.root.display()),
+        false => asked.root.display().to_string(),
+    };
+    // A relative root is meant from here, and the configuration takes it from its own folder.
+    let root = path::absolute(root)?.display().to_string();
+    // A JSON text is also one in TOML.
+    let quoted = |text: &str| serde_json::Value::from(text).to_string();
+    let (root, listen) = (quoted(&root), quoted(own));
+    let shards = asked.shards;
+    let copies = asked.copies.map(|copies| format!("copies = {copies}\n")).unwrap_or_default();
+    let members =
+        (1..).zip(&asked.member).map(|(node, address)| format!("{node} = {}\n", quoted(address.given())));
+    Ok(format!(
+        "cluster = \"{cluster}\"\nnode = {node}\nroot = {root}\nlisten = {listen}\nadmin = \"127.0.0.1:{port}\"\n\
+         secret_file = \"secret\"\nshards = {shards}\n{copies}\n[members]\n{}",
+        members.collect::<String>()
+    ))
+}
+
+fn write_new(path: &Path, text: &str) -> Result<(), Failure> {
+    let file = OpenOptions::new().write(true).create_new(true).open(path);
+    let written = file.and_then(|mut file| file.write_all(text.as_bytes()).and_then(|()| file.sync_all()));
+    written.map_err(|error| Failure::from(error).at(path.display()))
+}
+
+#[derive(Serialize)]
+struct Checked {
+    config: String,
+    node: u64,
+    members: usize,
+    shards: u32,
+    problems: Vec<Problem>,
+}
+
+/// Checks that the data root fits the configuration. Only the node's user may be able to read the root.
+fn check_root(loaded: &daemon::Loaded) -> Result<(), Failure> {
+    let root = loaded.node.root.display();
+    match ringway::engine::check_root(&loaded.node) {
+        Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
+            log::say(&format!("warning: the data root {root} was not checked: {error}"));
+            Ok(())
+        }
+        checked => checked.map_err(|error| Failure::new(Exit::Config, error).at(root)),
+    }
+}
+
+/// Checks that a node could start with the configuration, and that peers would accept its certificate.
+pub(crate) fn check(config: &Path, output: Output) -> Result<(), Failure> {
+    let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let tls = credentials::read(&loaded)?.tls;
+    tls.iter().try_for_each(OwnTls::check)?;
+    start::host(None, &loaded)
+        .map_err(|failure| Failure::new(Exit::Config, failure.message).at(config.display()))?;
+    let levels = loaded.changeable.log.as_deref().unwrap_or_default();
+    log::targets_of("log", levels).map_err(|why| Failure::new(Exit::Config, why).at(config.display()))?;
+    check_root(&loaded)?;
+    let (node, members, shards) = (loaded.node.node.0, loaded.node.members.len(), loaded.node.shards);
+    let problems =
+        loaded.changeable.tls_unused.into_iter().chain(tls.and_then(|tls| tls.problem())).collect();
+    let checked = Checked { config: config.display().to_string(), node, members, shards, problems };
+    print(output, &checked, |out| {
+        let (members, shards) = (count(members as u64, "member"), count(shards, "shard"));
+        writeln!(out, "{}: OK (node {node} of {members}, {shards})", checked.config)?;
+        checked.problems.iter().try_for_each(|problem| writeln!(out, "problem: {problem}"))
+    })
+}

@@ -1,0 +1,271 @@
+//! `ringway join`: makes a new node from a join token, runs it, and adds it to the cluster.
+//!
+//! A seed suggests the next free number, and the cluster's log decides which node gets it. A node that loses the number
+//! to another one discards the state that it has made under that number, and asks again.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::net::SocketAddr;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::{self, Path, PathBuf};
+use std::sync::atomic::Ordering;
+use std::thread::{self, JoinHandle};
+use std::time::Duration;
+
+use clap::Args;
+use ringway::engine::{Engine, Invitation, JoinToken};
+
+use super::applicant::{Applicant, soon};
+use super::lifecycle::{self, Node};
+use super::start;
+use crate::cli::access::credentials;
+use crate::cli::client::args::EndpointArgs;
+use crate::cli::client::endpoint::asked_within;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, shell_word};
+use crate::cli::process::stop::stop_signal;
+use crate::daemon::{Address, InviteBody, InviteReport, Loaded};
+
+/// Time to wait for the answer of a seed.
+const ANSWER_TIME: Duration = Duration::from_secs(5);
+/// Empty file in a root that has nothing but what this command made, under a number that it may still lose.
+const UNDECIDED: &str = "joining";
+const SECRET: &str = "secret";
+const PREVIOUS_SECRET: &str = "previous-secret";
+
+/// `ringway join`.
+#[derive(Args, Debug)]
+pub(crate) struct Join {
+    /// Admin address of a member of the cluster. Can be repeated.
+    #[arg(long, required = true)]
+    seed: Vec<Address>,
+    /// File with the authority of the members' certificates, for admin addresses with TLS.
+    #[arg(long)]
+    authority_file: Option<PathBuf>,
+    /// File with a token of `ringway cluster token`. Only the first start needs it.
+    #[arg(long)]
+    token_file: PathBuf,
+    /// Directory of the new node's files. Its configuration is written there.
+    #[arg(long)]
+    root: PathBuf,
+    /// Address to listen on.
+    #[arg(long)]
+    listen: SocketAddr,
+    /// Address where the other nodes reach this one, if it is not the one to listen on.
+    #[arg(long)]
+    address: Option<SocketAddr>,
+    /// Address of the node's own admin endpoint.
+    #[arg(long)]
+    admin: Option<SocketAddr>,
+    /// Number of the new node. Without it, the node gets the next free one.
+    #[arg(long)]
+    node: Option<u64>,
+    /// Directory with `authority.pem` and the node's certificate, as `ringway certs` makes it. The node then requires
+    /// TLS for its connections.
+    #[arg(long, value_name = "DIR")]
+    certs: Option<PathBuf>,
+}
+
+/// Runs the node. Its configuration is made first if there is none.
+pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
+    let (config, undecided) = (asked.root.join("node.toml"), asked.root.join(UNDECIDED));
+    let stop = stop_signal()?;
+    loop {
+        let is_new = !config.exists();
+        if is_new {
+            configure(asked, &config)?;
+        }
+        let Some(loaded) = start::load(&config, &stop)? else { return Ok(()) };
+        warn_of_unused(asked, &loaded, &config);
+        let mut applicant = Some(Applicant {
+            seeds: seeds(asked),
+            admin_tokens: credentials::read(&loaded)?.admin.tokens,
+            number: loaded.node.node.0,
+            address: asked.address.unwrap_or(asked.listen),
+            configured: loaded.node.members.get(&loaded.node.node).copied(),
+            undecided: Some(undecided.clone()).filter(|mark| mark.exists()),
+            is_new,
+        });
+        let mut adding: Option<JoinHandle<bool>> = None;
+        // The seed dials the node, so the node asks only when it listens.
+        let mut has_lost = |engine: &Engine| -> Result<bool, Failure> {
+            if let Some(applicant) = applicant.take() {
+                let engine = engine.clone();
+                let thread = thread::Builder::new().name("ringway-join".to_owned());
+                adding = Some(thread.spawn(move || applicant.loses_number(engine))?);
+            }
+            Ok(adding.take_if(|adding| adding.is_finished()).is_some_and(|done| done.join().unwrap_or(false)))
+        };
+        let config = config.clone();
+        let args =
+            Node { config, host: None, bootstrap: false, bootstrap_node: None, stop_with_stdin: false };
+        if !lifecycle::run_until(&args, output, &stop, &mut has_lost)? {
+            return Ok(());
+        }
+        // A start without a configuration finishes the job, if this process is killed.
+        write(&undecided, "")?;
+        fs::remove_file(&args.config)
+            .and_then(|()| File::open(&asked.root)?.sync_all())
+            .map_err(at(&args.config))?;
+    }
+}
+
+/// Warns of the flags that differ from the configuration of an earlier start.
+fn warn_of_unused(asked: &Join, loaded: &Loaded, config: &Path) {
+    let flags = [
+        ("--listen", asked.listen != loaded.node.listen),
+        ("--admin", asked.admin.is_some() && asked.admin != loaded.admin),
+        ("--node", asked.node.is_some_and(|node| node != loaded.node.node.0)),
+        ("--certs", asked.certs.is_some() && loaded.changeable.tls.is_none()),
+    ];
+    for (flag, _) in flags.iter().filter(|(_, differs)| *differs) {
+        tracing::warn!(
+            "{flag} has no effect on the configuration after the first start; edit {}",
+            config.display()
+        );
+    }
+}
+
+/// Asks for an invitation, and writes the node's secrets and configuration.
+fn configure(asked: &Join, config: &Path) -> Result<(), Failure> {
+    let (seeds, undecided) = (seeds(asked), asked.root.join(UNDECIDED));
+    let is_again = undecided.exists();
+    let text = fs::read_to_string(&asked.token_file).map_err(at(&asked.token_file));
+    let given =
+        text.and_then(|text| JoinToken::parse(&text).map_err(|error| Failure::new(Exit::Config, error)));
+    // A node that asks again has the secret, and its token may have expired meanwhile.
+    let own = |name| JoinToken::new(&fs::read_to_string(asked.root.join(name)).ok()?, soon()).ok();
+    let mut tokens: Vec<_> =
+        [SECRET, PREVIOUS_SECRET].into_iter().filter(|_| is_again).filter_map(own).collect();
+    match given {
+        Ok(token) => tokens.push(token),
+        Err(failure) if tokens.is_empty() => return Err(failure),
+        Err(_) => {}
+    }
+    let (invitation, previous) = invited(&seeds, &tokens)?;
+    fs::create_dir_all(&asked.root).map_err(at(&asked.root))?;
+    write(&asked.root.join(SECRET), &format!("{}\n", invitation.secret))?;
+    if let Some(previous) = &previous {
+        write(&asked.root.join(PREVIOUS_SECRET), &format!("{previous}\n"))?;
+    }
+    let state = node_state(&asked.root).map_err(at(&asked.root))?;
+    if is_again {
+        for path in &state {
+            if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.map_err(at(path))?;
+            path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all()).map_err(at(path))?;
+        }
+    } else if state.is_empty() && asked.node.is_none() {
+        write(&undecided, "")?;
+    }
+    let address = asked.address.unwrap_or(asked.listen);
+    let known = invitation.members.iter().find(|(_, known)| is_again && **known == address);
+    let number = asked.node.unwrap_or(known.map_or(invitation.node.0, |(node, _)| node.0));
+    let guards_reads = seeds.iter().any(guards_reads);
+    write(config, &config_text(asked, (&invitation, number), previous.is_some(), guards_reads)?)
+}
+
+/// Returns the files and folders that a node has made in a root under its number. Segments, quarantine and trash are
+/// not among them.
+fn node_state(root: &Path) -> io::Result<Vec<PathBuf>> {
+    let mut state = Vec::new();
+    for entry in fs::read_dir(root)? {
+        let entry = entry?;
+        let name = entry.file_name().to_string_lossy().into_owned();
+        if name.starts_with("shard-") {
+            let own = ["raft", "session", "readable", "queue"].map(|name| entry.path().join(name));
+            state.extend(own.into_iter().filter(|path| path.exists()));
+        } else if ["identity", "birth", "cluster"].contains(&name.as_str()) || name.starts_with("log-mark.") {
+            state.push(entry.path());
+        }
+    }
+    Ok(state)
+}
+
+/// Returns the admin endpoints of the seeds.
+fn seeds(asked: &Join) -> Vec<EndpointArgs> {
+    let seed = |endpoint: &Address| EndpointArgs {
+        endpoint: endpoint.clone(),
+        authority_file: asked.authority_file.clone(),
+    };
+    asked.seed.iter().map(seed).collect()
+}
+
+/// Returns the invitation of the first seed that gives one, and the previous secret during a change of the secret.
+fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<(Invitation, Option<String>), Failure> {
+    let mut last = Failure::new(Exit::Usage, "no seed was given");
+    for (seed, token) in seeds.iter().flat_map(|seed| tokens.iter().map(move |token| (seed, token))) {
+        let request = token.request();
+        let body = InviteBody { request: request.to_text() };
+        let answer = asked_within(seed, ANSWER_TIME).and_then(|seed| {
+            let asked = seed.post::<InviteReport>("/v1/invite", "", &body);
+            request.read_with_previous(&asked?.invitation).map_err(|error| Failure::new(Exit::Auth, error))
+        });
+        match answer {
+            Ok(invitation) => return Ok(invitation),
+            Err(_) if stop_signal()?.load(Ordering::Relaxed) => {
+                return Err(Failure::new(Exit::Interrupted, "interrupted before a seed answered"));
+            }
+            Err(error) => last = error,
+        }
+    }
+    Err(last)
+}
+
+/// Returns whether a seed asks for a token before it answers a request that only reads.
+fn guards_reads(seed: &EndpointArgs) -> bool {
+    let answer = asked_within(seed, ANSWER_TIME).map(|seed| seed.text("/v1/status"));
+    answer.is_ok_and(|answer| answer.is_err_and(|trouble| trouble.is_unauthorized()))
+}
+
+fn at(path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
+    let path = path.display().to_string();
+    move |error| Failure::from(error).at(path)
+}
+
+/// Writes a file durably. A process that is killed leaves no part of it under its name.
+fn write(path: &Path, text: &str) -> Result<(), Failure> {
+    let write = || {
+        let new = path.with_extension("new");
+        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
+        file.write_all(text.as_bytes())?;
+        file.sync_all()?;
+        fs::rename(&new, path)?;
+        path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+    };
+    write().map_err(at(path))
+}
+
+fn config_text(
+    asked: &Join,
+    (invitation, number): (&Invitation, u64),
+    has_previous: bool,
+    guards_reads: bool,
+) -> Result<String, Failure> {
+    let address = asked.address.unwrap_or(asked.listen);
+    let members = invitation.members.iter().filter(|(node, _)| node.0 != number);
+    let members: String = members.map(|(node, address)| format!("{node} = \"{address}\"\n")).collect();
+    let guard = if guards_reads { "admin_read_token = true\n" } else { "" };
+    let admin = asked.admin.map(|admin| format!("admin = \"{admin}\"\n{guard}")).unwrap_or_default();
+    let tls = asked.certs.as_deref().map(|dir| tls(dir, number)).transpose()?.unwrap_or_default();
+    let previous =
+        if has_previous { format!("previous_secret_file = \"{PREVIOUS_SECRET}\"\n") } else { String::new() };
+    let (cluster, listen, shards) = (&invitation.cluster, asked.listen, invitation.shards);
+    Ok(format!(
+        "{tls}cluster = \"{cluster}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\n{admin}\
+         secret_file = \"{SECRET}\"\n{previous}shards = {shards}\n\n[members]\n{members}{number} = \"{address}\"\n"
+    ))
+}
+
+/// Returns the lines of the configuration with which the node requires TLS.
+fn tls(dir: &Path, number: u64) -> Result<String, Failure> {
+    let dir = path::absolute(dir)?;
+    let (authority, certificate) = (dir.join("authority.pem"), dir.join(format!("node-{number}.pem")));
+    if !certificate.is_file() {
+        let why = format!("it is missing; make it with `ringway certs {} --node {number}`", shell_word(&dir));
+        return Err(Failure::new(Exit::Config, why).at(certificate.display()));
+    }
+    // A JSON text is also one in TOML.
+    let quoted = |path: &Path| serde_json::Value::from(path.display().to_string()).to_string();
+    let (authority, certificate) = (quoted(&authority), quoted(&certificate));
+    Ok(format!("tls = \"require\"\nauthority_file = {authority}\ncertificate_file = {certificate}\n"))
+}

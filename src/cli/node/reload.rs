@@ -1,0 +1,209 @@
+//! Takes up a changed configuration while the node runs: `ringway reload`, SIGHUP, and renewed certificates.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use clap::Args;
+use ringway::engine::{Access, Engine, Problem, ProblemKind, ProblemReporter, block_on};
+
+use crate::cli::access::credentials::{self, ReadAccess};
+use crate::cli::access::renewal::Renewal;
+use crate::cli::client::args::{EndpointArgs, admin_address};
+use crate::cli::client::endpoint::{Done, Endpoint, asked_of, token};
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::log;
+use crate::cli::process::output::{Output, print};
+use crate::daemon::overview::RESTART_REMEDY;
+use crate::daemon::{self, Address, AdminAccess, Changeable, Loaded, ReloadReport, Values};
+
+/// `ringway reload`.
+#[derive(Args, Debug)]
+pub(crate) struct Reload {
+    /// Configuration of a node on this host. Its admin address and its secret replace the other options.
+    #[arg(long)]
+    config: Option<PathBuf>,
+    /// Admin address of the node to ask.
+    #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_parser = admin_address)]
+    #[arg(required_unless_present = "config")]
+    endpoint: Option<Address>,
+    /// File with the authority of the node's certificate, for an admin address with TLS.
+    #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
+    authority_file: Option<PathBuf>,
+    /// File with the cluster's secret, or with a token that permits changes.
+    #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true, required_unless_present = "config")]
+    secret_file: Option<PathBuf>,
+}
+
+/// Running node that takes up changes.
+pub(super) struct Running {
+    config: PathBuf,
+    engine: Engine,
+    admin: Arc<AdminAccess>,
+    /// Configuration with which the node was opened.
+    opened: Values,
+    /// Problems of the configuration that was taken up last.
+    problems: ProblemReporter,
+    state: Mutex<State>,
+    /// Reporter of a configuration that could not be taken up.
+    refused: ProblemReporter,
+    /// Reporter of a renewed certificate that could not be taken up.
+    refused_certificate: ProblemReporter,
+}
+
+struct State {
+    /// Configuration that was taken up last.
+    values: Values,
+    read: ReadAccess,
+    renewal: Renewal,
+}
+
+impl Running {
+    pub(super) fn new(
+        config: &Path,
+        engine: Engine,
+        admin: Arc<AdminAccess>,
+        changeable: Changeable,
+        read: ReadAccess,
+    ) -> Self {
+        let Changeable { values, tls_unused, .. } = changeable;
+        let problems = engine.problem_reporter();
+        problems.set(tls_unused);
+        let state = Mutex::new(State { values: values.clone(), read, renewal: Renewal::new() });
+        let (refused, refused_certificate) = (engine.problem_reporter(), engine.problem_reporter());
+        Self {
+            config: config.to_owned(),
+            engine,
+            admin,
+            opened: values,
+            problems,
+            state,
+            refused,
+            refused_certificate,
+        }
+    }
+
+    pub(super) fn engine(&self) -> &Engine {
+        &self.engine
+    }
+
+    /// Reads the configuration and all files that it names again. Nothing changes if one of them cannot be used.
+    pub(super) fn reload(&self) -> Result<ReloadReport, String> {
+        let reloaded = self.read_again();
+        let problem = |what, remedy| {
+            Problem::new(ProblemKind::ConfigNotInForce, what, remedy)
+                .at_path(self.config.display().to_string())
+        };
+        if reloaded.is_ok() {
+            self.refused_certificate.clear();
+        }
+        self.refused.set(match &reloaded {
+            Ok(report) if report.needs_restart.is_empty() => None,
+            Ok(report) => Some(problem(
+                format!("these keys have changed: {}", report.needs_restart.join(", ")),
+                RESTART_REMEDY,
+            )),
+            Err(why) => Some(problem(
+                format!("the configuration was not read again, and nothing was changed: {why}"),
+                "correct it, and run `ringway reload`",
+            )),
+        });
+        reloaded
+    }
+
+    fn read_again(&self) -> Result<ReloadReport, String> {
+        let loaded = daemon::load(&self.config).map_err(|error| error.to_string())?;
+        let read = credentials::read(&loaded).map_err(|failure| failure.message)?;
+        let access = read.access().map_err(|failure| failure.message)?;
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(new) = &read.tls {
+            new.check_after(state.read.tls.as_ref()).map_err(|failure| failure.message)?;
+        }
+        log::set(loaded.changeable.log.as_deref())?;
+        let report = self.report(&loaded, &read, &state);
+        let Loaded { node, changeable, .. } = loaded;
+        let set = self.engine.set_rates(node.transfer.rates).wait();
+        set.map_err(|error| error.to_string())?;
+        let timeouts = changeable.timeouts;
+        block_on(self.engine.set_connection_timeouts(timeouts)).map_err(|error| error.to_string())?;
+        block_on(self.engine.set_access(access)).map_err(|error| error.to_string())?;
+        self.admin.set(read.admin.clone());
+        self.problems.set(changeable.tls_unused);
+        *state = State { values: changeable.values, read, renewal: Renewal::new() };
+        tracing::info!(
+            changed = report.changed.join(", "),
+            needs_restart = report.needs_restart.join(", "),
+            "the configuration was read again"
+        );
+        Ok(report)
+    }
+
+    fn report(&self, loaded: &Loaded, read: &ReadAccess, state: &State) -> ReloadReport {
+        let (mut changed, _) = loaded.changeable.changed_since(&state.values);
+        let (_, needs_restart) = loaded.changeable.changed_since(&self.opened);
+        let ends = |read: &ReadAccess| read.tls.as_ref().map(|tls| tls.certificates.own());
+        // The file of a key may have another content under the same name.
+        let contents = [
+            ("secret_file", read.secret != state.read.secret),
+            ("previous_secret_file", read.previous != state.read.previous),
+            ("certificate_file", ends(read) != ends(&state.read)),
+        ];
+        changed.extend(contents.iter().filter(|(_, is_new)| *is_new).map(|(key, _)| (*key).to_owned()));
+        changed.sort();
+        changed.dedup();
+        ReloadReport { changed, needs_restart }
+    }
+
+    /// Takes up renewed certificates. Other changes of the configuration wait for a reload.
+    pub(super) fn look_at_certificates(&self) {
+        let mut state = self.state.lock().unwrap_or_else(PoisonError::into_inner);
+        let State { read: ReadAccess { secret, previous, tls: Some(tls), admin }, renewal, .. } = &mut *state
+        else {
+            return;
+        };
+        let mode = tls.files.mode;
+        renewal.look(tls, |new| {
+            let access = Access::new(secret, previous.as_deref()).map_err(Failure::failed)?;
+            block_on(self.engine.set_access(access.with_tls(mode, new.clone()))).map_err(Failure::failed)?;
+            admin.tls = admin.tls.is_some().then(|| new.https());
+            self.admin.set(admin.clone());
+            Ok(())
+        });
+        let problem = |what| Problem::new(ProblemKind::ConfigNotInForce, what, "replace its files");
+        self.refused_certificate.set(renewal.refusal().map(problem));
+    }
+}
+
+/// Runs `ringway reload`.
+pub(crate) fn run(asked: &Reload, output: Output) -> Result<(), Failure> {
+    let report = match &asked.config {
+        Some(config) => ask_node_of(config)?,
+        None => {
+            let given = asked.endpoint.clone().zip(asked.secret_file.as_ref());
+            let (endpoint, secret_file) = given.expect("clap requires both without --config");
+            let token = token(secret_file)?;
+            let node = EndpointArgs { endpoint, authority_file: asked.authority_file.clone() };
+            asked_of(&node)?.post("/v1/reload", &token, &Done {})?
+        }
+    };
+    print(output, &report, |out| {
+        for (what, keys) in [("taken up", &report.changed), ("needs a restart", &report.needs_restart)] {
+            keys.iter().try_for_each(|key| writeln!(out, "{what}: {key}"))?;
+        }
+        if report.changed.is_empty() && report.needs_restart.is_empty() {
+            writeln!(out, "nothing has changed")?;
+        }
+        Ok(())
+    })
+}
+
+/// Lets the node with this configuration read it again.
+fn ask_node_of(config: &Path) -> Result<ReloadReport, Failure> {
+    let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let node = Endpoint::of_node(&loaded)?;
+    let ask = |token: String| node.post("/v1/reload", &token, &Done {});
+    match (ask(token(&loaded.secret_file)?), &loaded.previous_secret_file) {
+        // The node learns a new secret only by this reload.
+        (Err(trouble), Some(previous)) if trouble.is_unauthorized() => Ok(ask(token(previous)?)?),
+        (answer, _) => Ok(answer?),
+    }
+}

@@ -1,0 +1,81 @@
+//! Configuration at the start of a node: the wait for its own name, and the settings that depend on its surroundings.
+
+use std::path::Path;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+use std::{io, thread};
+
+use ringway::engine::{Engine, NoAnswer};
+
+use super::systemd;
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::stop::{pause, reload_signal};
+use crate::daemon::{self, Address, AddressError, FileError, Host, Loaded};
+
+/// Interval between two look-ups of the node's name, and between two looks at a node that is not ready.
+const LOOK_INTERVAL: Duration = Duration::from_secs(1);
+/// Time after which a node without a name reads its file again, and repeats its warning.
+const WARN_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Reads the configuration, and waits until the node's own names resolve: a new pod gets its name after its start.
+/// Returns `None` if the node is told to stop first.
+pub(super) fn load(path: &Path, stop: &AtomicBool) -> Result<Option<Loaded>, Failure> {
+    let reload = reload_signal()?;
+    while !stop.load(Ordering::Relaxed) {
+        let error = match daemon::load(path) {
+            Ok(loaded) => return Ok(Some(loaded)),
+            Err(error) => error,
+        };
+        let FileError::Address { error: AddressError::Unresolved { given, .. }, .. } = &error else {
+            return Err(Failure::new(Exit::Config, error));
+        };
+        // The level is that of an error, so that `--quiet` does not hide why the node is not there.
+        tracing::error!("{error}; the node waits for its own name; correct the file if the name is wrong");
+        systemd::waiting(&format!("waiting until {given:?} resolves"));
+        let begun = Instant::now();
+        loop {
+            pause(LOOK_INTERVAL);
+            if stop.load(Ordering::Relaxed)
+                || reload.swap(false, Ordering::Relaxed)
+                || begun.elapsed() >= WARN_INTERVAL
+                || given.parse::<Address>().and_then(|name| name.resolve()).is_ok()
+            {
+                break;
+            }
+        }
+    }
+    systemd::stopping();
+    Ok(None)
+}
+
+/// Returns the executor of the node's cores.
+pub(super) fn host(asked: Option<Host>, loaded: &Loaded) -> Result<Host, Failure> {
+    let host = asked.unwrap_or(loaded.host);
+    host.check().map_err(|error| Failure::new(Exit::Usage, error))?;
+    if host != Host::Pinned && loaded.node.cores.pin {
+        return Err(Failure::new(
+            Exit::Usage,
+            "cores.pin binds threads of the host `pinned`, and no other's",
+        ));
+    }
+    Ok(host)
+}
+
+/// Warns once the node is ready if the cluster has another number of copies than the file, where 0 means no number.
+pub(super) fn compare_copies(engine: Engine, configured: u32) -> io::Result<()> {
+    if configured == 0 {
+        return Ok(());
+    }
+    let compare = move || {
+        while matches!(engine.status().wait().map(|status| status.ready), Ok(false) | Err(NoAnswer::Busy)) {
+            thread::sleep(LOOK_INTERVAL);
+        }
+        let present = engine.placement().wait().ok().and_then(|placement| placement.copies);
+        if let Some(present) = present.filter(|present| *present != configured) {
+            tracing::warn!(
+                "`copies = {configured}` has no effect: the cluster has {present}; use `ringway cluster replicas`"
+            );
+        }
+    };
+    thread::Builder::new().name("ringway-copies".to_owned()).spawn(compare).map(drop)
+}

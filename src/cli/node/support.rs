@@ -1,0 +1,59 @@
+//! `ringway support`: collects what a person needs who helps from afar. No answer of a node has a secret in it.
+
+use std::fs;
+use std::path::PathBuf;
+
+use clap::Args;
+use serde::Serialize;
+use serde_json::Value;
+
+use crate::cli::client::args::Reading;
+use crate::cli::client::endpoint::reading;
+use crate::cli::process::exit::Failure;
+use crate::cli::process::output::{Output, print};
+
+/// Documents of a node, by the names of their files.
+const DOCUMENTS: [(&str, &str); 5] = [
+    ("status.json", "/v1/status"),
+    ("cluster.json", "/v1/cluster"),
+    ("overview.json", "/v1/overview"),
+    ("members.json", "/v1/members"),
+    ("log.json", "/v1/log"),
+];
+
+/// `ringway support`.
+#[derive(Args, Debug)]
+pub(crate) struct Support {
+    #[command(flatten)]
+    node: Reading,
+    /// Directory to make.
+    dir: PathBuf,
+}
+
+#[derive(Serialize)]
+struct Collected {
+    files: Vec<String>,
+}
+
+pub(crate) fn run(asked: &Support, output: Output) -> Result<(), Failure> {
+    let endpoint = reading(&asked.node)?;
+    fs::create_dir(&asked.dir).map_err(|error| Failure::from(error).at(asked.dir.display()))?;
+    let mut collected = Collected { files: Vec::new() };
+    let mut keep = |name: &str, text: &str| -> Result<(), Failure> {
+        let path = asked.dir.join(name);
+        fs::write(&path, text).map_err(|error| Failure::from(error).at(path.display()))?;
+        collected.files.push(path.display().to_string());
+        Ok(())
+    };
+    keep("version", env!("CARGO_PKG_VERSION"))?;
+    for (name, path) in DOCUMENTS {
+        // A part that fails is worth knowing too.
+        let text = match endpoint.get::<Value>(path) {
+            Ok(document) => serde_json::to_string_pretty(&document).map_err(Failure::failed)?,
+            Err(trouble) => format!("{{\"error\": {}}}", Value::from(Failure::from(trouble).message)),
+        };
+        keep(name, &text)?;
+    }
+    keep("metrics.txt", &endpoint.text("/metrics")?)?;
+    print(output, &collected, |out| collected.files.iter().try_for_each(|file| writeln!(out, "{file}")))
+}

@@ -1,0 +1,71 @@
+//! `ringway rejoin`: sets damaged groups of a node aside, so that it gets them from its peers.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use ringway::engine::{RejoinError, rejoin};
+use ringway::ids::{GroupId, ShardId};
+use serde::Serialize;
+
+use crate::cli::process::exit::{Exit, Failure};
+use crate::cli::process::output::{Output, print};
+use crate::daemon;
+
+/// `ringway rejoin`.
+#[derive(Args, Debug)]
+pub(crate) struct Rejoin {
+    /// Configuration of the node.
+    #[arg(long)]
+    config: PathBuf,
+    /// Replace the cluster's group, damaged or not.
+    #[arg(long)]
+    cluster: bool,
+    /// Replace this shard's group, damaged or not. Can be repeated.
+    #[arg(long)]
+    shard: Vec<u32>,
+}
+
+#[derive(Serialize)]
+struct Report {
+    before: String,
+    incarnation: String,
+    aside: Vec<Line>,
+}
+
+#[derive(Serialize)]
+struct Line {
+    group: String,
+    path: String,
+}
+
+/// Sets groups of a stopped node aside, or shards that a running node cannot open.
+pub(crate) fn run(asked: &Rejoin, output: Output) -> Result<(), Failure> {
+    let loaded = daemon::load(&asked.config).map_err(|error| Failure::new(Exit::Config, error))?;
+    let mut groups: Vec<GroupId> = asked.shard.iter().map(|shard| ShardId(*shard).group()).collect();
+    groups.extend(asked.cluster.then_some(GroupId::CLUSTER));
+    let done = rejoin(loaded.node, groups).map_err(failure)?;
+    let aside = done
+        .aside
+        .iter()
+        .map(|(group, path)| Line { group: group.folder(), path: path.display().to_string() });
+    let report =
+        Report { before: done.before.to_string(), incarnation: done.now.to_string(), aside: aside.collect() };
+    print(output, &report, |out| {
+        for line in &report.aside {
+            writeln!(out, "{} is set aside as {}", line.group, line.path)?;
+        }
+        writeln!(
+            out,
+            "start the node unless it runs: its peers send it what was set aside, if they are a majority"
+        )
+    })
+}
+
+fn failure(error: RejoinError) -> Failure {
+    let exit = match &error {
+        RejoinError::Root(error) => Exit::of_root(error),
+        RejoinError::Other { .. } => Exit::Config,
+        RejoinError::NothingDamaged | RejoinError::NoShard { .. } => Exit::Failed,
+    };
+    Failure::new(exit, error)
+}

@@ -1,0 +1,11 @@
+//! Surroundings of every command: output, log, signals, limits and exit codes.
+
+pub(super) mod confirm;
+pub(super) mod exit;
+pub(super) mod log;
+mod log_levels;
+mod log_queue;
+pub(super) mod open_files;
+pub(super) mod output;
+pub(super) mod progress_bar;
+pub(super) mod stop;

@@ -1,0 +1,41 @@
+//! Messages about a limit of open files that is too low. The process has raised its soft limit to the hard one.
+
+use std::{fs, io};
+
+use super::output::count;
+
+/// Open files of a shard at rest.
+const SHARD_FILES: u64 = 12;
+/// Open files of a node beside those of its shards, with a reserve for connections and transfers.
+const NODE_FILES: u64 = 256;
+const REMEDY: &str = "raise the hard limit (`ulimit -n`, systemd LimitNOFILE=, docker --ulimit nofile=)";
+
+/// Warns if a node could not hold all shards. It starts all the same, because placement may give it fewer.
+pub(crate) fn check(shards: u32) {
+    let needed = NODE_FILES + SHARD_FILES * u64::from(shards);
+    if let Some(limit) = limit().filter(|limit| *limit < needed) {
+        let shards = count(shards, "shard");
+        tracing::warn!(
+            "a node that holds {shards} needs about {needed} open files, and the limit is {limit}; {REMEDY}"
+        );
+    }
+}
+
+/// Adds the limit and the remedy to the message of a command that has run out of descriptors.
+pub(crate) fn explain(message: String) -> String {
+    // The errors of the library have the kernel's error as a text only.
+    if !message.contains(&io::Error::from_raw_os_error(libc::EMFILE).to_string()) {
+        return message;
+    }
+    let limit = limit().map_or_else(|| "too low".to_owned(), |limit| limit.to_string());
+    format!(
+        "{message}; the limit of open files is {limit}, and a node needs about {NODE_FILES} and {SHARD_FILES} for each \
+         shard; {REMEDY}"
+    )
+}
+
+/// Returns the limit of open files.
+pub(crate) fn limit() -> Option<u64> {
+    let limits = fs::read_to_string("/proc/self/limits").ok()?;
+    limits.split_once("Max open files")?.1.split_whitespace().next()?.parse().ok()
+}

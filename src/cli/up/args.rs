@@ -1,0 +1,42 @@
+//! Arguments of `ringway up`.
+
+use std::path::PathBuf;
+
+use clap::Args;
+use clap::builder::PossibleValuesParser;
+
+use crate::daemon::cuts::presets;
+
+/// `ringway up`.
+#[derive(Args, Debug)]
+pub(crate) struct Up {
+    /// Number of nodes. A new root gets 3; an existing one keeps its number.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
+    pub(crate) nodes: Option<u16>,
+    /// Number of shards. A new root gets 2, or 1 with `--watch`; an existing one keeps its number.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64))]
+    pub(crate) shards: Option<u32>,
+    /// Number of nodes that hold each shard of a new root. Without it, every node holds every shard.
+    #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
+    pub(crate) copies: Option<u16>,
+    /// Directory of the nodes' roots; created if missing, never removed.
+    #[arg(long, default_value = "ringway-data")]
+    pub(crate) root: PathBuf,
+    /// Directory whose files are copied to node 1 and registered. A later import adds new files and updates changed
+    /// ones; it deletes none. Without this option, a new root gets sample files.
+    #[arg(long)]
+    pub(crate) import: Option<PathBuf>,
+    /// Directory of a running engine, which node 1 replicates from its place to the other nodes.
+    #[arg(long, value_name = "DIR", requires = "engine", conflicts_with_all = ["import", "copies"])]
+    pub(crate) watch: Option<PathBuf>,
+    /// Engine that writes the watched directory.
+    #[arg(long, requires = "watch", value_parser = PossibleValuesParser::new(presets::names()))]
+    pub(crate) engine: Option<String>,
+    /// Stop when every node has every segment.
+    #[arg(long)]
+    pub(crate) exit_when_synced: bool,
+    /// First of the consecutive ports on 127.0.0.1 of a new root: one for each node, then one for each status page. 0
+    /// chooses free ports.
+    #[arg(long, default_value_t = 0)]
+    pub(crate) port: u16,
+}

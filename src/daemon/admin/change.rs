@@ -1,0 +1,134 @@
+//! Changes of a manifest, as the command line sends them.
+
+use ringway::engine::{
+    Attributes, Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment, SegmentFilter, Shard,
+};
+use ringway::ids::{Nanos, ShardId};
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::http::Refusal;
+use crate::daemon::watch;
+
+/// Batch of changes, as the command line sends it.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ChangeBody {
+    pub(crate) shard: u32,
+    /// Kind of change for every path: `register`, `update` or `delete`.
+    pub(crate) kind: String,
+    pub(crate) paths: Vec<String>,
+    /// Reason of a deletion.
+    #[serde(default)]
+    pub(crate) reason: String,
+    /// Required durability: `committed`, `quorum` or `all`.
+    pub(crate) durability: String,
+    pub(crate) timeout_millis: u64,
+    /// Refuses to delete anything if a path is not registered.
+    #[serde(default)]
+    pub(crate) strict: bool,
+    /// Facts about the files to register, in the order of the paths. Empty if none are known.
+    #[serde(default)]
+    pub(crate) facts: Vec<FileFacts>,
+}
+
+/// Facts about a file to register.
+#[derive(Serialize, Deserialize, Clone, Debug, Default)]
+pub(crate) struct FileFacts {
+    /// SHA-256 of the file, which the node checks.
+    pub(crate) sha256: Option<String>,
+    #[serde(default)]
+    pub(crate) tier: u8,
+    #[serde(default)]
+    pub(crate) labels: Vec<(String, String)>,
+}
+
+impl FileFacts {
+    fn file(self, path: &str) -> Result<NewSegment, Refusal> {
+        let digest = self.sha256.as_deref().map(str::parse).transpose();
+        let flat = digest.map_err(|_| (400, format!("{path}: sha256 must be a digest")))?;
+        Ok(NewSegment { flat, tier: self.tier, labels: self.labels, ..NewSegment::at(path) })
+    }
+}
+
+/// Result of a batch.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ChangeReport {
+    pub(crate) index: u64,
+    pub(crate) segments: Vec<String>,
+    pub(crate) landed: u32,
+    pub(crate) replicas: u32,
+    pub(crate) reached: bool,
+    /// Paths to delete that were not registered.
+    #[serde(default)]
+    pub(crate) absent: Vec<String>,
+}
+
+pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport, Refusal> {
+    // `find .` and shell completion write paths with this prefix.
+    let paths: Vec<&str> = asked.paths.iter().map(|path| path.trim_start_matches("./")).collect();
+    if !asked.facts.is_empty() && asked.facts.len() != paths.len() {
+        return Err((400, "facts must have one element for each path".to_owned()));
+    }
+    let facts = asked.facts.iter().cloned().chain(std::iter::repeat_with(FileFacts::default));
+    let make = |(path, facts): (&&str, FileFacts)| match asked.kind.as_str() {
+        "register" => facts.file(path).map(Change::Register),
+        "update" => facts.file(path).map(Change::Update),
+        "delete" => Ok(Change::delete(*path, &asked.reason)),
+        other => Err((400, format!("{other:?} is no kind of change"))),
+    };
+    let mut changes = paths.iter().zip(facts).map(make).collect::<Result<Vec<_>, _>>()?;
+    let durability = match asked.durability.as_str() {
+        "committed" => Durability::Committed,
+        "quorum" => Durability::LandedQuorum,
+        "all" => Durability::Landed(u32::MAX),
+        other => return Err((400, format!("{other:?} is no durability"))),
+    };
+    let ask = ChangeOptions { durability, timeout: Nanos::from_millis(asked.timeout_millis) };
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    if watch::is_watched(asked.shard) {
+        changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
+    }
+    let refused = |error: ChangeError| {
+        let is_later = error.is_retryable() || error == ChangeError::Stopped;
+        let why = if let ChangeError::Refused { ordinal: Some(at), why } = &error
+            && let Some(path) = paths.get(*at as usize)
+        {
+            format!("{path}: {why}; nothing was changed")
+        } else {
+            error.to_string()
+        };
+        (if is_later { 503 } else { 409 }, why)
+    };
+    let mut absent = Vec::new();
+    if asked.kind == "delete" {
+        let names = paths.iter().map(|path| (*path).to_owned()).collect();
+        let there = shard.are_registered(names, ask.timeout).wait().map_err(refused)?;
+        absent
+            .extend(paths.iter().zip(there).filter(|(_, there)| !there).map(|(path, _)| (*path).to_owned()));
+    }
+    if asked.strict && !absent.is_empty() {
+        return Err((
+            409,
+            format!("nothing was deleted, as these are not registered: {}", absent.join(", ")),
+        ));
+    }
+    let committed = shard.batch(changes, ask).wait().map_err(refused)?;
+    Ok(ChangeReport {
+        index: committed.index.0,
+        segments: committed.segments.iter().map(ToString::to_string).collect(),
+        landed: committed.landed,
+        replicas: committed.replicas,
+        reached: committed.reached,
+        absent,
+    })
+}
+
+/// Gives a registration the attributes that the watcher has registered for its path, so that it counts as a repetition.
+fn keep_attributes(shard: &Shard, change: &mut Change) {
+    if let Change::Register(new) = change
+        && let Ok(found) = shard.find(SegmentFilter::prefix(&new.path), None).wait()
+        && let Some(known) = found.segments.first().filter(|known| known.path == new.path)
+        && let Some(Attributes { mode, modified }) = Attributes::among(&known.labels)
+    {
+        *new = new.clone().with_attributes(mode, modified);
+    }
+}

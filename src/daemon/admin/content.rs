@@ -1,0 +1,86 @@
+//! Serves the content of segments to tools: the digests of a segment's chunks, and single chunks. A client verifies
+//! each chunk by its digest. Every answer is small, so an interrupted client goes on where it was.
+
+use std::os::unix::fs::FileExt;
+use std::time::Duration;
+
+use ringway::engine::{Engine, LocateError, Problem, ProblemKind, SegmentChunks, SegmentRef, block_on};
+use ringway::ids::{SegmentId, ShardId};
+use serde::{Deserialize, Serialize};
+
+use super::views::Views;
+use crate::daemon::http::Refusal;
+
+/// Time in which a node brings a segment that it does not have.
+const BRING_TIME: Duration = Duration::from_secs(5);
+
+/// Request for the digests of a segment's chunks.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ChunksBody {
+    pub(crate) shard: u32,
+    pub(crate) path: String,
+}
+
+/// Answer to `ChunksBody`.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ChunksReport {
+    /// Id of the segment, for `ContentBody`.
+    pub(crate) segment: String,
+    pub(crate) bytes: u64,
+    /// Root of the segment's digest tree.
+    pub(crate) root: String,
+    /// Digest of each chunk. All chunks but the last one have 1 MiB.
+    pub(crate) chunks: Vec<String>,
+}
+
+/// Request for the content of one chunk.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ContentBody {
+    pub(crate) shard: u32,
+    pub(crate) segment: String,
+    /// Position of the chunk, from 0.
+    pub(crate) chunk: u32,
+    /// View that has the segment. The present manifest without it.
+    #[serde(default)]
+    pub(crate) view: Option<String>,
+}
+
+pub(super) fn chunks(engine: &Engine, asked: &ChunksBody) -> Result<ChunksReport, Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let is_it =
+        |problem: &Problem| problem.shard == Some(asked.shard) && problem.path.as_ref() == Some(&asked.path);
+    if let Some(lost) = engine.problems().iter().find(|one| one.kind == ProblemKind::FileLost && is_it(one)) {
+        return Err((503, lost.to_string()));
+    }
+    // A segment that is damaged or on its way is fetched first.
+    let segment =
+        shard.open_within(asked.path.as_str(), BRING_TIME).wait().map_err(|error| refused(&error))?;
+    let chunks = shard.chunks(segment.id).wait().map_err(|error| refused(&error))?;
+    Ok(ChunksReport {
+        segment: chunks.id().to_string(),
+        bytes: chunks.bytes(),
+        root: chunks.root().to_string(),
+        chunks: chunks.digests().map(|digest| digest.to_string()).collect(),
+    })
+}
+
+pub(super) fn content(engine: &Engine, views: &Views, asked: &ContentBody) -> Result<Vec<u8>, Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let bad = |why: &str| (400, why.to_owned());
+    let id: SegmentId = asked.segment.parse().map_err(|_| bad("segment must be the id of a segment"))?;
+    let opened = match &asked.view {
+        Some(view) => block_on(views.get(view)?.open(id)),
+        None => block_on(shard.open_segment(SegmentRef::Id(id))),
+    };
+    let segment = opened.map_err(|error| refused(&error))?;
+    let offset = u64::from(asked.chunk) * SegmentChunks::CHUNK_BYTES as u64;
+    let left = segment.bytes.checked_sub(offset).filter(|left| *left > 0);
+    let left = left.ok_or_else(|| bad("the segment has fewer chunks"))?;
+    let mut content = vec![0; usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES)];
+    segment.file.read_exact_at(&mut content, offset).map_err(|error| (503, error.to_string()))?;
+    Ok(content)
+}
+
+fn refused(error: &LocateError) -> Refusal {
+    (if matches!(error, LocateError::NotFound) { 404 } else { 503 }, error.to_string())
+}

@@ -1,0 +1,177 @@
+//! Requests about duties, leases and compaction at the admin endpoint.
+
+use ringway::engine::{
+    ChangeError, ChangeOptions, ClusterReport, Duty, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule,
+    NewSegment, PlanChange, block_on,
+};
+use ringway::ids::{Nanos, NodeId, ShardId};
+use serde::{Deserialize, Serialize};
+
+use super::change::ChangeReport;
+use crate::daemon::http::Refusal;
+
+/// Request to change a duty or a lease.
+#[derive(Serialize, Deserialize, Debug)]
+#[serde(tag = "change", rename_all = "snake_case")]
+pub(crate) enum DutyBody {
+    /// Changes the plan for a member. Values that are missing stay as they are.
+    Plan {
+        node: u64,
+        /// `standalone`, `writer`, `reader` or `compactor`.
+        #[serde(default)]
+        duty: Option<String>,
+        #[serde(default)]
+        priority: Option<u32>,
+        #[serde(default)]
+        drained: Option<bool>,
+        #[serde(default)]
+        zone: Option<String>,
+        timeout_millis: u64,
+    },
+    /// Sets the rule of a lease. Times that are missing stay as they are.
+    Lease {
+        /// `writer` or `compactor`.
+        lease: String,
+        /// `off`, `manual` or `automatic`.
+        mode: String,
+        /// Shard that gets a rule of its own. `None` for the cluster's lease.
+        #[serde(default)]
+        shard: Option<u32>,
+        #[serde(default)]
+        silence_millis: Option<u32>,
+        #[serde(default)]
+        cool_down_millis: Option<u32>,
+        #[serde(default)]
+        hand_over_millis: Option<u32>,
+        timeout_millis: u64,
+    },
+    /// Hands a lease over.
+    HandOver {
+        lease: String,
+        /// Shard of the lease. `None` for the cluster's lease.
+        #[serde(default)]
+        shard: Option<u32>,
+        /// Next holder. `None` for the best one.
+        #[serde(default)]
+        to: Option<u64>,
+        timeout_millis: u64,
+    },
+}
+
+/// Request to replace segments by their compaction.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct CompactBody {
+    pub(crate) shard: u32,
+    /// Name of the compaction job, for the reason of the deletions.
+    pub(crate) job: String,
+    /// Paths of the new files.
+    pub(crate) outputs: Vec<String>,
+    /// Paths of the segments that the new files replace.
+    pub(crate) sources: Vec<String>,
+    pub(crate) timeout_millis: u64,
+}
+
+/// Request of a new node that has a join token.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct InviteBody {
+    pub(crate) request: String,
+}
+
+/// Answer to `InviteBody`, encrypted for that node.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct InviteReport {
+    pub(crate) invitation: String,
+}
+
+pub(super) fn invite(engine: &Engine, body: &str) -> Result<InviteReport, Refusal> {
+    let InviteBody { request } = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let invitation = block_on(engine.invite(&request)).map_err(|error| (401, error.to_string()))?;
+    Ok(InviteReport { invitation })
+}
+
+pub(super) fn cluster(engine: &Engine) -> Result<ClusterReport, Refusal> {
+    engine.cluster().wait().map_err(|error| (503, error.to_string()))
+}
+
+pub(super) fn change(engine: &Engine, asked: DutyBody) -> Result<(), Refusal> {
+    let refused = |error: DutyError| {
+        let is_later = error.is_retryable() || error == DutyError::Stopped;
+        (if is_later { 503 } else { 409 }, error.to_string())
+    };
+    match asked {
+        DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis } => {
+            let duty = duty.map(|text| Duty::parse(&text).ok_or((400, format!("{text:?} is no duty"))));
+            let changes = [
+                duty.transpose()?.map(PlanChange::Duty),
+                priority.map(PlanChange::Priority),
+                zone.map(PlanChange::Zone),
+                drained.map(PlanChange::Drained),
+            ];
+            let timeout = Nanos::from_millis(timeout_millis);
+            changes.into_iter().flatten().try_for_each(|change| {
+                engine.plan_member(NodeId(node), change, timeout).wait().map_err(refused)
+            })
+        }
+        DutyBody::Lease {
+            lease,
+            mode,
+            shard,
+            silence_millis,
+            cool_down_millis,
+            hand_over_millis,
+            timeout_millis,
+        } => {
+            let mode = LeaseMode::parse(&mode).ok_or((400, format!("{mode:?} is no mode")))?;
+            let (kind, shard, report) = (kind(&lease)?, shard.map(ShardId), cluster(engine)?);
+            let known = match shard {
+                Some(shard) => report.lease_of(kind, shard),
+                None => report.leases.iter().find(|known| known.lease == lease),
+            };
+            let known = known.ok_or((400, format!("{lease:?} is no lease")))?;
+            let rule = LeaseRule {
+                mode,
+                silence_millis: silence_millis.unwrap_or(known.silence_millis),
+                cool_down_millis: cool_down_millis.unwrap_or(known.cool_down_millis),
+                hand_over_millis: hand_over_millis.unwrap_or(known.hand_over_millis),
+            };
+            let timeout = Nanos::from_millis(timeout_millis);
+            let set = match shard {
+                Some(shard) => engine.set_shard_lease(shard, kind, rule, timeout),
+                None => engine.set_lease(kind, rule, timeout),
+            };
+            set.wait().map_err(refused)
+        }
+        DutyBody::HandOver { lease, shard, to, timeout_millis } => {
+            let (kind, to, timeout) = (kind(&lease)?, to.map(NodeId), Nanos::from_millis(timeout_millis));
+            let handed = match shard {
+                Some(shard) => engine.hand_shard_lease_over(ShardId(shard), kind, to, timeout),
+                None => engine.hand_lease_over(kind, to, timeout),
+            };
+            handed.wait().map_err(refused)
+        }
+    }
+}
+
+fn kind(lease: &str) -> Result<LeaseKind, Refusal> {
+    LeaseKind::parse(lease).ok_or((400, format!("{lease:?} is no lease")))
+}
+
+pub(super) fn compact(engine: &Engine, asked: CompactBody) -> Result<ChangeReport, Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let outputs = asked.outputs.into_iter().map(NewSegment::at).collect();
+    let timeout = Nanos::from_millis(asked.timeout_millis);
+    let ask = ChangeOptions { timeout, ..ChangeOptions::default() };
+    let done = shard.compact(&asked.job, outputs, asked.sources, ask).wait();
+    let done = done.map_err(|error| {
+        let is_later = error.is_retryable() || error == ChangeError::Stopped;
+        (if is_later { 503 } else { 409 }, error.to_string())
+    })?;
+    Ok(ChangeReport {
+        index: done.index.0,
+        segments: done.segments.iter().map(ToString::to_string).collect(),
+        landed: done.landed,
+        replicas: done.replicas,
+        reached: done.reached,
+        absent: Vec::new(),
+    })
+}

@@ -1,0 +1,255 @@
+//! Requests that only read a shard. If other nodes hold the shard, the node passes the request on to one of them.
+//!
+//! A request that was passed on is never passed on again, so requests do not loop. The overview asks the members
+//! for their status in the same way.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread::{self, Builder};
+use std::time::Duration;
+
+use ringway::engine::{Engine, EngineRequest, NoAnswer, RouteError};
+use ringway::ids::{Nanos, NodeId, ShardId};
+use serde::{Deserialize, Serialize};
+
+use super::views::Views;
+use super::{content, health, placement, tails};
+use crate::daemon::http::{Answer, ErrorBody, Refusal, json, parse, unescape};
+use crate::daemon::overview::Figures;
+
+/// Time for another node to answer.
+const PASS_TIME: Nanos = Nanos::from_secs(50);
+/// Largest number of requests of other nodes that are answered at the same time.
+const SERVED_MAX: usize = 32;
+/// Pause after the node was too busy to take a request.
+const PAUSE: Duration = Duration::from_millis(100);
+/// Words with which every version refuses a request if its program takes none. Only the text crosses the network.
+const NOT_SERVED: &str = "serves no requests";
+/// Type of answers with content.
+const BYTES: &str = "application/octet-stream";
+
+/// Request that one node passes on to another.
+#[derive(Serialize, Deserialize, Debug)]
+struct PassedOn {
+    /// Path and query.
+    target: String,
+    body: String,
+}
+
+/// Shard of a request.
+#[derive(Deserialize)]
+struct OfShard {
+    shard: u32,
+}
+
+/// Returns the refusal of a request to this node. If other nodes hold the shard, the refusal names them.
+pub(super) fn named(engine: &Engine, body: &str, refused: Refusal) -> Refusal {
+    let found = shard_of("", body).and_then(|shard| placement::elsewhere(engine, shard));
+    found.map_or(refused, |(_, refusal)| refusal)
+}
+
+/// Answers a request that reads a shard, here or by another node.
+pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -> Result<Answer, Refusal> {
+    let refused = match read_here(engine, views, target, &body) {
+        Ok(answer) => return Ok(answer),
+        Err(refused) => refused,
+    };
+    let Some(shard) = shard_of(target, &body) else { return Err(refused) };
+    let Some((mut nodes, (code, absence))) = placement::elsewhere(engine, shard) else { return Err(refused) };
+    let request = PassedOn { target: target.to_owned(), body };
+    let request = serde_json::to_vec(&request).map_err(|error| (400, error.to_string()))?;
+    // The reason of a node that answers says more than the silence of another one.
+    let (mut refusal, mut silence) = (None, (code, absence.clone()));
+    views.prefer_answering(shard, &mut nodes);
+    for node in nodes {
+        match engine.read_at(NodeId(node), request.clone(), PASS_TIME).wait() {
+            Ok(bytes) => match answer_of(target, bytes) {
+                Ok(answer) => {
+                    views.note_answer(shard, node);
+                    return Ok(answer);
+                }
+                Err(refused) => refusal = Some(refused),
+            },
+            Err(error) => {
+                // A program that embeds Ringway serves no reads.
+                silence =
+                    (503, format!("{absence}; node {node} holds the shard and does not answer: {error}"));
+            }
+        }
+    }
+    Err(refusal.unwrap_or(silence))
+}
+
+/// Restores a growing file. If other nodes hold the shard, one of them tells whether it is restored already.
+pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Result<Answer, Refusal> {
+    let asked: tails::TailRestoreBody = parse(&body)?;
+    match placement::elsewhere(engine, ShardId(asked.shard)) {
+        Some(_) => read(engine, views, "/v1/tail-restore", body),
+        None => Ok(Answer::json(200, json(tails::restore(engine, &asked, true)?))),
+    }
+}
+
+/// Asks a member for its figures. Returns the function that waits for them. Older and embedded nodes tell none.
+/// Any other lack of figures is an error.
+pub(crate) fn figures(
+    engine: &Engine,
+    node: NodeId,
+    within: Nanos,
+) -> impl FnOnce() -> Result<Option<Figures>, String> + use<> {
+    let request = PassedOn { target: "/v1/status".to_owned(), body: String::new() };
+    let reply = engine.read_at(node, serde_json::to_vec(&request).expect("texts serialise"), within);
+    move || match reply.wait().map(|bytes| answer_of(&request.target, bytes)) {
+        Ok(Ok(answer)) => serde_json::from_slice(&answer.bytes).map(Some).map_err(|error| error.to_string()),
+        Ok(Err((404, _))) => Ok(None),
+        Err(RouteError::Failed { why }) if why.contains(NOT_SERVED) => Ok(None),
+        Ok(Err((_, why))) | Err(RouteError::Failed { why }) => Err(why),
+        Err(error) => Err(error.to_string()),
+    }
+}
+
+fn shard_of(target: &str, body: &str) -> Option<ShardId> {
+    match target.split_once('?') {
+        Some((_, query)) => SegmentsQuery::read(query).ok().map(|query| query.shard),
+        None if body.is_empty() => Some(ShardId(0)),
+        None => serde_json::from_str::<OfShard>(body).ok().map(|of| ShardId(of.shard)),
+    }
+}
+
+fn read_here(engine: &Engine, views: &Views, target: &str, body: &str) -> Result<Answer, Refusal> {
+    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let text = match path {
+        "/v1/segments" => segments(engine, query)?,
+        "/v1/status" => json(Figures::of(engine).map_err(|error| (503, error.to_string()))?),
+        "/v1/chunks" => json(content::chunks(engine, &parse(body)?)?),
+        "/v1/view" => json(views.page(engine, parse(body)?)?),
+        "/v1/tail-restore" => json(tails::restore(engine, &parse(body)?, false)?),
+        "/v1/content" => {
+            let bytes = content::content(engine, views, &parse(body)?)?;
+            return Ok(Answer { content_type: BYTES, bytes, ..Answer::json(200, String::new()) });
+        }
+        "/v1/tail" => {
+            let (head, bytes) = tails::follow(engine, parse(body)?)?;
+            return Ok(Answer { content_type: BYTES, bytes, ..Answer::json(200, json(head) + "\n") });
+        }
+        _ => return Err((404, format!("{path} reads no shard"))),
+    };
+    Ok(Answer::json(200, text))
+}
+
+/// Parameters of `GET /v1/segments`.
+struct SegmentsQuery {
+    shard: ShardId,
+    after: Option<String>,
+    limit: usize,
+}
+
+impl SegmentsQuery {
+    fn read(query: &str) -> Result<Self, Refusal> {
+        let mut read = Self { shard: ShardId(0), after: None, limit: 1000 };
+        for (key, value) in query.split('&').filter_map(|pair| pair.split_once('=')) {
+            let number = || value.parse().map_err(|_| (400, format!("{key} must be a number")));
+            match key {
+                "shard" => read.shard = ShardId(number()?),
+                "limit" => read.limit = usize::try_from(number()?).unwrap_or(usize::MAX),
+                "after" => {
+                    read.after = Some(unescape(value).ok_or((400, "after is not a path".to_owned()))?);
+                }
+                _ => return Err((400, format!("{key} is not a parameter"))),
+            }
+        }
+        Ok(read)
+    }
+}
+
+fn segments(engine: &Engine, query: &str) -> Result<String, Refusal> {
+    let SegmentsQuery { shard, after, limit } = SegmentsQuery::read(query)?;
+    let shard = engine.shard(shard).map_err(|error| (404, error.to_string()))?;
+    health::segments(&shard, after, limit).map(json).map_err(|error| (503, error.to_string()))
+}
+
+/// Returns the bytes of an answer for another node: the status, and the content.
+fn encoded(answer: Result<Answer, Refusal>) -> Vec<u8> {
+    let answer = answer.unwrap_or_else(|(code, error)| Answer::json(code, json(ErrorBody { error })));
+    [&answer.code.to_be_bytes()[..], answer.text.as_bytes(), &answer.bytes].concat()
+}
+
+/// Returns the answer of another node.
+fn answer_of(target: &str, mut bytes: Vec<u8>) -> Result<Answer, Refusal> {
+    let code = match bytes.first_chunk() {
+        Some(code) => u16::from_be_bytes(*code),
+        None => return Err((503, "another node's answer was cut off".to_owned())),
+    };
+    bytes.drain(..2);
+    if code != 200 {
+        let problem: Result<ErrorBody, _> = serde_json::from_slice(&bytes);
+        return Err((code, problem.map_or_else(|error| error.to_string(), |problem| problem.error)));
+    }
+    let is_content = matches!(target, "/v1/content" | "/v1/tail");
+    let answer = Answer::json(200, String::new());
+    let content_type = if is_content { BYTES } else { answer.content_type };
+    Ok(Answer { content_type, bytes, ..answer })
+}
+
+/// Answers the requests that other nodes pass on, until the node stops.
+pub(crate) fn serve(engine: Engine) -> io::Result<()> {
+    let (views, served) = (Views::default(), Arc::new(AtomicUsize::new(0)));
+    let work = move || loop {
+        let request = match engine.next_read().wait() {
+            Ok(request) => request,
+            Err(NoAnswer::Busy) => {
+                thread::sleep(PAUSE);
+                continue;
+            }
+            Err(NoAnswer::Stopped) => return,
+        };
+        if served.fetch_add(1, Ordering::Relaxed) >= SERVED_MAX {
+            served.fetch_sub(1, Ordering::Relaxed);
+            request.answer(encoded(Err((503, "too many are being answered".to_owned()))));
+            continue;
+        }
+        let (engine, views, done) = (engine.clone(), views.clone(), Arc::clone(&served));
+        let answering = Builder::new().name("ringway-reader".to_owned()).spawn(move || {
+            answer(&engine, &views, request);
+            done.fetch_sub(1, Ordering::Relaxed);
+        });
+        if let Err(error) = answering {
+            served.fetch_sub(1, Ordering::Relaxed);
+            tracing::debug!(%error, "a request of another node gets no thread");
+        }
+    };
+    Builder::new().name("ringway-reads".to_owned()).spawn(work).map(drop)
+}
+
+fn answer(engine: &Engine, views: &Views, request: EngineRequest) {
+    let asked: Result<PassedOn, _> = serde_json::from_slice(&request.bytes);
+    let answer = match asked {
+        Ok(PassedOn { target, body }) => read_here(engine, views, &target, &body),
+        Err(error) => Err((400, error.to_string())),
+    };
+    request.answer(encoded(answer));
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_answer_of_another_node_arrives_as_it_was_given() {
+        let content = Answer { bytes: vec![7, 0, 255], ..Answer::json(200, "head\n".to_owned()) };
+        let read = answer_of("/v1/tail", encoded(Ok(content))).expect("it was answered");
+        assert_eq!((read.content_type, read.bytes), (BYTES, b"head\n\x07\x00\xff".to_vec()));
+        let refused = answer_of("/v1/view", encoded(Err((404, "the view has ended".to_owned()))));
+        assert_eq!(refused.err(), Some((404, "the view has ended".to_owned())));
+        assert_eq!(answer_of("/v1/view", vec![1]).err().map(|refused| refused.0), Some(503));
+    }
+
+    #[test]
+    fn every_request_that_reads_names_its_shard() {
+        let shard = |target, body| shard_of(target, body).map(|shard| shard.0);
+        assert_eq!(shard("/v1/segments?limit=3&shard=7", ""), Some(7));
+        assert_eq!(shard("/v1/segments", ""), Some(0));
+        assert_eq!(shard("/v1/view", r#"{"shard":3}"#), Some(3));
+        assert_eq!(shard("/v1/view", "{}"), None);
+    }
+}

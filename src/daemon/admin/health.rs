@@ -1,0 +1,155 @@
+//! Routes about missing and damaged segments: catch-up, scrubs, and files that somebody has changed.
+
+use ringway::engine::{
+    Engine, LocateError, ScrubReport, SegmentPage, SegmentStatus, Shard, ShardError, ShardHealth, SyncError,
+    Synced, TailStatus, block_on,
+};
+use ringway::ids::{Nanos, NodeId, ShardId};
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::http::{Refusal, json, parse, stopped};
+
+/// Request to read segments again and repair the damaged ones.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ScrubBody {
+    pub(crate) shard: u32,
+    /// Paths of the segments. Empty for all segments on the node.
+    #[serde(default)]
+    pub(crate) paths: Vec<String>,
+    pub(crate) timeout_millis: u64,
+}
+
+/// Request to give a file of the node's engine its registered content again.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct RestoreBody {
+    pub(crate) shard: u32,
+    pub(crate) path: String,
+}
+
+/// Answer to `RestoreBody`.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct RestoreReport {
+    /// Whether the file had other content.
+    pub(crate) restored: bool,
+}
+
+/// Segment of a page, with what this node knows of its file.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SegmentRow {
+    #[serde(flatten)]
+    pub(crate) segment: SegmentStatus,
+    /// Time at which the node last verified the file, in seconds since 1970. `None` if the file is not there, or if an
+    /// older node answers.
+    #[serde(default)]
+    pub(crate) verified: Option<u64>,
+}
+
+/// Page of a manifest.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct SegmentRows {
+    pub(crate) segments: Vec<SegmentRow>,
+    pub(crate) next: Option<String>,
+    /// Growing files of the shard, on the first page. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) growing: Vec<TailStatus>,
+}
+
+/// Returns a page of a manifest, with the times of verification.
+pub(super) fn segments(
+    shard: &Shard,
+    after: Option<String>,
+    limit: usize,
+) -> Result<SegmentRows, ShardError> {
+    // A file that is sealed between the two requests is among the segments.
+    let growing = if after.is_none() { shard.tails().wait()?.tails } else { Vec::new() };
+    let SegmentPage { segments, next } = shard.segments(after, limit).or_elsewhere().wait()?;
+    let paths = segments.iter().map(|segment| segment.path.clone()).collect();
+    let verified = shard.verified_at(paths).or_elsewhere().wait()?;
+    let rows = segments.into_iter().zip(verified).map(|(segment, verified)| SegmentRow { segment, verified });
+    Ok(SegmentRows { segments: rows.collect(), next, growing })
+}
+
+pub(super) fn scrub(engine: &Engine, asked: ScrubBody) -> Result<ScrubReport, Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let timeout = Nanos::from_millis(asked.timeout_millis);
+    let done = match asked.paths.is_empty() {
+        true => shard.scrub(timeout),
+        false => shard.scrub_paths(asked.paths, timeout),
+    };
+    done.wait().map_err(refused)
+}
+
+pub(super) fn restore(engine: &Engine, asked: RestoreBody) -> Result<RestoreReport, Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let restored = shard.restore_file(asked.path).wait().map_err(refused)?;
+    Ok(RestoreReport { restored })
+}
+
+/// Returns the health of all shards on the node.
+pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
+    let asked: Vec<_> = (0..engine.config().shards)
+        .filter_map(|shard| engine.shard(ShardId(shard)).ok().map(|shard| shard.health().or_elsewhere()))
+        .collect();
+    let answered = asked.into_iter().filter_map(|health| match block_on(health) {
+        Err(ShardError::Elsewhere(_)) => None,
+        health => Some(health.map_err(|error| (503, error.to_string()))),
+    });
+    answered.collect()
+}
+
+fn refused(error: LocateError) -> Refusal {
+    let code = match error {
+        LocateError::NotFound => 404,
+        LocateError::File { .. } => 409,
+        LocateError::NotHere { .. }
+        | LocateError::Behind { .. }
+        | LocateError::Stopped
+        | LocateError::Busy
+        | _ => 503,
+    };
+    (code, error.to_string())
+}
+
+/// Request to bring a shard up to date.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct SyncBody {
+    pub(crate) shard: u32,
+    /// Member to bring up to date. `None` for the node that answers.
+    #[serde(default)]
+    pub(crate) to: Option<u64>,
+    pub(crate) timeout_millis: u64,
+}
+
+/// Result of bringing a shard up to date.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct SyncReport {
+    /// Log index up to which all segments are installed on the node.
+    pub(crate) due: u64,
+    /// Index of the snapshot that the node installed in place of log entries, if there was one.
+    pub(crate) snapshot: Option<u64>,
+    /// Number of segments that landed meanwhile. `None` for another member, whose number is unknown here.
+    pub(crate) landed: Option<u64>,
+    pub(crate) bytes_fetched: Option<u64>,
+}
+
+pub(super) fn sync(engine: &Engine, body: &str) -> Result<String, Refusal> {
+    let asked: SyncBody = parse(body)?;
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let timeout = Nanos::from_millis(asked.timeout_millis);
+    let report = match asked.to {
+        Some(node) => {
+            let due = shard.sync_member(NodeId(node), timeout).wait().map_err(|error| {
+                let is_unknown = matches!(error, SyncError::NotAMember { .. });
+                if is_unknown { (404, error.to_string()) } else { stopped(error) }
+            })?;
+            SyncReport { due: due.0, snapshot: None, landed: None, bytes_fetched: None }
+        }
+        None => {
+            let Synced { due, snapshot, landed, bytes_fetched } =
+                shard.sync(timeout).wait().map_err(stopped)?;
+            let snapshot = snapshot.map(|index| index.0);
+            SyncReport { due: due.0, snapshot, landed: Some(landed), bytes_fetched: Some(bytes_fetched) }
+        }
+    };
+    Ok(json(report))
+}

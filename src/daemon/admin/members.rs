@@ -1,0 +1,145 @@
+//! Routes that change the members, the leaders and the level, or wait until other nodes have a node's files.
+
+use std::net::SocketAddr;
+
+use ringway::engine::{self, CopyReport, Engine, LevelError, MemberError, RemovalOptions};
+use ringway::ids::{GroupId, Nanos, NodeId};
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::http::{Empty, Refusal, json, parse};
+
+/// Request to wait until every file of the node has a good copy elsewhere.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct CopiesBody {
+    pub(crate) timeout_millis: u64,
+}
+
+/// Answer to the removal of a node, and to `CopiesBody`.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct RemovalReport {
+    /// Files that depend on the node. `None` if an older node answers.
+    #[serde(default)]
+    pub(crate) copies: Option<CopyReport>,
+}
+
+pub(super) fn wait_for_copies(engine: &Engine, body: &str) -> Result<String, Refusal> {
+    let asked: CopiesBody = parse(body)?;
+    answer(engine.wait_for_copies(Nanos::from_millis(asked.timeout_millis)).wait())
+}
+
+pub(super) fn remove(
+    engine: &Engine,
+    node: NodeId,
+    options: RemovalOptions,
+    timeout: Nanos,
+) -> Result<String, Refusal> {
+    answer(engine.remove_member_with(node, options, timeout).wait())
+}
+
+fn answer(done: Result<CopyReport, MemberError>) -> Result<String, Refusal> {
+    done.map(|report| json(RemovalReport { copies: Some(report) })).map_err(|error| refusal(&error))
+}
+
+/// Returns the answer to a change of the members that has failed.
+pub(super) fn refusal(error: &MemberError) -> Refusal {
+    let code =
+        if matches!(error, MemberError::HoldsShards { .. } | MemberError::CopiesNeeded { answers: true, .. })
+        {
+            423
+        } else if matches!(error, MemberError::CopiesNeeded { .. }) {
+            424
+        } else if error.is_retryable() || *error == MemberError::Stopped {
+            503
+        } else {
+            409
+        };
+    (code, error.to_string())
+}
+
+/// Request to raise the level of the cluster.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct LevelBody {
+    pub(crate) timeout_millis: u64,
+}
+
+/// Answer to `LevelBody`.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct LevelReport {
+    /// Level of the cluster.
+    pub(crate) level: u32,
+}
+
+/// Request to change the members.
+#[derive(Serialize, Deserialize, Debug)]
+#[serde(tag = "change", rename_all = "snake_case")]
+pub(crate) enum MemberBody {
+    /// Adds a node.
+    Add { node: u64, address: SocketAddr, role: MemberRole, timeout_millis: u64 },
+    /// Changes the role of a member.
+    Role { node: u64, role: MemberRole, timeout_millis: u64 },
+    /// Removes a node.
+    Remove {
+        node: u64,
+        timeout_millis: u64,
+        #[serde(default)]
+        accept_loss: bool,
+        #[serde(default)]
+        expect_answer: bool,
+        #[serde(default)]
+        wait_millis: Option<u64>,
+    },
+}
+
+/// Requested role of a member.
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum MemberRole {
+    /// Voter, as soon as the node has installed all segments.
+    Voter,
+    /// Learner that never votes.
+    NonVoter,
+}
+
+/// Request to transfer leadership of a group.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TransferBody {
+    pub(crate) group: u32,
+    pub(crate) to: u64,
+}
+
+pub(super) fn change_members(engine: &Engine, body: &str) -> Result<String, Refusal> {
+    let role = |role| match role {
+        MemberRole::Voter => engine::MemberRole::Voter,
+        MemberRole::NonVoter => engine::MemberRole::NonVoter,
+    };
+    let done = match parse(body)? {
+        MemberBody::Add { node, address, role: asked, timeout_millis } => {
+            engine.add_member(NodeId(node), address, role(asked), Nanos::from_millis(timeout_millis))
+        }
+        MemberBody::Role { node, role: asked, timeout_millis } => {
+            engine.set_member_role(NodeId(node), role(asked), Nanos::from_millis(timeout_millis))
+        }
+        MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis } => {
+            let mut options = RemovalOptions::default();
+            (options.accept_loss, options.expect_answer) = (accept_loss, expect_answer);
+            options.wait = wait_millis.map(Nanos::from_millis);
+            return remove(engine, NodeId(node), options, Nanos::from_millis(timeout_millis));
+        }
+    };
+    done.wait().map(|()| json(Empty {})).map_err(|error| refusal(&error))
+}
+
+pub(super) fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal> {
+    let asked: LevelBody = parse(body)?;
+    let raised = engine.raise_level(Nanos::from_millis(asked.timeout_millis)).wait();
+    raised.map(|level| json(LevelReport { level })).map_err(|error| {
+        let is_later = error.is_retryable() || error == LevelError::Stopped;
+        (if is_later { 503 } else { 409 }, error.to_string())
+    })
+}
+
+pub(super) fn transfer_leader(engine: &Engine, body: &str) -> Result<String, Refusal> {
+    let asked: TransferBody = parse(body)?;
+    let done = engine.transfer_leader(GroupId(asked.group), NodeId(asked.to)).wait();
+    done.map(|()| json(Empty {})).map_err(|error| (409, error.to_string()))
+}

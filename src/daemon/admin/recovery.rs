@@ -1,0 +1,42 @@
+//! The recovery of one shard at the admin endpoint.
+
+use ringway::engine::{DutyError, Engine, ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
+use ringway::ids::{Nanos, ShardId};
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::http::Refusal;
+
+/// Request to recover a shard, or to report what that would do.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct RecoveryBody {
+    pub(crate) shard: u32,
+    #[serde(default)]
+    pub(crate) confirmed: bool,
+    #[serde(default)]
+    pub(crate) accept_loss: bool,
+    pub(crate) timeout_millis: u64,
+}
+
+pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refusal> {
+    let asked: RecoveryBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let mut options = ShardRecoveryOptions::default();
+    (options.confirmed, options.accept_loss) = (asked.confirmed, asked.accept_loss);
+    let done = engine.recover_shard(ShardId(asked.shard), options, Nanos::from_millis(asked.timeout_millis));
+    done.wait().map_err(|error| {
+        let code = match &error {
+            ShardRecoveryError::NoSuchShard(_) => 404,
+            ShardRecoveryError::NotContinued(_) | ShardRecoveryError::Cluster(DutyError::Stopped) => 503,
+            ShardRecoveryError::Cluster(error) if error.is_retryable() => 503,
+            ShardRecoveryError::HasMajority(_)
+            | ShardRecoveryError::StillAnswers(_)
+            | ShardRecoveryError::NoSurvivor(_)
+            | ShardRecoveryError::Opening(_)
+            | ShardRecoveryError::FurtherAppends(_)
+            | ShardRecoveryError::Unopened(_)
+            | ShardRecoveryError::NeverVotes(_)
+            | ShardRecoveryError::Cluster(_)
+            | _ => 409,
+        };
+        (code, error.to_string())
+    })
+}

@@ -1,0 +1,143 @@
+//! Serves growing files to tools, piece by piece. Each answer names the place after its bytes, from which the client
+//! goes on.
+
+use ringway::engine::{
+    Engine, FollowError, NodeError, Shard, ShardError, ShardTails, TailBytes, TailError, TailPlace, block_on,
+};
+use ringway::ids::{Nanos, ShardId};
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::http::Refusal;
+
+/// Longest time to wait for bytes. Each waiting client has a thread.
+const WAIT_MILLIS_MAX: u64 = 3000;
+/// Time for a leader to commit a removal.
+const REMOVE_TIME: Nanos = Nanos::from_secs(30);
+
+/// Request for the next bytes of a growing file.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TailBody {
+    pub(crate) shard: u32,
+    pub(crate) path: String,
+    /// Place of the client, `epoch.generation.offset`. `None` for the beginning of the file.
+    #[serde(default)]
+    pub(crate) place: Option<String>,
+    /// Name under which the client's lag is reported.
+    #[serde(default)]
+    pub(crate) reader: Option<String>,
+    pub(crate) wait_millis: u64,
+}
+
+/// First line of the answer to `TailBody`. The bytes follow.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TailHead {
+    /// Place from which the client goes on.
+    pub(crate) place: String,
+    /// Whether the bytes after `place` that the client has were replaced. The answer then has no bytes.
+    pub(crate) gap: bool,
+    /// Whether the file is sealed, and the client has all of it.
+    pub(crate) end: bool,
+    pub(crate) lag_bytes: u64,
+    pub(crate) lag_millis: u64,
+}
+
+/// Request to remove a growing file, or to accept its loss.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TailPathBody {
+    pub(crate) shard: u32,
+    pub(crate) path: String,
+}
+
+/// Request to make a restored file a growing file.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TailRestoreBody {
+    pub(crate) shard: u32,
+    pub(crate) path: String,
+    pub(crate) bytes: u64,
+    /// Root of the content's digest tree.
+    pub(crate) root: String,
+}
+
+/// Answer to `TailRestoreBody`.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TailRestoreReport {
+    /// Whether the growing file begins with the content.
+    pub(crate) restored: bool,
+}
+
+/// Makes a file of the shard's directory a growing file. Without `may_open`, only compares the growing file with it.
+pub(super) fn restore(
+    engine: &Engine,
+    asked: &TailRestoreBody,
+    may_open: bool,
+) -> Result<TailRestoreReport, Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (409, error.to_string()))?;
+    let root = asked.root.parse().map_err(|_| (400, "root must be a digest".to_owned()))?;
+    let work = if may_open { Shard::reopen_restored } else { Shard::has_restored };
+    match work(&shard, &asked.path, asked.bytes, root) {
+        Ok(restored) => Ok(TailRestoreReport { restored }),
+        Err(NodeError::Refused(why)) => Err((409, why)),
+        Err(error) => Err((503, error.to_string())),
+    }
+}
+
+/// Lets the voters of a shard change without a growing file.
+pub(super) fn accept_loss(engine: &Engine, asked: &TailPathBody) -> Result<(), Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    match shard.accept_tail_loss(&asked.path).wait() {
+        Ok(true) => Ok(()),
+        Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", asked.path))),
+        Err(error) => Err((503, error.to_string())),
+    }
+}
+
+/// Removes a growing file on every node.
+pub(super) fn remove(engine: &Engine, asked: &TailPathBody) -> Result<(), Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    match shard.discard_tail(&asked.path, REMOVE_TIME).wait() {
+        Ok(true) => Ok(()),
+        Ok(false) => Err((404, format!("shard {} has no growing file {:?}", asked.shard, asked.path))),
+        Err(error @ TailError::Path { .. }) => Err((400, error.to_string())),
+        Err(error @ (TailError::NoQuorum { .. } | TailError::Stopped | TailError::Busy)) => {
+            Err((503, error.to_string()))
+        }
+        Err(error) => Err((409, error.to_string())),
+    }
+}
+
+/// Returns the next bytes of a growing file with their head.
+pub(super) fn follow(engine: &Engine, asked: TailBody) -> Result<(TailHead, Vec<u8>), Refusal> {
+    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let place = asked.place.as_deref().map_or(Ok(TailPlace::default()), str::parse);
+    let place = place.map_err(|error| (400, error.to_string()))?;
+    let mut follower = shard.follow_tail(asked.path).from(place).named(asked.reader.unwrap_or_default());
+    let wait = Nanos::from_millis(asked.wait_millis.min(WAIT_MILLIS_MAX));
+    match block_on(follower.next(wait)) {
+        Ok(TailBytes { bytes, place, is_end, lag_bytes, lag_millis, .. }) => {
+            let place = place.to_string();
+            Ok((TailHead { place, gap: false, end: is_end, lag_bytes, lag_millis }, bytes))
+        }
+        Err(FollowError::Gap { from }) => {
+            let head =
+                TailHead { place: from.to_string(), gap: true, end: false, lag_bytes: 0, lag_millis: 0 };
+            Ok((head, Vec::new()))
+        }
+        Err(error @ FollowError::Path { .. }) => Err((400, error.to_string())),
+        Err(error @ FollowError::Removed) => Err((409, error.to_string())),
+        Err(error) => Err((503, error.to_string())),
+    }
+}
+
+/// Returns the growing files of all shards on the node, and their readers.
+pub(super) fn all(engine: &Engine) -> Result<ShardTails, Refusal> {
+    let mut all = ShardTails::default();
+    for shard in engine.shards() {
+        let ShardTails { tails, readers, .. } = match shard.tails().or_elsewhere().wait() {
+            Err(ShardError::Elsewhere(_)) => continue,
+            told => told.map_err(|error| (503, error.to_string()))?,
+        };
+        all.tails.extend(tails);
+        all.readers.extend(readers);
+    }
+    Ok(all)
+}

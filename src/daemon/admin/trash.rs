@@ -1,0 +1,110 @@
+//! Requests about the trash at the admin endpoint. Listing and reading need the right to read, as the content of
+//! segments does. Restoring and emptying need the right to change.
+
+use ringway::engine::{ChangeError, Engine, TrashError, TrashRestored, TrashSelection, TrashSource};
+use ringway::ids::ShardId;
+use serde::{Deserialize, Serialize};
+
+use super::access::AdminAccess;
+use crate::daemon::http::{Answer, Refusal, Request, json, parse};
+use crate::daemon::watch;
+
+/// Request for a page of the files in all members' trashes.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TrashListBody {
+    pub(crate) shard: u32,
+    /// Position `next` of the page before.
+    #[serde(default)]
+    pub(crate) after: Option<String>,
+    /// Members that are not asked.
+    #[serde(default)]
+    pub(crate) skipped: Vec<u64>,
+}
+
+/// Request for a piece of a file in a member's trash.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TrashContentBody {
+    pub(crate) shard: u32,
+    pub(crate) segment: String,
+    pub(crate) root: String,
+    pub(crate) node: u64,
+    pub(crate) offset: u64,
+}
+
+/// Request to restore files into a shard.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct TrashRestoreBody {
+    pub(crate) shard: u32,
+    pub(crate) selection: TrashSelection,
+}
+
+/// Request to empty this node's trash.
+#[derive(Serialize, Deserialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TrashEmptyBody {
+    /// Shard whose files go. `None` for all.
+    #[serde(default)]
+    pub(crate) shard: Option<u32>,
+}
+
+/// Answers a request whose path begins with `/v1/trash/`.
+pub(super) fn route(
+    engine: &Engine,
+    access: &AdminAccess,
+    path: &str,
+    request: &mut Request<'_>,
+) -> Result<Answer, Refusal> {
+    let known = |shard| {
+        engine.shard(ShardId(shard)).map(|shard| shard.id()).map_err(|error| (404, error.to_string()))
+    };
+    let text = match path {
+        "/v1/trash/list" => {
+            let TrashListBody { shard, after, skipped } = parse(&access.readable(request)?)?;
+            engine.trash_page(known(shard)?, after.as_deref(), &skipped).map(json)
+        }
+        "/v1/trash/content" => {
+            let TrashContentBody { shard, segment, root, node, offset } = parse(&access.readable(request)?)?;
+            let version = segment.parse().ok().zip(root.parse().ok());
+            let (id, root) =
+                version.ok_or((400, "segment and root must be as the list has them".to_owned()))?;
+            let bytes = engine.read_trashed(node, (known(shard)?, id, root), offset).map_err(refused)?;
+            return Ok(Answer {
+                content_type: "application/octet-stream",
+                bytes,
+                ..Answer::json(200, String::new())
+            });
+        }
+        "/v1/trash/restore" => {
+            let TrashRestoreBody { shard, selection } = parse(&access.permitted(request)?)?;
+            if selection.paths.is_empty() && selection.since.is_none() && selection.segment.is_none() {
+                return Err((400, "name paths, since or segment".to_owned()));
+            }
+            Ok(json(restore(engine, known(shard)?, &selection)?))
+        }
+        "/v1/trash/empty" => {
+            let TrashEmptyBody { shard } = parse(&access.permitted(request)?)?;
+            engine.empty_trash(shard.map(known).transpose()?).wait().map(json)
+        }
+        _ => return Err((404, format!("{path} does not exist"))),
+    };
+    text.map(|text| Answer::json(200, text)).map_err(refused)
+}
+
+/// Brings back the files that are missing in a watched directory, and then those that are in a trash. In the other
+/// order, the watcher could delete a file between the two steps.
+fn restore(engine: &Engine, shard: ShardId, selection: &TrashSelection) -> Result<TrashRestored, Refusal> {
+    let selects = |path: &str| selection.segment.is_none() && selection.has_path(path);
+    let missing = watch::discard(engine, shard.0, &selects)?;
+    let mut done = engine.restore_trashed(shard, selection).map_err(refused)?;
+    // The second step may have found the files of the first one.
+    done.present = done.present.saturating_sub(missing.restored.len() as u64);
+    done.restored += missing.restored.len() as u64;
+    missing.failed.into_iter().for_each(|(path, why)| done.fail(path, why));
+    Ok(done)
+}
+
+fn refused(error: TrashError) -> Refusal {
+    let is_later = matches!(error, TrashError::NoAnswer(_) | TrashError::Change(ChangeError::Stopped))
+        || matches!(&error, TrashError::Change(error) if error.is_retryable());
+    (if is_later { 503 } else { 409 }, error.to_string())
+}

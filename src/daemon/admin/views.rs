@@ -1,0 +1,202 @@
+//! Views that clients hold over several requests, such as `ringway backup`. A view ends a minute after its last use.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use ringway::engine::{Engine, FindCursor, GrowingEnd, SegmentFilter, View, ViewError, new_cluster_id};
+use ringway::ids::ShardId;
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::http::Refusal;
+
+/// Time after which an unused view ends.
+const LIFE: Duration = Duration::from_secs(60);
+/// Largest number of views that clients hold at the same time, in addition to two of each shard. A backup holds one of
+/// each.
+const VIEWS_MAX: usize = 64;
+
+/// Request for a page of a view.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ViewBody {
+    pub(crate) shard: u32,
+    /// View to read. Without it, the node opens its present one.
+    #[serde(default)]
+    pub(crate) view: Option<String>,
+    /// Path after which the page begins.
+    #[serde(default)]
+    pub(crate) after: Option<String>,
+    /// Opens the node's newest view, even if that lacks acknowledged changes.
+    #[serde(default)]
+    pub(crate) stale: bool,
+    /// Ends the view after this page.
+    #[serde(default)]
+    pub(crate) last: bool,
+}
+
+/// Page of a view.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ViewPage {
+    /// Name of the view, for further requests.
+    pub(crate) view: String,
+    /// Log index of its version.
+    pub(crate) index: u64,
+    pub(crate) segments: Vec<ViewRow>,
+    /// Path after which the next page begins. `None` at the end.
+    pub(crate) next: Option<String>,
+    /// Paths of the shard's growing files, if the request has opened the view. `None` if an older node answers.
+    #[serde(default)]
+    pub(crate) growing: Option<Vec<String>>,
+    /// Ends up to which these files belong to the view. Empty if an older node answers.
+    #[serde(default)]
+    pub(crate) growing_ends: Vec<GrowingEnd>,
+}
+
+/// Segment of a view.
+#[derive(Serialize, Deserialize, Clone, Debug)]
+pub(crate) struct ViewRow {
+    pub(crate) segment: String,
+    pub(crate) path: String,
+    pub(crate) bytes: u64,
+    /// Root of the digest tree.
+    pub(crate) root: String,
+    pub(crate) sha256: Option<String>,
+    pub(crate) tier: u8,
+    pub(crate) labels: Vec<(String, String)>,
+    /// Reason why the node does not have the file, if that is so.
+    #[serde(default)]
+    pub(crate) absent: Option<String>,
+}
+
+struct Held {
+    view: View,
+    until: Instant,
+}
+
+/// Views that clients hold.
+#[derive(Clone, Default)]
+pub(super) struct Views {
+    held: Arc<Mutex<BTreeMap<String, Held>>>,
+    /// Node that has last answered for each shard that is elsewhere. The client's view is there.
+    answered_by: Arc<Mutex<BTreeMap<ShardId, u64>>>,
+}
+
+impl Views {
+    /// Returns a view that a client holds, and prolongs its life.
+    pub(super) fn get(&self, name: &str) -> Result<View, Refusal> {
+        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let held =
+            all.get_mut(name).ok_or_else(|| (404, "the view has ended; open another one".to_owned()))?;
+        held.until = Instant::now() + LIFE;
+        Ok(held.view.clone())
+    }
+
+    /// Notes the node that has answered for a shard.
+    pub(super) fn note_answer(&self, shard: ShardId, node: u64) {
+        self.answered_by.lock().unwrap_or_else(PoisonError::into_inner).insert(shard, node);
+    }
+
+    /// Puts the node first that has last answered for a shard. A silent node would delay each request by seconds.
+    pub(super) fn prefer_answering(&self, shard: ShardId, nodes: &mut [u64]) {
+        let last = self.answered_by.lock().unwrap_or_else(PoisonError::into_inner).get(&shard).copied();
+        nodes.sort_by_key(|node| Some(*node) != last);
+    }
+
+    fn hold(&self, view: View, shards: u32) -> Result<String, Refusal> {
+        let name = new_cluster_id().to_string();
+        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let most = VIEWS_MAX + 2 * shards as usize;
+        if all.len() >= most {
+            return Err((503, format!("clients hold {most} views already")));
+        }
+        all.insert(name.clone(), Held { view, until: Instant::now() + LIFE });
+        if all.len() == 1 {
+            let views = self.clone();
+            thread::spawn(move || {
+                while views.end_unused() {
+                    thread::sleep(LIFE / 10);
+                }
+            });
+        }
+        Ok(name)
+    }
+
+    /// Ends the unused views. Returns whether there are others.
+    fn end_unused(&self) -> bool {
+        let mut all = self.held.lock().unwrap_or_else(PoisonError::into_inner);
+        let now = Instant::now();
+        all.retain(|_, held| held.until > now);
+        !all.is_empty()
+    }
+
+    /// Opens a view or continues one, and returns a page of it.
+    pub(super) fn page(&self, engine: &Engine, asked: ViewBody) -> Result<ViewPage, Refusal> {
+        let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+        let failed = |error: ViewError| (503, error.to_string());
+        let (name, view, growing, growing_ends) = match asked.view {
+            Some(name) => (name.clone(), self.get(&name)?, None, Vec::new()),
+            None => {
+                if is_copying(engine, shard.id()) {
+                    return Err((409, "this node is still getting its copy of the shard".to_owned()));
+                }
+                let (view, ends) = shard.view_for_backup(asked.stale).map_err(|error| {
+                    // The node has waited already, so a client gains nothing by asking again at once.
+                    let has_waited = matches!(error, ViewError::NoLeader | ViewError::NotReadable { .. });
+                    (if has_waited { 409 } else { 503 }, error.to_string())
+                })?;
+                let growing = view.growing().to_vec();
+                (self.hold(view.clone(), engine.config().shards)?, view, Some(growing), ends)
+            }
+        };
+        if asked.last {
+            self.held.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
+        }
+        let found =
+            view.find(SegmentFilter::All, asked.after.map(FindCursor::after_path)).wait().map_err(failed)?;
+        let next = found.next.and_then(|_| found.segments.last().map(|last| last.path.clone()));
+        let rows = found.segments.into_iter().map(|segment| ViewRow {
+            segment: segment.id.to_string(),
+            absent: view.absent_reason(&segment.path),
+            path: segment.path,
+            bytes: segment.bytes,
+            root: segment.root.to_string(),
+            sha256: segment.sha256.map(|digest| digest.to_string()),
+            tier: segment.tier,
+            labels: segment.labels,
+        });
+        Ok(ViewPage {
+            view: name,
+            index: view.index().0,
+            segments: rows.collect(),
+            next,
+            growing,
+            growing_ends,
+        })
+    }
+}
+
+/// Returns whether the shard is on its way to this node. The nodes that have it answer instead.
+fn is_copying(engine: &Engine, shard: ShardId) -> bool {
+    let Ok(report) = engine.placement().wait() else { return false };
+    let mut replicas = report.shard(shard).into_iter().flat_map(|placed| &placed.replicas);
+    replicas.any(|replica| replica.node == engine.config().node.0 && replica.state == "copying")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// With the first holder paused, each chunk of a backup waited for that holder.
+    #[test]
+    fn the_holder_that_has_answered_last_is_asked_first() {
+        let views = Views::default();
+        views.note_answer(ShardId(1), 4);
+        let order = |shard: u32| {
+            let mut nodes = [1, 2, 4];
+            views.prefer_answering(ShardId(shard), &mut nodes);
+            nodes
+        };
+        assert_eq!((order(0), order(1)), ([1, 2, 4], [4, 1, 2]));
+    }
+}

@@ -1,0 +1,239 @@
+//! Keys of the configuration file, and its errors. Each error names its place in the file.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::{fmt, io};
+
+use ringway::config::ConfigError;
+use serde::{Deserialize, Serialize};
+
+use crate::daemon::address::AddressError;
+use crate::daemon::host::NotBuilt;
+use crate::daemon::units;
+
+/// Content of the file. Unknown keys are refused, because a misspelt key would otherwise be ignored silently.
+#[derive(Deserialize, Serialize, Debug)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct NodeFile {
+    /// Id of the cluster: 32 hexadecimal digits, equal on all nodes.
+    pub(crate) cluster: String,
+    /// Number of this node, from 1.
+    pub(crate) node: u64,
+    /// Directory of the node's own files.
+    pub(crate) root: PathBuf,
+    /// Whether the node refuses to create the root, so that a missing mount is noticed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) root_must_exist: bool,
+    /// Address that peers connect to.
+    pub(crate) listen: String,
+    /// Address of the admin endpoint. Without it, there is no endpoint.
+    pub(crate) admin: Option<SocketAddr>,
+    /// Whether the admin endpoint may listen on other addresses than loopback. Its token is not encrypted in transit,
+    /// so others on the network can read and reuse it.
+    #[serde(default)]
+    pub(crate) admin_beyond_loopback: bool,
+    /// Host names that requests to the admin endpoint may use, besides its address.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) admin_names: Vec<String>,
+    /// Whether the admin endpoint speaks TLS, with the node's certificate.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) admin_tls: bool,
+    /// Whether requests to the admin endpoint that only read need a token.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) admin_read_token: bool,
+    /// Encryption between the nodes: `accept` or `require`. Without this key, all connections are plain.
+    pub(crate) tls: Option<String>,
+    /// File with the authority of all certificates.
+    pub(crate) authority_file: Option<PathBuf>,
+    /// File with the node's certificate.
+    pub(crate) certificate_file: Option<PathBuf>,
+    /// File with the certificate's private key, if that is not in the same file.
+    pub(crate) key_file: Option<PathBuf>,
+    /// Levels of the log, such as `info` or `warn,ringway::raft=debug`.
+    pub(crate) log: Option<String>,
+    /// File with the cluster's secret.
+    pub(crate) secret_file: PathBuf,
+    /// File with the previous secret. Other nodes may still use it while the cluster changes its secret node by node.
+    pub(crate) previous_secret_file: Option<PathBuf>,
+    /// Number of shards in the cluster.
+    pub(crate) shards: u32,
+    /// Number of nodes that hold each shard of a new cluster. Without it, every node holds every shard.
+    pub(crate) copies: Option<u16>,
+    /// Addresses of all members by node number, including this node.
+    pub(crate) members: BTreeMap<String, String>,
+    /// Segment directories by shard number, for shards whose segments are not in the root.
+    #[serde(default)]
+    pub(crate) segments: BTreeMap<String, PathBuf>,
+    /// Owners by shard number of the files that arrive at this node: `USER`, `USER:GROUP` or `:GROUP`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) owner: BTreeMap<String, String>,
+    /// Rules by shard number for the files that this node registers automatically.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub(crate) register: BTreeMap<String, Registering>,
+    /// Threads and memory.
+    #[serde(default)]
+    pub(crate) cores: Cores,
+    /// Timing of Raft.
+    #[serde(default)]
+    pub(crate) raft: Raft,
+    /// Data connections.
+    #[serde(default)]
+    pub(crate) transfer: Transfer,
+    /// Digests of segments.
+    #[serde(default)]
+    pub(crate) digest: DigestPart,
+    /// Time limits of connections.
+    #[serde(default)]
+    pub(crate) connections: Connections,
+    /// Silence after which members count as unhealthy or dead.
+    #[serde(default)]
+    pub(crate) health: HealthPart,
+    /// Limits of the trash.
+    #[serde(default, skip_serializing_if = "TrashPart::is_default")]
+    pub(crate) trash: TrashPart,
+}
+
+#[derive(Deserialize, Serialize, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Registering {
+    pub(crate) engine: Option<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) markers: Vec<String>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(crate) appended: Vec<String>,
+    #[serde(default, deserialize_with = "units::seconds")]
+    pub(crate) quiet_seconds: Option<u64>,
+    pub(crate) hold_deletions: Option<bool>,
+    #[serde(default)]
+    pub(crate) include: Vec<String>,
+    #[serde(default)]
+    pub(crate) exclude: Vec<String>,
+}
+
+#[derive(Deserialize, Serialize, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Cores {
+    pub(crate) count: Option<u16>,
+    pub(crate) pin: Option<bool>,
+    pub(crate) host: Option<String>,
+    pub(crate) slab_buffers: Option<u16>,
+}
+
+#[derive(Deserialize, Serialize, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Raft {
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) heartbeat_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) election_min_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) election_max_millis: Option<u64>,
+    pub(crate) snapshot_entries: Option<u64>,
+}
+
+#[derive(Deserialize, Serialize, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Transfer {
+    pub(crate) direct: Option<bool>,
+    pub(crate) congestion: Option<String>,
+    pub(crate) spread: Option<String>,
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) delete_grace_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::rate")]
+    pub(crate) receive_bytes_per_second: Option<u64>,
+    #[serde(default, deserialize_with = "units::rate")]
+    pub(crate) serve_bytes_per_second: Option<u64>,
+    #[serde(default, deserialize_with = "units::rate")]
+    pub(crate) shard_receive_bytes_per_second: Option<u64>,
+    #[serde(default, deserialize_with = "units::rate")]
+    pub(crate) shard_serve_bytes_per_second: Option<u64>,
+    pub(crate) live_share: Option<u8>,
+    pub(crate) catch_up_share: Option<u8>,
+    pub(crate) scrub_share: Option<u8>,
+    #[serde(default, deserialize_with = "units::days")]
+    pub(crate) scrub_days: Option<u16>,
+}
+
+#[derive(Deserialize, Serialize, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct DigestPart {
+    pub(crate) kernel: Option<String>,
+}
+
+/// Time limits of connections, in the file.
+#[derive(Deserialize, Serialize, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Connections {
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) connect_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) handshake_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) idle_millis: Option<u64>,
+}
+
+#[derive(Deserialize, Serialize, Debug, Default)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct HealthPart {
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) unhealthy_millis: Option<u64>,
+    #[serde(default, deserialize_with = "units::millis")]
+    pub(crate) dead_millis: Option<u64>,
+}
+
+#[derive(Deserialize, Serialize, Debug, Default, PartialEq, Eq)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct TrashPart {
+    #[serde(default, deserialize_with = "units::seconds")]
+    pub(super) keep_seconds: Option<u64>,
+    pub(super) max_percent: Option<u8>,
+    pub(super) free_percent: Option<u8>,
+    #[serde(default, deserialize_with = "units::bytes")]
+    pub(super) max_bytes: Option<u64>,
+    pub(super) max_files: Option<usize>,
+}
+
+impl TrashPart {
+    /// Returns whether no key is set. A file without the section is valid for older builds too.
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
+}
+
+/// Reason why a configuration file cannot be used.
+#[derive(Debug)]
+pub(crate) enum FileError {
+    /// The file cannot be read.
+    Read { path: PathBuf, error: io::Error },
+    /// The file is not TOML, or has wrong keys or types.
+    Parse { path: PathBuf, error: Box<toml::de::Error> },
+    /// The value of a key is invalid.
+    Value { path: PathBuf, key: &'static str, given: String, wanted: &'static str },
+    /// A section `register` cannot be used.
+    Section { path: PathBuf, shard: u32, why: String },
+    /// An address cannot be used.
+    Address { path: PathBuf, key: &'static str, error: AddressError },
+    /// The binary was built without this host.
+    Host { path: PathBuf, error: NotBuilt },
+    /// Values contradict each other.
+    Config { path: PathBuf, error: ConfigError },
+}
+
+impl fmt::Display for FileError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Read { path, error } => write!(f, "{}: {error}", path.display()),
+            Self::Parse { path, error } => write!(f, "{}: {}", path.display(), error.to_string().trim_end()),
+            Self::Value { path, key, given, wanted } => {
+                write!(f, "{}: {key}: {given:?} is not {wanted}", path.display())
+            }
+            Self::Section { path, shard, why } => write!(f, "{}: register.{shard}: {why}", path.display()),
+            Self::Address { path, key, error } => write!(f, "{}: {key}: {error}", path.display()),
+            Self::Host { path, error } => write!(f, "{}: cores.host: {error}", path.display()),
+            Self::Config { path, error } => write!(f, "{}: {error}", path.display()),
+        }
+    }
+}
+
+impl std::error::Error for FileError {}

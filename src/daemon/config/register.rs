@@ -1,0 +1,54 @@
+//! Sections `register.N` of the configuration: watched directories, and those that are replicated as cuts.
+
+use std::path::Path;
+use std::time::Duration;
+
+use ringway::engine::PathFilter;
+use ringway::engine::cuts::{Rules, Section};
+
+use super::file::{FileError, Registering};
+use crate::daemon::cuts::presets;
+use crate::daemon::watch::Watched;
+
+/// Time without a write after which a file is registered, unless configured.
+const QUIET_SECONDS: u64 = 10;
+
+impl Registering {
+    /// Returns the rules for the cuts of a shard, or `None` if the section registers single files.
+    pub(super) fn cuts(&self, shard: u32, path: &Path) -> Result<Option<Section>, FileError> {
+        let wrong = |why: String| FileError::Section { path: path.to_owned(), shard, why };
+        let preset = self.engine.as_deref().map(|engine| {
+            presets::patterns(engine).ok_or_else(|| {
+                let known = presets::names().join(", ");
+                wrong(format!("the engine {engine:?} is unknown; choose one of {known}, or set `markers`"))
+            })
+        });
+        let mut patterns = preset.transpose()?.unwrap_or_default();
+        patterns.markers.extend_from_slice(&self.markers);
+        patterns.appended.extend_from_slice(&self.appended);
+        patterns.include.extend_from_slice(&self.include);
+        patterns.exclude.extend_from_slice(&self.exclude);
+        if patterns.markers.is_empty() {
+            let alone = || wrong("`appended` needs `engine` or `markers`".to_owned());
+            return if self.appended.is_empty() { Ok(None) } else { Err(alone()) };
+        }
+        let rules = Rules::new(patterns).map_err(|error| wrong(error.to_string()))?;
+        Ok(Some(Section { rules, holds_deletions: self.hold_deletions.unwrap_or(true) }))
+    }
+
+    pub(super) fn watched(&self, shard: u32, path: &Path) -> Result<Watched, FileError> {
+        let wrong = |given: &str, wanted| FileError::Value {
+            path: path.to_owned(),
+            key: "register",
+            given: given.to_owned(),
+            wanted,
+        };
+        let filter = PathFilter::new(&self.include, &self.exclude);
+        Ok(Watched {
+            shard,
+            quiet: Duration::from_secs(self.quiet_seconds.unwrap_or(QUIET_SECONDS)),
+            filter: filter.map_err(|error| wrong(&error.pattern, "a pattern such as *.sst"))?,
+            holds_deletions: self.hold_deletions.unwrap_or(true),
+        })
+    }
+}

@@ -1,0 +1,84 @@
+//! Answers and refusals, and the JSON documents in requests and answers.
+
+use serde::{Deserialize, Serialize};
+
+/// Version of every JSON document.
+const VERSION: u32 = 1;
+
+/// Answer to a failed request.
+#[derive(Serialize, Deserialize, Debug)]
+pub(crate) struct ErrorBody {
+    pub(crate) error: String,
+}
+
+#[derive(Serialize)]
+struct Document<T> {
+    version: u32,
+    #[serde(flatten)]
+    body: T,
+}
+
+#[derive(Serialize)]
+pub(crate) struct Empty {}
+
+pub(crate) fn stopped(error: impl std::fmt::Display) -> Refusal {
+    (503, error.to_string())
+}
+
+pub(crate) fn json<T: Serialize>(body: T) -> String {
+    serde_json::to_string(&Document { version: VERSION, body }).expect("plain values serialise")
+}
+
+pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, Refusal> {
+    serde_json::from_str(body).map_err(|error| (400, error.to_string()))
+}
+
+/// Decodes the `%xx` escapes of a URL.
+pub(crate) fn unescape(text: &str) -> Option<String> {
+    let mut out = Vec::with_capacity(text.len());
+    let mut bytes = text.bytes();
+    while let Some(byte) = bytes.next() {
+        if byte != b'%' {
+            out.push(byte);
+            continue;
+        }
+        let pair = [bytes.next()?, bytes.next()?];
+        // `from_str_radix` alone would accept a sign.
+        let digits = std::str::from_utf8(&pair).ok().filter(|_| pair.iter().all(u8::is_ascii_hexdigit))?;
+        out.push(u8::from_str_radix(digits, 16).ok()?);
+    }
+    String::from_utf8(out).ok()
+}
+
+/// Status code and reason of a refused request.
+pub(crate) type Refusal = (u16, String);
+
+/// Answer to a request.
+pub(crate) struct Answer {
+    pub(crate) code: u16,
+    pub(crate) content_type: &'static str,
+    pub(crate) text: String,
+    /// Bytes after the text.
+    pub(crate) bytes: Vec<u8>,
+    /// Methods that the target supports, if the request used another one.
+    pub(crate) allow: Option<&'static str>,
+}
+
+impl Answer {
+    /// Returns an answer with a JSON document.
+    pub(crate) fn json(code: u16, text: String) -> Self {
+        Self { code, content_type: "application/json", text, bytes: Vec::new(), allow: None }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn escapes_are_undone_and_broken_ones_refused() {
+        assert_eq!(unescape("a%20b/%C3%BC"), Some("a b/ü".to_owned()));
+        assert_eq!((unescape("%2"), unescape("%+1")), (None, None));
+        assert_eq!(unescape("%ff"), None);
+    }
+}

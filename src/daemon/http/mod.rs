@@ -1,0 +1,9 @@
+//! HTTP for the admin endpoint. It knows no route.
+
+mod connection_table;
+mod document;
+mod server;
+mod stream;
+
+pub(crate) use document::{Answer, Empty, ErrorBody, Refusal, json, parse, stopped, unescape};
+pub(super) use server::{Request, Server};

@@ -1,0 +1,16 @@
+//! Metrics of `/metrics`. Each topic has a table with one row per name, and `family` writes a row.
+//!
+//! The meaning of a name never changes. A different count gets a new name.
+
+mod access;
+mod all;
+mod cuts;
+mod family;
+mod host;
+mod node;
+mod problems;
+mod shards;
+mod tails;
+
+pub(super) use all::{CONTENT_TYPE, text};
+pub(super) use family::{Disk, HostFacts, Sources};
