@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use super::views::Views;
 use super::{content, health, placement, tails};
 use crate::daemon::http::{Answer, ErrorBody, Refusal, json, parse, unescape};
-use crate::daemon::overview::Figures;
+use crate::daemon::overview::{Figures, PendingFigures};
 
 /// Time for another node to answer.
 const PASS_TIME: Nanos = Nanos::from_secs(50);
@@ -92,20 +92,16 @@ pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Resu
 
 /// Asks a member for its figures. Returns the function that waits for them. Older and embedded nodes tell none.
 /// Any other lack of figures is an error.
-pub(crate) fn figures(
-    engine: &Engine,
-    node: NodeId,
-    within: Nanos,
-) -> impl FnOnce() -> Result<Option<Figures>, String> + use<> {
+pub(crate) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFigures {
     let request = PassedOn { target: "/v1/status".to_owned(), body: String::new() };
     let reply = engine.read_at(node, serde_json::to_vec(&request).expect("texts serialise"), within);
-    move || match reply.wait().map(|bytes| answer_of(&request.target, bytes)) {
+    Box::new(move || match reply.wait().map(|bytes| answer_of(&request.target, bytes)) {
         Ok(Ok(answer)) => serde_json::from_slice(&answer.bytes).map(Some).map_err(|error| error.to_string()),
         Ok(Err((404, _))) => Ok(None),
         Err(RouteError::Failed { why }) if why.contains(NOT_SERVED) => Ok(None),
         Ok(Err((_, why))) | Err(RouteError::Failed { why }) => Err(why),
         Err(error) => Err(error.to_string()),
-    }
+    })
 }
 
 fn shard_of(target: &str, body: &str) -> Option<ShardId> {

@@ -121,7 +121,7 @@ fn route(
         ("GET", "/readyz") => ready(engine),
         ("GET", "/v1/cluster") => duties::cluster(engine).map(json),
         ("GET", "/v1/log") => Ok(json(LogReport::now())),
-        ("GET", "/v1/overview") => gatherer.document(engine),
+        ("GET", "/v1/overview") => gatherer.document(engine, elsewhere::figures),
         ("GET", "/v1/status") => status::report(engine),
         ("GET", "/v1/members") => status::members(engine),
         ("GET", "/v1/placement") => placement::show(engine).map(json),

@@ -13,11 +13,14 @@ use super::events::{Event, Events};
 use super::figures::{Figures, ShardFigures};
 use super::grid::{Known, ShardRow};
 use super::verdict::Verdict;
-use crate::daemon::admin::elsewhere;
 use crate::daemon::http::{Refusal, json};
 
 /// Time for a member to tell its figures.
 const ANSWER_TIME: Nanos = Nanos::from_secs(3);
+
+/// Function that sends a request for a member's figures, and returns the function that waits for them.
+type RequestFigures = fn(&Engine, NodeId, Nanos) -> PendingFigures;
+pub(in crate::daemon) type PendingFigures = Box<dyn FnOnce() -> Result<Option<Figures>, String>>;
 
 /// Cluster as one node sees it.
 #[derive(Serialize, Deserialize)]
@@ -55,14 +58,18 @@ impl Gatherer {
 
     /// Returns an overview that is newer than the call. Calls that wait share one, so many pages cannot flood the
     /// members.
-    pub(in crate::daemon) fn document(&self, engine: &Engine) -> Result<String, Refusal> {
-        let asked = Instant::now();
+    pub(in crate::daemon) fn document(
+        &self,
+        engine: &Engine,
+        request: RequestFigures,
+    ) -> Result<String, Refusal> {
+        let called = Instant::now();
         let mut latest = self.latest.lock().unwrap_or_else(PoisonError::into_inner);
-        if let Some((_, text)) = latest.as_ref().filter(|(begun, _)| *begun > asked) {
+        if let Some((_, text)) = latest.as_ref().filter(|(begun, _)| *begun > called) {
             return Ok(text.clone());
         }
         let begun = Instant::now();
-        let overview = Overview::gather(engine).map_err(|error| (503, error.to_string()))?;
+        let overview = Overview::gather(engine, request).map_err(|error| (503, error.to_string()))?;
         let text = json(Overview { events: self.events.latest(), ..overview });
         *latest = Some((begun, text.clone()));
         Ok(text)
@@ -75,16 +82,16 @@ impl Overview {
         Self::new(cluster, placement, &BTreeMap::new(), &BTreeMap::new())
     }
 
-    fn gather(engine: &Engine) -> Result<Self, NoAnswer> {
+    fn gather(engine: &Engine, request: RequestFigures) -> Result<Self, NoAnswer> {
         let (own, cluster) = (engine.config().node.0, engine.cluster().wait()?);
         let is_down = |one: &ClusterMember| one.version.is_none() && is_judged_down(one);
         let others = cluster.members.iter().filter(|member| member.node != own && !is_down(member));
-        let ask = |node| (node, elsewhere::figures(engine, NodeId(node), ANSWER_TIME));
-        let asked: Vec<_> = others.map(|member| ask(member.node)).collect();
+        let send = |node| (node, request(engine, NodeId(node), ANSWER_TIME));
+        let pending: Vec<_> = others.map(|member| send(member.node)).collect();
         let placement = engine.placement().wait()?;
         let mut figures = BTreeMap::from([(own, Figures::of(engine)?)]);
         let mut failures = BTreeMap::new();
-        for (node, wait) in asked {
+        for (node, wait) in pending {
             match wait() {
                 Ok(told) => figures.extend(told.map(|told| (node, told))),
                 Err(why) => drop(failures.insert(node, why)),

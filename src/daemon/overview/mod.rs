@@ -14,6 +14,6 @@ mod verdict;
 
 pub(super) use figures::Figures;
 pub(crate) use findings::numbers;
-pub(super) use gather::Gatherer;
+pub(super) use gather::{Gatherer, PendingFigures};
 pub(crate) use gather::{NodeRow, Overview};
 pub(crate) use verdict::{Grade, RESTART_REMEDY, Verdict};
