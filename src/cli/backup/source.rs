@@ -7,7 +7,7 @@ use ringway::engine::{
 use ringway::ids::{LogIndex, ShardId};
 
 use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{Endpoint, Trouble, repeated, steered, token};
+use crate::cli::client::endpoint::{Endpoint, Trouble, repeated, steered};
 use crate::cli::files::follow::read;
 use crate::cli::process::exit::Failure;
 use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, TailBody, ViewBody, ViewPage, ViewRow};
@@ -20,7 +20,6 @@ const FOLLOW_MILLIS: u64 = 2000;
 /// Node to copy from.
 pub(super) struct Source {
     endpoint: Endpoint,
-    token: String,
 }
 
 /// View that the node holds.
@@ -34,11 +33,11 @@ struct HeldView<'a> {
 
 impl Source {
     pub(super) fn new(node: &Steered) -> Result<Self, Failure> {
-        Ok(Self { endpoint: steered(node)?, token: token(&node.secret_file)? })
+        Ok(Self { endpoint: steered(node)? })
     }
 
     fn page(&self, body: &ViewBody) -> Result<ViewPage, Trouble> {
-        repeated(|| self.endpoint.post("/v1/view", &self.token, body))
+        repeated(|| self.endpoint.post("/v1/view", body))
     }
 
     /// Opens a view, and returns its first page.
@@ -56,7 +55,7 @@ impl Source {
                     "a node of an older version does not confirm that it is up to date: {why}"
                 ))
             };
-            let synced = self.endpoint.post::<SyncReport>("/v1/sync", &self.token, &sync);
+            let synced = self.endpoint.post::<SyncReport>("/v1/sync", &sync);
             let due = synced.map_err(|trouble| unconfirmed(&NodeError::from(trouble)))?.due;
             if page.index < due {
                 page = self.page(&body)?;
@@ -116,7 +115,7 @@ impl BackupSource for Source {
     fn follow(&self, shard: ShardId, path: &str, place: TailPlace) -> Result<TailBytes, NodeError> {
         let (path, place) = (path.to_owned(), Some(place.to_string()));
         let body = TailBody { shard: shard.0, path, place, reader: None, wait_millis: FOLLOW_MILLIS };
-        let answer = repeated(|| self.endpoint.post_for_bytes("/v1/tail", &self.token, &body))?;
+        let answer = repeated(|| self.endpoint.post_for_bytes("/v1/tail", &body))?;
         let piece = read(&answer).and_then(|(head, bytes)| Some((head.place.parse().ok()?, bytes.to_vec())));
         // The answer to a gap has no bytes.
         let mut found = TailBytes::default();
@@ -140,14 +139,13 @@ fn file_of(row: ViewRow) -> Result<SourceFile, NodeError> {
 
 impl HeldShard for HeldView<'_> {
     fn chunk(&self, file: &SourceFile, chunk: u32) -> Result<Vec<u8>, NodeError> {
-        let Source { endpoint, token } = self.source;
         let body = ContentBody {
             shard: self.shard,
             segment: file.id.to_string(),
             chunk,
             view: Some(self.view.clone()),
         };
-        Ok(repeated(|| endpoint.post_for_bytes("/v1/content", token, &body))?)
+        Ok(repeated(|| self.source.endpoint.post_for_bytes("/v1/content", &body))?)
     }
 
     fn keep_alive(&self) -> Result<(), NodeError> {

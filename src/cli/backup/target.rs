@@ -19,14 +19,13 @@ const WITHIN_MILLIS: u64 = 15_000;
 pub(super) struct Target {
     loaded: Loaded,
     endpoint: Endpoint,
-    token: String,
 }
 
 impl Target {
     pub(super) fn new(config: &Path) -> Result<Self, Failure> {
         let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
         let (_, token) = secret::read_with_token(&loaded.secret_file)?;
-        Ok(Self { endpoint: Endpoint::of_node(&loaded)?.with_token(&token), loaded, token })
+        Ok(Self { endpoint: Endpoint::of_node(&loaded)?.with_token(&token), loaded })
     }
 }
 
@@ -72,7 +71,7 @@ impl RestoreTarget for Target {
             timeout_millis: WITHIN_MILLIS,
             strict: false,
         };
-        Ok(repeated(|| self.endpoint.change(&self.token, &body)).map(drop)?)
+        Ok(repeated(|| self.endpoint.change(&body)).map(drop)?)
     }
 
     fn reopen_restored(
@@ -83,7 +82,7 @@ impl RestoreTarget for Target {
         root: Digest,
     ) -> Result<bool, NodeError> {
         let body = TailRestoreBody { shard: shard.0, path: path.to_owned(), bytes, root: root.to_string() };
-        match repeated(|| self.endpoint.post::<TailRestoreReport>("/v1/tail-restore", &self.token, &body)) {
+        match repeated(|| self.endpoint.post::<TailRestoreReport>("/v1/tail-restore", &body)) {
             Err(trouble) if trouble.is_unknown() => {
                 Err(NodeError::Refused("a node of an older version restores no growing files".to_owned()))
             }

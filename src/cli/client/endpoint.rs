@@ -11,13 +11,13 @@ use ringway::engine::{Certificates, NodeError, NodeStatus, ProblemKind};
 use rustls::crypto::ring;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use ureq::Agent;
 use ureq::http::Response;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
+use ureq::{Agent, RequestBuilder};
 
 use super::args::{EndpointArgs, Reading, Steered};
 use crate::cli::access::credentials::read_public;
-use crate::cli::access::secret;
+use crate::cli::access::secret::read_token;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::{ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRows, StatusReport};
 
@@ -108,11 +108,12 @@ impl From<Trouble> for NodeError {
 }
 
 /// Client of a running node's admin endpoint.
+#[derive(Clone)]
 pub(crate) struct Endpoint {
     /// URL without a path.
     address: String,
     agent: Agent,
-    /// Token for requests that only read.
+    /// Token that every request carries.
     token: Option<String>,
 }
 
@@ -144,9 +145,17 @@ impl Endpoint {
         }
     }
 
-    /// Lets requests that only read have a token.
+    /// Lets every request carry a token.
     pub(crate) fn with_token(self, token: &str) -> Self {
         Self { token: Some(token.to_owned()), ..self }
+    }
+
+    fn request<B>(&self, method: fn(&Agent, String) -> RequestBuilder<B>, path: &str) -> RequestBuilder<B> {
+        let request = method(&self.agent, format!("{}{path}", self.address));
+        match &self.token {
+            Some(token) => request.header("Authorization", format!("Bearer {token}")),
+            None => request,
+        }
     }
 
     fn read<T: DeserializeOwned>(
@@ -182,32 +191,16 @@ impl Endpoint {
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Trouble> {
-        let request = self.agent.get(format!("{}{path}", self.address));
-        self.read(match &self.token {
-            Some(token) => request.header("Authorization", format!("Bearer {token}")).call(),
-            None => request.call(),
-        })
+        self.read(self.request(Agent::get, path).call())
     }
 
-    pub(crate) fn post<T: DeserializeOwned>(
-        &self,
-        path: &str,
-        token: &str,
-        body: &impl Serialize,
-    ) -> Result<T, Trouble> {
-        let request = self.agent.post(format!("{}{path}", self.address));
-        self.read(request.header("Authorization", format!("Bearer {token}")).send_json(body))
+    pub(crate) fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Trouble> {
+        self.read(self.request(Agent::post, path).send_json(body))
     }
 
     /// Sends a request whose answer is no document.
-    pub(crate) fn post_for_bytes(
-        &self,
-        path: &str,
-        token: &str,
-        body: &impl Serialize,
-    ) -> Result<Vec<u8>, Trouble> {
-        let request = self.agent.post(format!("{}{path}", self.address));
-        match request.header("Authorization", format!("Bearer {token}")).send_json(body) {
+    pub(crate) fn post_for_bytes(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, Trouble> {
+        match self.request(Agent::post, path).send_json(body) {
             Ok(mut answer) if answer.status().as_u16() == 200 => {
                 let read = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
                 read.map_err(|error| Trouble { status: None, message: format!("{}: {error}", self.shown()) })
@@ -218,13 +211,9 @@ impl Endpoint {
 
     /// Returns an answer that is plain text.
     pub(crate) fn text(&self, path: &str) -> Result<String, Trouble> {
-        let mut request = self.agent.get(format!("{}{path}", self.address));
-        if let Some(token) = &self.token {
-            request = request.header("Authorization", format!("Bearer {token}"));
-        }
         let failed =
             |error: ureq::Error| Trouble { status: None, message: format!("{}: {error}", self.shown()) };
-        let mut answer = request.call().map_err(failed)?;
+        let mut answer = self.request(Agent::get, path).call().map_err(failed)?;
         let status = answer.status().as_u16();
         let text =
             answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string().map_err(failed)?;
@@ -257,8 +246,8 @@ impl Endpoint {
     }
 
     /// Commits a batch.
-    pub(crate) fn change(&self, token: &str, body: &ChangeBody) -> Result<ChangeReport, Trouble> {
-        self.post("/v1/change", token, body)
+    pub(crate) fn change(&self, body: &ChangeBody) -> Result<ChangeReport, Trouble> {
+        self.post("/v1/change", body)
     }
 }
 
@@ -278,7 +267,7 @@ pub(crate) fn asked_within(asked: &EndpointArgs, timeout: Duration) -> Result<En
 
 /// Returns the client of a node that is only read.
 pub(crate) fn reading(asked: &Reading) -> Result<Endpoint, Failure> {
-    let token = asked.secret_file.as_deref().map(token).transpose()?;
+    let token = asked.secret_file.as_deref().map(read_token).transpose()?;
     Ok(Endpoint { token, ..asked_of(&asked.endpoint)? })
 }
 
@@ -288,13 +277,8 @@ pub(crate) fn steered(asked: &Steered) -> Result<Endpoint, Failure> {
 }
 
 pub(crate) fn steered_within(asked: &Steered, timeout: Duration) -> Result<Endpoint, Failure> {
-    let token = Some(token(&asked.secret_file)?);
+    let token = Some(read_token(&asked.secret_file)?);
     Ok(Endpoint { token, ..asked_within(&asked.endpoint, timeout)? })
-}
-
-/// Returns the token in a file, or the one that is derived from the secret in it.
-pub(crate) fn token(secret_file: &Path) -> Result<String, Failure> {
-    secret::read_token(secret_file)
 }
 
 fn escape(text: &str) -> String {

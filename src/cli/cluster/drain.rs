@@ -10,7 +10,7 @@ use serde::Serialize;
 
 use super::removal::{wait_for_copies, write_losses};
 use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{Done, Endpoint, Trouble, steered, token};
+use crate::cli::client::endpoint::{Done, Endpoint, Trouble, steered};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::units::Unit;
@@ -49,10 +49,10 @@ struct Drained {
 }
 
 pub(crate) fn run(asked: &Drain, output: Output) -> Result<(), Failure> {
-    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let endpoint = steered(&asked.node)?;
     let node = endpoint.status()?.node;
-    plan(&endpoint, &token, node, !asked.undo)?;
-    let transferred = if asked.undo { 0 } else { hand_over(&endpoint, &token, asked.within)? };
+    plan(&endpoint, node, !asked.undo)?;
+    let transferred = if asked.undo { 0 } else { hand_over(&endpoint, asked.within)? };
     let copies = if asked.undo { None } else { wait_for_copies(&asked.node, asked.accept_loss)? };
     let drained = Drained { node, drained: !asked.undo, transferred, copies: Vec::from_iter(copies) };
     print(output, &drained, |out| match asked.undo {
@@ -69,7 +69,7 @@ pub(crate) fn run(asked: &Drain, output: Output) -> Result<(), Failure> {
 }
 
 /// Notes in the cluster whether the node is drained. A cluster that does not know such plans has no leases either.
-fn plan(endpoint: &Endpoint, token: &str, node: u64, is_drained: bool) -> Result<(), Failure> {
+fn plan(endpoint: &Endpoint, node: u64, is_drained: bool) -> Result<(), Failure> {
     let level: ClusterReport = endpoint.get("/v1/cluster")?;
     if level.leases.is_empty() {
         return Ok(());
@@ -82,14 +82,14 @@ fn plan(endpoint: &Endpoint, token: &str, node: u64, is_drained: bool) -> Result
         zone: None,
         timeout_millis: COMMIT_MILLIS,
     };
-    match endpoint.post::<Done>("/v1/duties", token, &body) {
+    match endpoint.post::<Done>("/v1/duties", &body) {
         Err(trouble) if trouble.is_conflict() => Ok(()),
         done => done.map(drop).map_err(Failure::from),
     }
 }
 
 /// Transfers every group that the node leads, and waits until it leads none and holds no lease.
-fn hand_over(endpoint: &Endpoint, token: &str, within: u32) -> Result<usize, Failure> {
+fn hand_over(endpoint: &Endpoint, within: u32) -> Result<usize, Failure> {
     let end = Instant::now() + Duration::from_secs(within.into());
     let (mut transferred, mut last) = (0, None);
     loop {
@@ -110,11 +110,7 @@ fn hand_over(endpoint: &Endpoint, token: &str, within: u32) -> Result<usize, Fai
             let voters =
                 others.filter(|member| member.seats.iter().any(|seat| seat.group == group && seat.voter));
             for voter in voters {
-                match endpoint.post::<Done>(
-                    "/v1/transfer-leader",
-                    token,
-                    &TransferBody { group, to: voter.node },
-                ) {
+                match endpoint.post::<Done>("/v1/transfer-leader", &TransferBody { group, to: voter.node }) {
                     Ok(_) => {
                         transferred += 1;
                         break;

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use ringway::engine::ClusterReport;
 
 use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, Done, steered, steered_within, token};
+use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, Done, steered, steered_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon::units::Unit;
@@ -133,8 +133,7 @@ pub(crate) enum ModeName {
 
 pub(crate) fn transfer_leader(asked: &TransferLeader, output: Output) -> Result<(), Failure> {
     let body = TransferBody { group: asked.group, to: asked.to };
-    let token = token(&asked.node.secret_file)?;
-    let done: Done = steered(&asked.node)?.post("/v1/transfer-leader", &token, &body)?;
+    let done: Done = steered(&asked.node)?.post("/v1/transfer-leader", &body)?;
     print(output, &done, |out| writeln!(out, "node {} leads group {}", asked.to, asked.group))
 }
 
@@ -144,7 +143,7 @@ fn name(value: impl ValueEnum) -> String {
 
 fn post(asked: &Steered, body: &DutyBody) -> Result<Done, Failure> {
     let within = Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME;
-    Ok(steered_within(asked, within)?.post("/v1/duties", &token(&asked.secret_file)?, body)?)
+    Ok(steered_within(asked, within)?.post("/v1/duties", body)?)
 }
 
 /// Refuses a change of one shard's lease below level 11. A node of an older build would change the cluster's lease.

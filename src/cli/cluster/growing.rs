@@ -3,7 +3,7 @@
 use clap::Args;
 
 use crate::cli::client::args::{OfShard, Steered};
-use crate::cli::client::endpoint::{Done, steered, token};
+use crate::cli::client::endpoint::{Done, steered};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
@@ -35,9 +35,9 @@ pub(crate) struct RemoveGrowing {
 }
 
 pub(super) fn accept_loss(asked: AcceptLoss, output: Output) -> Result<(), Failure> {
-    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let endpoint = steered(&asked.node)?;
     let body = TailPathBody { shard: asked.shard.id, path: asked.path };
-    let _: Done = endpoint.post("/v1/tail-loss", &token, &body)?;
+    let _: Done = endpoint.post("/v1/tail-loss", &body)?;
     print(output, &body, |out| {
         writeln!(
             out,
@@ -48,10 +48,10 @@ pub(super) fn accept_loss(asked: AcceptLoss, output: Output) -> Result<(), Failu
 }
 
 pub(super) fn remove_growing(asked: RemoveGrowing, output: Output) -> Result<(), Failure> {
-    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let endpoint = steered(&asked.node)?;
     let body = TailPathBody { shard: asked.shard.id, path: asked.path };
     let file = format!("the growing file {:?} of shard {}", body.path, body.shard);
     confirm(&format!("Remove {file} on every node, with all of its appends?"), asked.yes)?;
-    let _: Done = endpoint.post("/v1/tail-remove", &token, &body)?;
+    let _: Done = endpoint.post("/v1/tail-remove", &body)?;
     print(output, &body, |out| writeln!(out, "removed {file}"))
 }

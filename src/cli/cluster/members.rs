@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use super::removal::{remove_member, write_losses};
 use crate::cli::client::args::{EndpointArgs, Reading, Steered};
-use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, reading, steered, token};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, reading, steered};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, print};
@@ -202,7 +202,7 @@ fn perform_and_tell(
     wished: Wished,
     output: Output,
 ) -> Result<(), Failure> {
-    let done: Done = steered(&change.asked)?.post("/v1/members", &token(&change.asked.secret_file)?, body)?;
+    let done: Done = steered(&change.asked)?.post("/v1/members", body)?;
     wait_for_groups(change, wished)?;
     print(output, &done, |out| told_change(out, change, wished))
 }
@@ -282,7 +282,7 @@ fn list(asked: &Reading, output: Output) -> Result<(), Failure> {
 
 fn raise_level(asked: &Steered, output: Output) -> Result<(), Failure> {
     let body = LevelBody { timeout_millis: COMMIT_MILLIS };
-    let raised: LevelReport = steered(asked)?.post("/v1/level", &token(&asked.secret_file)?, &body)?;
+    let raised: LevelReport = steered(asked)?.post("/v1/level", &body)?;
     print(output, &raised, |out| writeln!(out, "the cluster has level {}", raised.level))
 }
 

@@ -8,7 +8,7 @@ use clap::Args;
 use ringway::engine::{PlacedShard, PlacementReport, PlannedMove};
 
 use crate::cli::client::args::{Reading, Steered};
-use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, reading, steered_within, token};
+use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, reading, steered_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
@@ -92,7 +92,7 @@ pub(super) fn replicas(asked: &Replicas, output: Output) -> Result<(), Failure> 
             )?;
         }
     }
-    let report: PlacementReport = endpoint.post("/v1/placement", &token(&asked.asked.secret_file)?, &body)?;
+    let report: PlacementReport = endpoint.post("/v1/placement", &body)?;
     if let Ok(status) = endpoint.status() {
         warn_of_few_nodes(body.copies, status.members.len());
     }
@@ -112,7 +112,7 @@ pub(super) fn replicas(asked: &Replicas, output: Output) -> Result<(), Failure> 
 pub(super) fn pin(asked: &Pin, pinned: bool, output: Output) -> Result<(), Failure> {
     let body = PinBody { shard: asked.shard, node: asked.node, pinned, timeout_millis: COMMIT_MILLIS };
     let endpoint = steered_within(&asked.asked, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
-    let report: PlacementReport = endpoint.post("/v1/pin", &token(&asked.asked.secret_file)?, &body)?;
+    let report: PlacementReport = endpoint.post("/v1/pin", &body)?;
     print(output, &report, |out| {
         write_rules(out, &report)?;
         report.shards.iter().filter(|one| one.shard == asked.shard).try_for_each(|one| write_shard(out, one))

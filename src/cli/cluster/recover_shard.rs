@@ -7,7 +7,7 @@ use clap::Args;
 use ringway::engine::{ShardRecovery, ShardSurvivor};
 
 use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{steered_within, token};
+use crate::cli::client::endpoint::steered_within;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, list, print};
 use crate::daemon::RecoveryBody;
@@ -39,7 +39,7 @@ pub(super) fn run(asked: &RecoverShard, output: Output) -> Result<(), Failure> {
     let RecoverShard { shard, accept_loss, yes, .. } = *asked;
     let body = RecoveryBody { shard, confirmed: yes, accept_loss, timeout_millis: RECOVERY_MILLIS };
     let endpoint = steered_within(&asked.asked, Duration::from_millis(RECOVERY_MILLIS) + ANSWER_TIME)?;
-    let report: ShardRecovery = endpoint.post("/v1/recover", &token(&asked.asked.secret_file)?, &body)?;
+    let report: ShardRecovery = endpoint.post("/v1/recover", &body)?;
     print(output, &report, |out| write_report(out, &report))
 }
 

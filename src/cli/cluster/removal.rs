@@ -8,7 +8,7 @@ use ringway::engine::CopyReport;
 use serde::Serialize;
 
 use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{COMMIT_MILLIS, steered_within, token};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, steered_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, print};
@@ -54,12 +54,12 @@ pub(super) fn remove_member(
     node: u64,
     accept_loss: bool,
 ) -> Result<Option<CopyReport>, Failure> {
-    let (endpoint, token) = (steered_within(asked, ANSWER_TIME)?, token(&asked.secret_file)?);
+    let endpoint = steered_within(asked, ANSWER_TIME)?;
     let (mut waiting, mut expect_answer) = (Waiting::default(), false);
     loop {
         let (timeout_millis, wait_millis) = (COMMIT_MILLIS, Some(WAIT_MILLIS));
         let body = MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis };
-        match endpoint.post::<RemovalReport>("/v1/members", &token, &body) {
+        match endpoint.post::<RemovalReport>("/v1/members", &body) {
             Err(trouble) if trouble.is_locked() => {
                 // A node that falls silent during the wait is not taken for dead: its files were needed a moment ago.
                 expect_answer = true;
@@ -77,11 +77,11 @@ pub(super) fn remove_member(
 
 /// Waits until every file of the node has a good copy elsewhere. Returns no report if the node is an older one.
 pub(super) fn wait_for_copies(asked: &Steered, accept_loss: bool) -> Result<Option<CopyReport>, Failure> {
-    let (endpoint, token) = (steered_within(asked, ANSWER_TIME)?, token(&asked.secret_file)?);
+    let endpoint = steered_within(asked, ANSWER_TIME)?;
     let body = CopiesBody { timeout_millis: if accept_loss { 0 } else { WAIT_MILLIS } };
     let mut waiting = Waiting::default();
     loop {
-        let report = match endpoint.post::<RemovalReport>("/v1/copies", &token, &body) {
+        let report = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
             Err(trouble) if trouble.is_unknown() => {
                 eprintln!("warning: the node's version cannot tell whether other nodes have its files");
                 None

@@ -6,7 +6,7 @@ use clap::{Args, ValueEnum};
 use serde::Serialize;
 
 use crate::cli::client::args::{OfShard, Steered, Within};
-use crate::cli::client::endpoint::{ANSWER_TIME, ASK_TIMEOUT, PAGE, steered, steered_within, token};
+use crate::cli::client::endpoint::{ANSWER_TIME, ASK_TIMEOUT, PAGE, steered, steered_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
@@ -171,7 +171,7 @@ fn would_delete(asked: &Delete, output: Output) -> Result<(), Failure> {
 
 fn change(node: &Steered, body: &ChangeBody) -> Result<ChangeReport, Failure> {
     let timeout = ASK_TIMEOUT + Duration::from_millis(body.timeout_millis);
-    Ok(steered_within(node, timeout)?.change(&token(&node.secret_file)?, body)?)
+    Ok(steered_within(node, timeout)?.change(body)?)
 }
 
 #[derive(Serialize)]
@@ -190,7 +190,7 @@ pub(crate) fn compact(asked: &Compact, output: Output) -> Result<(), Failure> {
     };
     let within = Duration::from_millis(asked.within.millis()) + ANSWER_TIME;
     let endpoint = steered_within(&asked.node, within)?;
-    let report: ChangeReport = endpoint.post("/v1/compact", &token(&asked.node.secret_file)?, &body)?;
+    let report: ChangeReport = endpoint.post("/v1/compact", &body)?;
     print(output, &report, |out| {
         let (new, old) = (asked.paths.len() as u64, asked.source.len() as u64);
         writeln!(out, "{} replaced by {}", count(old, "segment"), count(new, "segment"))

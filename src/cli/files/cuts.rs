@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 
 use crate::cli::client::args::WatchedShard;
-use crate::cli::client::endpoint::{ANSWER_TIME, steered_within, token};
+use crate::cli::client::endpoint::{ANSWER_TIME, steered_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon::cuts::requests::{ShardCuts, WaitBody, WaitReport};
@@ -31,7 +31,7 @@ pub(crate) fn run(of: &WatchedShard, output: Output) -> Result<(), Failure> {
 pub(super) fn wait(of: &WatchedShard) -> Result<WaitReport, Failure> {
     let body = WaitBody { shard: of.shard.id, timeout_millis: of.within.millis() };
     let endpoint = steered_within(&of.node, Duration::from_millis(body.timeout_millis) + ANSWER_TIME)?;
-    Ok(endpoint.post("/v1/cuts/wait", &token(&of.node.secret_file)?, &body)?)
+    Ok(endpoint.post("/v1/cuts/wait", &body)?)
 }
 
 /// Writes the state of a shard's cuts, if it has any.

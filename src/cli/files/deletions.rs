@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use crate::cli::client::args::WatchedShard;
-use crate::cli::client::endpoint::{steered_within, token};
+use crate::cli::client::endpoint::steered_within;
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
@@ -46,9 +46,8 @@ pub(crate) fn run(asked: &Deletions, output: Output) -> Result<(), Failure> {
     };
     let (shard, timeout_millis) = (of.shard.id, of.within.millis());
     let endpoint = steered_within(&of.node, Duration::from_millis(timeout_millis) + ANSWER_TIME)?;
-    let token = token(&of.node.secret_file)?;
     let post = |action| -> Result<DeletionsReport, Failure> {
-        Ok(endpoint.post("/v1/deletions", &token, &DeletionsBody { shard, action, timeout_millis })?)
+        Ok(endpoint.post("/v1/deletions", &DeletionsBody { shard, action, timeout_millis })?)
     };
     if let DeletionsCommand::Confirm { yes, .. } = asked.command {
         let held = post(DeletionsAction::List)?.files;

@@ -9,7 +9,7 @@ use ringway::engine::SegmentChunks;
 use ringway::ids::Digest;
 
 use crate::cli::client::args::{OfShard, Steered};
-use crate::cli::client::endpoint::{Endpoint, again, steered, token};
+use crate::cli::client::endpoint::{Endpoint, again, steered};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::units::Unit;
 use crate::daemon::{ChunksBody, ChunksReport, ContentBody};
@@ -78,10 +78,10 @@ impl Write for Target<'_> {
 
 /// Writes the content from the requested offset on. No byte is written before its chunk was verified.
 fn fetch(asked: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
-    let (endpoint, token) = (steered(&asked.node)?, token(&asked.node.secret_file)?);
+    let endpoint = steered(&asked.node)?;
     let shard = asked.shard.id;
     let body = ChunksBody { shard, path: asked.path.clone() };
-    let report: ChunksReport = again(|| endpoint.post("/v1/chunks", &token, &body))?;
+    let report: ChunksReport = again(|| endpoint.post("/v1/chunks", &body))?;
     let chunks = read(&report).ok_or_else(|| damaged("the list of chunks"))?;
     if asked.from > chunks.bytes() {
         let why = format!("{} has {} bytes, and not {}", asked.path, chunks.bytes(), asked.from);
@@ -91,7 +91,7 @@ fn fetch(asked: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
     let first = u32::try_from(asked.from / size).unwrap_or(u32::MAX);
     let mut skipped = usize::try_from(asked.from % size).expect("less than a chunk");
     for chunk in first..chunks.count() {
-        let content = chunk_of(&endpoint, &token, &chunks, (shard, chunk))?;
+        let content = chunk_of(&endpoint, &chunks, (shard, chunk))?;
         let written = out.write_all(&content[skipped..]);
         written.map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
         skipped = 0;
@@ -107,13 +107,12 @@ fn read(report: &ChunksReport) -> Option<SegmentChunks> {
 /// Returns the verified content of a chunk. A damaged answer is asked for again.
 fn chunk_of(
     endpoint: &Endpoint,
-    token: &str,
     chunks: &SegmentChunks,
     (shard, chunk): (u32, u32),
 ) -> Result<Vec<u8>, Failure> {
     let body = ContentBody { shard, segment: chunks.id().to_string(), chunk, view: None };
     for _ in 0..CHUNK_ATTEMPTS {
-        let content = again(|| endpoint.post_for_bytes("/v1/content", token, &body))?;
+        let content = again(|| endpoint.post_for_bytes("/v1/content", &body))?;
         if chunks.is_chunk(chunk, &content) {
             return Ok(content);
         }

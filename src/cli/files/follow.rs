@@ -13,7 +13,7 @@ use clap::Args;
 use ringway::engine::{ShardTails, TailPlace, TailStatus};
 
 use crate::cli::client::args::{OfShard, Steered};
-use crate::cli::client::endpoint::{steered, token};
+use crate::cli::client::endpoint::steered;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::bytes as size;
@@ -58,7 +58,6 @@ struct Copy {
 }
 
 pub(crate) fn run(asked: &Follow) -> Result<(), Failure> {
-    let token = token(&asked.node.secret_file)?;
     let endpoint = steered(&asked.node)?;
     let mut copy = Copy::open(asked)?;
     let (mut attempts, shard) = (0, asked.shard.id);
@@ -67,7 +66,7 @@ pub(crate) fn run(asked: &Follow) -> Result<(), Failure> {
         let wait_millis = u64::try_from(WAIT.as_millis()).unwrap_or(u64::MAX);
         let body =
             TailBody { shard, path: asked.path.clone(), place, reader: asked.reader.clone(), wait_millis };
-        let answer = match endpoint.post_for_bytes("/v1/tail", &token, &body) {
+        let answer = match endpoint.post_for_bytes("/v1/tail", &body) {
             Ok(answer) => answer,
             Err(trouble) if trouble.is_passing() && attempts < asked.attempts => {
                 attempts += 1;

@@ -9,7 +9,7 @@ use serde::Serialize;
 use super::change::{Level, Register, register};
 use crate::cli::client::args::{OfShard, Steered, Within};
 use crate::cli::client::each_shard::each_shard;
-use crate::cli::client::endpoint::{Endpoint, steered, steered_within, token};
+use crate::cli::client::endpoint::{Endpoint, steered, steered_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::daemon::units::Unit;
@@ -69,7 +69,6 @@ struct Line {
 
 pub(crate) fn scrub(asked: &Scrub, output: Output, quiet: bool) -> Result<(), Failure> {
     let endpoint = steered(&asked.node)?;
-    let token = token(&asked.node.secret_file)?;
     let shards = match asked.shard {
         Some(shard) => vec![shard],
         None if !asked.paths.is_empty() => vec![0],
@@ -80,7 +79,7 @@ pub(crate) fn scrub(asked: &Scrub, output: Output, quiet: bool) -> Result<(), Fa
         let endpoint = steered_within(&asked.node, within + ANSWER_TIME)?;
         let timeout_millis = u64::from(asked.within) * 1000;
         let body = ScrubBody { shard, paths: asked.paths.clone(), timeout_millis };
-        Ok(Line { shard, report: endpoint.post("/v1/scrub", &token, &body)? })
+        Ok(Line { shard, report: endpoint.post("/v1/scrub", &body)? })
     };
     let lines = each_shard(&shards, quiet, one, || tell(&endpoint, &shards))?;
     let report = Report { shards: lines };
@@ -131,8 +130,7 @@ pub(crate) fn repair(asked: Repair, output: Output) -> Result<(), Failure> {
         return register(&register_again, output);
     }
     let body = RestoreBody { shard: shard.id, path };
-    let token = token(&node.secret_file)?;
-    let done: RestoreReport = steered(&node)?.post("/v1/restore", &token, &body)?;
+    let done: RestoreReport = steered(&node)?.post("/v1/restore", &body)?;
     print(output, &done, |out| match done.restored {
         true => writeln!(out, "{} has its registered content again", body.path),
         false => writeln!(out, "{} has its registered content already", body.path),

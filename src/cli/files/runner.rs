@@ -19,7 +19,7 @@ use signal_hook::consts::{SIGKILL, SIGTERM, SIGTSTP};
 use super::cuts;
 use crate::cli::access::secret::read_random;
 use crate::cli::client::args::WatchedShard;
-use crate::cli::client::endpoint::{steered_within, token};
+use crate::cli::client::endpoint::steered_within;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::stop::stop_signal;
@@ -198,7 +198,7 @@ fn connect(Run { of, stop_timeout, .. }: &Run) -> Result<(UnixStream, PathBuf), 
     let listener = UnixListener::bind_addr(&body.address()?)?;
     listener.set_nonblocking(true)?;
     let endpoint = steered_within(&of.node, SILENCE)?;
-    let RunReport { directory } = endpoint.post("/v1/run", &token(&of.node.secret_file)?, &body)?;
+    let RunReport { directory } = endpoint.post("/v1/run", &body)?;
     // The node has sent the key before its answer.
     for mut node in listener.incoming().map_while(Result::ok) {
         let mut sent = [0; 8];

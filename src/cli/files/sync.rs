@@ -9,7 +9,7 @@ use serde::Serialize;
 
 use crate::cli::client::args::Steered;
 use crate::cli::client::each_shard::{LOOK, each_shard};
-use crate::cli::client::endpoint::{Endpoint, steered, steered_within, token};
+use crate::cli::client::endpoint::{Endpoint, steered, steered_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::daemon::units::Unit;
@@ -55,12 +55,11 @@ struct Line {
 
 pub(crate) fn run(asked: &Sync, output: Output, quiet: bool) -> Result<(), Failure> {
     let endpoint = steered(&asked.node)?;
-    let token = token(&asked.node.secret_file)?;
     let shards = match asked.shard {
         Some(shard) => vec![shard],
         None => endpoint.shards()?,
     };
-    let one = |shard| sync_shard(asked, shard, &token);
+    let one = |shard| sync_shard(asked, shard);
     let lines = each_shard(&shards, quiet, one, || tell(&endpoint, asked.to, &shards))?;
     let report = Report { shards: lines };
     let told = print(output, &report, |out| {
@@ -90,14 +89,14 @@ pub(crate) fn run(asked: &Sync, output: Output, quiet: bool) -> Result<(), Failu
 }
 
 /// Brings one shard up to date, with repeated attempts. Only temporary failures are tried again.
-fn sync_shard(asked: &Sync, shard: u32, token: &str) -> Result<Line, Failure> {
+fn sync_shard(asked: &Sync, shard: u32) -> Result<Line, Failure> {
     let within = Duration::from_secs(asked.within.into());
     let endpoint = steered_within(&asked.node, within + ANSWER_TIME)?;
     let body = SyncBody { shard, to: asked.to, timeout_millis: u64::from(asked.within) * 1000 };
     let mut attempts = 0;
     loop {
         attempts += 1;
-        match endpoint.post::<SyncReport>("/v1/sync", token, &body) {
+        match endpoint.post::<SyncReport>("/v1/sync", &body) {
             Ok(done) => return Ok(Line { shard, attempts, done: Some(done), error: None }),
             Err(trouble) if !trouble.is_passing() => return Err(trouble.into()),
             Err(trouble) if attempts >= asked.attempts => {

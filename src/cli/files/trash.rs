@@ -15,7 +15,7 @@ use serde::Serialize;
 use time::{Date, Month, Time, UtcDateTime};
 
 use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{Endpoint, again, steered, steered_within, token};
+use crate::cli::client::endpoint::{Endpoint, again, steered, steered_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print};
@@ -124,7 +124,6 @@ struct Emptied {
 /// Trashes of a cluster, as a node's admin endpoint shows them.
 struct Remote {
     endpoint: Endpoint,
-    token: String,
 }
 
 pub(crate) fn run(asked: Trash, output: Output) -> Result<(), Failure> {
@@ -137,7 +136,7 @@ pub(crate) fn run(asked: Trash, output: Output) -> Result<(), Failure> {
 
 impl Remote {
     fn new(node: &Steered) -> Result<Self, Failure> {
-        Ok(Self { endpoint: steered(node)?, token: token(&node.secret_file)? })
+        Ok(Self { endpoint: steered(node)? })
     }
 
     /// Returns the shards of a command, and the selection of its files.
@@ -157,7 +156,7 @@ impl Remote {
         let only = asked.shard.or(is_named.then_some(0));
         // This request also gives a refused token or shard its exit code, which the trait's errors lack.
         let body = TrashListBody { shard: only.unwrap_or(0), after: None, skipped: Vec::new() };
-        let first: TrashListing = self.endpoint.post("/v1/trash/list", &self.token, &body)?;
+        let first: TrashListing = self.endpoint.post("/v1/trash/list", &body)?;
         let shards = only.map_or_else(|| (0..first.shards).collect(), |shard| vec![shard]);
         Ok((shards, selection))
     }
@@ -184,7 +183,7 @@ impl TrashSource for Remote {
     ) -> Result<TrashListing, TrashError> {
         let body =
             TrashListBody { shard: shard.0, after: after.map(str::to_owned), skipped: skipped.to_vec() };
-        let page = again(|| self.endpoint.post("/v1/trash/list", &self.token, &body));
+        let page = again(|| self.endpoint.post("/v1/trash/list", &body));
         page.map_err(|failure| TrashError::failed(failure.message))
     }
 
@@ -201,7 +200,7 @@ impl TrashSource for Remote {
             node,
             offset,
         };
-        let piece = again(|| self.endpoint.post_for_bytes("/v1/trash/content", &self.token, &body));
+        let piece = again(|| self.endpoint.post_for_bytes("/v1/trash/content", &body));
         piece.map_err(|failure| TrashError::failed(failure.message))
     }
 }
@@ -258,7 +257,7 @@ fn restore(asked: &RestoreTrash, output: Output) -> Result<(), Failure> {
             }
             None => {
                 let body = TrashRestoreBody { shard, selection: selection.clone() };
-                patient.post("/v1/trash/restore", &remote.token, &body).map_err(Failure::from)
+                patient.post("/v1/trash/restore", &body).map_err(Failure::from)
             }
         };
         let error = done.as_ref().err().map(|failure| failure.message.clone());
@@ -312,9 +311,8 @@ fn write_unasked<'a>(out: &mut dyn Write, unasked: impl Iterator<Item = &'a Unas
 
 fn empty(asked: &EmptyTrash, output: Output) -> Result<(), Failure> {
     confirm("Remove the files in this node's trash for good?", asked.yes)?;
-    let (body, token) = (TrashEmptyBody { shard: asked.shard }, token(&asked.node.secret_file)?);
-    let gone: TrashStatus =
-        steered_within(&asked.node, WORK_TIMEOUT)?.post("/v1/trash/empty", &token, &body)?;
+    let body = TrashEmptyBody { shard: asked.shard };
+    let gone: TrashStatus = steered_within(&asked.node, WORK_TIMEOUT)?.post("/v1/trash/empty", &body)?;
     print(output, &Emptied { files: gone.files, bytes: gone.bytes }, |out| {
         writeln!(out, "removed {} of {} from this node's trash", count(gone.files, "file"), bytes(gone.bytes))
     })

@@ -127,7 +127,8 @@ impl Applicant {
         let body = MemberBody::Add { node, address, role: MemberRole::Voter, timeout_millis: COMMIT_MILLIS };
         let mut why = String::new();
         for (seed, token) in self.ways(TokenRight::Change) {
-            match asked_within(seed, ANSWER_TIME).map(|seed| seed.post::<Done>("/v1/members", &token, &body))
+            match asked_within(seed, ANSWER_TIME)
+                .map(|seed| seed.with_token(&token).post::<Done>("/v1/members", &body))
             {
                 Ok(Ok(Done {})) => return Ok(()),
                 Ok(Err(trouble)) if trouble.is_unauthorized() && !why.is_empty() => {}

@@ -197,7 +197,7 @@ fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<(Invitation, 
         let request = token.request();
         let body = InviteBody { request: request.to_text() };
         let answer = asked_within(seed, ANSWER_TIME).and_then(|seed| {
-            let asked = seed.post::<InviteReport>("/v1/invite", "", &body);
+            let asked = seed.post::<InviteReport>("/v1/invite", &body);
             request.read_with_previous(&asked?.invitation).map_err(|error| Failure::new(Exit::Auth, error))
         });
         match answer {

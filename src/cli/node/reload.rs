@@ -8,8 +8,9 @@ use ringway::engine::{Access, Engine, Problem, ProblemKind, ProblemReporter, blo
 
 use crate::cli::access::credentials::{self, ReadAccess};
 use crate::cli::access::renewal::Renewal;
+use crate::cli::access::secret::read_token;
 use crate::cli::client::args::{EndpointArgs, admin_address};
-use crate::cli::client::endpoint::{Done, Endpoint, asked_of, token};
+use crate::cli::client::endpoint::{Done, Endpoint, asked_of};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, print};
@@ -180,9 +181,9 @@ pub(crate) fn run(asked: &Reload, output: Output) -> Result<(), Failure> {
         None => {
             let given = asked.endpoint.clone().zip(asked.secret_file.as_ref());
             let (endpoint, secret_file) = given.expect("clap requires both without --config");
-            let token = token(secret_file)?;
+            let token = read_token(secret_file)?;
             let node = EndpointArgs { endpoint, authority_file: asked.authority_file.clone() };
-            asked_of(&node)?.post("/v1/reload", &token, &Done {})?
+            asked_of(&node)?.with_token(&token).post("/v1/reload", &Done {})?
         }
     };
     print(output, &report, |out| {
@@ -200,10 +201,10 @@ pub(crate) fn run(asked: &Reload, output: Output) -> Result<(), Failure> {
 fn ask_node_of(config: &Path) -> Result<ReloadReport, Failure> {
     let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
     let node = Endpoint::of_node(&loaded)?;
-    let ask = |token: String| node.post("/v1/reload", &token, &Done {});
-    match (ask(token(&loaded.secret_file)?), &loaded.previous_secret_file) {
+    let ask = |token: String| node.clone().with_token(&token).post("/v1/reload", &Done {});
+    match (ask(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {
         // The node learns a new secret only by this reload.
-        (Err(trouble), Some(previous)) if trouble.is_unauthorized() => Ok(ask(token(previous)?)?),
+        (Err(trouble), Some(previous)) if trouble.is_unauthorized() => Ok(ask(read_token(previous)?)?),
         (answer, _) => Ok(answer?),
     }
 }

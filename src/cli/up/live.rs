@@ -12,7 +12,8 @@ use ringway::ids::ShardId;
 use super::args::Up;
 use super::import;
 use super::plan::Plan;
-use crate::cli::client::endpoint::{Endpoint, token};
+use crate::cli::access::secret::read_token;
+use crate::cli::client::endpoint::Endpoint;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::cuts::presets;
 use crate::daemon::cuts::requests::{WaitBody, WaitReport};
@@ -77,13 +78,13 @@ impl Live {
 
 /// Starts a thread that waits for a cut of the directory as it is now. An empty directory has none.
 pub(super) fn first_cut(plan: &Plan) -> Result<JoinHandle<Option<u64>>, Failure> {
-    let token = token(&plan.secret_file)?;
-    let node = Endpoint::new(plan.seats[0].admin, Duration::from_millis(CUT_MILLIS));
+    let token = read_token(&plan.secret_file)?;
+    let node = Endpoint::new(plan.seats[0].admin, Duration::from_millis(CUT_MILLIS)).with_token(&token);
     let is_empty = |report: StatusReport| {
         report.status.ready && report.cuts.iter().all(|cuts| cuts.last.or(cuts.uncut_age_millis).is_none())
     };
     let wait = move || loop {
-        match node.post("/v1/cuts/wait", &token, &WaitBody { shard: 0, timeout_millis: CUT_MILLIS }) {
+        match node.post("/v1/cuts/wait", &WaitBody { shard: 0, timeout_millis: CUT_MILLIS }) {
             Ok(WaitReport { cut }) => return cut,
             Err(trouble) if trouble.is_conflict() && node.get("/v1/status").is_ok_and(is_empty) => {
                 return None;

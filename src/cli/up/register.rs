@@ -11,7 +11,8 @@ use std::time::{Duration, Instant};
 use super::copy::Placed;
 use super::import::Item;
 use super::plan::Plan;
-use crate::cli::client::endpoint::{Endpoint, PAGE, Trouble, token};
+use crate::cli::access::secret::read_token;
+use crate::cli::client::endpoint::{Endpoint, PAGE, Trouble};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::ChangeBody;
 
@@ -42,11 +43,11 @@ pub(super) fn register(
     pending: &BTreeSet<Placed>,
     stop: &AtomicBool,
 ) -> Result<(), Failure> {
-    let worker = Worker { plan, token: token(&plan.secret_file)?, stop };
+    let worker = Worker { plan, token: read_token(&plan.secret_file)?, stop };
     let jobs = Mutex::new(worker.jobs(items, pending)?);
     let next = || jobs.lock().unwrap_or_else(PoisonError::into_inner).pop_front();
     let work = || {
-        let endpoint = endpoint(plan);
+        let endpoint = endpoint(plan).with_token(&worker.token);
         while let Some(job) = next() {
             if let Err(failure) = worker.settle(&endpoint, &job) {
                 // The other workers must not begin another batch.
@@ -155,7 +156,7 @@ impl Worker<'_> {
             strict: false,
             facts: Vec::new(),
         };
-        self.insist(|| match endpoint.change(&self.token, &body) {
+        self.insist(|| match endpoint.change(&body) {
             Ok(_) => Ok(Ok(())),
             Err(trouble) if trouble.is_conflict() => Ok(Err(trouble)),
             Err(trouble) => Err(trouble),
