@@ -51,4 +51,4 @@ pub(crate) use config::file::{
 };
 pub(crate) use config::load::{Loaded, load};
 pub(crate) use host::{Executors, Host};
-pub(crate) use http::ErrorBody;
+pub(crate) use http::{Document, ErrorBody};

@@ -56,14 +56,9 @@ pub(crate) fn make_token(asked: &Token, output: Output) -> Result<(), Failure> {
     print(output, &made, |out| writeln!(out, "{}", made.token))
 }
 
-#[derive(Serialize)]
-struct MadeToken {
-    token: String,
-}
-
 pub(crate) fn new_token(asked: &ClusterToken, output: Output) -> Result<(), Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(Failure::failed)?;
     let token = JoinToken::new(&secret::read(&asked.secret_file)?, now.as_secs() + u64::from(asked.valid));
     let token = token.map_err(|error| Failure::new(Exit::Config, error))?.to_text();
-    print(output, &MadeToken { token: token.clone() }, |out| writeln!(out, "{token}"))
+    print(output, &Made { token: token.clone() }, |out| writeln!(out, "{token}"))
 }

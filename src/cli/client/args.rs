@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use crate::daemon::units::Unit;
 use crate::daemon::{Address, AddressError};
@@ -77,4 +77,9 @@ pub(crate) struct WatchedShard {
 pub(crate) fn admin_address(text: &str) -> Result<Address, AddressError> {
     let rest = text.strip_prefix("http://").or_else(|| text.strip_prefix("https://"));
     rest.map_or(text, |rest| rest.trim_end_matches('/')).parse()
+}
+
+/// Returns the word of a value, which the admin endpoint takes too.
+pub(crate) fn value_word(value: impl ValueEnum) -> String {
+    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use ringway::engine::ClusterReport;
 
-use crate::cli::client::args::Steered;
+use crate::cli::client::args::{Steered, value_word};
 use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, Done, steered, steered_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
@@ -137,10 +137,6 @@ pub(crate) fn transfer_leader(asked: &TransferLeader, output: Output) -> Result<
     print(output, &done, |out| writeln!(out, "node {} leads group {}", asked.to, asked.group))
 }
 
-fn name(value: impl ValueEnum) -> String {
-    value.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
-}
-
 fn post(asked: &Steered, body: &DutyBody) -> Result<Done, Failure> {
     let within = Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME;
     Ok(steered_within(asked, within)?.post("/v1/duties", body)?)
@@ -158,13 +154,13 @@ fn check_level(asked: &Steered, shard: Option<u32>) -> Result<(), Failure> {
 
 pub(super) fn plan(asked: Plan, output: Output) -> Result<(), Failure> {
     let Plan { asked, node, duty, priority, drained, zone } = asked;
-    let duty = duty.map(name);
+    let duty = duty.map(value_word);
     let body = DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis: COMMIT_MILLIS };
     print(output, &post(&asked, &body)?, |out| writeln!(out, "the plan for node {node} is committed"))
 }
 
 pub(super) fn lease(asked: &Lease, output: Output) -> Result<(), Failure> {
-    let (lease, mode) = (name(asked.lease), name(asked.mode));
+    let (lease, mode) = (value_word(asked.lease), value_word(asked.mode));
     if asked.shard.is_some()
         && mode == "off"
         && asked.silence.or(asked.cool_down).or(asked.hand_over).is_some()
@@ -191,7 +187,7 @@ pub(super) fn lease(asked: &Lease, output: Output) -> Result<(), Failure> {
 }
 
 pub(super) fn hand_over(asked: &HandOver, output: Output) -> Result<(), Failure> {
-    let lease = name(asked.lease);
+    let lease = value_word(asked.lease);
     let body = DutyBody::HandOver {
         lease: lease.clone(),
         shard: asked.shard,

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use clap::{Args, Subcommand, ValueEnum};
+use clap::{Args, Subcommand};
 use ringway::engine::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeStatus, PlacementReport};
 use serde::Serialize;
 
@@ -16,7 +16,7 @@ use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, print};
 use crate::daemon::units::Unit;
-use crate::daemon::{self, Address, LevelBody, LevelReport, MemberBody, MembersReport};
+use crate::daemon::{Address, LevelBody, LevelReport, MemberBody, MemberRole, MembersReport};
 
 /// Interval between two checks of a committed change.
 const LOOK: Duration = Duration::from_millis(100);
@@ -74,16 +74,6 @@ pub(crate) enum MembersCommand {
     RaiseLevel(Steered),
 }
 
-/// Role of a member.
-#[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum MemberRole {
-    /// Votes once it has every segment.
-    #[default]
-    Voter,
-    /// Has every segment, and never votes.
-    NonVoter,
-}
-
 /// A change of a member.
 #[derive(Args, Debug)]
 pub(crate) struct MemberChange {
@@ -125,7 +115,6 @@ enum Wished {
 
 pub(crate) fn run(asked: Members, output: Output) -> Result<(), Failure> {
     let Members { command, endpoint, authority_file, secret_file } = asked;
-    let millis = COMMIT_MILLIS;
     match command {
         None => {
             let endpoint = endpoint.expect("the grammar asks for it");
@@ -134,8 +123,7 @@ pub(crate) fn run(asked: Members, output: Output) -> Result<(), Failure> {
         }
         Some(MembersCommand::Add { change, address, role }) => {
             let address = address.reach().map_err(|error| Failure::new(Exit::Usage, error))?;
-            let (node, told) = (change.node, told(role));
-            let body = MemberBody::Add { node, address, role: told, timeout_millis: millis };
+            let body = MemberBody::Add { node: change.node, address, role, timeout_millis: COMMIT_MILLIS };
             perform_and_tell(&change, &body, wished(role), output)
         }
         Some(MembersCommand::Role { change, role }) => give(&change, role, output),
@@ -146,15 +134,8 @@ pub(crate) fn run(asked: Members, output: Output) -> Result<(), Failure> {
 }
 
 fn give(change: &MemberChange, role: MemberRole, output: Output) -> Result<(), Failure> {
-    let body = MemberBody::Role { node: change.node, role: told(role), timeout_millis: COMMIT_MILLIS };
+    let body = MemberBody::Role { node: change.node, role, timeout_millis: COMMIT_MILLIS };
     perform_and_tell(change, &body, wished(role), output)
-}
-
-fn told(role: MemberRole) -> daemon::MemberRole {
-    match role {
-        MemberRole::Voter => daemon::MemberRole::Voter,
-        MemberRole::NonVoter => daemon::MemberRole::NonVoter,
-    }
 }
 
 fn wished(role: MemberRole) -> Wished {

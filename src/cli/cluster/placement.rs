@@ -11,7 +11,7 @@ use crate::cli::client::args::{Reading, Steered};
 use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, reading, steered_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
-use crate::cli::process::output::{Output, print};
+use crate::cli::process::output::{Output, list, print};
 use crate::daemon::units::Unit;
 use crate::daemon::{PinBody, PlacementBody};
 
@@ -159,7 +159,6 @@ fn write_shard(out: &mut dyn Write, shard: &PlacedShard) -> io::Result<()> {
 }
 
 fn write_move(out: &mut dyn Write, planned: &PlannedMove) -> io::Result<()> {
-    let list = |nodes: &[u64]| nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
     write!(out, "shard {}:", planned.shard)?;
     if !planned.to.is_empty() {
         write!(out, " copied to {}", list(&planned.to))?;

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use crate::cli::client::args::{OfShard, Steered, Within};
+use crate::cli::client::args::{OfShard, Steered, Within, value_word};
 use crate::cli::client::endpoint::{ANSWER_TIME, ASK_TIMEOUT, PAGE, steered, steered_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
@@ -14,7 +14,7 @@ use crate::daemon::{ChangeBody, ChangeReport, CompactBody, SegmentRow};
 
 /// When a change counts as done.
 #[derive(ValueEnum, Clone, Copy, PartialEq, Eq, Debug, Default)]
-pub(crate) enum Level {
+pub(crate) enum Durability {
     /// The entry is committed.
     #[default]
     Committed,
@@ -35,7 +35,7 @@ pub(crate) struct Register {
     pub(crate) within: Within,
     /// When the command succeeds.
     #[arg(long, value_enum, default_value_t)]
-    pub(crate) durability: Level,
+    pub(crate) durability: Durability,
     /// Replace the content of paths that are registered already.
     #[arg(long)]
     pub(crate) update: bool,
@@ -90,17 +90,12 @@ pub(crate) struct Compact {
 }
 
 pub(crate) fn register(asked: &Register, output: Output) -> Result<(), Failure> {
-    let durability = match asked.durability {
-        Level::Committed => "committed",
-        Level::Quorum => "quorum",
-        Level::All => "all",
-    };
     let body = ChangeBody {
         shard: asked.shard.id,
         kind: if asked.update { "update" } else { "register" }.to_owned(),
         paths: asked.paths.clone(),
         reason: String::new(),
-        durability: durability.to_owned(),
+        durability: value_word(asked.durability),
         timeout_millis: asked.within.millis(),
         strict: false,
         facts: Vec::new(),

@@ -6,7 +6,7 @@ use clap::Args;
 use ringway::engine::ScrubReport;
 use serde::Serialize;
 
-use super::change::{Level, Register, register};
+use super::change::{Durability, Register, register};
 use crate::cli::client::args::{OfShard, Steered, Within};
 use crate::cli::client::each_shard::each_shard;
 use crate::cli::client::endpoint::{Endpoint, steered, steered_within};
@@ -125,8 +125,14 @@ fn tell(endpoint: &Endpoint, shards: &[u32]) {
 pub(crate) fn repair(asked: Repair, output: Output) -> Result<(), Failure> {
     let Repair { node, shard, within, restore, update: _, path } = asked;
     if !restore {
-        let register_again =
-            Register { node, shard, within, durability: Level::default(), update: true, paths: vec![path] };
+        let register_again = Register {
+            node,
+            shard,
+            within,
+            durability: Durability::default(),
+            update: true,
+            paths: vec![path],
+        };
         return register(&register_again, output);
     }
     let body = RestoreBody { shard: shard.id, path };

@@ -32,6 +32,12 @@ pub(crate) enum Exit {
 }
 
 impl Exit {
+    /// Returns the number of the code.
+    #[expect(clippy::as_conversions, reason = "the enum is its own number")]
+    pub(crate) fn code(self) -> u8 {
+        self as u8
+    }
+
     /// Returns the code for a stopped node's root that a command cannot work on.
     pub(crate) fn of_root(error: &RootError) -> Self {
         match error {
@@ -72,14 +78,6 @@ impl From<std::io::Error> for Failure {
         let full =
             matches!(error.kind(), std::io::ErrorKind::StorageFull | std::io::ErrorKind::QuotaExceeded);
         Self::new(if full { Exit::DiskFull } else { Exit::Failed }, error)
-    }
-}
-
-impl Exit {
-    /// Returns the number of the code.
-    #[expect(clippy::as_conversions, reason = "the enum is its own number")]
-    pub(crate) fn code(self) -> u8 {
-        self as u8
     }
 }
 

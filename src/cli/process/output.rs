@@ -10,10 +10,7 @@ use clap::ValueEnum;
 use serde::Serialize;
 
 use super::exit::Failure;
-
-/// Version of every JSON document that the commands print. New fields do not change the version. Existing fields are
-/// never removed, and keep their meaning.
-const JSON_VERSION: u32 = 1;
+use crate::daemon::Document;
 
 /// Time for which a server waits until standard output takes its first line.
 const ANNOUNCE_TIME: Duration = Duration::from_secs(3);
@@ -26,13 +23,6 @@ pub(crate) enum Output {
     Text,
     /// One JSON document with a `version` field.
     Json,
-}
-
-#[derive(Serialize)]
-struct Document<'a, T> {
-    version: u32,
-    #[serde(flatten)]
-    body: &'a T,
 }
 
 /// Prints a result in the requested format.
@@ -72,7 +62,7 @@ fn render<T: Serialize>(
 ) -> io::Result<()> {
     match output {
         Output::Text => text(&mut InOrder(out)),
-        Output::Json => serde_json::to_writer(&mut *out, &Document { version: JSON_VERSION, body })
+        Output::Json => serde_json::to_writer(&mut *out, &Document::of(body))
             .map_err(io::Error::from)
             .and_then(|()| writeln!(out)),
     }
@@ -139,6 +129,7 @@ pub(crate) fn shell_word(path: &Path) -> String {
     }
 }
 
+/// Returns numbers with commas between them.
 pub(crate) fn list(nodes: &[u64]) -> String {
     nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ")
 }

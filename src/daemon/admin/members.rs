@@ -91,12 +91,13 @@ pub(crate) enum MemberBody {
 }
 
 /// Requested role of a member.
-#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Serialize, Deserialize, Clone, Copy, PartialEq, Eq, Debug, Default, clap::ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub(crate) enum MemberRole {
-    /// Voter, as soon as the node has installed all segments.
+    /// Votes once it has every segment.
+    #[default]
     Voter,
-    /// Learner that never votes.
+    /// Has every segment, and never votes.
     NonVoter,
 }
 

@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Version of every JSON document.
+/// Version of every JSON document. New fields do not change it. Fields are never removed, and keep their meaning.
 const VERSION: u32 = 1;
 
 /// Answer to a failed request.
@@ -12,10 +12,16 @@ pub(crate) struct ErrorBody {
 }
 
 #[derive(Serialize)]
-struct Document<T> {
+pub(crate) struct Document<T> {
     version: u32,
     #[serde(flatten)]
     body: T,
+}
+
+impl<T> Document<T> {
+    pub(crate) fn of(body: T) -> Self {
+        Self { version: VERSION, body }
+    }
 }
 
 #[derive(Serialize)]
@@ -26,7 +32,7 @@ pub(crate) fn stopped(error: impl std::fmt::Display) -> Refusal {
 }
 
 pub(crate) fn json<T: Serialize>(body: T) -> String {
-    serde_json::to_string(&Document { version: VERSION, body }).expect("plain values serialise")
+    serde_json::to_string(&Document::of(body)).expect("plain values serialise")
 }
 
 pub(crate) fn parse<'a, T: Deserialize<'a>>(body: &'a str) -> Result<T, Refusal> {

@@ -5,5 +5,5 @@ mod document;
 mod server;
 mod stream;
 
-pub(crate) use document::{Answer, Empty, ErrorBody, Refusal, json, parse, stopped, unescape};
+pub(crate) use document::{Answer, Document, Empty, ErrorBody, Refusal, json, parse, stopped, unescape};
 pub(super) use server::{Request, Server};
