@@ -1,6 +1,5 @@
 //! Addresses in configuration and arguments: a host as a number or a name, and a port.
 
-use std::fmt;
 use std::net::{SocketAddr, TcpStream, ToSocketAddrs};
 use std::str::FromStr;
 use std::time::Duration;
@@ -13,11 +12,13 @@ const TRY_TIME: Duration = Duration::from_secs(2);
 pub(crate) struct Address(String);
 
 /// Reason why an address cannot be used.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum AddressError {
     /// The text is not an address.
+    #[error("{given:?} is not an address such as 10.0.0.1:7400 or host.example:7400")]
     Form { given: String },
     /// The host does not resolve to an address.
+    #[error("the host of {given:?} does not resolve: {why}")]
     Unresolved { given: String, why: String },
 }
 
@@ -69,19 +70,6 @@ impl Address {
         Ok(*all.iter().find(answers).unwrap_or(&all[0]))
     }
 }
-
-impl fmt::Display for AddressError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Form { given } => {
-                write!(f, "{given:?} is not an address such as 10.0.0.1:7400 or host.example:7400")
-            }
-            Self::Unresolved { given, why } => write!(f, "the host of {given:?} does not resolve: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for AddressError {}
 
 #[cfg(test)]
 mod tests {

@@ -1,6 +1,5 @@
 //! Executors of a node's cores: Ringway's own threads, or another runtime with one thread per core.
 
-use std::fmt;
 use std::thread::{self, JoinHandle};
 
 use clap::ValueEnum;
@@ -19,7 +18,8 @@ pub(crate) enum Host {
 }
 
 /// Error: the binary was built without this host.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("this binary has no host {feature}; `cargo build --release --features {feature}` builds it in")]
 pub(crate) struct NotBuilt {
     feature: &'static str,
 }
@@ -108,16 +108,6 @@ impl Executors {
         });
         // Joins all threads first, and then returns the first error.
         ended.collect::<Vec<_>>().into_iter().collect()
-    }
-}
-
-impl fmt::Display for NotBuilt {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let feature = self.feature;
-        write!(
-            f,
-            "this binary has no host {feature}; `cargo build --release --features {feature}` builds it in"
-        )
     }
 }
 

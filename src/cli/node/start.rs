@@ -26,7 +26,7 @@ pub(super) fn load(path: &Path, stop: &AtomicBool) -> Result<Option<Loaded>, Fai
             Ok(loaded) => return Ok(Some(loaded)),
             Err(error) => error,
         };
-        let FileError::Address { error: AddressError::Unresolved { given, .. }, .. } = &error else {
+        let FileError::Address { source: AddressError::Unresolved { given, .. }, .. } = &error else {
             return Err(Failure::new(Exit::Config, error));
         };
         // The level is that of an error, so that `--quiet` does not hide why the node is not there.

@@ -76,12 +76,7 @@ pub(crate) struct Changeable {
 impl Changeable {
     /// Reads the settings of a file with this text.
     pub(super) fn read(file: &NodeFile, text: &str, path: &Path, base: &Path) -> Result<Self, FileError> {
-        let wrong = |key, given: &str, wanted| FileError::Value {
-            path: path.to_owned(),
-            key,
-            given: given.to_owned(),
-            wanted,
-        };
+        let wrong = |key, given: &str, wanted| FileError::value(path, key, given, wanted);
         let tls = match (file.tls.as_deref(), &file.authority_file, &file.certificate_file) {
             (None, ..) => None,
             (Some(given), Some(authority), Some(certificate)) => Some(TlsFiles {
@@ -115,7 +110,7 @@ impl Changeable {
         let mut values = BTreeMap::new();
         let table = toml::from_str(text.trim_start_matches('\u{feff}'));
         let table =
-            table.map_err(|error| FileError::Parse { path: path.to_owned(), error: Box::new(error) })?;
+            table.map_err(|source| FileError::Parse { path: path.to_owned(), source: Box::new(source) })?;
         let parsed = serde_json::to_value(file).unwrap_or_default();
         flatten("", &toml::Value::Table(table), &parsed, &mut values);
         // Such a section has an effect also without keys.

@@ -1,9 +1,9 @@
 //! Keys of the configuration file, and its errors. Each error names its place in the file.
 
 use std::collections::BTreeMap;
+use std::io;
 use std::net::SocketAddr;
-use std::path::PathBuf;
-use std::{fmt, io};
+use std::path::{Path, PathBuf};
 
 use ringway::config::ConfigError;
 use serde::{Deserialize, Serialize};
@@ -202,38 +202,33 @@ impl TrashPart {
 }
 
 /// Reason why a configuration file cannot be used.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum FileError {
     /// The file cannot be read.
-    Read { path: PathBuf, error: io::Error },
+    #[error("{path}: {source}")]
+    Read { path: PathBuf, source: io::Error },
     /// The file is not TOML, or has wrong keys or types.
-    Parse { path: PathBuf, error: Box<toml::de::Error> },
+    #[error("{path}: {}", source.to_string().trim_end())]
+    Parse { path: PathBuf, source: Box<toml::de::Error> },
     /// The value of a key is invalid.
+    #[error("{path}: {key}: {given:?} is not {wanted}")]
     Value { path: PathBuf, key: &'static str, given: String, wanted: &'static str },
     /// A section `register` cannot be used.
+    #[error("{path}: register.{shard}: {why}")]
     Section { path: PathBuf, shard: u32, why: String },
     /// An address cannot be used.
-    Address { path: PathBuf, key: &'static str, error: AddressError },
+    #[error("{path}: {key}: {source}")]
+    Address { path: PathBuf, key: &'static str, source: AddressError },
     /// The binary was built without this host.
-    Host { path: PathBuf, error: NotBuilt },
+    #[error("{path}: cores.host: {source}")]
+    Host { path: PathBuf, source: NotBuilt },
     /// Values contradict each other.
-    Config { path: PathBuf, error: ConfigError },
+    #[error("{path}: {source}")]
+    Config { path: PathBuf, source: ConfigError },
 }
 
-impl fmt::Display for FileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Read { path, error } => write!(f, "{}: {error}", path.display()),
-            Self::Parse { path, error } => write!(f, "{}: {}", path.display(), error.to_string().trim_end()),
-            Self::Value { path, key, given, wanted } => {
-                write!(f, "{}: {key}: {given:?} is not {wanted}", path.display())
-            }
-            Self::Section { path, shard, why } => write!(f, "{}: register.{shard}: {why}", path.display()),
-            Self::Address { path, key, error } => write!(f, "{}: {key}: {error}", path.display()),
-            Self::Host { path, error } => write!(f, "{}: cores.host: {error}", path.display()),
-            Self::Config { path, error } => write!(f, "{}: {error}", path.display()),
-        }
+impl FileError {
+    pub(super) fn value(path: &Path, key: &'static str, given: impl ToString, wanted: &'static str) -> Self {
+        Self::Value { path: path.to_owned(), key, given: given.to_string(), wanted }
     }
 }
-
-impl std::error::Error for FileError {}

@@ -69,10 +69,10 @@ type CutSections = Vec<(u32, Section)>;
 
 /// Reads and checks a configuration file. Relative paths in the file start at its directory.
 pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
-    let read = |error| FileError::Read { path: path.to_owned(), error };
+    let read = |source| FileError::Read { path: path.to_owned(), source };
     let text = fs::read(path).and_then(text::decode).map_err(read)?;
     let mut file: NodeFile = toml::from_str(text.trim_start_matches('\u{feff}'))
-        .map_err(|error| FileError::Parse { path: path.to_owned(), error: Box::new(error) })?;
+        .map_err(|source| FileError::Parse { path: path.to_owned(), source: Box::new(source) })?;
     file.take_number(path)?;
     let base = fs::canonicalize(path).map_err(read)?.parent().map(Path::to_owned).unwrap_or_default();
     file.expand_home(path, &base)?;
@@ -86,7 +86,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     let (register, cuts) = file.sections(path)?;
     let (admin, changeable) = (file.admin, Changeable::read(&file, &text, path, &base)?);
     file.check_admin(path)?;
-    let wrong = |key, given, wanted| FileError::Value { path: path.to_owned(), key, given, wanted };
+    let wrong = |key, given, wanted| FileError::value(path, key, given, wanted);
     if file.root.as_os_str().is_empty() {
         return Err(wrong("root", String::new(), "a directory"));
     }
@@ -101,7 +101,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
         Some(given) => Host::named(given)
             .ok_or_else(|| wrong("cores.host", given.to_owned(), "pinned, tokio-uring or glommio"))?,
     };
-    host.check().map_err(|error| FileError::Host { path: path.to_owned(), error })?;
+    host.check().map_err(|source| FileError::Host { path: path.to_owned(), source })?;
     let (scrub_period, health) = (file.transfer.scrub_period(), file.health.rules(path)?);
     let trash = file.trash.rules(path, &register)?;
     let node = file.into_config(path, &base)?;
@@ -109,7 +109,7 @@ pub(crate) fn load(path: &Path) -> Result<Loaded, FileError> {
     if let Some(admin) = admin.filter(|admin| is_one_place(*admin, node.listen)) {
         return Err(wrong("admin", admin.to_string(), "another address than `listen` is"));
     }
-    node.check().map_err(|error| FileError::Config { path: path.to_owned(), error })?;
+    node.check().map_err(|source| FileError::Config { path: path.to_owned(), source })?;
     unused.iter().for_each(|key| tracing::warn!("{}: {key}", path.display()));
     Ok(Loaded {
         node,
@@ -139,7 +139,7 @@ fn check_root(path: &Path, root: &Path, must_exist: bool) -> Result<(), FileErro
     } else {
         return Ok(());
     };
-    Err(FileError::Value { path: path.to_owned(), key: "root", given: root.display().to_string(), wanted })
+    Err(FileError::value(path, "root", root.display(), wanted))
 }
 
 /// Whether two listeners need the same address and port.
@@ -201,12 +201,7 @@ impl NodeFile {
     fn sections(&self, path: &Path) -> Result<(Vec<Watched>, CutSections), FileError> {
         let (mut plain, mut cuts) = (Vec::new(), Vec::new());
         for (given, section) in &self.register {
-            let wrong = |wanted| FileError::Value {
-                path: path.to_owned(),
-                key: "register",
-                given: given.clone(),
-                wanted,
-            };
+            let wrong = |wanted| FileError::value(path, "register", given, wanted);
             let shard: u32 = given.parse().map_err(|_| wrong("a shard number from 0"))?;
             if shard >= self.shards {
                 return Err(wrong("a shard"));
@@ -229,7 +224,7 @@ impl NodeFile {
             let wanted = "an address of this machine alone (127.0.0.1 or [::1]); the endpoint's token is not encrypted \
                 on its way, so set admin_tls = true, or admin_beyond_loopback = true where the network is trusted";
             let given = address.to_string();
-            return Err(FileError::Value { path: path.to_owned(), key: "admin", given, wanted });
+            return Err(FileError::value(path, "admin", given, wanted));
         }
         tracing::warn!(%address, "the admin endpoint's token can be read on the way, and then used by others");
         Ok(())
@@ -246,20 +241,14 @@ impl NodeFile {
         let fixed = [("root", &mut self.root), ("secret_file", &mut self.secret_file)];
         for (key, place) in fixed.into_iter().chain(previous).chain(segments) {
             let given = place.display().to_string();
-            let refused =
-                || FileError::Value { path: path.to_owned(), key, given, wanted: home::NOT_EXPANDED };
+            let refused = || FileError::value(path, key, given, home::NOT_EXPANDED);
             *place = home::expand(base, place, env::var_os("HOME")).ok_or_else(refused)?;
         }
         Ok(())
     }
 
     fn into_config(self, path: &Path, base: &Path) -> Result<NodeConfig, FileError> {
-        let wrong = |key, given: &str, wanted| FileError::Value {
-            path: path.to_owned(),
-            key,
-            given: given.to_owned(),
-            wanted,
-        };
+        let wrong = |key, given: &str, wanted| FileError::value(path, key, given, wanted);
         let cluster = ClusterId::from_hex(&self.cluster)
             .ok_or_else(|| wrong("cluster", &self.cluster, "32 hexadecimal digits"))?;
         let members = self.members_at(path)?;
@@ -315,7 +304,7 @@ impl HealthPart {
         }
         let given = format!("{} ms", dead_after.0 / 1_000_000);
         let wanted = "longer than health.unhealthy_millis, which is more than 0";
-        Err(FileError::Value { path: path.to_owned(), key: "health.dead_millis", given, wanted })
+        Err(FileError::value(path, "health.dead_millis", given, wanted))
     }
 }
 
@@ -323,9 +312,7 @@ impl TrashPart {
     /// Returns the rules of a node that watches these directories.
     fn rules(&self, path: &Path, watched: &[Watched]) -> Result<TrashRules, FileError> {
         let check = |key, given: Option<u64>, range: std::ops::RangeInclusive<u64>, wanted| match given {
-            Some(given) if !range.contains(&given) => {
-                Err(FileError::Value { path: path.to_owned(), key, given: given.to_string(), wanted })
-            }
+            Some(given) if !range.contains(&given) => Err(FileError::value(path, key, given, wanted)),
             Some(_) | None => Ok(()),
         };
         let positive = "above 0; `keep_seconds = 0` switches the trash off";

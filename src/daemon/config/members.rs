@@ -21,30 +21,20 @@ impl NodeFile {
             let number = given.to_str().and_then(|text| text.parse().ok());
             let given = given.display().to_string();
             let wanted = "a node number (from the variable RINGWAY_NODE)";
-            self.node = number.ok_or_else(|| FileError::Value {
-                path: path.to_owned(),
-                key: "node",
-                given,
-                wanted,
-            })?;
+            self.node = number.ok_or_else(|| FileError::value(path, "node", given, wanted))?;
         }
         Ok(())
     }
 
     /// Returns the addresses of all members.
     pub(super) fn members_at(&self, path: &Path) -> Result<BTreeMap<NodeId, SocketAddr>, FileError> {
-        let wrong = |given: &str, wanted| FileError::Value {
-            path: path.to_owned(),
-            key: "members",
-            given: given.to_owned(),
-            wanted,
-        };
+        let wrong = |given: &str, wanted| FileError::value(path, "members", given, wanted);
         let mut members = BTreeMap::new();
         for (number, address) in &self.members {
             let node = number.parse().map_err(|_| wrong(number, "a node number from 1"))?;
             let at = match resolve(path, "members", address) {
                 // A container that is down has no name. The others start without it, and look its name up later.
-                Err(FileError::Address { error: AddressError::Unresolved { given, why }, .. })
+                Err(FileError::Address { source: AddressError::Unresolved { given, why }, .. })
                     if number.parse() != Ok(self.node) =>
                 {
                     tracing::warn!("the host of member {number} ({given}) does not resolve yet: {why}");
@@ -66,7 +56,7 @@ impl NodeFile {
 /// Returns the address of a host that the file names under this key.
 pub(super) fn resolve(path: &Path, key: &'static str, text: &str) -> Result<SocketAddr, FileError> {
     let address = text.parse::<Address>().and_then(|address| address.resolve());
-    address.map_err(|error| FileError::Address { path: path.to_owned(), key, error })
+    address.map_err(|source| FileError::Address { path: path.to_owned(), key, source })
 }
 
 /// Returns the address of a member whose host name does not resolve. It has the member's port.

@@ -13,12 +13,7 @@ pub(crate) type ShardOwner = (ShardId, Option<u32>, Option<u32>);
 impl NodeFile {
     /// Returns the owners, which are written as for chown(1).
     pub(super) fn owners(&self, path: &Path) -> Result<Vec<ShardOwner>, FileError> {
-        let wrong = |given: &str, wanted| FileError::Value {
-            path: path.to_owned(),
-            key: "owner",
-            given: given.to_owned(),
-            wanted,
-        };
+        let wrong = |given: &str, wanted| FileError::value(path, "owner", given, wanted);
         let id = |name: &str, table, wanted| match name {
             "" => Ok(None),
             name => id_of(name, table).map(Some).ok_or_else(|| wrong(name, wanted)),

@@ -37,12 +37,7 @@ impl Registering {
     }
 
     pub(super) fn watched(&self, shard: u32, path: &Path) -> Result<Watched, FileError> {
-        let wrong = |given: &str, wanted| FileError::Value {
-            path: path.to_owned(),
-            key: "register",
-            given: given.to_owned(),
-            wanted,
-        };
+        let wrong = |given: &str, wanted| FileError::value(path, "register", given, wanted);
         let filter = PathFilter::new(&self.include, &self.exclude);
         Ok(Watched {
             shard,
