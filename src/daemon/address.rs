@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_without_an_address_is_told_from_a_malformed_one() {
+    fn an_unresolved_host_and_a_malformed_address_are_different_errors() {
         // The name exceeds the length limit of DNS, so that the test sends no query.
         let given = format!("{}:7400", "x".repeat(64));
         let error = given.parse::<Address>().expect("its form is right").resolve().expect_err("no such host");

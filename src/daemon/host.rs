@@ -116,7 +116,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_goes_by_the_name_that_status_tells() {
+    fn a_host_has_the_name_that_the_status_reports() {
         assert_eq!(Host::named("pinned"), Some(Host::default()));
         assert_eq!(Host::named("tokio-uring"), Some(Host::TokioUring));
         assert_eq!(Host::named("glommio"), Some(Host::Glommio));
@@ -124,7 +124,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_that_is_not_built_in_is_told_with_its_feature() {
+    fn the_error_of_a_missing_host_names_its_feature() {
         for (host, feature, built) in [
             (Host::TokioUring, "tokio-uring", cfg!(feature = "tokio-uring")),
             (Host::Glommio, "glommio", cfg!(feature = "glommio")),

@@ -62,7 +62,7 @@ fn the_page_has_every_configuration_key() {
 }
 
 #[test]
-fn the_defaults_on_the_page_are_the_nodes_and_what_is_required_is_missed() {
+fn the_page_has_the_defaults_and_the_required_keys_of_a_node() {
     let given = BTreeMap::from([
         ("cluster", "'000102030405060708090a0b0c0d0e0f'"),
         ("node", "1"),

@@ -95,28 +95,28 @@ struct Signer {
     ends_at: i64,
 }
 
-pub(crate) fn run(asked: &Certs, output: Output) -> Result<(), Failure> {
-    let made = DirBuilder::new().recursive(true).mode(0o700).create(&asked.dir);
-    made.map_err(|error| Failure::from(error).at(asked.dir.display()))?;
-    let authority = authority(&asked.dir)?;
-    let (now, mut wished) = (now(), wished(asked));
+pub(crate) fn run(args: &Certs, output: Output) -> Result<(), Failure> {
+    let made = DirBuilder::new().recursive(true).mode(0o700).create(&args.dir);
+    made.map_err(|error| Failure::from(error).at(args.dir.display()))?;
+    let authority = authority(&args.dir)?;
+    let (now, mut requested) = (now(), requested(args));
     let days = (authority.ends_at - now).max(0) / DAY_SECONDS;
-    if days < i64::from(asked.renew_within) {
-        let file = asked.dir.join(AUTHORITY);
+    if days < i64::from(args.renew_within) {
+        let file = args.dir.join(AUTHORITY);
         tracing::warn!(?file, "the authority has {days} days left; make its successor in another directory");
     }
     let mut report = Report {
-        authority: asked.dir.join(AUTHORITY).display().to_string(),
+        authority: args.dir.join(AUTHORITY).display().to_string(),
         made: Vec::new(),
         renewed: Vec::new(),
         kept: Vec::new(),
     };
-    let ends_at = now + i64::from(asked.days) * DAY_SECONDS;
-    for (file, present) in present(&asked.dir)? {
-        let names = wished.remove(&file).unwrap_or_default();
+    let ends_at = now + i64::from(args.days) * DAY_SECONDS;
+    for (file, present) in present(&args.dir)? {
+        let names = requested.remove(&file).unwrap_or_default();
         let is_covered = names.iter().all(|name| present.names.contains(name));
         let left = present.ends_at - now;
-        let is_sufficient = is_covered && left > i64::from(asked.renew_within) * DAY_SECONDS;
+        let is_sufficient = is_covered && left > i64::from(args.renew_within) * DAY_SECONDS;
         if is_sufficient && !present.is_outdated {
             report.kept.push(file);
             continue;
@@ -126,17 +126,17 @@ pub(crate) fn run(asked: &Certs, output: Output) -> Result<(), Failure> {
         names.dedup();
         // The operator has not asked for this renewal, and may rely on the present end.
         let ends_at = if is_sufficient { ends_at.max(present.ends_at) } else { ends_at };
-        sign(&asked.dir.join(&file), names, &authority, now, ends_at)?;
+        sign(&args.dir.join(&file), names, &authority, now, ends_at)?;
         report.renewed.push(file);
     }
-    for (file, names) in wished {
-        sign(&asked.dir.join(&file), names, &authority, now, ends_at)?;
+    for (file, names) in requested {
+        sign(&args.dir.join(&file), names, &authority, now, ends_at)?;
         report.made.push(file);
     }
     print(output, &report, |out| {
         writeln!(out, "authority: {}", report.authority)?;
         for (what, files) in [("made", &report.made), ("renewed", &report.renewed), ("kept", &report.kept)] {
-            files.iter().try_for_each(|file| writeln!(out, "{what}: {}", asked.dir.join(file).display()))?;
+            files.iter().try_for_each(|file| writeln!(out, "{what}: {}", args.dir.join(file).display()))?;
         }
         Ok(())
     })
@@ -148,13 +148,13 @@ fn now() -> i64 {
 }
 
 /// Returns the names of each requested certificate, by its file.
-fn wished(asked: &Certs) -> BTreeMap<String, Vec<String>> {
-    let nodes = asked.node.iter().map(|certified| {
+fn requested(args: &Certs) -> BTreeMap<String, Vec<String>> {
+    let nodes = args.node.iter().map(|certified| {
         let names = Certificates::names(Some(NodeId(certified.node))).into_iter();
         let hosts = certified.hosts.iter().cloned().chain(LOCAL.map(str::to_owned));
         (format!("node-{}.pem", certified.node), names.chain(hosts).collect())
     });
-    let peers = asked.peer.iter().map(|peer| (format!("{peer}.pem"), Certificates::names(None)));
+    let peers = args.peer.iter().map(|peer| (format!("{peer}.pem"), Certificates::names(None)));
     nodes.chain(peers).collect()
 }
 

@@ -48,17 +48,17 @@ struct Made {
 }
 
 /// Runs `ringway token`.
-pub(crate) fn make_token(asked: &Token, output: Output) -> Result<(), Failure> {
-    let (_, token) = secret::read_with_token(&asked.secret_file)?;
-    let right = if asked.read_only { TokenRight::Read } else { TokenRight::Change };
-    let ends_at = asked.days.map(|days| now() + u64::from(days) * 24 * 3600);
+pub(crate) fn make_token(args: &Token, output: Output) -> Result<(), Failure> {
+    let (_, token) = secret::read_with_token(&args.secret_file)?;
+    let right = if args.read_only { TokenRight::Read } else { TokenRight::Change };
+    let ends_at = args.days.map(|days| now() + u64::from(days) * 24 * 3600);
     let made = Made { token: limited_token(&token, right, ends_at) };
     print(output, &made, |out| writeln!(out, "{}", made.token))
 }
 
-pub(crate) fn new_token(asked: &ClusterToken, output: Output) -> Result<(), Failure> {
+pub(crate) fn new_token(args: &ClusterToken, output: Output) -> Result<(), Failure> {
     let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(Failure::failed)?;
-    let token = JoinToken::new(&secret::read(&asked.secret_file)?, now.as_secs() + u64::from(asked.valid));
+    let token = JoinToken::new(&secret::read(&args.secret_file)?, now.as_secs() + u64::from(args.valid));
     let token = token.map_err(|error| Failure::new(Exit::Config, error))?.to_text();
     print(output, &Made { token: token.clone() }, |out| writeln!(out, "{token}"))
 }

@@ -13,7 +13,7 @@ use ringway::ids::ShardId;
 
 use super::source::Source;
 use super::target::Target;
-use crate::cli::client::args::Steered;
+use crate::cli::client::args::WriteArgs;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, count, print};
@@ -57,7 +57,7 @@ pub(crate) enum BackupCommand {
 #[derive(Args, Debug)]
 pub(crate) struct CreateBackup {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     /// Directory of the backups; created if missing.
     dir: PathBuf,
     /// Shard to back up; all shards without it. Can be repeated.
@@ -100,33 +100,33 @@ pub(crate) struct RestoreBackup {
     config: Option<PathBuf>,
 }
 
-pub(crate) fn run(asked: Backup, output: Output, quiet: bool) -> Result<(), Failure> {
-    match asked.command {
-        BackupCommand::Create(asked) => create(&asked, output, quiet),
+pub(crate) fn run(args: Backup, output: Output, quiet: bool) -> Result<(), Failure> {
+    match args.command {
+        BackupCommand::Create(args) => create(&args, output, quiet),
         BackupCommand::List { dir } => list(&dir, output),
         BackupCommand::Check { dir } => check(&dir, output),
-        BackupCommand::Restore(asked) => restore(asked, output),
+        BackupCommand::Restore(args) => restore(args, output),
     }
 }
 
-fn create(asked: &CreateBackup, output: Output, quiet: bool) -> Result<(), Failure> {
-    let (source, bar) = (Source::new(&asked.node)?, bar(quiet));
+fn create(args: &CreateBackup, output: Output, quiet: bool) -> Result<(), Failure> {
+    let (source, bar) = (Source::new(&args.node)?, bar(quiet));
     let shown = bar.clone();
     let mut options = BackupOptions::default()
-        .shards(asked.shard.iter().copied().map(ShardId))
-        .allow_stale(asked.allow_stale)
+        .shards(args.shard.iter().copied().map(ShardId))
+        .allow_stale(args.allow_stale)
         .on_progress(move |done, total| {
             shown.set_length(total);
             shown.set_position(done);
         });
-    options = asked.keep.into_iter().fold(options, BackupOptions::keep);
-    options = asked.keep_days.into_iter().fold(options, BackupOptions::keep_days);
-    let done = Backups::create(&asked.dir, &source, &options);
+    options = args.keep.into_iter().fold(options, BackupOptions::keep);
+    options = args.keep_days.into_iter().fold(options, BackupOptions::keep_days);
+    let done = Backups::create(&args.dir, &source, &options);
     bar.finish_and_clear();
     let report = match &done {
         Ok(report) => report,
         Err(BackupError::Incomplete(report)) => report,
-        Err(error @ BackupError::NoShard(_)) if !asked.allow_stale => {
+        Err(error @ BackupError::NoShard(_)) if !args.allow_stale => {
             let why = format!("{error}; ask another node, or take this node's state with --allow-stale");
             return Err(Failure::new(Exit::Unreachable, why));
         }
@@ -213,11 +213,11 @@ fn check(dir: &Path, output: Output) -> Result<(), Failure> {
     Ok(done.map(drop)?)
 }
 
-fn restore(asked: RestoreBackup, output: Output) -> Result<(), Failure> {
-    let backups = Backups::open(&asked.dir)?;
-    let options = RestoreOptions::default().shards(asked.shard.into_iter().map(ShardId)).paths(asked.path);
-    let options = asked.backup.into_iter().fold(options, RestoreOptions::backup);
-    let done = match (&asked.to, &asked.config) {
+fn restore(args: RestoreBackup, output: Output) -> Result<(), Failure> {
+    let backups = Backups::open(&args.dir)?;
+    let options = RestoreOptions::default().shards(args.shard.into_iter().map(ShardId)).paths(args.path);
+    let options = args.backup.into_iter().fold(options, RestoreOptions::backup);
+    let done = match (&args.to, &args.config) {
         (Some(dir), _) => backups.restore_to(dir, &options),
         (None, Some(config)) => backups.restore(&Target::new(config)?, &options),
         (None, None) => unreachable!("one of them is required"),

@@ -6,8 +6,8 @@ use ringway::engine::{
 };
 use ringway::ids::{LogIndex, ShardId};
 
-use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{Endpoint, Trouble, repeated, steered};
+use crate::cli::client::args::WriteArgs;
+use crate::cli::client::endpoint::{Endpoint, RequestError, repeated, write_client};
 use crate::cli::files::follow::read;
 use crate::cli::process::exit::Failure;
 use crate::daemon::{ContentBody, StatusReport, SyncBody, SyncReport, TailBody, ViewBody, ViewPage, ViewRow};
@@ -32,11 +32,11 @@ struct HeldView<'a> {
 }
 
 impl Source {
-    pub(super) fn new(node: &Steered) -> Result<Self, Failure> {
-        Ok(Self { endpoint: steered(node)? })
+    pub(super) fn new(node: &WriteArgs) -> Result<Self, Failure> {
+        Ok(Self { endpoint: write_client(node)? })
     }
 
-    fn page(&self, body: &ViewBody) -> Result<ViewPage, Trouble> {
+    fn page(&self, body: &ViewBody) -> Result<ViewPage, RequestError> {
         repeated(|| self.endpoint.post("/v1/view", body))
     }
 
@@ -56,7 +56,7 @@ impl Source {
                 ))
             };
             let synced = self.endpoint.post::<SyncReport>("/v1/sync", &sync);
-            let due = synced.map_err(|trouble| unconfirmed(&NodeError::from(trouble)))?.due;
+            let due = synced.map_err(|error| unconfirmed(&NodeError::from(error)))?.due;
             if page.index < due {
                 page = self.page(&body)?;
             }
@@ -76,7 +76,7 @@ impl BackupSource for Source {
         let StatusReport { status, founding, .. } = self.endpoint.get("/v1/status")?;
         let placed = match self.endpoint.get::<PlacementReport>("/v1/placement") {
             // A node of an older version holds every shard.
-            Err(trouble) if trouble.is_unknown() => Vec::new(),
+            Err(error) if error.is_unknown() => Vec::new(),
             placed => placed?.shards,
         };
         let shards = match placed.is_empty() {
@@ -159,7 +159,7 @@ impl HeldShard for HeldView<'_> {
 
 impl HeldView<'_> {
     /// Asks for the empty page after the last path.
-    fn touch(&self, last: bool) -> Result<(), Trouble> {
+    fn touch(&self, last: bool) -> Result<(), RequestError> {
         let (view, after) = (Some(self.view.clone()), self.last.clone());
         self.source.page(&ViewBody { shard: self.shard, view, after, stale: false, last }).map(drop)
     }

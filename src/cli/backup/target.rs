@@ -83,7 +83,7 @@ impl RestoreTarget for Target {
     ) -> Result<bool, NodeError> {
         let body = TailRestoreBody { shard: shard.0, path: path.to_owned(), bytes, root: root.to_string() };
         match repeated(|| self.endpoint.post::<TailRestoreReport>("/v1/tail-restore", &body)) {
-            Err(trouble) if trouble.is_unknown() => {
+            Err(error) if error.is_unknown() => {
                 Err(NodeError::Refused("a node of an older version restores no growing files".to_owned()))
             }
             report => Ok(report?.restored),

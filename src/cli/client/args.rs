@@ -44,7 +44,7 @@ pub(crate) struct EndpointArgs {
 
 /// A running node to change.
 #[derive(Args, Debug)]
-pub(crate) struct Steered {
+pub(crate) struct WriteArgs {
     #[command(flatten)]
     pub(crate) endpoint: EndpointArgs,
     /// File with the cluster's secret, or with a token that permits changes.
@@ -54,7 +54,7 @@ pub(crate) struct Steered {
 
 /// A running node that is only read.
 #[derive(Args, Debug)]
-pub(crate) struct Reading {
+pub(crate) struct ReadArgs {
     #[command(flatten)]
     pub(crate) endpoint: EndpointArgs,
     /// File with the cluster's secret or a token, for a node that asks for it.
@@ -66,7 +66,7 @@ pub(crate) struct Reading {
 #[derive(Args, Debug)]
 pub(crate) struct WatchedShard {
     #[command(flatten)]
-    pub(crate) node: Steered,
+    pub(crate) node: WriteArgs,
     #[command(flatten)]
     pub(crate) shard: OfShard,
     #[command(flatten)]

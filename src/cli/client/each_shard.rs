@@ -9,17 +9,17 @@ use crate::cli::process::exit::Failure;
 /// Interval between two reports of the progress.
 pub(crate) const LOOK: Duration = Duration::from_secs(1);
 
-/// Calls `ask` for every shard at once, and `tell` every second until all have answered. Nothing is told if `quiet` is
+/// Calls `request` for every shard at once, and `tell` every second until all have answered. Nothing is told if `quiet` is
 /// set.
 pub(crate) fn each_shard<T: Send>(
     shards: &[u32],
     quiet: bool,
-    ask: impl Fn(u32) -> Result<T, Failure> + Sync,
+    request: impl Fn(u32) -> Result<T, Failure> + Sync,
     tell: impl Fn() + Sync,
 ) -> Result<Vec<T>, Failure> {
-    let (is_over, ask) = (AtomicBool::new(quiet), &ask);
+    let (is_over, request) = (AtomicBool::new(quiet), &request);
     thread::scope(|scope| {
-        let asks: Vec<_> = shards.iter().map(|shard| scope.spawn(move || ask(*shard))).collect();
+        let requests: Vec<_> = shards.iter().map(|shard| scope.spawn(move || request(*shard))).collect();
         let watch = scope.spawn(|| {
             while !is_over.load(Ordering::Relaxed) {
                 thread::park_timeout(LOOK);
@@ -28,7 +28,8 @@ pub(crate) fn each_shard<T: Send>(
                 }
             }
         });
-        let answers = asks.into_iter().map(|ask| ask.join().expect("it does not panic")).collect();
+        let answers =
+            requests.into_iter().map(|request| request.join().expect("it does not panic")).collect();
         is_over.store(true, Ordering::Relaxed);
         watch.thread().unpark();
         answers

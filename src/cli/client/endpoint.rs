@@ -15,14 +15,14 @@ use ureq::http::Response;
 use ureq::tls::{Certificate, RootCerts, TlsConfig, TlsProvider};
 use ureq::{Agent, RequestBuilder};
 
-use super::args::{EndpointArgs, Reading, Steered};
+use super::args::{EndpointArgs, ReadArgs, WriteArgs};
 use crate::cli::access::credentials::read_public;
 use crate::cli::access::secret::read_token;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::{ChangeBody, ChangeReport, ErrorBody, Loaded, SegmentRows, StatusReport};
 
 /// Time to wait for an answer. For a change, the change's own timeout is added, because the node reads the files first.
-pub(crate) const ASK_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 /// Number of segments in one page.
 pub(crate) const PAGE: usize = 1000;
 /// Largest answer in bytes. A page of segments is smaller, even if all its paths have the maximum length.
@@ -46,13 +46,13 @@ pub(crate) struct Done {}
 
 /// Reason why a request failed.
 #[derive(Debug)]
-pub(crate) struct Trouble {
+pub(crate) struct RequestError {
     /// HTTP status of the answer. `None` if there was no answer.
     status: Option<u16>,
     message: String,
 }
 
-impl Trouble {
+impl RequestError {
     /// Whether the node refused the request for good, so that a repetition is refused too.
     pub(crate) fn is_conflict(&self) -> bool {
         self.status == Some(409)
@@ -84,25 +84,25 @@ impl Trouble {
     }
 }
 
-impl From<Trouble> for Failure {
-    fn from(trouble: Trouble) -> Self {
-        let exit = match trouble.status {
+impl From<RequestError> for Failure {
+    fn from(error: RequestError) -> Self {
+        let exit = match error.status {
             Some(401) => Exit::Auth,
             None | Some(503) => Exit::Unreachable,
             Some(400 | 404) => Exit::Usage,
             Some(_) => Exit::Failed,
         };
-        Self::new(exit, trouble.message)
+        Self::new(exit, error.message)
     }
 }
 
-impl From<Trouble> for NodeError {
-    fn from(trouble: Trouble) -> Self {
-        match trouble.status {
-            None => Self::Unreachable(trouble.message),
-            Some(401) => Self::Unauthorized(trouble.message),
-            Some(503) => Self::Unavailable(trouble.message),
-            Some(_) => Self::Refused(trouble.message),
+impl From<RequestError> for NodeError {
+    fn from(error: RequestError) -> Self {
+        match error.status {
+            None => Self::Unreachable(error.message),
+            Some(401) => Self::Unauthorized(error.message),
+            Some(503) => Self::Unavailable(error.message),
+            Some(_) => Self::Refused(error.message),
         }
     }
 }
@@ -137,9 +137,9 @@ impl Endpoint {
             });
         }
         match loaded.changeable.tls.as_ref().filter(|_| loaded.changeable.admin_tls) {
-            None => Ok(Self::new(address, ASK_TIMEOUT)),
+            None => Ok(Self::new(address, REQUEST_TIMEOUT)),
             Some(tls) => {
-                let agent = agent(ASK_TIMEOUT, Some(&tls.authority))?;
+                let agent = agent(REQUEST_TIMEOUT, Some(&tls.authority))?;
                 Ok(Self { address: format!("https://{address}"), agent, token: None })
             }
         }
@@ -161,7 +161,7 @@ impl Endpoint {
     fn read<T: DeserializeOwned>(
         &self,
         answer: Result<Response<ureq::Body>, ureq::Error>,
-    ) -> Result<T, Trouble> {
+    ) -> Result<T, RequestError> {
         let unreachable = |error: ureq::Error| {
             let refused = io::ErrorKind::ConnectionRefused;
             let hint = if matches!(&error, ureq::Error::Io(error) if error.kind() == refused) {
@@ -173,7 +173,7 @@ impl Endpoint {
             } else {
                 ""
             };
-            Trouble { status: None, message: format!("{}: {error}{hint}", self.shown()) }
+            RequestError { status: None, message: format!("{}: {error}{hint}", self.shown()) }
         };
         let mut answer = answer.map_err(unreachable)?;
         let status = answer.status().as_u16();
@@ -182,7 +182,7 @@ impl Endpoint {
             return body.read_json().map_err(unreachable);
         }
         let problem: ErrorBody = body.read_json().map_err(unreachable)?;
-        Err(Trouble { status: Some(status), message: problem.error })
+        Err(RequestError { status: Some(status), message: problem.error })
     }
 
     /// Returns the address for messages.
@@ -190,43 +190,50 @@ impl Endpoint {
         self.address.trim_start_matches("http://")
     }
 
-    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, Trouble> {
+    pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Result<T, RequestError> {
         self.read(self.request(Agent::get, path).call())
     }
 
-    pub(crate) fn post<T: DeserializeOwned>(&self, path: &str, body: &impl Serialize) -> Result<T, Trouble> {
+    pub(crate) fn post<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, RequestError> {
         self.read(self.request(Agent::post, path).send_json(body))
     }
 
     /// Sends a request whose answer is no document.
-    pub(crate) fn post_for_bytes(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, Trouble> {
+    pub(crate) fn post_for_bytes(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, RequestError> {
         match self.request(Agent::post, path).send_json(body) {
             Ok(mut answer) if answer.status().as_u16() == 200 => {
                 let read = answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_vec();
-                read.map_err(|error| Trouble { status: None, message: format!("{}: {error}", self.shown()) })
+                read.map_err(|error| RequestError {
+                    status: None,
+                    message: format!("{}: {error}", self.shown()),
+                })
             }
             answer => self.read::<Done>(answer).map(|Done {}| Vec::new()),
         }
     }
 
     /// Returns an answer that is plain text.
-    pub(crate) fn text(&self, path: &str) -> Result<String, Trouble> {
+    pub(crate) fn text(&self, path: &str) -> Result<String, RequestError> {
         let failed =
-            |error: ureq::Error| Trouble { status: None, message: format!("{}: {error}", self.shown()) };
+            |error: ureq::Error| RequestError { status: None, message: format!("{}: {error}", self.shown()) };
         let mut answer = self.request(Agent::get, path).call().map_err(failed)?;
         let status = answer.status().as_u16();
         let text =
             answer.body_mut().with_config().limit(ANSWER_BYTES_MAX).read_to_string().map_err(failed)?;
-        if status == 200 { Ok(text) } else { Err(Trouble { status: Some(status), message: text }) }
+        if status == 200 { Ok(text) } else { Err(RequestError { status: Some(status), message: text }) }
     }
 
     /// Returns the status of the node.
-    pub(crate) fn status(&self) -> Result<NodeStatus, Trouble> {
+    pub(crate) fn status(&self) -> Result<NodeStatus, RequestError> {
         self.get("/v1/status")
     }
 
     /// Returns the shards that the node has open, or cannot open.
-    pub(crate) fn shards(&self) -> Result<Vec<u32>, Trouble> {
+    pub(crate) fn shards(&self) -> Result<Vec<u32>, RequestError> {
         let StatusReport { status, problems, .. } = self.get("/v1/status")?;
         let unopened = problems.iter().filter(|problem| problem.kind == ProblemKind::ShardUnopened);
         let open = status.shards.iter().map(|shard| shard.shard);
@@ -240,45 +247,45 @@ impl Endpoint {
         shard: u32,
         after: Option<&str>,
         limit: usize,
-    ) -> Result<SegmentRows, Trouble> {
+    ) -> Result<SegmentRows, RequestError> {
         let from = after.map(|path| format!("&after={}", escape(path))).unwrap_or_default();
         self.get(&format!("/v1/segments?shard={shard}&limit={limit}{from}"))
     }
 
     /// Commits a batch.
-    pub(crate) fn change(&self, body: &ChangeBody) -> Result<ChangeReport, Trouble> {
+    pub(crate) fn change(&self, body: &ChangeBody) -> Result<ChangeReport, RequestError> {
         self.post("/v1/change", body)
     }
 }
 
-pub(crate) fn asked_of(asked: &EndpointArgs) -> Result<Endpoint, Failure> {
-    asked_within(asked, ASK_TIMEOUT)
+pub(crate) fn client(args: &EndpointArgs) -> Result<Endpoint, Failure> {
+    client_within(args, REQUEST_TIMEOUT)
 }
 
-pub(crate) fn asked_within(asked: &EndpointArgs, timeout: Duration) -> Result<Endpoint, Failure> {
-    let Some(authority) = &asked.authority_file else {
-        let address = asked.endpoint.reach().map_err(|error| Failure::new(Exit::Unreachable, error))?;
+pub(crate) fn client_within(args: &EndpointArgs, timeout: Duration) -> Result<Endpoint, Failure> {
+    let Some(authority) = &args.authority_file else {
+        let address = args.endpoint.reach().map_err(|error| Failure::new(Exit::Unreachable, error))?;
         return Ok(Endpoint::new(address, timeout));
     };
     // The certificate names the host as the operator does.
-    let address = format!("https://{}", asked.endpoint.given());
+    let address = format!("https://{}", args.endpoint.given());
     Ok(Endpoint { address, agent: agent(timeout, Some(authority))?, token: None })
 }
 
 /// Returns the client of a node that is only read.
-pub(crate) fn reading(asked: &Reading) -> Result<Endpoint, Failure> {
-    let token = asked.secret_file.as_deref().map(read_token).transpose()?;
-    Ok(Endpoint { token, ..asked_of(&asked.endpoint)? })
+pub(crate) fn read_client(args: &ReadArgs) -> Result<Endpoint, Failure> {
+    let token = args.secret_file.as_deref().map(read_token).transpose()?;
+    Ok(Endpoint { token, ..client(&args.endpoint)? })
 }
 
 /// Returns the client of a node that may be changed.
-pub(crate) fn steered(asked: &Steered) -> Result<Endpoint, Failure> {
-    steered_within(asked, ASK_TIMEOUT)
+pub(crate) fn write_client(args: &WriteArgs) -> Result<Endpoint, Failure> {
+    write_client_within(args, REQUEST_TIMEOUT)
 }
 
-pub(crate) fn steered_within(asked: &Steered, timeout: Duration) -> Result<Endpoint, Failure> {
-    let token = Some(read_token(&asked.secret_file)?);
-    Ok(Endpoint { token, ..asked_within(&asked.endpoint, timeout)? })
+pub(crate) fn write_client_within(args: &WriteArgs, timeout: Duration) -> Result<Endpoint, Failure> {
+    let token = Some(read_token(&args.secret_file)?);
+    Ok(Endpoint { token, ..client_within(&args.endpoint, timeout)? })
 }
 
 fn escape(text: &str) -> String {
@@ -323,15 +330,15 @@ fn agent(timeout: Duration, authority: Option<&Path>) -> Result<Agent, Failure> 
 }
 
 /// Repeats a request like `repeated`, and fails the command with its last error.
-pub(crate) fn again<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Failure> {
+pub(crate) fn again<T>(request: impl Fn() -> Result<T, RequestError>) -> Result<T, Failure> {
     repeated(request).map_err(Failure::from)
 }
 
 /// Repeats a request that failed for a passing reason.
-pub(crate) fn repeated<T>(request: impl Fn() -> Result<T, Trouble>) -> Result<T, Trouble> {
+pub(crate) fn repeated<T>(request: impl Fn() -> Result<T, RequestError>) -> Result<T, RequestError> {
     let mut done = request();
     for _ in 1..ATTEMPTS {
-        if !done.as_ref().is_err_and(Trouble::is_passing) {
+        if !done.as_ref().is_err_and(RequestError::is_passing) {
             break;
         }
         thread::sleep(PAUSE);

@@ -12,8 +12,8 @@ use super::recover_shard;
 use super::removal::{Removal, remove};
 use super::show;
 use crate::cli::access::token::{ClusterToken, new_token};
-use crate::cli::client::args::{EndpointArgs, Reading};
-use crate::cli::client::endpoint::steered;
+use crate::cli::client::args::{EndpointArgs, ReadArgs};
+use crate::cli::client::endpoint::write_client;
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::Output;
@@ -58,7 +58,7 @@ pub(crate) enum ClusterCommand {
     /// Change the number of copies of each shard, and how shards move between nodes.
     Replicas(Replicas),
     /// Show which nodes hold each shard, the shards that move, and what they wait for.
-    Shards(Reading),
+    Shards(ReadArgs),
     /// Continue one shard that has lost its majority for good, from its furthest survivor. The other shards run on.
     ///
     /// Changes that only the lost nodes have are lost. Start those nodes instead if you can: that loses nothing.
@@ -84,38 +84,38 @@ pub(crate) enum ClusterCommand {
     RemoveDead(Removal),
 }
 
-pub(crate) fn run(asked: Cluster, output: Output) -> Result<(), Failure> {
-    let Cluster { command, endpoint, authority_file, secret_file, watch, check } = asked;
+pub(crate) fn run(args: Cluster, output: Output) -> Result<(), Failure> {
+    let Cluster { command, endpoint, authority_file, secret_file, watch, check } = args;
     match command {
         None => {
             let endpoint =
                 EndpointArgs { endpoint: endpoint.expect("the grammar asks for it"), authority_file };
-            let node = Reading { endpoint, secret_file };
+            let node = ReadArgs { endpoint, secret_file };
             if check { show::check(&node, output) } else { show::table(&node, output, watch) }
         }
-        Some(ClusterCommand::Plan(asked)) => plan(asked, output),
-        Some(ClusterCommand::Lease(asked)) => lease(&asked, output),
-        Some(ClusterCommand::HandOver(asked)) => hand_over(&asked, output),
-        Some(ClusterCommand::Replicas(asked)) => placement::replicas(&asked, output),
-        Some(ClusterCommand::Pin(asked)) => placement::pin(&asked, true, output),
-        Some(ClusterCommand::Unpin(asked)) => placement::pin(&asked, false, output),
-        Some(ClusterCommand::Shards(asked)) => placement::shards(&asked, output),
-        Some(ClusterCommand::Recover(asked)) => recover_shard::run(&asked, output),
-        Some(ClusterCommand::AcceptLoss(asked)) => growing::accept_loss(asked, output),
-        Some(ClusterCommand::RemoveGrowing(asked)) => growing::remove_growing(asked, output),
-        Some(ClusterCommand::Token(asked)) => new_token(&asked, output),
-        Some(ClusterCommand::Leave(Removal { asked, accept_loss, yes })) => {
-            let own = steered(&asked)?.status()?.node;
+        Some(ClusterCommand::Plan(args)) => plan(args, output),
+        Some(ClusterCommand::Lease(args)) => lease(&args, output),
+        Some(ClusterCommand::HandOver(args)) => hand_over(&args, output),
+        Some(ClusterCommand::Replicas(args)) => placement::replicas(&args, output),
+        Some(ClusterCommand::Pin(args)) => placement::pin(&args, true, output),
+        Some(ClusterCommand::Unpin(args)) => placement::pin(&args, false, output),
+        Some(ClusterCommand::Shards(args)) => placement::shards(&args, output),
+        Some(ClusterCommand::Recover(args)) => recover_shard::run(&args, output),
+        Some(ClusterCommand::AcceptLoss(args)) => growing::accept_loss(args, output),
+        Some(ClusterCommand::RemoveGrowing(args)) => growing::remove_growing(args, output),
+        Some(ClusterCommand::Token(args)) => new_token(&args, output),
+        Some(ClusterCommand::Leave(Removal { admin, accept_loss, yes })) => {
+            let own = write_client(&admin)?.status()?.node;
             confirm(&format!("Remove node {own} from the cluster?"), yes)?;
-            remove(&asked, &[own], accept_loss, output)
+            remove(&admin, &[own], accept_loss, output)
         }
-        Some(ClusterCommand::RemoveDead(Removal { asked, accept_loss, yes })) => {
-            let report: ClusterReport = steered(&asked)?.get("/v1/cluster")?;
+        Some(ClusterCommand::RemoveDead(Removal { admin, accept_loss, yes })) => {
+            let report: ClusterReport = write_client(&admin)?.get("/v1/cluster")?;
             let dead: Vec<u64> = report.in_state("dead").map(|member| member.node).collect();
             if !dead.is_empty() {
                 confirm(&format!("Remove the dead nodes {dead:?} from the cluster?"), yes)?;
             }
-            remove(&asked, &dead, accept_loss, output)
+            remove(&admin, &dead, accept_loss, output)
         }
     }
 }

@@ -9,8 +9,8 @@ use ringway::engine::{ClusterReport, CopyReport, NodeStatus};
 use serde::Serialize;
 
 use super::removal::{wait_for_copies, write_losses};
-use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{Done, Endpoint, Trouble, steered};
+use crate::cli::client::args::WriteArgs;
+use crate::cli::client::endpoint::{Done, Endpoint, RequestError, write_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, count, print};
 use crate::daemon::units::Unit;
@@ -25,7 +25,7 @@ const LOOK: Duration = Duration::from_millis(200);
 #[derive(Args, Debug)]
 pub(crate) struct Drain {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     /// Let the node take new work again.
     #[arg(long)]
     undo: bool,
@@ -48,14 +48,14 @@ struct Drained {
     copies: Vec<CopyReport>,
 }
 
-pub(crate) fn run(asked: &Drain, output: Output) -> Result<(), Failure> {
-    let endpoint = steered(&asked.node)?;
+pub(crate) fn run(args: &Drain, output: Output) -> Result<(), Failure> {
+    let endpoint = write_client(&args.node)?;
     let node = endpoint.status()?.node;
-    plan(&endpoint, node, !asked.undo)?;
-    let transferred = if asked.undo { 0 } else { hand_over(&endpoint, asked.within)? };
-    let copies = if asked.undo { None } else { wait_for_copies(&asked.node, asked.accept_loss)? };
-    let drained = Drained { node, drained: !asked.undo, transferred, copies: Vec::from_iter(copies) };
-    print(output, &drained, |out| match asked.undo {
+    plan(&endpoint, node, !args.undo)?;
+    let transferred = if args.undo { 0 } else { hand_over(&endpoint, args.within)? };
+    let copies = if args.undo { None } else { wait_for_copies(&args.node, args.accept_loss)? };
+    let drained = Drained { node, drained: !args.undo, transferred, copies: Vec::from_iter(copies) };
+    print(output, &drained, |out| match args.undo {
         true => writeln!(out, "node {node} takes new work again"),
         false => {
             let groups = count(transferred as u64, "group");
@@ -83,7 +83,7 @@ fn plan(endpoint: &Endpoint, node: u64, is_drained: bool) -> Result<(), Failure>
         timeout_millis: COMMIT_MILLIS,
     };
     match endpoint.post::<Done>("/v1/duties", &body) {
-        Err(trouble) if trouble.is_conflict() => Ok(()),
+        Err(error) if error.is_conflict() => Ok(()),
         done => done.map(drop).map_err(Failure::from),
     }
 }
@@ -100,22 +100,22 @@ fn hand_over(endpoint: &Endpoint, within: u32) -> Result<usize, Failure> {
             return Ok(transferred);
         }
         if Instant::now() >= end {
-            let why = last.map(|trouble: Trouble| format!(": {}", Failure::from(trouble).message));
+            let why = last.map(|error: RequestError| format!(": {}", Failure::from(error).message));
             let why =
                 format!("the node still leads groups {led:?} or holds a lease{}", why.unwrap_or_default());
             return Err(Failure::new(Exit::NotReady, why));
         }
         for group in led {
             let others = status.members.iter().filter(|member| member.node != status.node);
-            let voters =
-                others.filter(|member| member.seats.iter().any(|seat| seat.group == group && seat.voter));
+            let voters = others
+                .filter(|member| member.seats.iter().any(|replica| replica.group == group && replica.voter));
             for voter in voters {
                 match endpoint.post::<Done>("/v1/transfer-leader", &TransferBody { group, to: voter.node }) {
                     Ok(_) => {
                         transferred += 1;
                         break;
                     }
-                    Err(trouble) => last = Some(trouble),
+                    Err(error) => last = Some(error),
                 }
             }
         }

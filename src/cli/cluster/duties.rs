@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use ringway::engine::ClusterReport;
 
-use crate::cli::client::args::{Steered, value_word};
-use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, Done, steered, steered_within};
+use crate::cli::client::args::{WriteArgs, value_word};
+use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, Done, write_client, write_client_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon::units::Unit;
@@ -19,7 +19,7 @@ const SHARD_LEASES_LEVEL: u32 = 11;
 #[derive(Args, Debug)]
 pub(crate) struct TransferLeader {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     /// Raft group: 0 is the cluster's, shard s has group s + 1.
     #[arg(long)]
     group: u32,
@@ -33,7 +33,7 @@ pub(crate) struct TransferLeader {
 #[command(group = clap::ArgGroup::new("value").required(true).multiple(true))]
 pub(crate) struct Plan {
     #[command(flatten)]
-    asked: Steered,
+    admin: WriteArgs,
     /// Number of the node.
     #[arg(long)]
     node: u64,
@@ -55,7 +55,7 @@ pub(crate) struct Plan {
 #[derive(Args, Debug)]
 pub(crate) struct Lease {
     #[command(flatten)]
-    asked: Steered,
+    admin: WriteArgs,
     /// Lease to change.
     #[arg(value_enum)]
     lease: LeaseName,
@@ -86,7 +86,7 @@ pub(crate) struct Lease {
 #[derive(Args, Debug)]
 pub(crate) struct HandOver {
     #[command(flatten)]
-    asked: Steered,
+    admin: WriteArgs,
     /// Lease to hand over.
     #[arg(value_enum)]
     lease: LeaseName,
@@ -131,20 +131,21 @@ pub(crate) enum ModeName {
     Automatic,
 }
 
-pub(crate) fn transfer_leader(asked: &TransferLeader, output: Output) -> Result<(), Failure> {
-    let body = TransferBody { group: asked.group, to: asked.to };
-    let done: Done = steered(&asked.node)?.post("/v1/transfer-leader", &body)?;
-    print(output, &done, |out| writeln!(out, "node {} leads group {}", asked.to, asked.group))
+pub(crate) fn transfer_leader(args: &TransferLeader, output: Output) -> Result<(), Failure> {
+    let body = TransferBody { group: args.group, to: args.to };
+    let done: Done = write_client(&args.node)?.post("/v1/transfer-leader", &body)?;
+    print(output, &done, |out| writeln!(out, "node {} leads group {}", args.to, args.group))
 }
 
-fn post(asked: &Steered, body: &DutyBody) -> Result<Done, Failure> {
+fn post(args: &WriteArgs, body: &DutyBody) -> Result<Done, Failure> {
     let within = Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME;
-    Ok(steered_within(asked, within)?.post("/v1/duties", body)?)
+    Ok(write_client_within(args, within)?.post("/v1/duties", body)?)
 }
 
 /// Refuses a change of one shard's lease below level 11. A node of an older build would change the cluster's lease.
-fn check_level(asked: &Steered, shard: Option<u32>) -> Result<(), Failure> {
-    if shard.is_none() || steered(asked)?.get::<ClusterReport>("/v1/cluster")?.level >= SHARD_LEASES_LEVEL {
+fn check_level(args: &WriteArgs, shard: Option<u32>) -> Result<(), Failure> {
+    if shard.is_none() || write_client(args)?.get::<ClusterReport>("/v1/cluster")?.level >= SHARD_LEASES_LEVEL
+    {
         return Ok(());
     }
     Err(Failure::failed(format!(
@@ -152,32 +153,29 @@ fn check_level(asked: &Steered, shard: Option<u32>) -> Result<(), Failure> {
     )))
 }
 
-pub(super) fn plan(asked: Plan, output: Output) -> Result<(), Failure> {
-    let Plan { asked, node, duty, priority, drained, zone } = asked;
+pub(super) fn plan(args: Plan, output: Output) -> Result<(), Failure> {
+    let Plan { admin, node, duty, priority, drained, zone } = args;
     let duty = duty.map(value_word);
     let body = DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis: COMMIT_MILLIS };
-    print(output, &post(&asked, &body)?, |out| writeln!(out, "the plan for node {node} is committed"))
+    print(output, &post(&admin, &body)?, |out| writeln!(out, "the plan for node {node} is committed"))
 }
 
-pub(super) fn lease(asked: &Lease, output: Output) -> Result<(), Failure> {
-    let (lease, mode) = (value_word(asked.lease), value_word(asked.mode));
-    if asked.shard.is_some()
-        && mode == "off"
-        && asked.silence.or(asked.cool_down).or(asked.hand_over).is_some()
-    {
+pub(super) fn lease(args: &Lease, output: Output) -> Result<(), Failure> {
+    let (lease, mode) = (value_word(args.lease), value_word(args.mode));
+    if args.shard.is_some() && mode == "off" && args.silence.or(args.cool_down).or(args.hand_over).is_some() {
         tracing::warn!("the times have no effect: with `--mode off`, the shard has those of the cluster");
     }
     let body = DutyBody::Lease {
         lease: lease.clone(),
         mode: mode.clone(),
-        shard: asked.shard,
-        silence_millis: asked.silence,
-        cool_down_millis: asked.cool_down,
-        hand_over_millis: asked.hand_over,
+        shard: args.shard,
+        silence_millis: args.silence,
+        cool_down_millis: args.cool_down,
+        hand_over_millis: args.hand_over,
         timeout_millis: COMMIT_MILLIS,
     };
-    check_level(&asked.asked, asked.shard)?;
-    print(output, &post(&asked.asked, &body)?, |out| match asked.shard {
+    check_level(&args.admin, args.shard)?;
+    print(output, &post(&args.admin, &body)?, |out| match args.shard {
         Some(shard) if mode == "off" => {
             writeln!(out, "shard {shard} has the cluster's rule for the {lease} lease")
         }
@@ -186,21 +184,21 @@ pub(super) fn lease(asked: &Lease, output: Output) -> Result<(), Failure> {
     })
 }
 
-pub(super) fn hand_over(asked: &HandOver, output: Output) -> Result<(), Failure> {
-    let lease = value_word(asked.lease);
+pub(super) fn hand_over(args: &HandOver, output: Output) -> Result<(), Failure> {
+    let lease = value_word(args.lease);
     let body = DutyBody::HandOver {
         lease: lease.clone(),
-        shard: asked.shard,
-        to: asked.to,
+        shard: args.shard,
+        to: args.to,
         timeout_millis: COMMIT_MILLIS,
     };
-    check_level(&asked.asked, asked.shard)?;
-    let of = asked.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
-    let done = post(&asked.asked, &body)?;
-    let holder = asked.to.or_else(|| {
-        let report: ClusterReport = steered(&asked.asked).ok()?.get("/v1/cluster").ok()?;
+    check_level(&args.admin, args.shard)?;
+    let of = args.shard.map(|shard| format!(" of shard {shard}")).unwrap_or_default();
+    let done = post(&args.admin, &body)?;
+    let holder = args.to.or_else(|| {
+        let report: ClusterReport = write_client(&args.admin).ok()?.get("/v1/cluster").ok()?;
         let mut all = report.leases.iter().chain(&report.shard_leases);
-        all.find(|one| one.lease == lease && one.shard == asked.shard)?.holder
+        all.find(|one| one.lease == lease && one.shard == args.shard)?.holder
     });
     let holder = holder.map_or("another node".to_owned(), |node| format!("node {node}"));
     print(output, &done, |out| writeln!(out, "{holder} holds the {lease} lease{of}"))

@@ -2,8 +2,8 @@
 
 use clap::Args;
 
-use crate::cli::client::args::{OfShard, Steered};
-use crate::cli::client::endpoint::{Done, steered};
+use crate::cli::client::args::{OfShard, WriteArgs};
+use crate::cli::client::endpoint::{Done, write_client};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
@@ -13,7 +13,7 @@ use crate::daemon::TailPathBody;
 #[derive(Args, Debug)]
 pub(crate) struct AcceptLoss {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
     /// Path of the growing file, as the problem names it.
@@ -24,7 +24,7 @@ pub(crate) struct AcceptLoss {
 #[derive(Args, Debug)]
 pub(crate) struct RemoveGrowing {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
     /// Do not ask.
@@ -34,9 +34,9 @@ pub(crate) struct RemoveGrowing {
     path: String,
 }
 
-pub(super) fn accept_loss(asked: AcceptLoss, output: Output) -> Result<(), Failure> {
-    let endpoint = steered(&asked.node)?;
-    let body = TailPathBody { shard: asked.shard.id, path: asked.path };
+pub(super) fn accept_loss(args: AcceptLoss, output: Output) -> Result<(), Failure> {
+    let endpoint = write_client(&args.node)?;
+    let body = TailPathBody { shard: args.shard.id, path: args.path };
     let _: Done = endpoint.post("/v1/tail-loss", &body)?;
     print(output, &body, |out| {
         writeln!(
@@ -47,11 +47,11 @@ pub(super) fn accept_loss(asked: AcceptLoss, output: Output) -> Result<(), Failu
     })
 }
 
-pub(super) fn remove_growing(asked: RemoveGrowing, output: Output) -> Result<(), Failure> {
-    let endpoint = steered(&asked.node)?;
-    let body = TailPathBody { shard: asked.shard.id, path: asked.path };
+pub(super) fn remove_growing(args: RemoveGrowing, output: Output) -> Result<(), Failure> {
+    let endpoint = write_client(&args.node)?;
+    let body = TailPathBody { shard: args.shard.id, path: args.path };
     let file = format!("the growing file {:?} of shard {}", body.path, body.shard);
-    confirm(&format!("Remove {file} on every node, with all of its appends?"), asked.yes)?;
+    confirm(&format!("Remove {file} on every node, with all of its appends?"), args.yes)?;
     let _: Done = endpoint.post("/v1/tail-remove", &body)?;
     print(output, &body, |out| writeln!(out, "removed {file}"))
 }

@@ -10,8 +10,8 @@ use ringway::engine::{ClusterLevel, CopyReport, HeardStatus, MemberStatus, NodeS
 use serde::Serialize;
 
 use super::removal::{remove_member, write_losses};
-use crate::cli::client::args::{EndpointArgs, Reading, Steered};
-use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, reading, steered};
+use crate::cli::client::args::{EndpointArgs, ReadArgs, WriteArgs};
+use crate::cli::client::endpoint::{COMMIT_MILLIS, Done, Endpoint, read_client, write_client};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, print};
@@ -71,14 +71,14 @@ pub(crate) enum MembersCommand {
     ///
     /// Older versions refuse the data roots of the members from then on. A cluster does this by itself once every
     /// member has run the newer version for a day.
-    RaiseLevel(Steered),
+    RaiseLevel(WriteArgs),
 }
 
 /// A change of a member.
 #[derive(Args, Debug)]
 pub(crate) struct MemberChange {
     #[command(flatten)]
-    asked: Steered,
+    admin: WriteArgs,
     /// Number of the node.
     #[arg(long)]
     node: u64,
@@ -107,41 +107,41 @@ pub(crate) struct MemberRemoval {
 
 /// Requested state of a member in every group.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wished {
+enum Target {
     Voter,
     NonVoter,
     Gone,
 }
 
-pub(crate) fn run(asked: Members, output: Output) -> Result<(), Failure> {
-    let Members { command, endpoint, authority_file, secret_file } = asked;
+pub(crate) fn run(args: Members, output: Output) -> Result<(), Failure> {
+    let Members { command, endpoint, authority_file, secret_file } = args;
     match command {
         None => {
             let endpoint = endpoint.expect("the grammar asks for it");
             let endpoint = EndpointArgs { endpoint, authority_file };
-            list(&Reading { endpoint, secret_file }, output)
+            list(&ReadArgs { endpoint, secret_file }, output)
         }
         Some(MembersCommand::Add { change, address, role }) => {
             let address = address.reach().map_err(|error| Failure::new(Exit::Usage, error))?;
             let body = MemberBody::Add { node: change.node, address, role, timeout_millis: COMMIT_MILLIS };
-            perform_and_tell(&change, &body, wished(role), output)
+            perform_and_tell(&change, &body, target(role), output)
         }
         Some(MembersCommand::Role { change, role }) => give(&change, role, output),
         Some(MembersCommand::Promote(change)) => give(&change, MemberRole::Voter, output),
-        Some(MembersCommand::Remove(asked)) => remove(&asked, output),
-        Some(MembersCommand::RaiseLevel(asked)) => raise_level(&asked, output),
+        Some(MembersCommand::Remove(args)) => remove(&args, output),
+        Some(MembersCommand::RaiseLevel(args)) => raise_level(&args, output),
     }
 }
 
 fn give(change: &MemberChange, role: MemberRole, output: Output) -> Result<(), Failure> {
     let body = MemberBody::Role { node: change.node, role, timeout_millis: COMMIT_MILLIS };
-    perform_and_tell(change, &body, wished(role), output)
+    perform_and_tell(change, &body, target(role), output)
 }
 
-fn wished(role: MemberRole) -> Wished {
+fn target(role: MemberRole) -> Target {
     match role {
-        MemberRole::Voter => Wished::Voter,
-        MemberRole::NonVoter => Wished::NonVoter,
+        MemberRole::Voter => Target::Voter,
+        MemberRole::NonVoter => Target::NonVoter,
     }
 }
 
@@ -151,25 +151,25 @@ struct Removed {
     copies: Vec<CopyReport>,
 }
 
-fn remove(asked: &MemberRemoval, output: Output) -> Result<(), Failure> {
-    let MemberRemoval { change, accept_loss, strict, yes } = asked;
+fn remove(args: &MemberRemoval, output: Output) -> Result<(), Failure> {
+    let MemberRemoval { change, accept_loss, strict, yes } = args;
     let node = change.node;
     confirm(&format!("Remove node {node} from the cluster?"), *yes)?;
-    let before: MembersReport = steered(&change.asked)?.get("/v1/members")?;
+    let before: MembersReport = write_client(&change.admin)?.get("/v1/members")?;
     let removed = before.members.iter().any(|member| member.node == node);
     if !removed && *strict {
         return Err(Failure::failed(format!("node {node} is not a member")));
     }
     // The answering node may not know the member yet, so the removal is requested in any case.
-    let copies = Vec::from_iter(remove_member(&change.asked, node, *accept_loss)?);
-    if let Err(failure) = wait_for_groups(change, Wished::Gone) {
+    let copies = Vec::from_iter(remove_member(&change.admin, node, *accept_loss)?);
+    if let Err(failure) = wait_for_groups(change, Target::Gone) {
         copies.iter().try_for_each(|report| write_losses(&mut io::stderr(), report))?;
         return Err(failure);
     }
     let done = Removed { removed, copies };
     print(output, &done, |out| {
         match removed {
-            true => told_change(out, change, Wished::Gone)?,
+            true => told_change(out, change, Target::Gone)?,
             false => writeln!(out, "node {node} was not a member")?,
         }
         done.copies.iter().try_for_each(|report| write_losses(out, report))
@@ -180,19 +180,19 @@ fn remove(asked: &MemberRemoval, output: Output) -> Result<(), Failure> {
 fn perform_and_tell(
     change: &MemberChange,
     body: &MemberBody,
-    wished: Wished,
+    target: Target,
     output: Output,
 ) -> Result<(), Failure> {
-    let done: Done = steered(&change.asked)?.post("/v1/members", body)?;
-    wait_for_groups(change, wished)?;
-    print(output, &done, |out| told_change(out, change, wished))
+    let done: Done = write_client(&change.admin)?.post("/v1/members", body)?;
+    wait_for_groups(change, target)?;
+    print(output, &done, |out| told_change(out, change, target))
 }
 
 /// Waits until all groups have applied a committed change.
-fn wait_for_groups(change: &MemberChange, wished: Wished) -> Result<(), Failure> {
-    let endpoint = steered(&change.asked)?;
+fn wait_for_groups(change: &MemberChange, target: Target) -> Result<(), Failure> {
+    let endpoint = write_client(&change.admin)?;
     let until = Instant::now() + Duration::from_secs(change.within.min(u32::MAX.into()));
-    while let Some(left) = left_to_do(&endpoint, change.node, wished).filter(|_| change.within > 0) {
+    while let Some(left) = left_to_do(&endpoint, change.node, target).filter(|_| change.within > 0) {
         if Instant::now() >= until {
             let why =
                 format!("the change is committed and goes on by itself; after {} s {left}", change.within);
@@ -203,55 +203,56 @@ fn wait_for_groups(change: &MemberChange, wished: Wished) -> Result<(), Failure>
     Ok(())
 }
 
-fn told_change(out: &mut dyn Write, change: &MemberChange, wished: Wished) -> io::Result<()> {
-    let what = match (wished, change.within) {
+fn told_change(out: &mut dyn Write, change: &MemberChange, target: Target) -> io::Result<()> {
+    let what = match (target, change.within) {
         (_, 0) => "the change is committed",
-        (Wished::Voter, _) => "is a voter in every group",
-        (Wished::NonVoter, _) => "is a non-voter in every group",
-        (Wished::Gone, _) => "was removed from the cluster",
+        (Target::Voter, _) => "is a voter in every group",
+        (Target::NonVoter, _) => "is a non-voter in every group",
+        (Target::Gone, _) => "was removed from the cluster",
     };
     writeln!(out, "node {}: {what}", change.node)
 }
 
 /// Returns the part of the change that the answering node does not see yet. Returns `None` when the change is complete.
-fn left_to_do(endpoint: &Endpoint, node: u64, wished: Wished) -> Option<String> {
+fn left_to_do(endpoint: &Endpoint, node: u64, target: Target) -> Option<String> {
     let status = match endpoint.status() {
         Ok(status) => status,
         Err(error) => return Some(Failure::from(error).message),
     };
     // A removed node receives no more entries of the groups, so it cannot see the rest of the change.
-    if matches!(wished, Wished::Gone) && status.node == node {
+    if matches!(target, Target::Gone) && status.node == node {
         return None;
     }
     // With a number of copies, a voter has a vote in some of the groups only.
     let placement = endpoint.get::<PlacementReport>("/v1/placement").ok();
-    if wished == Wished::Voter && placement.is_some_and(|placement| placement.copies.is_some()) {
+    if target == Target::Voter && placement.is_some_and(|placement| placement.copies.is_some()) {
         let has_joined = |member: &MemberStatus| member.node == node && member.role == "voter";
         let is_done = status.members.iter().any(has_joined);
         return (!is_done).then(|| format!("node {node} has not caught up with the cluster's group"));
     }
-    left(&status, node, wished)
+    left(&status, node, target)
 }
 
-fn left(status: &NodeStatus, node: u64, wished: Wished) -> Option<String> {
+fn left(status: &NodeStatus, node: u64, target: Target) -> Option<String> {
     let member = status.members.iter().find(|member| member.node == node);
-    let seat = |group: u32| member?.seats.iter().find(|seat| seat.group == group).map(|seat| seat.voter);
-    let not_yet = status.groups.iter().map(|group| group.group).filter(|group| match wished {
-        Wished::Voter => seat(*group) != Some(true),
-        Wished::NonVoter => seat(*group) != Some(false),
-        Wished::Gone => seat(*group).is_some(),
+    let votes =
+        |group: u32| member?.seats.iter().find(|replica| replica.group == group).map(|replica| replica.voter);
+    let not_yet = status.groups.iter().map(|group| group.group).filter(|group| match target {
+        Target::Voter => votes(*group) != Some(true),
+        Target::NonVoter => votes(*group) != Some(false),
+        Target::Gone => votes(*group).is_some(),
     });
     let groups: Vec<String> = not_yet.map(|group| group.to_string()).collect();
-    let what = match wished {
-        Wished::Voter => "has no vote in",
-        Wished::NonVoter => "is not, or still votes, in",
-        Wished::Gone => "is still in",
+    let what = match target {
+        Target::Voter => "has no vote in",
+        Target::NonVoter => "is not, or still votes, in",
+        Target::Gone => "is still in",
     };
     (!groups.is_empty()).then(|| format!("node {node} {what} group {}", groups.join(", ")))
 }
 
-fn list(asked: &Reading, output: Output) -> Result<(), Failure> {
-    let all: MembersReport = reading(asked)?.get("/v1/members")?;
+fn list(args: &ReadArgs, output: Output) -> Result<(), Failure> {
+    let all: MembersReport = read_client(args)?.get("/v1/members")?;
     print(output, &all, |out| {
         all.members.iter().try_for_each(|member| write_member(out, member, &all.heard))?;
         all.level
@@ -261,9 +262,9 @@ fn list(asked: &Reading, output: Output) -> Result<(), Failure> {
     })
 }
 
-fn raise_level(asked: &Steered, output: Output) -> Result<(), Failure> {
+fn raise_level(args: &WriteArgs, output: Output) -> Result<(), Failure> {
     let body = LevelBody { timeout_millis: COMMIT_MILLIS };
-    let raised: LevelReport = steered(asked)?.post("/v1/level", &body)?;
+    let raised: LevelReport = write_client(args)?.post("/v1/level", &body)?;
     print(output, &raised, |out| writeln!(out, "the cluster has level {}", raised.level))
 }
 
@@ -279,12 +280,13 @@ pub(crate) fn write_level(out: &mut dyn Write, level: &ClusterLevel) -> io::Resu
 }
 
 fn write_member(out: &mut dyn Write, member: &MemberStatus, heard: &[HeardStatus]) -> io::Result<()> {
-    let (voting, seats) = (member.seats.iter().filter(|seat| seat.voter).count(), member.seats.len());
+    let (voting, replicas) =
+        (member.seats.iter().filter(|replica| replica.voter).count(), member.seats.len());
     let role = if member.role.is_empty() { "first member" } else { &member.role };
     let lost = heard.iter().find(|heard| heard.node == member.node && !heard.heard);
     let lost = lost.map(|lost| format!("  has not answered for {} s", lost.seconds)).unwrap_or_default();
     let line = format!(
-        "{}  {}  {role}, votes in {voting} of {seats} groups  {}{lost}",
+        "{}  {}  {role}, votes in {voting} of {replicas} groups  {}{lost}",
         member.node, member.address, member.incarnation
     );
     writeln!(out, "{}", line.trim_end())
@@ -296,7 +298,7 @@ mod tests {
 
     use super::*;
 
-    fn status(seats: &[(u32, bool)]) -> NodeStatus {
+    fn status(replicas: &[(u32, bool)]) -> NodeStatus {
         let group = |group| GroupStatus {
             group,
             role: "leader".to_owned(),
@@ -307,7 +309,7 @@ mod tests {
             applied: 1,
             foreign_calls: 0,
         };
-        let seats = seats.iter().map(|(group, voter)| SeatStatus {
+        let replicas = replicas.iter().map(|(group, voter)| SeatStatus {
             group: *group,
             voter: *voter,
             installed: None,
@@ -319,7 +321,7 @@ mod tests {
             incarnation: String::new(),
             role: String::new(),
             voter: false,
-            seats: seats.collect(),
+            seats: replicas.collect(),
         };
         NodeStatus {
             node: 1,
@@ -331,16 +333,16 @@ mod tests {
     }
 
     #[test]
-    fn r2_a_change_is_waited_for_in_every_group() {
-        let left = |seats: &[(u32, bool)], wished| left(&status(seats), 4, wished);
-        assert!(left(&[(0, true)], Wished::Voter).is_some_and(|left| left.ends_with("group 1")));
-        assert!(left(&[(0, true), (1, false)], Wished::Voter).is_some());
-        assert_eq!(left(&[(0, true), (1, true)], Wished::Voter), None);
+    fn a_change_is_waited_for_in_every_group() {
+        let left = |replicas: &[(u32, bool)], target| left(&status(replicas), 4, target);
+        assert!(left(&[(0, true)], Target::Voter).is_some_and(|left| left.ends_with("group 1")));
+        assert!(left(&[(0, true), (1, false)], Target::Voter).is_some());
+        assert_eq!(left(&[(0, true), (1, true)], Target::Voter), None);
         assert!(
-            left(&[(0, true), (1, false)], Wished::NonVoter).is_some_and(|left| left.ends_with("group 0"))
+            left(&[(0, true), (1, false)], Target::NonVoter).is_some_and(|left| left.ends_with("group 0"))
         );
-        assert_eq!(left(&[(0, false), (1, false)], Wished::NonVoter), None);
-        assert!(left(&[(1, false)], Wished::Gone).is_some_and(|left| left.ends_with("group 1")));
-        assert_eq!(left(&[], Wished::Gone), None);
+        assert_eq!(left(&[(0, false), (1, false)], Target::NonVoter), None);
+        assert!(left(&[(1, false)], Target::Gone).is_some_and(|left| left.ends_with("group 1")));
+        assert_eq!(left(&[], Target::Gone), None);
     }
 }

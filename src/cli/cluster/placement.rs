@@ -7,8 +7,8 @@ use std::time::Duration;
 use clap::Args;
 use ringway::engine::{PlacedShard, PlacementReport, PlannedMove};
 
-use crate::cli::client::args::{Reading, Steered};
-use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, reading, steered_within};
+use crate::cli::client::args::{ReadArgs, WriteArgs};
+use crate::cli::client::endpoint::{ANSWER_TIME, COMMIT_MILLIS, read_client, write_client_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, list, print};
@@ -20,7 +20,7 @@ use crate::daemon::{PinBody, PlacementBody};
 #[command(group = clap::ArgGroup::new("rule").required(true).multiple(true))]
 pub(crate) struct Replicas {
     #[command(flatten)]
-    asked: Steered,
+    admin: WriteArgs,
     /// Number of nodes that hold each shard, or `all`.
     #[arg(group = "rule")]
     copies: Option<Copies>,
@@ -47,7 +47,7 @@ pub(crate) struct Replicas {
 #[derive(Args, Debug)]
 pub(crate) struct Pin {
     #[command(flatten)]
-    asked: Steered,
+    admin: WriteArgs,
     /// Shard.
     #[arg(long)]
     shard: u32,
@@ -73,22 +73,22 @@ impl FromStr for Copies {
 }
 
 /// Changes the rules of placement, or shows what would follow.
-pub(super) fn replicas(asked: &Replicas, output: Output) -> Result<(), Failure> {
+pub(super) fn replicas(args: &Replicas, output: Output) -> Result<(), Failure> {
     let body = PlacementBody {
-        copies: asked.copies.map(|copies| copies.0),
-        moves: asked.moves,
-        held: asked.hold,
-        replace_after_seconds: asked.replace_after,
-        dry_run: asked.dry_run,
+        copies: args.copies.map(|copies| copies.0),
+        moves: args.moves,
+        held: args.hold,
+        replace_after_seconds: args.replace_after,
+        dry_run: args.dry_run,
         timeout_millis: COMMIT_MILLIS,
     };
-    let endpoint = steered_within(&asked.asked, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
-    if let Some(copies) = body.copies.filter(|copies| *copies > 0 && !asked.dry_run) {
+    let endpoint = write_client_within(&args.admin, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
+    if let Some(copies) = body.copies.filter(|copies| *copies > 0 && !args.dry_run) {
         let present = endpoint.get::<PlacementReport>("/v1/placement")?.copies;
         if present.is_none_or(|present| copies < present) {
             confirm(
                 &format!("Keep each shard on {copies} of the nodes, and delete its other copies?"),
-                asked.yes,
+                args.yes,
             )?;
         }
     }
@@ -98,7 +98,7 @@ pub(super) fn replicas(asked: &Replicas, output: Output) -> Result<(), Failure> 
     }
     print(output, &report, |out| {
         write_rules(out, &report)?;
-        if !asked.dry_run {
+        if !args.dry_run {
             return writeln!(out, "the rules are committed; `ringway cluster shards` shows the moves");
         }
         match report.plan.len() {
@@ -109,19 +109,19 @@ pub(super) fn replicas(asked: &Replicas, output: Output) -> Result<(), Failure> 
 }
 
 /// Sets or removes an operator's pin, and shows its shard.
-pub(super) fn pin(asked: &Pin, pinned: bool, output: Output) -> Result<(), Failure> {
-    let body = PinBody { shard: asked.shard, node: asked.node, pinned, timeout_millis: COMMIT_MILLIS };
-    let endpoint = steered_within(&asked.asked, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
+pub(super) fn pin(args: &Pin, pinned: bool, output: Output) -> Result<(), Failure> {
+    let body = PinBody { shard: args.shard, node: args.node, pinned, timeout_millis: COMMIT_MILLIS };
+    let endpoint = write_client_within(&args.admin, Duration::from_millis(COMMIT_MILLIS) + ANSWER_TIME)?;
     let report: PlacementReport = endpoint.post("/v1/pin", &body)?;
     print(output, &report, |out| {
         write_rules(out, &report)?;
-        report.shards.iter().filter(|one| one.shard == asked.shard).try_for_each(|one| write_shard(out, one))
+        report.shards.iter().filter(|one| one.shard == args.shard).try_for_each(|one| write_shard(out, one))
     })
 }
 
 /// Shows the nodes that hold each shard.
-pub(super) fn shards(asked: &Reading, output: Output) -> Result<(), Failure> {
-    let report: PlacementReport = reading(asked)?.get("/v1/placement")?;
+pub(super) fn shards(args: &ReadArgs, output: Output) -> Result<(), Failure> {
+    let report: PlacementReport = read_client(args)?.get("/v1/placement")?;
     print(output, &report, |out| {
         write_rules(out, &report)?;
         report.shards.iter().try_for_each(|shard| write_shard(out, shard))

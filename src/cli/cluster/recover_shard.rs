@@ -6,8 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use ringway::engine::{ShardRecovery, ShardSurvivor};
 
-use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::steered_within;
+use crate::cli::client::args::WriteArgs;
+use crate::cli::client::endpoint::write_client_within;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, list, print};
 use crate::daemon::RecoveryBody;
@@ -23,7 +23,7 @@ const PATHS_SHOWN: usize = 20;
 #[derive(Args, Debug)]
 pub(crate) struct RecoverShard {
     #[command(flatten)]
-    asked: Steered,
+    admin: WriteArgs,
     /// Number of the shard.
     #[arg(long)]
     shard: u32,
@@ -35,10 +35,10 @@ pub(crate) struct RecoverShard {
     yes: bool,
 }
 
-pub(super) fn run(asked: &RecoverShard, output: Output) -> Result<(), Failure> {
-    let RecoverShard { shard, accept_loss, yes, .. } = *asked;
+pub(super) fn run(args: &RecoverShard, output: Output) -> Result<(), Failure> {
+    let RecoverShard { shard, accept_loss, yes, .. } = *args;
     let body = RecoveryBody { shard, confirmed: yes, accept_loss, timeout_millis: RECOVERY_MILLIS };
-    let endpoint = steered_within(&asked.asked, Duration::from_millis(RECOVERY_MILLIS) + ANSWER_TIME)?;
+    let endpoint = write_client_within(&args.admin, Duration::from_millis(RECOVERY_MILLIS) + ANSWER_TIME)?;
     let report: ShardRecovery = endpoint.post("/v1/recover", &body)?;
     print(output, &report, |out| write_report(out, &report))
 }

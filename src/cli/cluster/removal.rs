@@ -7,8 +7,8 @@ use clap::Args;
 use ringway::engine::CopyReport;
 use serde::Serialize;
 
-use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{COMMIT_MILLIS, steered_within};
+use crate::cli::client::args::WriteArgs;
+use crate::cli::client::endpoint::{COMMIT_MILLIS, write_client_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, print};
@@ -23,13 +23,13 @@ const ANSWER_TIME: Duration = Duration::from_secs(900);
 #[derive(Args, Debug)]
 pub(crate) struct Removal {
     #[command(flatten)]
-    asked: Steered,
+    pub(super) admin: WriteArgs,
     /// Do not wait for files that too few other nodes have, and list them.
     #[arg(long)]
-    accept_loss: bool,
+    pub(super) accept_loss: bool,
     /// Do not ask.
     #[arg(short, long)]
-    yes: bool,
+    pub(super) yes: bool,
 }
 
 /// Last text about what a command waits for.
@@ -50,25 +50,25 @@ impl Waiting {
 
 /// Removes a node as soon as its copies may go. Returns no report if an older node answers.
 pub(super) fn remove_member(
-    asked: &Steered,
+    args: &WriteArgs,
     node: u64,
     accept_loss: bool,
 ) -> Result<Option<CopyReport>, Failure> {
-    let endpoint = steered_within(asked, ANSWER_TIME)?;
+    let endpoint = write_client_within(args, ANSWER_TIME)?;
     let (mut waiting, mut expect_answer) = (Waiting::default(), false);
     loop {
         let (timeout_millis, wait_millis) = (COMMIT_MILLIS, Some(WAIT_MILLIS));
         let body = MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis };
         match endpoint.post::<RemovalReport>("/v1/members", &body) {
-            Err(trouble) if trouble.is_locked() => {
+            Err(error) if error.is_locked() => {
                 // A node that falls silent during the wait is not taken for dead: its files were needed a moment ago.
                 expect_answer = true;
                 let hint = "If you interrupt this command, repeat it later, or cancel the removal with `ringway \
                             drain --undo` on that node.";
-                waiting.show(Failure::from(trouble).message, hint);
+                waiting.show(Failure::from(error).message, hint);
             }
-            Err(trouble) if trouble.is_hindered() => {
-                waiting.show(Failure::from(trouble).message, "Nothing has changed yet.");
+            Err(error) if error.is_hindered() => {
+                waiting.show(Failure::from(error).message, "Nothing has changed yet.");
             }
             done => return Ok(done?.copies),
         }
@@ -76,13 +76,13 @@ pub(super) fn remove_member(
 }
 
 /// Waits until every file of the node has a good copy elsewhere. Returns no report if the node is an older one.
-pub(super) fn wait_for_copies(asked: &Steered, accept_loss: bool) -> Result<Option<CopyReport>, Failure> {
-    let endpoint = steered_within(asked, ANSWER_TIME)?;
+pub(super) fn wait_for_copies(args: &WriteArgs, accept_loss: bool) -> Result<Option<CopyReport>, Failure> {
+    let endpoint = write_client_within(args, ANSWER_TIME)?;
     let body = CopiesBody { timeout_millis: if accept_loss { 0 } else { WAIT_MILLIS } };
     let mut waiting = Waiting::default();
     loop {
         let report = match endpoint.post::<RemovalReport>("/v1/copies", &body) {
-            Err(trouble) if trouble.is_unknown() => {
+            Err(error) if error.is_unknown() => {
                 eprintln!("warning: the node's version cannot tell whether other nodes have its files");
                 None
             }
@@ -128,14 +128,14 @@ struct Removed {
 }
 
 pub(super) fn remove(
-    asked: &Steered,
+    args: &WriteArgs,
     nodes: &[u64],
     accept_loss: bool,
     output: Output,
 ) -> Result<(), Failure> {
     let (mut done, mut failure) = (Removed { removed: Vec::new(), copies: Vec::new() }, None);
     for node in nodes {
-        match remove_member(asked, *node, accept_loss) {
+        match remove_member(args, *node, accept_loss) {
             Ok(report) => {
                 done.removed.push(*node);
                 done.copies.extend(report);

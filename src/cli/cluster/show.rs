@@ -8,8 +8,8 @@ use ringway::engine::{
     ClusterMember, ClusterReport, LeaseStatus, NodeStatus, PlacedReplica, PlacedShard, PlacementReport,
 };
 
-use crate::cli::client::args::Reading;
-use crate::cli::client::endpoint::{Endpoint, Trouble, reading};
+use crate::cli::client::args::ReadArgs;
+use crate::cli::client::endpoint::{Endpoint, RequestError, read_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, bytes, print};
@@ -25,8 +25,8 @@ const HEADINGS: [&str; 9] =
     ["node", "address", "state", "duty", "lease", "leads shards", "lag", "disk free", "version"];
 
 /// Prints the verdict, and fails unless the cluster is healthy.
-pub(super) fn check(node: &Reading, output: Output) -> Result<(), Failure> {
-    let overview = overview(&reading(node)?)?;
+pub(super) fn check(node: &ReadArgs, output: Output) -> Result<(), Failure> {
+    let overview = overview(&read_client(node)?)?;
     print(output, &overview, |out| write_verdict(out, &overview))?;
     match overview.verdict.state {
         Grade::Healthy => Ok(()),
@@ -37,14 +37,14 @@ pub(super) fn check(node: &Reading, output: Output) -> Result<(), Failure> {
 }
 
 /// Returns a node's overview. If the node has an older version, this program judges its reports.
-fn overview(endpoint: &Endpoint) -> Result<Overview, Trouble> {
+fn overview(endpoint: &Endpoint) -> Result<Overview, RequestError> {
     match endpoint.get("/v1/overview") {
-        Err(trouble) if trouble.is_unknown() => {}
+        Err(error) if error.is_unknown() => {}
         answer => return answer,
     }
     let cluster = endpoint.get("/v1/cluster")?;
     let placement = match endpoint.get("/v1/placement") {
-        Err(trouble) if trouble.is_unknown() => on_all_members(&endpoint.status()?, &cluster),
+        Err(error) if error.is_unknown() => on_all_members(&endpoint.status()?, &cluster),
         answer => answer?,
     };
     Ok(Overview::without_figures(cluster, &placement))
@@ -83,10 +83,10 @@ fn write_verdict(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
     overview.cluster.warnings.iter().try_for_each(|warning| writeln!(out, "warning: {warning}"))
 }
 
-pub(super) fn table(node: &Reading, output: Output, watch: bool) -> Result<(), Failure> {
+pub(super) fn table(node: &ReadArgs, output: Output, watch: bool) -> Result<(), Failure> {
     let clears = watch && output == Output::Text && io::stdout().is_terminal();
     loop {
-        let endpoint = reading(node)?;
+        let endpoint = read_client(node)?;
         let printed = match output {
             Output::Json => {
                 endpoint.get("/v1/cluster").map(|report: ClusterReport| print(output, &report, |_| Ok(())))

@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::{env, fs, io};
 
 /// Returns the file for the digests of `dir`. Returns `None` and logs a warning if no location can be trusted.
-pub(crate) fn digests_of(dir: &Path, asked: Option<PathBuf>) -> Option<PathBuf> {
+pub(crate) fn digests_of(dir: &Path, given: Option<PathBuf>) -> Option<PathBuf> {
     let base = || user_cache(env::var_os("XDG_CACHE_HOME"), env::var_os("HOME"));
-    let Some(folder) = asked.or_else(|| base().map(|base| below(&base, dir))) else {
+    let Some(folder) = given.or_else(|| base().map(|base| below(&base, dir))) else {
         tracing::warn!(
             "no HOME and no XDG_CACHE_HOME: digests are not kept between starts; --cache says where"
         );

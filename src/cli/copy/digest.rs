@@ -43,15 +43,15 @@ struct Line {
 }
 
 /// Prints the digests of all readable files. If some files cannot be read, the command names them at the end and fails.
-pub(crate) fn run(asked: &Digest, output: Output) -> Result<(), Failure> {
+pub(crate) fn run(args: &Digest, output: Output) -> Result<(), Failure> {
     let (mut files, mut failures) = (Vec::new(), Vec::new());
-    for path in &asked.paths {
+    for path in &args.paths {
         collect(path, &mut files, &mut failures);
     }
     let mut digests = Vec::new();
     for name in files {
-        let read = if asked.flat { flat_digest(&name) } else { tree_digest(&name) };
-        let kind = if asked.flat { "sha256" } else { "tree" };
+        let read = if args.flat { flat_digest(&name) } else { tree_digest(&name) };
+        let kind = if args.flat { "sha256" } else { "tree" };
         let path = name.display().to_string();
         match read {
             Ok((digest, bytes)) => {
@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_a_pull_keeps_for_itself_is_no_part_of_a_directory() {
+    fn the_private_folder_of_a_pull_is_not_digested() {
         let dir = tempfile::tempdir().expect("a directory");
         for folder in [".ringway", "sub"] {
             fs::create_dir(dir.path().join(folder)).expect("made");

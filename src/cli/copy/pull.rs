@@ -64,23 +64,23 @@ pub(crate) struct Pull {
     cores: Option<NonZeroU16>,
 }
 
-pub(crate) fn run(asked: Pull, output: Output, quiet: bool) -> Result<(), Failure> {
-    let (access, tls) = args::of_peer(&asked.secret.secret_file, &asked.tls, CertificateRole::Pull)?;
+pub(crate) fn run(args: Pull, output: Output, quiet: bool) -> Result<(), Failure> {
+    let (access, tls) = args::of_peer(&args.secret.secret_file, &args.tls, CertificateRole::Pull)?;
     if let Some(problem) = tls.and_then(|tls| tls.problem()) {
         tracing::warn!("{problem}");
     }
     let stop = stop_signal()?;
     let options = PullOptions {
-        address: asked.address.reach().map_err(|error| Failure::new(Exit::Unreachable, error))?,
-        dest: expanded(&asked.dest)?,
-        delete: asked.delete,
-        wait_for_space: asked.wait_for_space,
-        cores: asked.cores,
+        address: args.address.reach().map_err(|error| Failure::new(Exit::Unreachable, error))?,
+        dest: expanded(&args.dest)?,
+        delete: args.delete,
+        wait_for_space: args.wait_for_space,
+        cores: args.cores,
     };
     let mut request = PullRequest::new(options);
-    (request.delete_all, request.archive) = (asked.delete_all, asked.archive);
-    (request.include, request.exclude) = (asked.include, asked.exclude);
-    (request.dry_run, request.bytes_per_second) = (asked.dry_run, asked.limit);
+    (request.delete_all, request.archive) = (args.delete_all, args.archive);
+    (request.include, request.exclude) = (args.include, args.exclude);
+    (request.dry_run, request.bytes_per_second) = (args.dry_run, args.limit);
     let (bar, waits, busy) = (bar(quiet), AtomicBool::new(false), AtomicBool::new(false));
     let (shown, has_begun) = (bar.clone(), AtomicBool::new(false));
     let tell = move |progress: PullProgress| {
@@ -92,13 +92,13 @@ pub(crate) fn run(asked: Pull, output: Output, quiet: bool) -> Result<(), Failur
         }
         let message = format!("{}/{} files", progress.segments_done, progress.segments);
         shown.set_message(match progress {
-            PullProgress { waits_for_space: true, .. } if asked.wait_for_space => {
+            PullProgress { waits_for_space: true, .. } if args.wait_for_space => {
                 "disk full, waiting".to_owned()
             }
             PullProgress { waits_for_source: true, .. } => "source busy, waiting".to_owned(),
             _ => message,
         });
-        if asked.wait_for_space && progress.waits_for_space && !waits.swap(true, Ordering::Relaxed) {
+        if args.wait_for_space && progress.waits_for_space && !waits.swap(true, Ordering::Relaxed) {
             tracing::warn!("the disk is full; waiting for room");
         }
         if progress.waits_for_source && !busy.swap(true, Ordering::Relaxed) {

@@ -47,19 +47,19 @@ struct Ready {
     listening: String,
 }
 
-pub(crate) fn run(mut asked: Serve, output: Output, quiet: bool) -> Result<(), Failure> {
-    asked.dir = expanded(&asked.dir)?;
-    asked.cache = asked.cache.as_deref().map(expanded).transpose()?;
-    let (access, tls) = args::of_peer(&asked.secret.secret_file, &asked.tls, CertificateRole::Serve)?;
+pub(crate) fn run(mut args: Serve, output: Output, quiet: bool) -> Result<(), Failure> {
+    args.dir = expanded(&args.dir)?;
+    args.cache = args.cache.as_deref().map(expanded).transpose()?;
+    let (access, tls) = args::of_peer(&args.secret.secret_file, &args.tls, CertificateRole::Serve)?;
     let renewals = renewal::watch(access.clone(), tls)?;
     let stop = stop_signal()?;
-    let listen = asked.listen.resolve().map_err(Failure::failed)?;
+    let listen = args.listen.resolve().map_err(Failure::failed)?;
     // The address is checked now, because the digests may take an hour. The server listens after they are done.
     check_address(listen).map_err(|error| {
         Failure::failed(format!("cannot listen on {listen}: {error}; choose another --listen"))
     })?;
-    let cache = digests_of(&asked.dir, asked.cache);
-    let options = ServeOptions { dir: asked.dir, listen, cache };
+    let cache = digests_of(&args.dir, args.cache);
+    let options = ServeOptions { dir: args.dir, listen, cache };
     let bar = bar(quiet);
     let tell = |progress: engine::DigestProgress| {
         bar.set_length(progress.bytes);

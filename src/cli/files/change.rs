@@ -5,8 +5,8 @@ use std::time::Duration;
 use clap::{Args, ValueEnum};
 use serde::Serialize;
 
-use crate::cli::client::args::{OfShard, Steered, Within, value_word};
-use crate::cli::client::endpoint::{ANSWER_TIME, ASK_TIMEOUT, PAGE, steered, steered_within};
+use crate::cli::client::args::{OfShard, Within, WriteArgs, value_word};
+use crate::cli::client::endpoint::{ANSWER_TIME, PAGE, REQUEST_TIMEOUT, write_client, write_client_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
@@ -28,7 +28,7 @@ pub(crate) enum Durability {
 #[derive(Args, Debug)]
 pub(crate) struct Register {
     #[command(flatten)]
-    pub(crate) node: Steered,
+    pub(crate) node: WriteArgs,
     #[command(flatten)]
     pub(crate) shard: OfShard,
     #[command(flatten)]
@@ -48,7 +48,7 @@ pub(crate) struct Register {
 #[derive(Args, Debug)]
 pub(crate) struct Delete {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
     #[command(flatten)]
@@ -74,7 +74,7 @@ pub(crate) struct Delete {
 #[derive(Args, Debug)]
 pub(crate) struct Compact {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
     #[command(flatten)]
@@ -89,21 +89,21 @@ pub(crate) struct Compact {
     paths: Vec<String>,
 }
 
-pub(crate) fn register(asked: &Register, output: Output) -> Result<(), Failure> {
+pub(crate) fn register(args: &Register, output: Output) -> Result<(), Failure> {
     let body = ChangeBody {
-        shard: asked.shard.id,
-        kind: if asked.update { "update" } else { "register" }.to_owned(),
-        paths: asked.paths.clone(),
+        shard: args.shard.id,
+        kind: if args.update { "update" } else { "register" }.to_owned(),
+        paths: args.paths.clone(),
         reason: String::new(),
-        durability: value_word(asked.durability),
-        timeout_millis: asked.within.millis(),
+        durability: value_word(args.durability),
+        timeout_millis: args.within.millis(),
         strict: false,
         facts: Vec::new(),
     };
-    let report = change(&asked.node, &body)?;
+    let report = change(&args.node, &body)?;
     print(output, &report, |out| {
         let ChangeReport { index, landed, replicas, .. } = report;
-        let files = count(asked.paths.len() as u64, "file");
+        let files = count(args.paths.len() as u64, "file");
         let rest = if landed < replicas { "; the others fetch them" } else { "" };
         writeln!(out, "registered {files} (log entry {index}); copied to {landed} of {replicas} nodes{rest}")
     })?;
@@ -115,43 +115,43 @@ pub(crate) fn register(asked: &Register, output: Output) -> Result<(), Failure> 
     }
 }
 
-pub(crate) fn delete(asked: &Delete, output: Output) -> Result<(), Failure> {
-    if asked.dry_run {
-        return would_delete(asked, output);
+pub(crate) fn delete(args: &Delete, output: Output) -> Result<(), Failure> {
+    if args.dry_run {
+        return would_delete(args, output);
     }
-    let what = count(asked.paths.len() as u64, "path");
+    let what = count(args.paths.len() as u64, "path");
     confirm(
-        &format!("Delete {what} of shard {} from the manifest and the replicas?", asked.shard.id),
-        asked.yes,
+        &format!("Delete {what} of shard {} from the manifest and the replicas?", args.shard.id),
+        args.yes,
     )?;
     let body = ChangeBody {
-        shard: asked.shard.id,
+        shard: args.shard.id,
         kind: "delete".to_owned(),
-        paths: asked.paths.clone(),
-        reason: asked.reason.clone(),
+        paths: args.paths.clone(),
+        reason: args.reason.clone(),
         durability: "committed".to_owned(),
-        timeout_millis: asked.within.millis(),
-        strict: asked.strict,
+        timeout_millis: args.within.millis(),
+        strict: args.strict,
         facts: Vec::new(),
     };
-    let report = change(&asked.node, &body)?;
+    let report = change(&args.node, &body)?;
     print(output, &report, |out| {
-        let deleted = count((asked.paths.len() - report.absent.len()) as u64, "path");
+        let deleted = count((args.paths.len() - report.absent.len()) as u64, "path");
         writeln!(out, "deleted {deleted} (log entry {})", report.index)?;
         report.absent.iter().try_for_each(|path| writeln!(out, "not registered: {path}"))
     })
 }
 
 /// Lists the segments that a deletion would remove.
-fn would_delete(asked: &Delete, output: Output) -> Result<(), Failure> {
-    let (endpoint, mut found) = (steered(&asked.node)?, AllSegments { segments: Vec::new() });
+fn would_delete(args: &Delete, output: Output) -> Result<(), Failure> {
+    let (endpoint, mut found) = (write_client(&args.node)?, AllSegments { segments: Vec::new() });
     let mut after = None;
     loop {
-        let page = endpoint.segments(asked.shard.id, after.as_deref(), PAGE)?;
-        let is_asked = |row: &SegmentRow| {
-            asked.paths.iter().any(|path| path.trim_start_matches("./") == row.segment.path)
+        let page = endpoint.segments(args.shard.id, after.as_deref(), PAGE)?;
+        let is_named = |row: &SegmentRow| {
+            args.paths.iter().any(|path| path.trim_start_matches("./") == row.segment.path)
         };
-        found.segments.extend(page.segments.into_iter().filter(is_asked));
+        found.segments.extend(page.segments.into_iter().filter(is_named));
         after = page.next;
         if after.is_none() {
             break;
@@ -159,14 +159,14 @@ fn would_delete(asked: &Delete, output: Output) -> Result<(), Failure> {
     }
     print(output, &found, |out| {
         found.segments.iter().try_for_each(|row| writeln!(out, "would delete {}", row.segment.path))?;
-        let absent = asked.paths.len().saturating_sub(found.segments.len());
+        let absent = args.paths.len().saturating_sub(found.segments.len());
         if absent > 0 { writeln!(out, "not registered: {}", count(absent as u64, "path")) } else { Ok(()) }
     })
 }
 
-fn change(node: &Steered, body: &ChangeBody) -> Result<ChangeReport, Failure> {
-    let timeout = ASK_TIMEOUT + Duration::from_millis(body.timeout_millis);
-    Ok(steered_within(node, timeout)?.change(body)?)
+fn change(node: &WriteArgs, body: &ChangeBody) -> Result<ChangeReport, Failure> {
+    let timeout = REQUEST_TIMEOUT + Duration::from_millis(body.timeout_millis);
+    Ok(write_client_within(node, timeout)?.change(body)?)
 }
 
 #[derive(Serialize)]
@@ -175,19 +175,19 @@ pub(super) struct AllSegments {
 }
 
 /// Replaces segments by their compaction.
-pub(crate) fn compact(asked: &Compact, output: Output) -> Result<(), Failure> {
+pub(crate) fn compact(args: &Compact, output: Output) -> Result<(), Failure> {
     let body = CompactBody {
-        shard: asked.shard.id,
-        job: asked.job.clone(),
-        outputs: asked.paths.clone(),
-        sources: asked.source.clone(),
-        timeout_millis: asked.within.millis(),
+        shard: args.shard.id,
+        job: args.job.clone(),
+        outputs: args.paths.clone(),
+        sources: args.source.clone(),
+        timeout_millis: args.within.millis(),
     };
-    let within = Duration::from_millis(asked.within.millis()) + ANSWER_TIME;
-    let endpoint = steered_within(&asked.node, within)?;
+    let within = Duration::from_millis(args.within.millis()) + ANSWER_TIME;
+    let endpoint = write_client_within(&args.node, within)?;
     let report: ChangeReport = endpoint.post("/v1/compact", &body)?;
     print(output, &report, |out| {
-        let (new, old) = (asked.paths.len() as u64, asked.source.len() as u64);
+        let (new, old) = (args.paths.len() as u64, args.source.len() as u64);
         writeln!(out, "{} replaced by {}", count(old, "segment"), count(new, "segment"))
     })
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::Subcommand;
 
 use crate::cli::client::args::WatchedShard;
-use crate::cli::client::endpoint::{ANSWER_TIME, steered_within};
+use crate::cli::client::endpoint::{ANSWER_TIME, write_client_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon::cuts::requests::{ShardCuts, WaitBody, WaitReport};
@@ -30,7 +30,7 @@ pub(crate) fn run(of: &WatchedShard, output: Output) -> Result<(), Failure> {
 /// Waits until a majority has everything that the engine has committed.
 pub(super) fn wait(of: &WatchedShard) -> Result<WaitReport, Failure> {
     let body = WaitBody { shard: of.shard.id, timeout_millis: of.within.millis() };
-    let endpoint = steered_within(&of.node, Duration::from_millis(body.timeout_millis) + ANSWER_TIME)?;
+    let endpoint = write_client_within(&of.node, Duration::from_millis(body.timeout_millis) + ANSWER_TIME)?;
     Ok(endpoint.post("/v1/cuts/wait", &body)?)
 }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use crate::cli::client::args::WatchedShard;
-use crate::cli::client::endpoint::steered_within;
+use crate::cli::client::endpoint::write_client_within;
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, count, print};
@@ -38,18 +38,18 @@ pub(crate) enum DeletionsCommand {
     Discard(WatchedShard),
 }
 
-pub(crate) fn run(asked: &Deletions, output: Output) -> Result<(), Failure> {
-    let (of, action, end) = match &asked.command {
+pub(crate) fn run(args: &Deletions, output: Output) -> Result<(), Failure> {
+    let (of, action, end) = match &args.command {
         DeletionsCommand::List(of) => (of, DeletionsAction::List, "held back"),
         DeletionsCommand::Confirm { of, .. } => (of, DeletionsAction::Confirm, "deleted on every node"),
         DeletionsCommand::Discard(of) => (of, DeletionsAction::Discard, "back in the directory"),
     };
     let (shard, timeout_millis) = (of.shard.id, of.within.millis());
-    let endpoint = steered_within(&of.node, Duration::from_millis(timeout_millis) + ANSWER_TIME)?;
+    let endpoint = write_client_within(&of.node, Duration::from_millis(timeout_millis) + ANSWER_TIME)?;
     let post = |action| -> Result<DeletionsReport, Failure> {
         Ok(endpoint.post("/v1/deletions", &DeletionsBody { shard, action, timeout_millis })?)
     };
-    if let DeletionsCommand::Confirm { yes, .. } = asked.command {
+    if let DeletionsCommand::Confirm { yes, .. } = args.command {
         let held = post(DeletionsAction::List)?.files;
         confirm(
             &format!("Delete {} of shard {shard} on every node?", count(held, "file")),

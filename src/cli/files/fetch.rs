@@ -8,8 +8,8 @@ use clap::Args;
 use ringway::engine::SegmentChunks;
 use ringway::ids::Digest;
 
-use crate::cli::client::args::{OfShard, Steered};
-use crate::cli::client::endpoint::{Endpoint, again, steered};
+use crate::cli::client::args::{OfShard, WriteArgs};
+use crate::cli::client::endpoint::{Endpoint, again, write_client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::units::Unit;
 use crate::daemon::{ChunksBody, ChunksReport, ContentBody};
@@ -21,7 +21,7 @@ const CHUNK_ATTEMPTS: u32 = 5;
 #[derive(Args, Debug)]
 pub(crate) struct Fetch {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
     /// Path of the segment.
@@ -37,13 +37,13 @@ pub(crate) struct Fetch {
     to: Option<PathBuf>,
 }
 
-pub(crate) fn run(asked: &Fetch) -> Result<(), Failure> {
+pub(crate) fn run(args: &Fetch) -> Result<(), Failure> {
     let failed = |error: io::Error| Failure::new(Exit::Failed, error.to_string());
-    match &asked.to {
-        None => fetch(asked, &mut io::stdout().lock()),
+    match &args.to {
+        None => fetch(args, &mut io::stdout().lock()),
         Some(path) => {
-            let mut target = Target { path, appends: asked.from > 0, file: None };
-            fetch(asked, &mut target)?;
+            let mut target = Target { path, appends: args.from > 0, file: None };
+            fetch(args, &mut target)?;
             target.file().and_then(|file| file.sync_all()).map_err(failed)
         }
     }
@@ -77,19 +77,19 @@ impl Write for Target<'_> {
 }
 
 /// Writes the content from the requested offset on. No byte is written before its chunk was verified.
-fn fetch(asked: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
-    let endpoint = steered(&asked.node)?;
-    let shard = asked.shard.id;
-    let body = ChunksBody { shard, path: asked.path.clone() };
+fn fetch(args: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
+    let endpoint = write_client(&args.node)?;
+    let shard = args.shard.id;
+    let body = ChunksBody { shard, path: args.path.clone() };
     let report: ChunksReport = again(|| endpoint.post("/v1/chunks", &body))?;
     let chunks = read(&report).ok_or_else(|| damaged("the list of chunks"))?;
-    if asked.from > chunks.bytes() {
-        let why = format!("{} has {} bytes, and not {}", asked.path, chunks.bytes(), asked.from);
+    if args.from > chunks.bytes() {
+        let why = format!("{} has {} bytes, and not {}", args.path, chunks.bytes(), args.from);
         return Err(Failure::new(Exit::Usage, why));
     }
     let size = SegmentChunks::CHUNK_BYTES as u64;
-    let first = u32::try_from(asked.from / size).unwrap_or(u32::MAX);
-    let mut skipped = usize::try_from(asked.from % size).expect("less than a chunk");
+    let first = u32::try_from(args.from / size).unwrap_or(u32::MAX);
+    let mut skipped = usize::try_from(args.from % size).expect("less than a chunk");
     for chunk in first..chunks.count() {
         let content = chunk_of(&endpoint, &chunks, (shard, chunk))?;
         let written = out.write_all(&content[skipped..]);

@@ -12,8 +12,8 @@ use std::time::Duration;
 use clap::Args;
 use ringway::engine::{ShardTails, TailPlace, TailStatus};
 
-use crate::cli::client::args::{OfShard, Steered};
-use crate::cli::client::endpoint::steered;
+use crate::cli::client::args::{OfShard, WriteArgs};
+use crate::cli::client::endpoint::write_client;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::bytes as size;
@@ -30,7 +30,7 @@ const SILENT_MILLIS: u64 = 5000;
 #[derive(Args, Debug)]
 pub(crate) struct Follow {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
     /// File to write; standard output without it.
@@ -57,23 +57,23 @@ struct Copy {
     place: TailPlace,
 }
 
-pub(crate) fn run(asked: &Follow) -> Result<(), Failure> {
-    let endpoint = steered(&asked.node)?;
-    let mut copy = Copy::open(asked)?;
-    let (mut attempts, shard) = (0, asked.shard.id);
+pub(crate) fn run(args: &Follow) -> Result<(), Failure> {
+    let endpoint = write_client(&args.node)?;
+    let mut copy = Copy::open(args)?;
+    let (mut attempts, shard) = (0, args.shard.id);
     loop {
         let place = Some(copy.place.to_string());
         let wait_millis = u64::try_from(WAIT.as_millis()).unwrap_or(u64::MAX);
         let body =
-            TailBody { shard, path: asked.path.clone(), place, reader: asked.reader.clone(), wait_millis };
+            TailBody { shard, path: args.path.clone(), place, reader: args.reader.clone(), wait_millis };
         let answer = match endpoint.post_for_bytes("/v1/tail", &body) {
             Ok(answer) => answer,
-            Err(trouble) if trouble.is_passing() && attempts < asked.attempts => {
+            Err(error) if error.is_passing() && attempts < args.attempts => {
                 attempts += 1;
                 thread::sleep(PAUSE);
                 continue;
             }
-            Err(trouble) => return Err(trouble.into()),
+            Err(error) => return Err(error.into()),
         };
         attempts = 0;
         let (head, bytes) = read(&answer).ok_or_else(|| Failure::failed("the answer is none".to_owned()))?;
@@ -96,18 +96,18 @@ pub(crate) fn read(answer: &[u8]) -> Option<(TailHead, &[u8])> {
 }
 
 impl Copy {
-    fn open(asked: &Follow) -> Result<Self, Failure> {
-        let state = asked.state.clone().or_else(|| {
-            let mut name = asked.to.clone()?.into_os_string();
+    fn open(args: &Follow) -> Result<Self, Failure> {
+        let state = args.state.clone().or_else(|| {
+            let mut name = args.to.clone()?.into_os_string();
             name.push(".place");
             Some(name.into())
         });
         let place = state.as_deref().map_or(Ok(TailPlace::default()), load)?;
         let options = || OpenOptions::new().write(true).create(true).truncate(false).clone();
         let open = |path: &PathBuf| options().open(path).map_err(|error| failed(&error, path));
-        let file = asked.to.as_ref().map(open).transpose()?;
+        let file = args.to.as_ref().map(open).transpose()?;
         let mut copy = Self { file, state, place };
-        if let (Some(file), Some(path)) = (&copy.file, &asked.to) {
+        if let (Some(file), Some(path)) = (&copy.file, &args.to) {
             let found = file.metadata().map_err(|error| failed(&error, path))?.len();
             if found < place.offset {
                 let why =

@@ -7,9 +7,9 @@ use ringway::engine::ScrubReport;
 use serde::Serialize;
 
 use super::change::{Durability, Register, register};
-use crate::cli::client::args::{OfShard, Steered, Within};
+use crate::cli::client::args::{OfShard, Within, WriteArgs};
 use crate::cli::client::each_shard::each_shard;
-use crate::cli::client::endpoint::{Endpoint, steered, steered_within};
+use crate::cli::client::endpoint::{Endpoint, write_client, write_client_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::daemon::units::Unit;
@@ -22,7 +22,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(10);
 #[derive(Args, Debug)]
 pub(crate) struct Scrub {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     /// Shard to read. Without it, all shards of the node; with paths, shard 0.
     #[arg(long)]
     shard: Option<u32>,
@@ -40,7 +40,7 @@ pub(crate) struct Scrub {
 #[command(group = clap::ArgGroup::new("way").required(true))]
 pub(crate) struct Repair {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
     #[command(flatten)]
@@ -67,18 +67,18 @@ struct Line {
     report: ScrubReport,
 }
 
-pub(crate) fn scrub(asked: &Scrub, output: Output, quiet: bool) -> Result<(), Failure> {
-    let endpoint = steered(&asked.node)?;
-    let shards = match asked.shard {
+pub(crate) fn scrub(args: &Scrub, output: Output, quiet: bool) -> Result<(), Failure> {
+    let endpoint = write_client(&args.node)?;
+    let shards = match args.shard {
         Some(shard) => vec![shard],
-        None if !asked.paths.is_empty() => vec![0],
+        None if !args.paths.is_empty() => vec![0],
         None => endpoint.shards()?,
     };
     let one = |shard: u32| {
-        let within = Duration::from_secs(asked.within.into());
-        let endpoint = steered_within(&asked.node, within + ANSWER_TIME)?;
-        let timeout_millis = u64::from(asked.within) * 1000;
-        let body = ScrubBody { shard, paths: asked.paths.clone(), timeout_millis };
+        let within = Duration::from_secs(args.within.into());
+        let endpoint = write_client_within(&args.node, within + ANSWER_TIME)?;
+        let timeout_millis = u64::from(args.within) * 1000;
+        let body = ScrubBody { shard, paths: args.paths.clone(), timeout_millis };
         Ok(Line { shard, report: endpoint.post("/v1/scrub", &body)? })
     };
     let lines = each_shard(&shards, quiet, one, || tell(&endpoint, &shards))?;
@@ -122,8 +122,8 @@ fn tell(endpoint: &Endpoint, shards: &[u32]) {
     }
 }
 
-pub(crate) fn repair(asked: Repair, output: Output) -> Result<(), Failure> {
-    let Repair { node, shard, within, restore, update: _, path } = asked;
+pub(crate) fn repair(args: Repair, output: Output) -> Result<(), Failure> {
+    let Repair { node, shard, within, restore, update: _, path } = args;
     if !restore {
         let register_again = Register {
             node,
@@ -136,7 +136,7 @@ pub(crate) fn repair(asked: Repair, output: Output) -> Result<(), Failure> {
         return register(&register_again, output);
     }
     let body = RestoreBody { shard: shard.id, path };
-    let done: RestoreReport = steered(&node)?.post("/v1/restore", &body)?;
+    let done: RestoreReport = write_client(&node)?.post("/v1/restore", &body)?;
     print(output, &done, |out| match done.restored {
         true => writeln!(out, "{} has its registered content again", body.path),
         false => writeln!(out, "{} has its registered content already", body.path),

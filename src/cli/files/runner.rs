@@ -19,11 +19,11 @@ use signal_hook::consts::{SIGKILL, SIGTERM, SIGTSTP};
 use super::cuts;
 use crate::cli::access::secret::read_random;
 use crate::cli::client::args::WatchedShard;
-use crate::cli::client::endpoint::steered_within;
+use crate::cli::client::endpoint::write_client_within;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::stop::stop_signal;
-use crate::daemon::cuts::runners::{RunBody, RunReport, ask};
+use crate::daemon::cuts::runners::{RunBody, RunReport, request_permit};
 use crate::daemon::units::Unit;
 
 /// Interval between two questions to the node, and between two looks at the engine.
@@ -50,7 +50,7 @@ pub(crate) struct Run {
 }
 
 struct Runner<'a> {
-    asked: &'a Run,
+    args: &'a Run,
     stop: Arc<AtomicBool>,
     quiet: bool,
     /// Last line on standard error.
@@ -68,12 +68,12 @@ enum End {
 }
 
 /// Runs the command. If the engine has run to its end, the process exits with the engine's code.
-pub(crate) fn run(asked: &Run, quiet: bool) -> Result<(), Failure> {
-    let mut runner = Runner { asked, stop: stop_signal()?, quiet, said: String::new() };
+pub(crate) fn run(args: &Run, quiet: bool) -> Result<(), Failure> {
+    let mut runner = Runner { args, stop: stop_signal()?, quiet, said: String::new() };
     // Ctrl-Z would stop this process alone, and the engine would outlast its lease.
     signal_hook::flag::register(SIGTSTP, Arc::default())?;
     while !runner.is_stopped() {
-        match connect(asked) {
+        match connect(args) {
             Ok((node, directory)) => {
                 if let Some(status) = runner.follow(&node, &directory)? {
                     log::finish(None);
@@ -92,7 +92,7 @@ impl Runner<'_> {
     /// Runs the engine under each permit of one connection. Returns its status if it is not to run again.
     fn follow(&mut self, node: &UnixStream, directory: &Path) -> Result<Option<ExitStatus>, Failure> {
         while !self.is_stopped() {
-            let (permit, lock) = match ask(node, true) {
+            let (permit, lock) = match request_permit(node, true) {
                 Ok((Ok(permit), Some(lock))) => (permit, lock),
                 Ok((Err(why), _)) => {
                     self.say(format!("waiting: {why}"));
@@ -122,7 +122,7 @@ impl Runner<'_> {
     fn start(&mut self, directory: &Path, lock: &OwnedFd) -> Result<ProcessGroup, Failure> {
         let unreached = format!("this process cannot reach the node's directory {}", directory.display());
         fs::metadata(directory).map_err(|error| Failure::new(Exit::Config, error).at(unreached))?;
-        let (program, arguments) = self.asked.command.split_first().expect("the command is required");
+        let (program, arguments) = self.args.command.split_first().expect("the command is required");
         let mut command = Command::new(program);
         command.args(arguments).env("RINGWAY_DIRECTORY", directory);
         // A terminal stops a process of another group that reads from it.
@@ -138,7 +138,7 @@ impl Runner<'_> {
     fn watch(&self, engine: &mut ProcessGroup, node: &UnixStream, permit: u64) -> End {
         loop {
             thread::sleep(LOOK);
-            let answer = ask(node, false);
+            let answer = request_permit(node, false);
             match answer.map(|(permit, _)| permit) {
                 _ if engine.collect().is_some() || self.is_stopped() => return End::Finished,
                 Ok(Ok(now)) if now == permit => {}
@@ -151,7 +151,7 @@ impl Runner<'_> {
 
     /// Ends all processes of the engine, and returns the status of the first one.
     fn end(&mut self, mut engine: ProcessGroup) -> ExitStatus {
-        let (began, seconds) = (Instant::now(), self.asked.stop_timeout);
+        let (began, seconds) = (Instant::now(), self.args.stop_timeout);
         engine.signal(SIGTERM);
         loop {
             if let Some(status) = engine.collect().filter(|_| !engine.signal(0)) {
@@ -168,7 +168,7 @@ impl Runner<'_> {
     /// Waits for the cut of an engine that has ended. The command does not succeed without that cut.
     fn last_cut(&mut self, status: ExitStatus) -> Result<ExitStatus, Failure> {
         self.say(format!("the engine has ended ({status}); waiting for the last cut"));
-        let cut = cuts::wait(&self.asked.of);
+        let cut = cuts::wait(&self.args.of);
         match cut.map_err(|failure| failure.at("the engine's last commits may be on this node only")) {
             Ok(_) => {}
             Err(failure) if status.success() => return Err(failure),
@@ -197,7 +197,7 @@ fn connect(Run { of, stop_timeout, .. }: &Run) -> Result<(UnixStream, PathBuf), 
     let body = RunBody { shard: of.shard.id, socket, key, stop_millis: u64::from(*stop_timeout) * 1000 };
     let listener = UnixListener::bind_addr(&body.address()?)?;
     listener.set_nonblocking(true)?;
-    let endpoint = steered_within(&of.node, SILENCE)?;
+    let endpoint = write_client_within(&of.node, SILENCE)?;
     let RunReport { directory } = endpoint.post("/v1/run", &body)?;
     // The node has sent the key before its answer.
     for mut node in listener.incoming().map_while(Result::ok) {

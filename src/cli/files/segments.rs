@@ -6,8 +6,8 @@ use ringway::engine::TailStatus;
 use serde::Serialize;
 
 use super::follow::write_tail;
-use crate::cli::client::args::{OfShard, Reading};
-use crate::cli::client::endpoint::{PAGE, reading};
+use crate::cli::client::args::{OfShard, ReadArgs};
+use crate::cli::client::endpoint::{PAGE, read_client};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 use crate::daemon::SegmentRow;
@@ -16,7 +16,7 @@ use crate::daemon::SegmentRow;
 #[derive(Args, Debug)]
 pub(crate) struct Segments {
     #[command(flatten)]
-    node: Reading,
+    node: ReadArgs,
     #[command(flatten)]
     shard: OfShard,
     /// Path after which the list begins.
@@ -34,17 +34,17 @@ struct Listing {
     growing: Vec<TailStatus>,
 }
 
-pub(crate) fn run(asked: &Segments, output: Output) -> Result<(), Failure> {
+pub(crate) fn run(args: &Segments, output: Output) -> Result<(), Failure> {
     let mut all = Listing::default();
-    let endpoint = reading(&asked.node)?;
-    let mut after = asked.after.clone();
+    let endpoint = read_client(&args.node)?;
+    let mut after = args.after.clone();
     loop {
-        let rest = asked.limit.map_or(PAGE, |limit| limit.saturating_sub(all.segments.len()).min(PAGE));
-        let page = endpoint.segments(asked.shard.id, after.as_deref(), rest)?;
+        let rest = args.limit.map_or(PAGE, |limit| limit.saturating_sub(all.segments.len()).min(PAGE));
+        let page = endpoint.segments(args.shard.id, after.as_deref(), rest)?;
         all.segments.extend(page.segments);
         all.growing.extend(page.growing);
         after = page.next;
-        if after.is_none() || asked.limit.is_some_and(|limit| all.segments.len() >= limit) {
+        if after.is_none() || args.limit.is_some_and(|limit| all.segments.len() >= limit) {
             break;
         }
     }

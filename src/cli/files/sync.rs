@@ -7,9 +7,9 @@ use clap::Args;
 use ringway::engine::NodeStatus;
 use serde::Serialize;
 
-use crate::cli::client::args::Steered;
+use crate::cli::client::args::WriteArgs;
 use crate::cli::client::each_shard::{LOOK, each_shard};
-use crate::cli::client::endpoint::{Endpoint, steered, steered_within};
+use crate::cli::client::endpoint::{Endpoint, write_client, write_client_within};
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, bytes, count, print};
 use crate::daemon::units::Unit;
@@ -22,7 +22,7 @@ const ANSWER_TIME: Duration = Duration::from_secs(10);
 #[derive(Args, Debug)]
 pub(crate) struct Sync {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     /// Shard to wait for; all shards of the node without it.
     #[arg(long)]
     shard: Option<u32>,
@@ -53,14 +53,14 @@ struct Line {
     error: Option<String>,
 }
 
-pub(crate) fn run(asked: &Sync, output: Output, quiet: bool) -> Result<(), Failure> {
-    let endpoint = steered(&asked.node)?;
-    let shards = match asked.shard {
+pub(crate) fn run(args: &Sync, output: Output, quiet: bool) -> Result<(), Failure> {
+    let endpoint = write_client(&args.node)?;
+    let shards = match args.shard {
         Some(shard) => vec![shard],
         None => endpoint.shards()?,
     };
-    let one = |shard| sync_shard(asked, shard);
-    let lines = each_shard(&shards, quiet, one, || tell(&endpoint, asked.to, &shards))?;
+    let one = |shard| sync_shard(args, shard);
+    let lines = each_shard(&shards, quiet, one, || tell(&endpoint, args.to, &shards))?;
     let report = Report { shards: lines };
     let told = print(output, &report, |out| {
         report.shards.iter().try_for_each(|line| match (&line.done, &line.error) {
@@ -89,18 +89,18 @@ pub(crate) fn run(asked: &Sync, output: Output, quiet: bool) -> Result<(), Failu
 }
 
 /// Brings one shard up to date, with repeated attempts. Only temporary failures are tried again.
-fn sync_shard(asked: &Sync, shard: u32) -> Result<Line, Failure> {
-    let within = Duration::from_secs(asked.within.into());
-    let endpoint = steered_within(&asked.node, within + ANSWER_TIME)?;
-    let body = SyncBody { shard, to: asked.to, timeout_millis: u64::from(asked.within) * 1000 };
+fn sync_shard(args: &Sync, shard: u32) -> Result<Line, Failure> {
+    let within = Duration::from_secs(args.within.into());
+    let endpoint = write_client_within(&args.node, within + ANSWER_TIME)?;
+    let body = SyncBody { shard, to: args.to, timeout_millis: u64::from(args.within) * 1000 };
     let mut attempts = 0;
     loop {
         attempts += 1;
         match endpoint.post::<SyncReport>("/v1/sync", &body) {
             Ok(done) => return Ok(Line { shard, attempts, done: Some(done), error: None }),
-            Err(trouble) if !trouble.is_passing() => return Err(trouble.into()),
-            Err(trouble) if attempts >= asked.attempts => {
-                let Failure { message, .. } = trouble.into();
+            Err(error) if !error.is_passing() => return Err(error.into()),
+            Err(error) if attempts >= args.attempts => {
+                let Failure { message, .. } = error.into();
                 return Ok(Line { shard, attempts, done: None, error: Some(message) });
             }
             // The node may still be starting.
@@ -127,10 +127,11 @@ fn tell(endpoint: &Endpoint, to: Option<u64>, shards: &[u32]) {
 
 /// Prints the progress of another member, as far as the answering node knows it.
 fn tell_of(node: u64, status: &NodeStatus, shards: &[u32]) {
-    let seats = status.members.iter().filter(|member| member.node == node).flat_map(|member| &member.seats);
-    for (seat, shard) in seats.filter_map(|seat| Some((seat, seat.group.checked_sub(1)?))) {
+    let replicas =
+        status.members.iter().filter(|member| member.node == node).flat_map(|member| &member.seats);
+    for (replica, shard) in replicas.filter_map(|replica| Some((replica, replica.group.checked_sub(1)?))) {
         let of = status.shards.iter().find(|of| of.shard == shard && shards.contains(&shard));
-        if let (Some(installed), Some(of)) = (seat.installed, of) {
+        if let (Some(installed), Some(of)) = (replica.installed, of) {
             eprintln!("shard {shard}: {installed} of {} installed on node {node}", of.committed);
         }
     }

@@ -14,8 +14,8 @@ use ringway::ids::{Digest, SegmentId, ShardId};
 use serde::Serialize;
 use time::{Date, Month, Time, UtcDateTime};
 
-use crate::cli::client::args::Steered;
-use crate::cli::client::endpoint::{Endpoint, again, steered, steered_within};
+use crate::cli::client::args::WriteArgs;
+use crate::cli::client::endpoint::{Endpoint, again, write_client, write_client_within};
 use crate::cli::process::confirm::confirm;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, bytes, count, print};
@@ -51,7 +51,7 @@ pub(crate) enum TrashCommand {
 #[derive(Args, Debug)]
 pub(crate) struct Selected {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     /// Shard of the files. Without it, all shards; with paths or a segment, shard 0.
     #[arg(long)]
     shard: Option<u32>,
@@ -83,7 +83,7 @@ pub(crate) struct RestoreTrash {
 #[derive(Args, Debug)]
 pub(crate) struct EmptyTrash {
     #[command(flatten)]
-    node: Steered,
+    node: WriteArgs,
     /// Shard whose files go; all shards without it.
     #[arg(long)]
     shard: Option<u32>,
@@ -126,34 +126,34 @@ struct Remote {
     endpoint: Endpoint,
 }
 
-pub(crate) fn run(asked: Trash, output: Output) -> Result<(), Failure> {
-    match asked.command {
-        TrashCommand::List(asked) => list(&asked, output),
-        TrashCommand::Restore(asked) => restore(&asked, output),
-        TrashCommand::Empty(asked) => empty(&asked, output),
+pub(crate) fn run(args: Trash, output: Output) -> Result<(), Failure> {
+    match args.command {
+        TrashCommand::List(args) => list(&args, output),
+        TrashCommand::Restore(args) => restore(&args, output),
+        TrashCommand::Empty(args) => empty(&args, output),
     }
 }
 
 impl Remote {
-    fn new(node: &Steered) -> Result<Self, Failure> {
-        Ok(Self { endpoint: steered(node)? })
+    fn new(node: &WriteArgs) -> Result<Self, Failure> {
+        Ok(Self { endpoint: write_client(node)? })
     }
 
     /// Returns the shards of a command, and the selection of its files.
-    fn select(&self, asked: &Selected) -> Result<(Vec<u32>, TrashSelection), Failure> {
+    fn select(&self, args: &Selected) -> Result<(Vec<u32>, TrashSelection), Failure> {
         let mut selection = TrashSelection::default();
         // `find .` and shell completion write paths with this prefix, and folders with a last slash.
         let plain = |path: &String| path.trim_start_matches("./").trim_end_matches('/').to_owned();
-        selection.paths = asked.paths.iter().map(plain).collect();
+        selection.paths = args.paths.iter().map(plain).collect();
         if let Some(path) =
-            asked.paths.iter().find(|path| path.starts_with('/') || matches!(&*plain(path), "" | "."))
+            args.paths.iter().find(|path| path.starts_with('/') || matches!(&*plain(path), "" | "."))
         {
             let why = format!("{path:?} is no path below the shard's directory; `--since` selects all files");
             return Err(Failure::new(Exit::Usage, why));
         }
-        (selection.since, selection.segment) = (asked.since, asked.segment.map(|id| id.to_string()));
-        let is_named = !asked.paths.is_empty() || asked.segment.is_some();
-        let only = asked.shard.or(is_named.then_some(0));
+        (selection.since, selection.segment) = (args.since, args.segment.map(|id| id.to_string()));
+        let is_named = !args.paths.is_empty() || args.segment.is_some();
+        let only = args.shard.or(is_named.then_some(0));
         // This request also gives a refused token or shard its exit code, which the trait's errors lack.
         let body = TrashListBody { shard: only.unwrap_or(0), after: None, skipped: Vec::new() };
         let first: TrashListing = self.endpoint.post("/v1/trash/list", &body)?;
@@ -205,9 +205,9 @@ impl TrashSource for Remote {
     }
 }
 
-fn list(asked: &Selected, output: Output) -> Result<(), Failure> {
-    let remote = Remote::new(&asked.node)?;
-    let (shards, selection) = remote.select(asked)?;
+fn list(args: &Selected, output: Output) -> Result<(), Failure> {
+    let remote = Remote::new(&args.node)?;
+    let (shards, selection) = remote.select(args)?;
     let mut listed = Listed { files: Vec::new(), unasked: Vec::new() };
     for shard in shards {
         let listing = remote.trashed(ShardId(shard), &selection).map_err(Failure::failed)?;
@@ -243,14 +243,14 @@ fn list(asked: &Selected, output: Output) -> Result<(), Failure> {
     })
 }
 
-fn restore(asked: &RestoreTrash, output: Output) -> Result<(), Failure> {
-    let remote = Remote::new(&asked.files.node)?;
-    let (shards, mut selection) = remote.select(&asked.files)?;
-    selection.overwrite = asked.overwrite;
-    let patient = steered_within(&asked.files.node, WORK_TIMEOUT)?;
+fn restore(args: &RestoreTrash, output: Output) -> Result<(), Failure> {
+    let remote = Remote::new(&args.files.node)?;
+    let (shards, mut selection) = remote.select(&args.files)?;
+    selection.overwrite = args.overwrite;
+    let patient = write_client_within(&args.files.node, WORK_TIMEOUT)?;
     let (mut all, mut exit) = (Restored { restored: 0, present: 0, failed: 0, shards: Vec::new() }, None);
     for shard in shards {
-        let done = match &asked.to {
+        let done = match &args.to {
             Some(dir) => {
                 let dir = dir.join(format!("shard-{shard:04}"));
                 remote.restore_trashed_to(ShardId(shard), &selection, &dir).map_err(Failure::failed)
@@ -309,10 +309,10 @@ fn write_unasked<'a>(out: &mut dyn Write, unasked: impl Iterator<Item = &'a Unas
         .try_for_each(|(node, why)| writeln!(out, "the trash of node {node} was not read: {}", shown(why)))
 }
 
-fn empty(asked: &EmptyTrash, output: Output) -> Result<(), Failure> {
-    confirm("Remove the files in this node's trash for good?", asked.yes)?;
-    let body = TrashEmptyBody { shard: asked.shard };
-    let gone: TrashStatus = steered_within(&asked.node, WORK_TIMEOUT)?.post("/v1/trash/empty", &body)?;
+fn empty(args: &EmptyTrash, output: Output) -> Result<(), Failure> {
+    confirm("Remove the files in this node's trash for good?", args.yes)?;
+    let body = TrashEmptyBody { shard: args.shard };
+    let gone: TrashStatus = write_client_within(&args.node, WORK_TIMEOUT)?.post("/v1/trash/empty", &body)?;
     print(output, &Emptied { files: gone.files, bytes: gone.bytes }, |out| {
         writeln!(out, "removed {} of {} from this node's trash", count(gone.files, "file"), bytes(gone.bytes))
     })

@@ -8,7 +8,7 @@ use std::{fs, thread};
 use ringway::engine::{Engine, MemberStatus, NoAnswer, TokenRight, limited_token};
 
 use crate::cli::client::args::EndpointArgs;
-use crate::cli::client::endpoint::{Done, asked_within};
+use crate::cli::client::endpoint::{Done, client_within};
 use crate::cli::process::exit::Failure;
 use crate::daemon::{MemberBody, MemberRole, MembersReport};
 
@@ -116,7 +116,7 @@ impl Applicant {
     /// Returns the member with this node's number, if a seed knows one.
     fn member(&self) -> Option<MemberStatus> {
         self.ways(TokenRight::Read).find_map(|(seed, token)| {
-            let seed = asked_within(seed, ANSWER_TIME).ok()?.with_token(&token);
+            let seed = client_within(seed, ANSWER_TIME).ok()?.with_token(&token);
             let report: MembersReport = seed.get("/v1/members").ok()?;
             report.members.into_iter().find(|member| member.node == self.number)
         })
@@ -127,12 +127,12 @@ impl Applicant {
         let body = MemberBody::Add { node, address, role: MemberRole::Voter, timeout_millis: COMMIT_MILLIS };
         let mut why = String::new();
         for (seed, token) in self.ways(TokenRight::Change) {
-            match asked_within(seed, ANSWER_TIME)
+            match client_within(seed, ANSWER_TIME)
                 .map(|seed| seed.with_token(&token).post::<Done>("/v1/members", &body))
             {
                 Ok(Ok(Done {})) => return Ok(()),
-                Ok(Err(trouble)) if trouble.is_unauthorized() && !why.is_empty() => {}
-                Ok(Err(trouble)) => why = Failure::from(trouble).message,
+                Ok(Err(error)) if error.is_unauthorized() && !why.is_empty() => {}
+                Ok(Err(error)) => why = Failure::from(error).message,
                 Err(failure) => why = failure.message,
             }
         }

@@ -57,17 +57,17 @@ struct Made {
     files: Vec<String>,
 }
 
-pub(crate) fn init(asked: &Init, output: Output) -> Result<(), Failure> {
-    let admin_ports = admin_ports(&asked.member)?;
-    placement::warn_of_few_nodes(asked.copies.map(u32::from), asked.member.len());
-    fs::create_dir_all(&asked.dir).map_err(|error| Failure::from(error).at(asked.dir.display()))?;
+pub(crate) fn init(args: &Init, output: Output) -> Result<(), Failure> {
+    let admin_ports = admin_ports(&args.member)?;
+    placement::warn_of_few_nodes(args.copies.map(u32::from), args.member.len());
+    fs::create_dir_all(&args.dir).map_err(|error| Failure::from(error).at(args.dir.display()))?;
     let mut made = Made { cluster: new_cluster_id().to_string(), files: Vec::new() };
-    let secret_file = asked.dir.join("secret");
+    let secret_file = args.dir.join("secret");
     secret::new(&secret_file)?;
     made.files.push(secret_file.display().to_string());
     for (node, port) in (1..).zip(&admin_ports) {
-        let path = asked.dir.join(format!("node-{node}.toml"));
-        write_new(&path, &text(asked, &made.cluster, node, *port)?)?;
+        let path = args.dir.join(format!("node-{node}.toml"));
+        write_new(&path, &text(args, &made.cluster, node, *port)?)?;
         made.files.push(path.display().to_string());
     }
     print(output, &made, |out| {
@@ -116,21 +116,21 @@ fn share_a_host(members: &[Address]) -> bool {
     members.iter().map(|member| host_and_port(member).0).collect::<BTreeSet<_>>().len() < members.len()
 }
 
-fn text(asked: &Init, cluster: &str, node: usize, port: u16) -> Result<String, Failure> {
-    let own = asked.member[node - 1].given();
-    let root = match share_a_host(&asked.member) {
-        true => format!("{}-{node}", asked.root.display()),
-        false => asked.root.display().to_string(),
+fn text(args: &Init, cluster: &str, node: usize, port: u16) -> Result<String, Failure> {
+    let own = args.member[node - 1].given();
+    let root = match share_a_host(&args.member) {
+        true => format!("{}-{node}", args.root.display()),
+        false => args.root.display().to_string(),
     };
     // A relative root is meant from here, and the configuration takes it from its own folder.
     let root = path::absolute(root)?.display().to_string();
     // A JSON text is also one in TOML.
     let quoted = |text: &str| serde_json::Value::from(text).to_string();
     let (root, listen) = (quoted(&root), quoted(own));
-    let shards = asked.shards;
-    let copies = asked.copies.map(|copies| format!("copies = {copies}\n")).unwrap_or_default();
+    let shards = args.shards;
+    let copies = args.copies.map(|copies| format!("copies = {copies}\n")).unwrap_or_default();
     let members =
-        (1..).zip(&asked.member).map(|(node, address)| format!("{node} = {}\n", quoted(address.given())));
+        (1..).zip(&args.member).map(|(node, address)| format!("{node} = {}\n", quoted(address.given())));
     Ok(format!(
         "cluster = \"{cluster}\"\nnode = {node}\nroot = {root}\nlisten = {listen}\nadmin = \"127.0.0.1:{port}\"\n\
          secret_file = \"secret\"\nshards = {shards}\n{copies}\n[members]\n{}",

@@ -24,8 +24,8 @@ struct Report {
 }
 
 /// Prints the features of this host. The command fails if no node can run on the host.
-pub(crate) fn run(asked: &Doctor, output: Output) -> Result<(), Failure> {
-    let report = Report { checks: doctor(&asked.dir).map_err(Failure::failed)? };
+pub(crate) fn run(args: &Doctor, output: Output) -> Result<(), Failure> {
+    let report = Report { checks: doctor(&args.dir).map_err(Failure::failed)? };
     output::print(output, &report, |out| report.checks.iter().try_for_each(|check| write_check(out, check)))?;
     let bad: Vec<&str> = report.checks.iter().filter(is_bad).map(|check| check.name.as_str()).collect();
     if bad.is_empty() {

@@ -20,7 +20,7 @@ use super::lifecycle::{self, Node};
 use super::start;
 use crate::cli::access::credentials;
 use crate::cli::client::args::EndpointArgs;
-use crate::cli::client::endpoint::asked_within;
+use crate::cli::client::endpoint::client_within;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, shell_word};
 use crate::cli::process::stop::stop_signal;
@@ -67,21 +67,21 @@ pub(crate) struct Join {
 }
 
 /// Runs the node. Its configuration is made first if there is none.
-pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
-    let (config, undecided) = (asked.root.join("node.toml"), asked.root.join(UNDECIDED));
+pub(crate) fn run(args: &Join, output: Output) -> Result<(), Failure> {
+    let (config, undecided) = (args.root.join("node.toml"), args.root.join(UNDECIDED));
     let stop = stop_signal()?;
     loop {
         let is_new = !config.exists();
         if is_new {
-            configure(asked, &config)?;
+            configure(args, &config)?;
         }
         let Some(loaded) = start::load(&config, &stop)? else { return Ok(()) };
-        warn_of_unused(asked, &loaded, &config);
+        warn_of_unused(args, &loaded, &config);
         let mut applicant = Some(Applicant {
-            seeds: seeds(asked),
+            seeds: seeds(args),
             admin_tokens: credentials::read(&loaded)?.admin.tokens,
             number: loaded.node.node.0,
-            address: asked.address.unwrap_or(asked.listen),
+            address: args.address.unwrap_or(args.listen),
             configured: loaded.node.members.get(&loaded.node.node).copied(),
             undecided: Some(undecided.clone()).filter(|mark| mark.exists()),
             is_new,
@@ -97,26 +97,26 @@ pub(crate) fn run(asked: &Join, output: Output) -> Result<(), Failure> {
             Ok(adding.take_if(|adding| adding.is_finished()).is_some_and(|done| done.join().unwrap_or(false)))
         };
         let config = config.clone();
-        let args =
+        let node =
             Node { config, host: None, bootstrap: false, bootstrap_node: None, stop_with_stdin: false };
-        if !lifecycle::run_until(&args, output, &stop, &mut has_lost)? {
+        if !lifecycle::run_until(&node, output, &stop, &mut has_lost)? {
             return Ok(());
         }
         // A start without a configuration finishes the job, if this process is killed.
         write(&undecided, "")?;
-        fs::remove_file(&args.config)
-            .and_then(|()| File::open(&asked.root)?.sync_all())
-            .map_err(at(&args.config))?;
+        fs::remove_file(&node.config)
+            .and_then(|()| File::open(&args.root)?.sync_all())
+            .map_err(at(&node.config))?;
     }
 }
 
 /// Warns of the flags that differ from the configuration of an earlier start.
-fn warn_of_unused(asked: &Join, loaded: &Loaded, config: &Path) {
+fn warn_of_unused(args: &Join, loaded: &Loaded, config: &Path) {
     let flags = [
-        ("--listen", asked.listen != loaded.node.listen),
-        ("--admin", asked.admin.is_some() && asked.admin != loaded.admin),
-        ("--node", asked.node.is_some_and(|node| node != loaded.node.node.0)),
-        ("--certs", asked.certs.is_some() && loaded.changeable.tls.is_none()),
+        ("--listen", args.listen != loaded.node.listen),
+        ("--admin", args.admin.is_some() && args.admin != loaded.admin),
+        ("--node", args.node.is_some_and(|node| node != loaded.node.node.0)),
+        ("--certs", args.certs.is_some() && loaded.changeable.tls.is_none()),
     ];
     for (flag, _) in flags.iter().filter(|(_, differs)| *differs) {
         tracing::warn!(
@@ -127,14 +127,14 @@ fn warn_of_unused(asked: &Join, loaded: &Loaded, config: &Path) {
 }
 
 /// Asks for an invitation, and writes the node's secrets and configuration.
-fn configure(asked: &Join, config: &Path) -> Result<(), Failure> {
-    let (seeds, undecided) = (seeds(asked), asked.root.join(UNDECIDED));
+fn configure(args: &Join, config: &Path) -> Result<(), Failure> {
+    let (seeds, undecided) = (seeds(args), args.root.join(UNDECIDED));
     let is_again = undecided.exists();
-    let text = fs::read_to_string(&asked.token_file).map_err(at(&asked.token_file));
+    let text = fs::read_to_string(&args.token_file).map_err(at(&args.token_file));
     let given =
         text.and_then(|text| JoinToken::parse(&text).map_err(|error| Failure::new(Exit::Config, error)));
     // A node that asks again has the secret, and its token may have expired meanwhile.
-    let own = |name| JoinToken::new(&fs::read_to_string(asked.root.join(name)).ok()?, soon()).ok();
+    let own = |name| JoinToken::new(&fs::read_to_string(args.root.join(name)).ok()?, soon()).ok();
     let mut tokens: Vec<_> =
         [SECRET, PREVIOUS_SECRET].into_iter().filter(|_| is_again).filter_map(own).collect();
     match given {
@@ -143,25 +143,25 @@ fn configure(asked: &Join, config: &Path) -> Result<(), Failure> {
         Err(_) => {}
     }
     let (invitation, previous) = invited(&seeds, &tokens)?;
-    fs::create_dir_all(&asked.root).map_err(at(&asked.root))?;
-    write(&asked.root.join(SECRET), &format!("{}\n", invitation.secret))?;
+    fs::create_dir_all(&args.root).map_err(at(&args.root))?;
+    write(&args.root.join(SECRET), &format!("{}\n", invitation.secret))?;
     if let Some(previous) = &previous {
-        write(&asked.root.join(PREVIOUS_SECRET), &format!("{previous}\n"))?;
+        write(&args.root.join(PREVIOUS_SECRET), &format!("{previous}\n"))?;
     }
-    let state = node_state(&asked.root).map_err(at(&asked.root))?;
+    let state = node_state(&args.root).map_err(at(&args.root))?;
     if is_again {
         for path in &state {
             if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }.map_err(at(path))?;
             path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all()).map_err(at(path))?;
         }
-    } else if state.is_empty() && asked.node.is_none() {
+    } else if state.is_empty() && args.node.is_none() {
         write(&undecided, "")?;
     }
-    let address = asked.address.unwrap_or(asked.listen);
+    let address = args.address.unwrap_or(args.listen);
     let known = invitation.members.iter().find(|(_, known)| is_again && **known == address);
-    let number = asked.node.unwrap_or(known.map_or(invitation.node.0, |(node, _)| node.0));
+    let number = args.node.unwrap_or(known.map_or(invitation.node.0, |(node, _)| node.0));
     let guards_reads = seeds.iter().any(guards_reads);
-    write(config, &config_text(asked, (&invitation, number), previous.is_some(), guards_reads)?)
+    write(config, &config_text(args, (&invitation, number), previous.is_some(), guards_reads)?)
 }
 
 /// Returns the files and folders that a node has made in a root under its number. Segments, quarantine and trash are
@@ -182,12 +182,12 @@ fn node_state(root: &Path) -> io::Result<Vec<PathBuf>> {
 }
 
 /// Returns the admin endpoints of the seeds.
-fn seeds(asked: &Join) -> Vec<EndpointArgs> {
+fn seeds(args: &Join) -> Vec<EndpointArgs> {
     let seed = |endpoint: &Address| EndpointArgs {
         endpoint: endpoint.clone(),
-        authority_file: asked.authority_file.clone(),
+        authority_file: args.authority_file.clone(),
     };
-    asked.seed.iter().map(seed).collect()
+    args.seed.iter().map(seed).collect()
 }
 
 /// Returns the invitation of the first seed that gives one, and the previous secret during a change of the secret.
@@ -196,9 +196,9 @@ fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<(Invitation, 
     for (seed, token) in seeds.iter().flat_map(|seed| tokens.iter().map(move |token| (seed, token))) {
         let request = token.request();
         let body = InviteBody { request: request.to_text() };
-        let answer = asked_within(seed, ANSWER_TIME).and_then(|seed| {
-            let asked = seed.post::<InviteReport>("/v1/invite", &body);
-            request.read_with_previous(&asked?.invitation).map_err(|error| Failure::new(Exit::Auth, error))
+        let answer = client_within(seed, ANSWER_TIME).and_then(|seed| {
+            let report = seed.post::<InviteReport>("/v1/invite", &body);
+            request.read_with_previous(&report?.invitation).map_err(|error| Failure::new(Exit::Auth, error))
         });
         match answer {
             Ok(invitation) => return Ok(invitation),
@@ -213,8 +213,8 @@ fn invited(seeds: &[EndpointArgs], tokens: &[JoinToken]) -> Result<(Invitation, 
 
 /// Returns whether a seed asks for a token before it answers a request that only reads.
 fn guards_reads(seed: &EndpointArgs) -> bool {
-    let answer = asked_within(seed, ANSWER_TIME).map(|seed| seed.text("/v1/status"));
-    answer.is_ok_and(|answer| answer.is_err_and(|trouble| trouble.is_unauthorized()))
+    let answer = client_within(seed, ANSWER_TIME).map(|seed| seed.text("/v1/status"));
+    answer.is_ok_and(|answer| answer.is_err_and(|error| error.is_unauthorized()))
 }
 
 fn at(path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
@@ -236,20 +236,20 @@ fn write(path: &Path, text: &str) -> Result<(), Failure> {
 }
 
 fn config_text(
-    asked: &Join,
+    args: &Join,
     (invitation, number): (&Invitation, u64),
     has_previous: bool,
     guards_reads: bool,
 ) -> Result<String, Failure> {
-    let address = asked.address.unwrap_or(asked.listen);
+    let address = args.address.unwrap_or(args.listen);
     let members = invitation.members.iter().filter(|(node, _)| node.0 != number);
     let members: String = members.map(|(node, address)| format!("{node} = \"{address}\"\n")).collect();
     let guard = if guards_reads { "admin_read_token = true\n" } else { "" };
-    let admin = asked.admin.map(|admin| format!("admin = \"{admin}\"\n{guard}")).unwrap_or_default();
-    let tls = asked.certs.as_deref().map(|dir| tls(dir, number)).transpose()?.unwrap_or_default();
+    let admin = args.admin.map(|admin| format!("admin = \"{admin}\"\n{guard}")).unwrap_or_default();
+    let tls = args.certs.as_deref().map(|dir| tls(dir, number)).transpose()?.unwrap_or_default();
     let previous =
         if has_previous { format!("previous_secret_file = \"{PREVIOUS_SECRET}\"\n") } else { String::new() };
-    let (cluster, listen, shards) = (&invitation.cluster, asked.listen, invitation.shards);
+    let (cluster, listen, shards) = (&invitation.cluster, args.listen, invitation.shards);
     Ok(format!(
         "{tls}cluster = \"{cluster}\"\nnode = {number}\nroot = \".\"\nlisten = \"{listen}\"\n{admin}\
          secret_file = \"{SECRET}\"\n{previous}shards = {shards}\n\n[members]\n{members}{number} = \"{address}\"\n"

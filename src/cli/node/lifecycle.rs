@@ -68,27 +68,27 @@ enum End {
 pub(super) type IsReplaced<'a> = &'a mut dyn FnMut(&Engine) -> Result<bool, Failure>;
 
 /// Runs the node until it is told to stop.
-pub(crate) fn run(asked: &Node, output: Output) -> Result<(), Failure> {
+pub(crate) fn run(args: &Node, output: Output) -> Result<(), Failure> {
     let stop = stop_signal()?;
-    if asked.stop_with_stdin {
+    if args.stop_with_stdin {
         stop_with_stdin(Arc::clone(&stop))?;
     }
-    run_until(asked, output, &stop, &mut |_| Ok(false)).map(drop)
+    run_until(args, output, &stop, &mut |_| Ok(false)).map(drop)
 }
 
 /// Runs the node until it is told to stop, or is replaced. Returns whether it is replaced.
 pub(super) fn run_until(
-    asked: &Node,
+    args: &Node,
     output: Output,
     stop: &AtomicBool,
     is_replaced: IsReplaced<'_>,
 ) -> Result<bool, Failure> {
     let mut is_first = true;
     loop {
-        let Some(loaded) = start::load(&asked.config, stop)? else {
+        let Some(loaded) = start::load(&args.config, stop)? else {
             return Ok(false);
         };
-        match run_once(asked, loaded, output, (stop, is_replaced), is_first)? {
+        match run_once(args, loaded, output, (stop, is_replaced), is_first)? {
             End::LeftBehind => is_first = false,
             ended @ (End::Stopped | End::Replaced) => return Ok(ended == End::Replaced),
         }
@@ -96,16 +96,16 @@ pub(super) fn run_until(
 }
 
 fn run_once(
-    asked: &Node,
+    args: &Node,
     loaded: Loaded,
     output: Output,
     ends: (&AtomicBool, IsReplaced<'_>),
     is_first: bool,
 ) -> Result<End, Failure> {
-    let host = start::host(asked.host, &loaded)?;
+    let host = start::host(args.host, &loaded)?;
     open_files::check(loaded.node.shards);
     if let Some(founder) =
-        asked.bootstrap_node.filter(|node| !loaded.node.members.contains_key(&NodeId(*node)))
+        args.bootstrap_node.filter(|node| !loaded.node.members.contains_key(&NodeId(*node)))
     {
         tracing::warn!("--bootstrap-node has no effect: node {founder} is not among the members");
     }
@@ -116,7 +116,7 @@ fn run_once(
     let timeouts = loaded.changeable.timeouts;
     block_on(engine.set_connection_timeouts(timeouts)).map_err(Failure::failed)?;
     let rules = Arc::new(AdminAccess::new(read.admin.clone()));
-    let running = Running::new(&asked.config, engine.clone(), Arc::clone(&rules), loaded.changeable, read);
+    let running = Running::new(&args.config, engine.clone(), Arc::clone(&rules), loaded.changeable, read);
     let running = Arc::new(running);
     rules.on_reload({
         let running = Arc::downgrade(&running);
@@ -141,7 +141,7 @@ fn run_once(
         tell(&ready, output);
     }
     systemd::opened(&engine)?;
-    let founds = asked.bootstrap || asked.bootstrap_node == Some(node);
+    let founds = args.bootstrap || args.bootstrap_node == Some(node);
     let ended = work(&running, &executors, founds && is_first, ends);
     if matches!(ended, Ok(End::Stopped) | Err(_)) {
         systemd::stopping();

@@ -10,7 +10,7 @@ use crate::cli::access::credentials::{self, ReadAccess};
 use crate::cli::access::renewal::Renewal;
 use crate::cli::access::secret::read_token;
 use crate::cli::client::args::{EndpointArgs, admin_address};
-use crate::cli::client::endpoint::{Done, Endpoint, asked_of};
+use crate::cli::client::endpoint::{Done, Endpoint, client};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::{Output, print};
@@ -175,15 +175,15 @@ impl Running {
 }
 
 /// Runs `ringway reload`.
-pub(crate) fn run(asked: &Reload, output: Output) -> Result<(), Failure> {
-    let report = match &asked.config {
-        Some(config) => ask_node_of(config)?,
+pub(crate) fn run(args: &Reload, output: Output) -> Result<(), Failure> {
+    let report = match &args.config {
+        Some(config) => reload_node_of(config)?,
         None => {
-            let given = asked.endpoint.clone().zip(asked.secret_file.as_ref());
+            let given = args.endpoint.clone().zip(args.secret_file.as_ref());
             let (endpoint, secret_file) = given.expect("clap requires both without --config");
             let token = read_token(secret_file)?;
-            let node = EndpointArgs { endpoint, authority_file: asked.authority_file.clone() };
-            asked_of(&node)?.with_token(&token).post("/v1/reload", &Done {})?
+            let node = EndpointArgs { endpoint, authority_file: args.authority_file.clone() };
+            client(&node)?.with_token(&token).post("/v1/reload", &Done {})?
         }
     };
     print(output, &report, |out| {
@@ -198,13 +198,13 @@ pub(crate) fn run(asked: &Reload, output: Output) -> Result<(), Failure> {
 }
 
 /// Lets the node with this configuration read it again.
-fn ask_node_of(config: &Path) -> Result<ReloadReport, Failure> {
+fn reload_node_of(config: &Path) -> Result<ReloadReport, Failure> {
     let loaded = daemon::load(config).map_err(|error| Failure::new(Exit::Config, error))?;
     let node = Endpoint::of_node(&loaded)?;
-    let ask = |token: String| node.clone().with_token(&token).post("/v1/reload", &Done {});
-    match (ask(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {
+    let request = |token: String| node.clone().with_token(&token).post("/v1/reload", &Done {});
+    match (request(read_token(&loaded.secret_file)?), &loaded.previous_secret_file) {
         // The node learns a new secret only by this reload.
-        (Err(trouble), Some(previous)) if trouble.is_unauthorized() => Ok(ask(read_token(previous)?)?),
+        (Err(error), Some(previous)) if error.is_unauthorized() => Ok(request(read_token(previous)?)?),
         (answer, _) => Ok(answer?),
     }
 }

@@ -49,8 +49,8 @@ pub(super) fn load(path: &Path, stop: &AtomicBool) -> Result<Option<Loaded>, Fai
 }
 
 /// Returns the executor of the node's cores.
-pub(super) fn host(asked: Option<Host>, loaded: &Loaded) -> Result<Host, Failure> {
-    let host = asked.unwrap_or(loaded.host);
+pub(super) fn host(given: Option<Host>, loaded: &Loaded) -> Result<Host, Failure> {
+    let host = given.unwrap_or(loaded.host);
     host.check().map_err(|error| Failure::new(Exit::Usage, error))?;
     if host != Host::Pinned && loaded.node.cores.pin {
         return Err(Failure::new(

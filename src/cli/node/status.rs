@@ -8,8 +8,8 @@ use ringway::engine::{
     ConnectionStatus, CountStatus, MemberStatus, NodeStatus, Problem, Sent, ShardHealth, ShardStatus,
 };
 
-use crate::cli::client::args::Reading;
-use crate::cli::client::endpoint::reading;
+use crate::cli::client::args::ReadArgs;
+use crate::cli::client::endpoint::read_client;
 use crate::cli::cluster::members::write_level;
 use crate::cli::files::cuts::write_cuts;
 use crate::cli::files::follow::write_growing;
@@ -22,17 +22,17 @@ use crate::daemon::StatusReport;
 #[derive(Args, Debug)]
 pub(crate) struct Status {
     #[command(flatten)]
-    node: Reading,
+    node: ReadArgs,
     /// Exit with 8 if the node is not ready.
     #[arg(long)]
     check: bool,
 }
 
 /// Prints the status of a node, with the details of its cores and connections if `all` is set.
-pub(crate) fn run(asked: &Status, output: Output, all: bool) -> Result<(), Failure> {
-    let report: StatusReport = reading(&asked.node)?.get("/v1/status")?;
+pub(crate) fn run(args: &Status, output: Output, all: bool) -> Result<(), Failure> {
+    let report: StatusReport = read_client(&args.node)?.get("/v1/status")?;
     print(output, &report, |out| write_status(out, &report, all))?;
-    match asked.check && !report.status.ready {
+    match args.check && !report.status.ready {
         true => Err(Failure::new(Exit::NotReady, "the node is not ready")),
         false => Ok(()),
     }
@@ -94,8 +94,12 @@ fn write_status(out: &mut dyn Write, report: &StatusReport, all: bool) -> io::Re
 /// Returns the number of members that have installed all committed entries of a shard, as far as this node knows.
 fn complete(status: &NodeStatus, shard: &ShardStatus) -> usize {
     let installed = |member: &MemberStatus| {
-        let seat = member.seats.iter().find(|seat| seat.group == shard.shard + 1);
-        if member.node == status.node { Some(shard.installed) } else { seat.and_then(|seat| seat.installed) }
+        let replica = member.seats.iter().find(|replica| replica.group == shard.shard + 1);
+        if member.node == status.node {
+            Some(shard.installed)
+        } else {
+            replica.and_then(|replica| replica.installed)
+        }
     };
     status.members.iter().filter(|member| installed(member) >= Some(shard.committed)).count()
 }
@@ -105,8 +109,9 @@ fn write_shard(out: &mut dyn Write, status: &NodeStatus, shard: &ShardStatus, al
         status.groups.iter().find(|group| group.group == shard.shard + 1).and_then(|group| group.leader);
     let leader = leader.map_or_else(|| "no leader".to_owned(), |node| format!("node {node} leads"));
     let (segments, size) = (count(shard.segments, "segment"), bytes(shard.bytes));
-    let has_seat = |member: &&MemberStatus| member.seats.iter().any(|seat| seat.group == shard.shard + 1);
-    let replicas = Some(status.members.iter().filter(has_seat).count()).filter(|count| *count > 0);
+    let has_replica =
+        |member: &&MemberStatus| member.seats.iter().any(|replica| replica.group == shard.shard + 1);
+    let replicas = Some(status.members.iter().filter(has_replica).count()).filter(|count| *count > 0);
     let (complete, members) = (complete(status, shard), replicas.unwrap_or(status.members.len()));
     write!(
         out,

@@ -7,8 +7,8 @@ use clap::Args;
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cli::client::args::Reading;
-use crate::cli::client::endpoint::reading;
+use crate::cli::client::args::ReadArgs;
+use crate::cli::client::endpoint::read_client;
 use crate::cli::process::exit::Failure;
 use crate::cli::process::output::{Output, print};
 
@@ -25,7 +25,7 @@ const DOCUMENTS: [(&str, &str); 5] = [
 #[derive(Args, Debug)]
 pub(crate) struct Support {
     #[command(flatten)]
-    node: Reading,
+    node: ReadArgs,
     /// Directory to make.
     dir: PathBuf,
 }
@@ -35,12 +35,12 @@ struct Collected {
     files: Vec<String>,
 }
 
-pub(crate) fn run(asked: &Support, output: Output) -> Result<(), Failure> {
-    let endpoint = reading(&asked.node)?;
-    fs::create_dir(&asked.dir).map_err(|error| Failure::from(error).at(asked.dir.display()))?;
+pub(crate) fn run(args: &Support, output: Output) -> Result<(), Failure> {
+    let endpoint = read_client(&args.node)?;
+    fs::create_dir(&args.dir).map_err(|error| Failure::from(error).at(args.dir.display()))?;
     let mut collected = Collected { files: Vec::new() };
     let mut keep = |name: &str, text: &str| -> Result<(), Failure> {
-        let path = asked.dir.join(name);
+        let path = args.dir.join(name);
         fs::write(&path, text).map_err(|error| Failure::from(error).at(path.display()))?;
         collected.files.push(path.display().to_string());
         Ok(())
@@ -50,7 +50,7 @@ pub(crate) fn run(asked: &Support, output: Output) -> Result<(), Failure> {
         // A part that fails is worth knowing too.
         let text = match endpoint.get::<Value>(path) {
             Ok(document) => serde_json::to_string_pretty(&document).map_err(Failure::failed)?,
-            Err(trouble) => format!("{{\"error\": {}}}", Value::from(Failure::from(trouble).message)),
+            Err(error) => format!("{{\"error\": {}}}", Value::from(Failure::from(error).message)),
         };
         keep(name, &text)?;
     }

@@ -37,11 +37,11 @@ struct Line {
 }
 
 /// Adopts the root that the configuration names.
-pub(crate) fn run(asked: &Adopt, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&asked.config).map_err(|error| Failure::new(Exit::Config, error))?;
+pub(crate) fn run(args: &Adopt, output: Output) -> Result<(), Failure> {
+    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
     let node = loaded.node.node.0;
-    if node != asked.node {
-        let why = format!("the configuration is of node {node}, not of node {}", asked.node);
+    if node != args.node {
+        let why = format!("the configuration is of node {node}, not of node {}", args.node);
         return Err(Failure::new(Exit::Config, why));
     }
     let done = adopt(loaded.node).map_err(failure)?;

@@ -94,12 +94,12 @@ struct Answered {
 }
 
 /// Recovers the cluster on a node. Without confirmation, the command only prints what it would do.
-pub(crate) fn run(asked: &Recover, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&asked.config).map_err(|error| Failure::new(Exit::Config, error))?;
+pub(crate) fn run(args: &Recover, output: Output) -> Result<(), Failure> {
+    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
     let access = credentials::read(&loaded)?.access()?;
     let mut request = RecoverRequest::new(loaded.node);
-    request.roots.clone_from(&asked.root);
-    (request.confirmed, request.accept_loss) = (asked.yes, asked.accept_loss);
+    request.roots.clone_from(&args.root);
+    (request.confirmed, request.accept_loss) = (args.yes, args.accept_loss);
     let report = Report::of(recover_secured(request, access).map_err(failure)?);
     print(output, &report, |out| write_report(out, &report))
 }

@@ -36,8 +36,8 @@ struct Report {
 }
 
 /// Seals the original root, so that no node starts on it.
-pub(crate) fn seal_original(asked: &Seal, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&asked.config).map_err(|error| Failure::new(Exit::Config, error))?;
+pub(crate) fn seal_original(args: &Seal, output: Output) -> Result<(), Failure> {
+    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
     let (node, root) = (loaded.node.node.0, loaded.node.root.clone());
     let incarnation = seal(loaded.node).map_err(failure)?.to_string();
     print(output, &Report { node, incarnation }, |out| {
@@ -50,10 +50,10 @@ pub(crate) fn seal_original(asked: &Seal, output: Output) -> Result<(), Failure>
 }
 
 /// Makes the copy usable, or unseals the original if `undo` is set.
-pub(crate) fn take_copy(asked: &Take, output: Output) -> Result<(), Failure> {
-    let loaded = daemon::load(&asked.config).map_err(|error| Failure::new(Exit::Config, error))?;
+pub(crate) fn take_copy(args: &Take, output: Output) -> Result<(), Failure> {
+    let loaded = daemon::load(&args.config).map_err(|error| Failure::new(Exit::Config, error))?;
     let node = loaded.node.node.0;
-    let incarnation = take(loaded.node, asked.undo).map_err(failure)?.to_string();
+    let incarnation = take(loaded.node, args.undo).map_err(failure)?.to_string();
     print(output, &Report { node, incarnation }, |out| {
         writeln!(out, "node {node} can be started on this root")
     })

@@ -139,7 +139,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn one_of_a_thing_has_no_s() {
+    fn a_count_of_one_is_singular() {
         assert_eq!([0_u32, 1, 2].map(|number| count(number, "node")), ["0 nodes", "1 node", "2 nodes"]);
     }
 

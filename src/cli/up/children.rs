@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::plan::{Plan, Seat};
+use super::plan::{LocalNode, Plan};
 use super::run::Verbosity;
 use crate::cli::process::exit::{Exit, Failure};
 
@@ -35,16 +35,16 @@ pub(super) struct Ended {
 
 impl Children {
     /// Starts a process for every node. Node 1 founds the cluster if it does not exist yet.
-    pub(super) fn start(plan: &Plan, voice: Verbosity, stop: &AtomicBool) -> Result<Self, Failure> {
-        let addresses = plan.seats.iter().flat_map(|seat| [seat.listen, seat.admin]);
+    pub(super) fn start(plan: &Plan, verbosity: Verbosity, stop: &AtomicBool) -> Result<Self, Failure> {
+        let addresses = plan.nodes.iter().flat_map(|local| [local.listen, local.admin]);
         wait_for_ports(addresses, stop).map_err(|why| {
             let remedy = "stop the node of this cluster that still runs there, or the other program";
             Failure::failed(format!("{why}; {remedy}"))
         })?;
         let mut children = Self(Vec::new());
-        for seat in &plan.seats {
+        for local in &plan.nodes {
             // If a process cannot be started, dropping `children` ends the others.
-            children.0.push(Running { node: seat.node, child: spawn(seat, voice)?, ended: None });
+            children.0.push(Running { node: local.node, child: spawn(local, verbosity)?, ended: None });
         }
         Ok(children)
     }
@@ -113,20 +113,20 @@ impl Ended {
     }
 }
 
-fn spawn(seat: &Seat, voice: Verbosity) -> Result<Child, Failure> {
+fn spawn(local: &LocalNode, verbosity: Verbosity) -> Result<Child, Failure> {
     let mut command = Command::new(std::env::current_exe()?);
-    command.args(["node", "--stop-with-stdin", "--config"]).arg(&seat.config);
-    if seat.node == 1 {
+    command.args(["node", "--stop-with-stdin", "--config"]).arg(&local.config);
+    if local.node == 1 {
         command.arg("--bootstrap");
     }
-    if voice.quiet {
+    if verbosity.quiet {
         command.arg("--quiet");
     }
-    command.args(std::iter::repeat_n("--verbose", usize::from(voice.verbose)));
+    command.args(std::iter::repeat_n("--verbose", usize::from(verbosity.verbose)));
     // The nodes have a process group of their own. Ctrl-C on the terminal reaches only this process, which stops the
     // nodes.
     command.stdin(Stdio::piped()).stdout(Stdio::null()).process_group(0);
-    command.spawn().map_err(|error| Failure::from(error).at(format_args!("node {}", seat.node)))
+    command.spawn().map_err(|error| Failure::from(error).at(format_args!("node {}", local.node)))
 }
 
 /// Waits until all addresses are free, because the nodes of a killed start take a moment to end. Otherwise returns a

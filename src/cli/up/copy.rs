@@ -100,7 +100,7 @@ pub(super) fn place(
     pending.add(wanted.iter().map(|(item, _)| Placed::of(item)))?;
     bar.set_message("copying");
     bar.set_length(wanted.iter().map(|(item, _)| item.bytes).sum());
-    let staging = plan.seats[0].dir.join("import");
+    let staging = plan.nodes[0].dir.join("import");
     copy_all(&wanted, &staging, bar, stop)?;
     sync_folders(plan, &wanted)
 }
@@ -226,7 +226,7 @@ fn sync_folders(plan: &Plan, wanted: &[(&Item, PathBuf)]) -> Result<(), Failure>
         folders.extend(above.map(Path::to_owned));
         folders.extend(segments.parent().map(Path::to_owned));
     }
-    folders.insert(plan.seats[0].dir.clone());
+    folders.insert(plan.nodes[0].dir.clone());
     // Inner folders come first.
     folders
         .iter()
@@ -243,7 +243,7 @@ mod tests {
 
     /// An import once blocked for ever on a FIFO in a file's place, and followed a link out of the directory.
     #[test]
-    fn what_is_swapped_in_after_the_walk_is_not_imported() {
+    fn a_file_that_is_replaced_after_the_walk_is_not_imported() {
         let dir = tempfile::tempdir().expect("a directory");
         let (source, outside) = (dir.path().join("source"), dir.path().join("outside"));
         fs::create_dir(&source).expect("made");

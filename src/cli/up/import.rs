@@ -102,7 +102,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_root_that_is_not_made_yet_is_seen_to_stand_in_what_is_imported() {
+    fn a_missing_root_inside_the_imported_directory_is_detected() {
         let dir = tempfile::tempdir().expect("a directory");
         let (source, link) = (dir.path().join("source"), dir.path().join("link"));
         fs::create_dir(&source).expect("made");

@@ -32,9 +32,9 @@ pub(super) struct Live {
 
 impl Live {
     /// Checks the arguments, before the root is created.
-    pub(super) fn of(asked: &Up) -> Result<Option<Self>, Failure> {
-        let (Some(dir), Some(engine)) = (&asked.watch, &asked.engine) else { return Ok(None) };
-        import::check(dir, &asked.root)?;
+    pub(super) fn of(args: &Up) -> Result<Option<Self>, Failure> {
+        let (Some(dir), Some(engine)) = (&args.watch, &args.engine) else { return Ok(None) };
+        import::check(dir, &args.root)?;
         Ok(Some(Self { directory: fs::canonicalize(dir)?, engine: engine.clone() }))
     }
 
@@ -79,14 +79,14 @@ impl Live {
 /// Starts a thread that waits for a cut of the directory as it is now. An empty directory has none.
 pub(super) fn first_cut(plan: &Plan) -> Result<JoinHandle<Option<u64>>, Failure> {
     let token = read_token(&plan.secret_file)?;
-    let node = Endpoint::new(plan.seats[0].admin, Duration::from_millis(CUT_MILLIS)).with_token(&token);
+    let node = Endpoint::new(plan.nodes[0].admin, Duration::from_millis(CUT_MILLIS)).with_token(&token);
     let is_empty = |report: StatusReport| {
         report.status.ready && report.cuts.iter().all(|cuts| cuts.last.or(cuts.uncut_age_millis).is_none())
     };
     let wait = move || loop {
         match node.post("/v1/cuts/wait", &WaitBody { shard: 0, timeout_millis: CUT_MILLIS }) {
             Ok(WaitReport { cut }) => return cut,
-            Err(trouble) if trouble.is_conflict() && node.get("/v1/status").is_ok_and(is_empty) => {
+            Err(error) if error.is_conflict() && node.get("/v1/status").is_ok_and(is_empty) => {
                 return None;
             }
             // The node logs its problems.

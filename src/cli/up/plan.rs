@@ -37,7 +37,7 @@ pub(super) struct Plan {
     /// File with the cluster's secret.
     pub(super) secret_file: PathBuf,
     /// Nodes of the cluster, from 1.
-    pub(super) seats: Vec<Seat>,
+    pub(super) nodes: Vec<LocalNode>,
     /// Number of shards.
     pub(super) shards: u32,
     /// Number of copies in the configuration, or 0.
@@ -49,7 +49,7 @@ pub(super) struct Plan {
 }
 
 /// Files and addresses of one node.
-pub(super) struct Seat {
+pub(super) struct LocalNode {
     /// Number of the node.
     pub(super) node: u64,
     /// Root of the node.
@@ -65,7 +65,7 @@ pub(super) struct Seat {
 impl Plan {
     /// Reads the cluster of a root, or creates one if there is none.
     pub(super) fn prepare(
-        asked: &Up,
+        args: &Up,
         live: Option<&Live>,
         root: &Path,
         stop: &AtomicBool,
@@ -78,76 +78,76 @@ impl Plan {
         let is_new = !root.join("node-1").join(CONFIG).exists();
         if is_new {
             live.map_or(Ok(()), Live::check_unused)?;
-            make(asked, live, root, stop)?;
+            make(args, live, root, stop)?;
         }
         let plan = Self { is_new, ..read(root, secret_file, live)? };
-        if plan.is_live && asked.import.is_some() {
+        if plan.is_live && args.import.is_some() {
             let why = "the cluster there watches a directory, and takes no import; choose another --root";
             return Err(Failure::new(Exit::Config, why).at(root.display()));
         }
-        let wanted = |name: &str, asked: Option<u64>, found: u64| match asked {
-            Some(asked) if asked != found => {
-                let why = format!("{}: the cluster there has {found} {name}, not {asked}", root.display());
+        let wanted = |name: &str, given: Option<u64>, found: u64| match given {
+            Some(given) if given != found => {
+                let why = format!("{}: the cluster there has {found} {name}, not {given}", root.display());
                 Err(Failure::new(Exit::Config, why))
             }
             _ => Ok(()),
         };
-        wanted("nodes", asked.nodes.map(u64::from), plan.seats.len() as u64)?;
-        wanted("shards", asked.shards.map(u64::from), u64::from(plan.shards))?;
-        let first = plan.seats[0].listen.port();
-        if asked.port != 0 && asked.port != first {
+        wanted("nodes", args.nodes.map(u64::from), plan.nodes.len() as u64)?;
+        wanted("shards", args.shards.map(u64::from), u64::from(plan.shards))?;
+        let first = plan.nodes[0].listen.port();
+        if args.port != 0 && args.port != first {
             // The first release accepted the option and ignored it.
             let root = root.display();
             log::say(&format!(
                 "ringway: --port is not used: the cluster in {root} has the ports from {first}"
             ));
         }
-        if asked.copies.is_some_and(|copies| u32::from(copies) != plan.copies) {
+        if args.copies.is_some_and(|copies| u32::from(copies) != plan.copies) {
             tracing::warn!("--copies has no effect on an existing cluster; use `ringway cluster replicas`");
         }
-        placement::warn_of_few_nodes(asked.copies.map(u32::from), plan.seats.len());
+        placement::warn_of_few_nodes(args.copies.map(u32::from), plan.nodes.len());
         Ok(plan)
     }
 
     /// Directory of a shard's segments on node 1.
     pub(super) fn segments(&self, shard: u32) -> PathBuf {
-        self.seats[0].segments(shard)
+        self.nodes[0].segments(shard)
     }
 }
 
-impl Seat {
+impl LocalNode {
     /// Directory of a shard's segments in the node's root.
     pub(super) fn segments(&self, shard: u32) -> PathBuf {
         self.dir.join(ringway::ids::ShardId(shard).group().folder()).join("segments")
     }
 }
 
-fn seat_dir(root: &Path, node: u64) -> PathBuf {
+fn node_dir(root: &Path, node: u64) -> PathBuf {
     root.join(format!("node-{node}"))
 }
 
 fn read(root: &Path, secret_file: PathBuf, live: Option<&Live>) -> Result<Plan, Failure> {
     let load = |node: u64| -> Result<_, Failure> {
-        let dir = seat_dir(root, node);
+        let dir = node_dir(root, node);
         let config = dir.join(CONFIG);
         let loaded = daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;
         let none = || Failure::new(Exit::Config, format!("{}: there is no admin address", config.display()));
         let admin = loaded.admin.ok_or_else(none)?;
-        let seat = Seat { node, dir, config, listen: loaded.node.listen, admin };
-        Ok((seat, loaded))
+        let local = LocalNode { node, dir, config, listen: loaded.node.listen, admin };
+        Ok((local, loaded))
     };
     let (first, loaded) = load(1)?;
     live.map_or(Ok(()), |live| live.check_same(&loaded, root))?;
     let (count, shards) = (loaded.node.members.len(), loaded.node.shards);
     let is_live = loaded.cuts.iter().any(|(shard, _)| *shard == 0);
-    let mut seats = vec![first];
+    let mut nodes = vec![first];
     for node in 2..=count as u64 {
-        seats.push(load(node)?.0);
+        nodes.push(load(node)?.0);
     }
     Ok(Plan {
         root: root.to_owned(),
         secret_file,
-        seats,
+        nodes,
         shards,
         copies: loaded.copies,
         is_new: false,
@@ -157,15 +157,15 @@ fn read(root: &Path, secret_file: PathBuf, live: Option<&Live>) -> Result<Plan, 
 
 /// Writes the files of the nodes. The file of node 1 is written last and marks the cluster as complete. Without it, the
 /// next start writes all files again.
-fn make(asked: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
-    let (nodes, shards) = (asked.nodes.unwrap_or(NODES), asked.shards.unwrap_or(live.map_or(SHARDS, |_| 1)));
+fn make(args: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Result<(), Failure> {
+    let (nodes, shards) = (args.nodes.unwrap_or(NODES), args.shards.unwrap_or(live.map_or(SHARDS, |_| 1)));
     let mut id = [0; ClusterId::BYTES];
     read_random(&mut id)?;
-    let ports = ports(asked.port, usize::from(nodes) * 2, stop)?;
+    let ports = ports(args.port, usize::from(nodes) * 2, stop)?;
     let (listen, admin) = ports.split_at(usize::from(nodes));
     let members = (1..).zip(listen).map(|(node, address): (u64, _)| (node.to_string(), address.to_string()));
     for node in (1..=nodes).rev() {
-        let dir = seat_dir(root, u64::from(node));
+        let dir = node_dir(root, u64::from(node));
         let made = DirBuilder::new().recursive(true).mode(0o700).create(&dir);
         made.map_err(|error| Failure::from(error).at(dir.display()))?;
         let mut file = NodeFile {
@@ -191,7 +191,7 @@ fn make(asked: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Resu
             secret_file: PathBuf::from("../secret"),
             previous_secret_file: None,
             shards,
-            copies: asked.copies,
+            copies: args.copies,
             members: members.clone().collect(),
             segments: BTreeMap::new(),
             owner: BTreeMap::new(),

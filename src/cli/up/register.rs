@@ -12,7 +12,7 @@ use super::copy::Placed;
 use super::import::Item;
 use super::plan::Plan;
 use crate::cli::access::secret::read_token;
-use crate::cli::client::endpoint::{Endpoint, PAGE, Trouble};
+use crate::cli::client::endpoint::{Endpoint, PAGE, RequestError};
 use crate::cli::process::exit::{Exit, Failure};
 use crate::daemon::ChangeBody;
 
@@ -69,7 +69,7 @@ pub(super) fn register(
 
 fn endpoint(plan: &Plan) -> Endpoint {
     // Each batch has its own time limit, so the client's limit is long.
-    Endpoint::new(plan.seats[0].admin, Duration::from_secs(24 * 3600))
+    Endpoint::new(plan.nodes[0].admin, Duration::from_secs(24 * 3600))
 }
 
 struct Worker<'a> {
@@ -115,7 +115,7 @@ impl Worker<'_> {
         let mut known = BTreeSet::new();
         let mut after: Option<String> = None;
         loop {
-            let page = self.insist(|| endpoint.segments(shard, after.as_deref(), PAGE))?;
+            let page = self.retry(|| endpoint.segments(shard, after.as_deref(), PAGE))?;
             known.extend(page.segments.into_iter().map(|row| row.segment.path));
             after = page.next;
             if after.is_none() {
@@ -145,7 +145,12 @@ impl Worker<'_> {
     }
 
     /// Sends a batch once. The inner error is a refusal by the manifest.
-    fn attempt(&self, endpoint: &Endpoint, job: &Job, kind: &str) -> Result<Result<(), Trouble>, Failure> {
+    fn attempt(
+        &self,
+        endpoint: &Endpoint,
+        job: &Job,
+        kind: &str,
+    ) -> Result<Result<(), RequestError>, Failure> {
         let body = ChangeBody {
             shard: job.shard,
             kind: kind.to_owned(),
@@ -156,24 +161,24 @@ impl Worker<'_> {
             strict: false,
             facts: Vec::new(),
         };
-        self.insist(|| match endpoint.change(&body) {
+        self.retry(|| match endpoint.change(&body) {
             Ok(_) => Ok(Ok(())),
-            Err(trouble) if trouble.is_conflict() => Ok(Err(trouble)),
-            Err(trouble) => Err(trouble),
+            Err(error) if error.is_conflict() => Ok(Err(error)),
+            Err(error) => Err(error),
         })
     }
 
     /// Repeats a request while it fails for temporary reasons.
-    fn insist<T>(&self, ask: impl Fn() -> Result<T, Trouble>) -> Result<T, Failure> {
+    fn retry<T>(&self, request: impl Fn() -> Result<T, RequestError>) -> Result<T, Failure> {
         let until = Instant::now() + PATIENCE;
         loop {
             if self.stop.load(Ordering::Relaxed) {
                 return Err(Failure::new(Exit::Interrupted, "interrupted"));
             }
-            match ask() {
+            match request() {
                 Ok(answer) => return Ok(answer),
-                Err(trouble) if trouble.is_passing() && Instant::now() < until => thread::sleep(PAUSE),
-                Err(trouble) => return Err(trouble.into()),
+                Err(error) if error.is_passing() && Instant::now() < until => thread::sleep(PAUSE),
+                Err(error) => return Err(error.into()),
             }
         }
     }

@@ -48,20 +48,24 @@ struct Report {
 }
 
 /// Runs the cluster.
-pub(crate) fn run(asked: &Up, output: Output, voice: Verbosity) -> Result<(), Failure> {
+pub(crate) fn run(args: &Up, output: Output, verbosity: Verbosity) -> Result<(), Failure> {
     let started = Instant::now();
     let stop = stop_signal()?;
-    if let Some(dir) = &asked.import {
-        import::check(dir, &asked.root)?;
+    if let Some(dir) = &args.import {
+        import::check(dir, &args.root)?;
     }
-    let live = Live::of(asked)?;
-    let root = Root::take(&asked.root)?;
-    let plan = Plan::prepare(asked, live.as_ref(), &root.path, &stop)?;
+    let live = Live::of(args)?;
+    let root = Root::take(&args.root)?;
+    let plan = Plan::prepare(args, live.as_ref(), &root.path, &stop)?;
     let pending = Pending::load(&plan)?;
-    let (items, skipped) = items(asked, &plan, &pending)?;
-    let mut up =
-        RunningCluster { plan: &plan, children: Children::start(&plan, voice, &stop)?, stop: &stop, asked };
-    let (view, ended) = match up.sync(&items, pending, voice) {
+    let (items, skipped) = items(args, &plan, &pending)?;
+    let mut up = RunningCluster {
+        plan: &plan,
+        children: Children::start(&plan, verbosity, &stop)?,
+        stop: &stop,
+        args,
+    };
+    let (view, ended) = match up.sync(&items, pending, verbosity) {
         Ok(view) => (Some(view), Ok(())),
         Err(failure) if failure.exit == Exit::Interrupted => (None, Err(failure)),
         Err(failure) => return up.children.stop(&plan).and(Err(failure)),
@@ -72,7 +76,7 @@ pub(crate) fn run(asked: &Up, output: Output, voice: Verbosity) -> Result<(), Fa
     let (segments, size) = view.manifest();
     let report = Report {
         root: plan.root.display().to_string(),
-        nodes: plan.seats.len(),
+        nodes: plan.nodes.len(),
         shards: plan.shards,
         segments,
         bytes: size,
@@ -80,10 +84,10 @@ pub(crate) fn run(asked: &Up, output: Output, voice: Verbosity) -> Result<(), Fa
         synced,
         skipped,
         seconds: started.elapsed().as_secs_f64(),
-        admin: plan.seats.iter().map(|seat| seat.admin.to_string()).collect(),
+        admin: plan.nodes.iter().map(|local| local.admin.to_string()).collect(),
     };
-    let ended = ended.and(tell(&report, &plan, output, asked.exit_when_synced));
-    if ended.is_ok() && !asked.exit_when_synced {
+    let ended = ended.and(tell(&report, &plan, output, args.exit_when_synced));
+    if ended.is_ok() && !args.exit_when_synced {
         up.stay();
     }
     up.children.stop(&plan).and(ended)
@@ -102,8 +106,8 @@ fn tell(report: &Report, plan: &Plan, output: Output, ends: bool) -> Result<(), 
             bytes(report.bytes),
             bytes(*bytes_fetched)
         )?;
-        for seat in plan.seats.iter().skip(1).filter(|_| plan.is_live) {
-            writeln!(out, "replica of node {}: {}", seat.node, seat.segments(0).display())?;
+        for local in plan.nodes.iter().skip(1).filter(|_| plan.is_live) {
+            writeln!(out, "replica of node {}: {}", local.node, local.segments(0).display())?;
         }
         if ends {
             return Ok(());
@@ -116,8 +120,8 @@ fn tell(report: &Report, plan: &Plan, output: Output, ends: bool) -> Result<(), 
 }
 
 /// Returns the files for node 1, and the number of entries in the imported directory that are left out.
-fn items(asked: &Up, plan: &Plan, pending: &Pending) -> Result<(Vec<Item>, usize), Failure> {
-    if let Some(dir) = &asked.import {
+fn items(args: &Up, plan: &Plan, pending: &Pending) -> Result<(Vec<Item>, usize), Failure> {
+    if let Some(dir) = &args.import {
         return import::directory(dir, &plan.root, plan.shards);
     }
     let sample = import::sample(plan.shards);
@@ -131,13 +135,13 @@ struct RunningCluster<'a> {
     plan: &'a Plan,
     children: Children,
     stop: &'a AtomicBool,
-    asked: &'a Up,
+    args: &'a Up,
 }
 
 impl RunningCluster<'_> {
     /// Imports the files and waits until every node has them.
-    fn sync(&mut self, items: &[Item], mut pending: Pending, voice: Verbosity) -> Result<View, Failure> {
-        let bar = bar(voice.quiet);
+    fn sync(&mut self, items: &[Item], mut pending: Pending, verbosity: Verbosity) -> Result<View, Failure> {
+        let bar = bar(verbosity.quiet);
         let watch = Watch::new(self.plan);
         // The nodes recover and elect leaders while the files are copied.
         place(self.plan, items, &mut pending, &bar, self.stop)?;
@@ -154,7 +158,7 @@ impl RunningCluster<'_> {
         pending.clear()?;
         bar.set_message("replicating");
         let cut = if self.plan.is_live { self.first_cut(&watch)? } else { None };
-        let whole = self.plan.seats.len() as u64 - 1;
+        let whole = self.plan.nodes.len() as u64 - 1;
         let view = self.wait(&watch, |view| {
             bar.set_length(view.manifest().1 * whole);
             bar.set_position(view.bytes_fetched());
@@ -198,7 +202,7 @@ impl RunningCluster<'_> {
             return Err(Failure::new(Exit::Interrupted, "interrupted before every node had everything"));
         }
         for ended in self.children.ended() {
-            if self.asked.exit_when_synced || ended.status.code().is_some() {
+            if self.args.exit_when_synced || ended.status.code().is_some() {
                 return Err(ended.failure());
             }
             self.tell_stopped(&ended);
@@ -208,8 +212,8 @@ impl RunningCluster<'_> {
 
     /// Prints how to start a node again. The cluster runs on without it.
     fn tell_stopped(&self, ended: &Ended) {
-        let seat = &self.plan.seats[usize::try_from(ended.node - 1).expect("a few nodes")];
-        let (why, config) = (ended.failure().message, shell_word(&seat.config));
+        let local = &self.plan.nodes[usize::try_from(ended.node - 1).expect("a few nodes")];
+        let (why, config) = (ended.failure().message, shell_word(&local.config));
         tracing::warn!("{why}; start it again with `ringway node --config {config}`");
     }
 

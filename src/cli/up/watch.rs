@@ -8,7 +8,7 @@ use super::plan::Plan;
 use crate::cli::client::endpoint::Endpoint;
 use crate::daemon::StatusReport;
 
-const ASK_TIME: Duration = Duration::from_secs(5);
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Clients of the nodes' admin endpoints.
 pub(super) struct Watch(Vec<Endpoint>);
@@ -21,7 +21,7 @@ pub(super) struct View {
 
 impl Watch {
     pub(super) fn new(plan: &Plan) -> Self {
-        Self(plan.seats.iter().map(|seat| Endpoint::new(seat.admin, ASK_TIME)).collect())
+        Self(plan.nodes.iter().map(|local| Endpoint::new(local.admin, REQUEST_TIMEOUT)).collect())
     }
 
     pub(super) fn look(&self) -> View {
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cluster_is_synced_when_every_node_has_all_that_any_knows() {
+    fn a_cluster_is_synced_when_every_node_has_the_highest_commit() {
         assert!(view(|_| ()).is_synced());
         assert!(!view(|node| node.shards[0].missing = 1).is_synced());
         assert!(!view(|node| node.shards[0].damaged = 1).is_synced());

@@ -82,7 +82,7 @@ pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport
         "all" => Durability::Landed(u32::MAX),
         other => return Err((400, format!("{other:?} is no durability"))),
     };
-    let ask = ChangeOptions { durability, timeout: Nanos::from_millis(asked.timeout_millis) };
+    let options = ChangeOptions { durability, timeout: Nanos::from_millis(asked.timeout_millis) };
     let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
     if watch::is_watched(asked.shard) {
         changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
@@ -101,7 +101,7 @@ pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport
     let mut absent = Vec::new();
     if asked.kind == "delete" {
         let names = paths.iter().map(|path| (*path).to_owned()).collect();
-        let there = shard.are_registered(names, ask.timeout).wait().map_err(refused)?;
+        let there = shard.are_registered(names, options.timeout).wait().map_err(refused)?;
         absent
             .extend(paths.iter().zip(there).filter(|(_, there)| !there).map(|(path, _)| (*path).to_owned()));
     }
@@ -111,7 +111,7 @@ pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport
             format!("nothing was deleted, as these are not registered: {}", absent.join(", ")),
         ));
     }
-    let committed = shard.batch(changes, ask).wait().map_err(refused)?;
+    let committed = shard.batch(changes, options).wait().map_err(refused)?;
     Ok(ChangeReport {
         index: committed.index.0,
         segments: committed.segments.iter().map(ToString::to_string).collect(),

@@ -160,8 +160,8 @@ pub(super) fn compact(engine: &Engine, asked: CompactBody) -> Result<ChangeRepor
     let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
     let outputs = asked.outputs.into_iter().map(NewSegment::at).collect();
     let timeout = Nanos::from_millis(asked.timeout_millis);
-    let ask = ChangeOptions { timeout, ..ChangeOptions::default() };
-    let done = shard.compact(&asked.job, outputs, asked.sources, ask).wait();
+    let options = ChangeOptions { timeout, ..ChangeOptions::default() };
+    let done = shard.compact(&asked.job, outputs, asked.sources, options).wait();
     let done = done.map_err(|error| {
         let is_later = error.is_retryable() || error == ChangeError::Stopped;
         (if is_later { 503 } else { 409 }, error.to_string())

@@ -60,7 +60,7 @@ fn an_admin_endpoint_beyond_this_machine_has_to_be_asked_for_by_name() {
 }
 
 #[test]
-fn a4_the_secret_before_may_be_named_beside_the_secret() {
+fn a_previous_secret_may_be_configured() {
     assert_eq!(load_text(str::to_owned).expect("it is right").previous_secret_file, None);
     let loaded = load_text(|text| format!("previous_secret_file = \"old\"\n{text}")).expect("it is right");
     let (now, before) = (loaded.secret_file, loaded.previous_secret_file.expect("it is named"));
@@ -74,7 +74,7 @@ fn a_digest_kernel_is_forced_by_name() {
 }
 
 #[test]
-fn p6_fetching_from_several_nodes_is_chosen_by_name() {
+fn fetching_from_several_nodes_is_chosen_by_name() {
     let with = |word: &str| load_text(|text| format!("{text}[transfer]\nspread = \"{word}\"\n"));
     assert_eq!(with("always").expect("it is right").node.transfer.spread, Spread::Always);
     assert_eq!(with("never").expect("it is right").node.transfer.spread, Spread::Never);
@@ -83,7 +83,7 @@ fn p6_fetching_from_several_nodes_is_chosen_by_name() {
 }
 
 #[test]
-fn p7_limits_are_given_in_bytes_a_second_and_what_is_none_is_refused_by_its_key() {
+fn rate_limits_are_bytes_per_second_and_an_invalid_one_names_its_key() {
     let with = |line: &str| load_text(|text| format!("{text}[transfer]\n{line}\n"));
     let loaded = with("serve_bytes_per_second = 50_000_000\nlive_share = 60").expect("it is right");
     let rates = loaded.node.transfer.rates;
@@ -135,7 +135,7 @@ fn a_tilde_in_a_path_is_expanded_or_refused() {
 
 /// Such configurations once passed `config check`, and the node then stopped at its start.
 #[test]
-fn what_no_node_could_start_with_is_refused_by_its_key() {
+fn an_unusable_value_is_refused_by_its_key() {
     let refused = |change: &dyn Fn(&str) -> String, words: &[&str]| {
         let text = load_text(change).expect_err("refused").to_string();
         words.iter().for_each(|word| assert!(text.contains(word), "{word:?} is not in: {text}"));

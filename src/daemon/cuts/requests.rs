@@ -92,11 +92,11 @@ pub(crate) fn wait(asked: &WaitBody) -> Result<WaitReport, Refusal> {
 pub(crate) fn deletions(asked: &DeletionsBody) -> Option<Result<DeletionsReport, Refusal>> {
     let control = with_section(asked.shard).ok()?.control;
     let held = control.status().held;
-    let ask = |request| answer_within(control.ask(request), Duration::from_millis(asked.timeout_millis));
+    let send = |request| answer_within(control.ask(request), Duration::from_millis(asked.timeout_millis));
     let done = match asked.action {
         DeletionsAction::List => Ok(None),
-        DeletionsAction::Confirm => ask(CutRequest::Confirm),
-        DeletionsAction::Discard => ask(CutRequest::Discard),
+        DeletionsAction::Confirm => send(CutRequest::Confirm),
+        DeletionsAction::Discard => send(CutRequest::Discard),
     };
     Some(done.map(|_| DeletionsReport::of(held.keys().cloned().collect())))
 }

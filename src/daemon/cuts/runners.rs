@@ -120,7 +120,10 @@ pub(crate) fn connect(engine: &Engine, asked: &RunBody) -> Result<RunReport, Ref
 }
 
 /// Asks the node for the permit. With `takes_lock`, a permit comes with the engine's lock.
-pub(crate) fn ask(mut node: &UnixStream, takes_lock: bool) -> io::Result<(Permit, Option<OwnedFd>)> {
+pub(crate) fn request_permit(
+    mut node: &UnixStream,
+    takes_lock: bool,
+) -> io::Result<(Permit, Option<OwnedFd>)> {
     node.write_all(&[u8::from(takes_lock)])?;
     let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
     let (mut bytes, mut passed) = ([0; ANSWER_BYTES_MAX], RecvAncillaryBuffer::new(&mut space));

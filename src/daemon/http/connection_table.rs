@@ -6,7 +6,7 @@ use std::net::{Shutdown, TcpStream};
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-/// Time for which an answer is sent although its seat is needed, or the server stops.
+/// Time for which an answer is sent although its permit is needed, or the server stops.
 const SENDING_GRACE: Duration = Duration::from_secs(5);
 /// Interval at which a stopping server looks for answers whose grace is over.
 const STOP_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,26 +49,26 @@ struct Places {
 
 /// Table of the open connections.
 pub(super) struct Table {
-    seats: usize,
+    capacity: usize,
     places: Mutex<Places>,
     freed: Condvar,
 }
 
 impl Table {
     /// Returns a table for this number of connections.
-    pub(super) fn new(seats: usize) -> Self {
-        Self { seats, places: Mutex::default(), freed: Condvar::new() }
+    pub(super) fn new(capacity: usize) -> Self {
+        Self { capacity, places: Mutex::default(), freed: Condvar::new() }
     }
 
     fn lock(&self) -> MutexGuard<'_, Places> {
         self.places.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Returns a seat for a new connection. If none is free, another connection is closed. Returns `None` if no
+    /// Returns a permit for a new connection. If none is free, another connection is closed. Returns `None` if no
     /// connection may be closed.
-    pub(super) fn seat(&self, stream: &Arc<TcpStream>) -> Option<Seat<'_>> {
+    pub(super) fn admit(&self, stream: &Arc<TcpStream>) -> Option<Permit<'_>> {
         let mut places = self.lock();
-        while places.taken.len() >= self.seats {
+        while places.taken.len() >= self.capacity {
             if places.taken.values().all(|place| place.phase != Phase::Shut) {
                 let closable = places.taken.values_mut().filter(|place| place.is_closable());
                 shut(closable.min_by_key(|place| place.phase != Phase::Reading)?);
@@ -78,7 +78,7 @@ impl Table {
         let id = places.next;
         places.next += 1;
         places.taken.insert(id, Place { stream: Arc::clone(stream), phase: Phase::Reading });
-        Some(Seat { table: self, id, stream: Arc::clone(stream) })
+        Some(Permit { table: self, id, stream: Arc::clone(stream) })
     }
 
     /// Closes each connection as soon as its phase allows that, and waits until all have ended.
@@ -99,19 +99,19 @@ fn shut(place: &mut Place) {
     }
 }
 
-/// Entry of a connection in the table, until the seat is dropped.
-pub(super) struct Seat<'a> {
+/// Entry of a connection in the table, until the permit is dropped.
+pub(super) struct Permit<'a> {
     table: &'a Table,
     id: u64,
     pub(super) stream: Arc<TcpStream>,
 }
 
-impl Seat<'_> {
+impl Permit<'_> {
     /// Enters a phase. Returns false if the connection must end at once.
     pub(super) fn enter(&self, phase: Phase) -> bool {
         let mut places = self.table.lock();
         let is_let = phase != Phase::Reading || !places.is_stopping;
-        let place = places.taken.get_mut(&self.id).expect("a seat has its place until it is dropped");
+        let place = places.taken.get_mut(&self.id).expect("a permit has its place until it is dropped");
         if !is_let || place.phase == Phase::Shut {
             return false;
         }
@@ -120,7 +120,7 @@ impl Seat<'_> {
     }
 }
 
-impl Drop for Seat<'_> {
+impl Drop for Permit<'_> {
     fn drop(&mut self) {
         self.table.lock().taken.remove(&self.id);
         self.table.freed.notify_all();

@@ -18,7 +18,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use rustls::ServerConfig;
 
-use super::connection_table::{Phase, Seat, Table};
+use super::connection_table::{Permit, Phase, Table};
 use super::document::{Answer, Refusal};
 use super::stream::Stream;
 
@@ -126,13 +126,13 @@ fn accept_all(
             let deadline = Instant::now() + REQUEST_TIME;
             let busy = || serve(Err((503, "too many are being answered".to_owned())));
             let thread = Builder::new().name("ringway-asker".to_owned());
-            let started = match (table.seat(&stream), tls()) {
-                (Some(seat), tls) => {
-                    thread.spawn_scoped(scope, move || converse(&seat, tls, (deadline, names), serve))
+            let started = match (table.admit(&stream), tls()) {
+                (Some(permit), tls) => {
+                    thread.spawn_scoped(scope, move || converse(&permit, tls, (deadline, names), serve))
                 }
                 (None, Some(tls)) => {
-                    let Some(seat) = refused.seat(&stream) else { continue };
-                    thread.spawn_scoped(scope, move || turn_away_with_tls(&seat, tls, deadline, &busy()))
+                    let Some(permit) = refused.admit(&stream) else { continue };
+                    thread.spawn_scoped(scope, move || turn_away_with_tls(&permit, tls, deadline, &busy()))
                 }
                 (None, None) => {
                     turn_away(&stream, busy());
@@ -148,9 +148,9 @@ fn accept_all(
     });
 }
 
-/// Refuses a connection after its handshake. The seat stays in its first phase, so a later connection may take it.
-fn turn_away_with_tls(seat: &Seat<'_>, tls: Arc<ServerConfig>, deadline: Instant, answer: &Answer) {
-    let (stream, _plain_clients_are_refused_alike) = Stream::begin(&seat.stream, Some(tls), deadline);
+/// Refuses a connection after its handshake. The permit stays in its first phase, so a later connection may take it.
+fn turn_away_with_tls(permit: &Permit<'_>, tls: Arc<ServerConfig>, deadline: Instant, answer: &Answer) {
+    let (stream, _plain_clients_are_refused_alike) = Stream::begin(&permit.stream, Some(tls), deadline);
     match stream.send(&response(answer), deadline).and_then(|()| stream.end(deadline)) {
         Ok(()) => linger(&stream),
         Err(error) => tracing::debug!(%error, "an asker is turned away"),
@@ -177,26 +177,26 @@ fn turn_away(mut stream: &TcpStream, answer: Answer) {
 
 /// Serves one connection until it ends.
 fn converse(
-    seat: &Seat<'_>,
+    permit: &Permit<'_>,
     tls: Option<Arc<ServerConfig>>,
     (deadline, names): (Instant, &[String]),
     serve: &impl Serve,
 ) {
     let mut received = Vec::new();
-    let (stream, begun) = Stream::begin(&seat.stream, tls, deadline);
-    let answer = match begun.and_then(|()| read_head((seat, &stream), &mut received, deadline, names)) {
+    let (stream, begun) = Stream::begin(&permit.stream, tls, deadline);
+    let answer = match begun.and_then(|()| read_head((permit, &stream), &mut received, deadline, names)) {
         Ok(Some(mut request)) => {
-            if request.is_whole && !seat.enter(Phase::Answering) {
+            if request.is_whole && !permit.enter(Phase::Answering) {
                 return;
             }
             serve(Ok(&mut request))
         }
         Ok(None) => return,
-        // An answer would wait for the handshake, in a phase in which no other connection can take the seat.
+        // An answer would wait for the handshake, in a phase in which no other connection can take the permit.
         Err(_) if stream.is_handshaking() => return,
         Err(refusal) => serve(Err(refusal)),
     };
-    if !seat.enter(Phase::Sending(Instant::now())) {
+    if !permit.enter(Phase::Sending(Instant::now())) {
         return;
     }
     let mut bytes = response(&answer);
@@ -211,7 +211,7 @@ fn converse(
         }
         until = extended(until, part.len());
     }
-    if stream.end(until).is_ok() && seat.enter(Phase::Reading) {
+    if stream.end(until).is_ok() && permit.enter(Phase::Reading) {
         linger(&stream);
     }
 }
@@ -228,7 +228,7 @@ pub(crate) struct Request<'a> {
     /// Received part of the body.
     body: Vec<u8>,
     is_whole: bool,
-    seat: &'a Seat<'a>,
+    permit: &'a Permit<'a>,
     stream: &'a Stream<'a>,
     deadline: Instant,
 }
@@ -262,7 +262,7 @@ impl Request<'_> {
                 count => self.deadline = extended(self.deadline, count),
             }
         }
-        if !self.seat.enter(Phase::Answering) {
+        if !self.permit.enter(Phase::Answering) {
             return Err((503, "the connection was ended for another".to_owned()));
         }
         self.body.truncate(self.head.length);
@@ -272,7 +272,7 @@ impl Request<'_> {
 
 /// Reads the head of a request. Returns `None` if the client closed the connection without sending anything.
 fn read_head<'a>(
-    (seat, stream): (&'a Seat<'a>, &'a Stream<'a>),
+    (permit, stream): (&'a Permit<'a>, &'a Stream<'a>),
     bytes: &mut Vec<u8>,
     deadline: Instant,
     names: &[String],
@@ -285,7 +285,7 @@ fn read_head<'a>(
         if let Some((head, count)) = parse(bytes, names)? {
             let body = bytes.split_off(count);
             let is_whole = head.length <= body.len() || head.method != "POST";
-            return Ok(Some(Request { head, body, is_whole, seat, stream, deadline }));
+            return Ok(Some(Request { head, body, is_whole, permit, stream, deadline }));
         }
     }
 }

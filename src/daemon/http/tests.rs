@@ -20,7 +20,7 @@ fn refused(head: &str, code: u16) {
 }
 
 #[test]
-fn a_head_is_waited_for_and_its_body_begins_behind_it() {
+fn a_partial_head_is_awaited_and_the_body_begins_after_it() {
     let whole = format!("{TOKEN}Content-Length: 3\r\n\r\nabc");
     let end = whole.len() - 3;
     for count in 0..end {
@@ -125,7 +125,7 @@ fn asked(address: SocketAddr, request: &str) -> String {
 }
 
 #[test]
-fn the_oldest_that_still_send_make_room_and_stopping_waits_for_none_of_them() {
+fn a_full_table_or_a_stop_closes_connections_that_still_send() {
     let server = serving(([127, 0, 0, 1], 0).into());
     let one = |_| TcpStream::connect(server.address()).expect("it listens");
     let mut silent: Vec<_> = (0..3 * 64).map(one).collect();
@@ -143,7 +143,7 @@ fn the_oldest_that_still_send_make_room_and_stopping_waits_for_none_of_them() {
 }
 
 #[test]
-fn an_asker_who_waits_to_be_told_is_told_and_one_that_says_too_much_hears_why() {
+fn expect_continue_is_answered_and_a_large_body_gets_its_refusal() {
     let server = serving(([127, 0, 0, 1], 0).into());
     let mut stream = TcpStream::connect(server.address()).expect("it listens");
     let head = format!("{TOKEN}Content-Length: 2\r\nExpect: 100-continue\r\n\r\n");
@@ -169,9 +169,9 @@ fn slow_a_body_that_does_not_come_in_time_is_refused() {
 }
 
 #[test]
-fn where_all_are_being_answered_the_next_is_turned_away_and_stopping_lets_them_end() {
-    let (began, gate) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(())));
-    let (counted, closed) = (Arc::clone(&began), Arc::clone(&gate));
+fn a_busy_server_refuses_new_clients_and_a_stop_completes_its_answers() {
+    let (began, barrier) = (Arc::new(Mutex::new(0)), Arc::new(Mutex::new(())));
+    let (counted, closed) = (Arc::clone(&began), Arc::clone(&barrier));
     let serve = move |request: Result<&mut Request<'_>, Refusal>| {
         if let Err((code, why)) = request {
             return Answer::json(code, why);
@@ -183,7 +183,7 @@ fn where_all_are_being_answered_the_next_is_turned_away_and_stopping_lets_them_e
     let server =
         Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), || None, serve).expect("a port is free");
     let address = server.address();
-    let held = gate.lock().expect("nobody panics");
+    let held = barrier.lock().expect("nobody panics");
     let one = move |_| thread::spawn(move || asked(address, &get("Host: localhost\r\n")));
     let askers: Vec<_> = (0..64).map(one).collect();
     while *began.lock().expect("nobody panics") < 64 {
@@ -249,8 +249,8 @@ fn clients_that_drag_out_a_handshake_are_ended() {
 /// Regression test: the refusal was plain text, which a client took for a corrupt message.
 #[test]
 fn with_tls_a_client_that_is_turned_away_can_read_why() {
-    let ((tls, client), gate) = (both_ends(), Arc::new((Mutex::new(0), Mutex::new(()))));
-    let theirs = Arc::clone(&gate);
+    let ((tls, client), barrier) = (both_ends(), Arc::new((Mutex::new(0), Mutex::new(()))));
+    let theirs = Arc::clone(&barrier);
     let serve = move |request: Result<&mut Request<'_>, Refusal>| {
         if request.is_ok() {
             *theirs.0.lock().expect("no handler panics") += 1;
@@ -261,10 +261,10 @@ fn with_tls_a_client_that_is_turned_away_can_read_why() {
     let server = Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), move || Some(Arc::clone(&tls)), serve);
     let server = server.expect("a port is free");
     thread::scope(|scope| {
-        let _held = gate.1.lock().expect("no handler panics");
+        let _held = barrier.1.lock().expect("no handler panics");
         for count in 1..=CONNECTIONS_MAX {
             scope.spawn(|| asked_with_tls(server.address(), &client));
-            until("the handler runs", || *gate.0.lock().expect("no handler panics") == count);
+            until("the handler runs", || *barrier.0.lock().expect("no handler panics") == count);
         }
         let _silent: Vec<_> = (0..2 * REFUSED_MAX).map(|_| TcpStream::connect(server.address())).collect();
         let answer = asked_with_tls(server.address(), &client);
@@ -273,7 +273,7 @@ fn with_tls_a_client_that_is_turned_away_can_read_why() {
 }
 
 #[test]
-fn bytes_earn_time_but_no_more_than_one_stall() {
+fn progress_extends_a_deadline_up_to_the_stall_time() {
     let begun = Instant::now();
     assert_eq!(extended(begun, 8 << 10), begun + Duration::from_secs(2));
     assert!(extended(begun, 4 << 20) <= Instant::now() + STALL_TIME);
@@ -312,7 +312,7 @@ fn long_a_slow_but_steady_client_sends_its_body_and_gets_its_answer() {
 
 #[test]
 #[ignore = "long tier"]
-fn long_clients_that_do_not_read_keep_neither_the_seats_nor_the_server() {
+fn long_clients_that_do_not_read_block_neither_others_nor_a_stop() {
     let (server, request, begun) = (serving_much(), get("Host: localhost\r\n"), Instant::now());
     let stalled = |_| {
         let mut stream = TcpStream::connect(server.address()).expect("it listens");

@@ -27,7 +27,7 @@ mod tests {
     /// The names follow the conventions of Prometheus. `tests/system/cluster/metrics.rs` checks the output of a
     /// running node.
     #[test]
-    fn p9_names_follow_the_conventions_and_each_is_told_of_once() {
+    fn names_follow_the_conventions_and_are_unique() {
         let mut names = std::collections::BTreeSet::new();
         for Family { name, help, kind, .. } in all() {
             assert!(names.insert(name), "{name} twice");

@@ -249,7 +249,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn p9_parts_of_the_base_unit_are_written_without_rounding() {
+    fn parts_of_the_base_unit_are_written_without_rounding() {
         let cases = [
             (0, 1000, "0"),
             (1, 1, "1"),
@@ -264,7 +264,7 @@ mod tests {
     }
 
     #[test]
-    fn p9_a_labels_value_cannot_end_its_label_or_its_line() {
+    fn a_labels_value_cannot_end_its_label_or_its_line() {
         let family = gauge("ringway_x", "x", Read::Node(|_| 0));
         let mut text = String::new();
         Samples { family: &family, text: &mut text }.put(&[("a", &"\\\"}\n1"), ("b", &2)], 7);
@@ -272,7 +272,7 @@ mod tests {
     }
 
     #[test]
-    fn p9_a_bucket_counts_what_those_before_it_do() {
+    fn histogram_buckets_are_cumulative() {
         let family = histogram("ringway_x_seconds", "x", Read::Node(|_| 0));
         let mut text = String::new();
         let lengths = HistogramStatus {

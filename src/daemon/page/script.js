@@ -221,7 +221,7 @@ function show() {
   for (const part of [showFindings, showShards, showNodes, showRates, showEvents]) part();
 }
 
-async function ask() {
+async function fetchOverview() {
   // A browser never sends the part of the address after `#`.
   const token = new URLSearchParams(location.hash.slice(1)).get("token");
   if (token && !/^[!-~]+$/.test(token)) throw new Error("The text after `#token=` in the address is no token.");
@@ -240,7 +240,7 @@ async function ask() {
 async function look() {
   const begun = performance.now();
   try {
-    const next = await ask();
+    const next = await fetchOverview();
     // The members read their counters at the beginning. The answer may then wait for a silent one.
     noteRates(next, begun);
     [overview, gatheredAt] = [next, begun];

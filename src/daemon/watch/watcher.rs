@@ -498,8 +498,8 @@ impl Watcher {
     fn batch(&mut self, mut changes: Vec<Planned>) -> Result<(), ChangeError> {
         while !changes.is_empty() {
             let asked = changes.iter().map(|(_, _, change)| change.clone()).collect();
-            let ask = ChangeOptions { durability: Durability::Committed, timeout: COMMIT_TIMEOUT };
-            let Err(error) = self.shard.batch(asked, ask).wait() else {
+            let options = ChangeOptions { durability: Durability::Committed, timeout: COMMIT_TIMEOUT };
+            let Err(error) = self.shard.batch(asked, options).wait() else {
                 tracing::info!(shard = self.shard.id().0, changes = changes.len(), "files are registered");
                 self.committed(changes);
                 return Ok(());
