@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use super::access::{certs, secret, token};
 use super::client::endpoint::Done;
@@ -19,7 +19,7 @@ use super::process::stop::{
     end_on_signal, reload_signal, stop_on_hang_up, stop_signal, survive_stray_signals,
 };
 use super::process::{log, open_files};
-use super::{backup, up};
+use super::{backup, help, up};
 
 /// Replicates the immutable files of storage engines to several hosts, verified by SHA-256.
 #[derive(Parser, Debug)]
@@ -36,7 +36,7 @@ pub(crate) struct Cli {
     /// Format of standard output.
     #[arg(short, long, global = true, value_enum, default_value_t)]
     pub(crate) output: Output,
-    /// Log more (-v information, -vv debugging).
+    /// Log more (-v information, -vv debugging, -vvv every step of the consensus library).
     #[arg(short, long, global = true, action = clap::ArgAction::Count)]
     pub(crate) verbose: u8,
     /// Log errors only, without progress.
@@ -51,9 +51,9 @@ pub(crate) enum Command {
     Up(up::Up),
     /// Run one node of a cluster.
     Node(lifecycle::Node),
-    /// Make a new node from a join token, run it, and add it to the cluster.
+    /// Make a new node from a join token, run it, and add it.
     Join(join::Join),
-    /// Run a storage engine while the node on this host has the writer lease of its directory.
+    /// Run an engine while this host's node has the writer lease.
     ///
     /// Start the command on every node whose `[register.N]` has `engine` or `markers`. The engine finds the directory
     /// in RINGWAY_DIRECTORY. When it ends, the command waits for a last cut and exits with the engine's code.
@@ -64,7 +64,7 @@ pub(crate) enum Command {
         #[command(subcommand)]
         command: cuts::CutsCommand,
     },
-    /// Write the configuration files of a new cluster, or check one.
+    /// Write the configurations of a new cluster, or check one.
     Config {
         /// Command to run.
         #[command(subcommand)]
@@ -72,38 +72,48 @@ pub(crate) enum Command {
     },
     /// Serve a directory to `ringway pull`.
     Serve(serve::Serve),
-    /// Copy a directory from `ringway serve`. A repeated pull fetches only what changed.
+    /// Copy a directory from `ringway serve`.
+    ///
+    /// The copy is verified, resumable and durable. A repeated pull fetches only what changed.
     Pull(pull::Pull),
     /// Print digests of files.
     Digest(digest::Digest),
-    /// Check what this host offers a node, and print what to change.
+    /// Check what this host offers a node, and what to change.
     Doctor(doctor::Doctor),
     /// Show the state of a running node.
     Status(status::Status),
     /// List the members of the cluster, or change them.
     Members(members::Members),
-    /// Show the whole cluster from any node: members, duties, leaders, lag, disks and versions.
+    /// Show the whole cluster, or change its leases and placement.
+    ///
+    /// Any node shows the level, the members with their duties, leaders, lag, disks and versions, and the verdict.
     Cluster(cluster::Cluster),
-    /// List the segments of a shard.
+    /// List the segments and the growing files of a shard.
     Segments(segments::Segments),
-    /// Write the content of a segment to standard output or to a file. Every byte is verified.
+    /// Write the verified content of a segment.
     Fetch(fetch::Fetch),
-    /// Write a growing file as it grows, from any node. An interrupted command goes on where it was.
+    /// Write a growing file as it grows, from any node.
+    ///
+    /// An interrupted command goes on where it was.
     Follow(follow::Follow),
-    /// Register complete files in a shard's directory, so that every replica gets them.
+    /// Register complete files, so that every replica gets them.
+    ///
+    /// Ask the node that has the files in its shard's directory.
     Register(change::Register),
-    /// Delete registered files on every replica. The node that registered a file leaves it to its engine.
+    /// Delete registered files on every replica.
+    ///
+    /// The node that registered a file leaves it to its engine.
     Delete(change::Delete),
-    /// Replace segments by their compaction: register the new files and delete the old ones in one step.
+    /// Register new files and delete their sources in one step.
     Compact(change::Compact),
     /// Wait until a node is up to date.
     ///
     /// The command returns when the node has every segment that was committed when the command began. Writes can go on
     /// meanwhile.
     Sync(sync::Sync),
-    /// Make another member the leader of a group. Ask the present leader.
+    /// Ask the leader of a group to hand over to another member.
     TransferLeader(duties::TransferLeader),
-    /// Read segments of a running node again from its disk, and repair the damaged ones.
+    /// Read a running node's segments, and repair damaged ones.
     ///
     /// A node does so by itself, every 14 days for each segment unless it is configured otherwise. The chunks that
     /// differ come from the other replicas.
@@ -117,7 +127,7 @@ pub(crate) enum Command {
     /// If more than half of the bytes of a directory with `[register.N]` vanish, no node deletes them until this
     /// command confirms it. Ask the node that watches the directory.
     Deletions(deletions::Deletions),
-    /// Read every segment of a node again and compare it with its digest.
+    /// Compare every segment of a data root with its digest.
     ///
     /// The command lists damaged files, exits with 1 if there are any, and changes nothing. To repair them, start the
     /// node and run `ringway scrub`. For a directory that `ringway pull` filled, compare `ringway digest` of both ends.
@@ -126,13 +136,16 @@ pub(crate) enum Command {
         #[arg(long)]
         root: PathBuf,
     },
-    /// Prepare a node for maintenance: other nodes get its leases and the groups that it leads.
+    /// Prepare a node for maintenance.
+    ///
+    /// Other nodes get its leases and the groups that it leads. The command waits until each of its files has a copy
+    /// elsewhere.
     Drain(drain::Drain),
-    /// Collect the status, the log and the metrics of a node for a person who helps from afar, without secrets.
+    /// Collect a node's status, log and metrics, without secrets.
     Support(support::Support),
     /// Back a running cluster up as plain files, and restore it.
     Backup(backup::Backup),
-    /// List and restore the files that nodes have deleted or replaced.
+    /// List and restore deleted or replaced files.
     ///
     /// Each node keeps such files for a day and up to a tenth of its disk, unless it is configured otherwise.
     Trash(trash::Trash),
@@ -142,14 +155,16 @@ pub(crate) enum Command {
     /// and membership of the original and keeps the segments, which are read and verified. Then start the node and run
     /// `ringway members add`.
     Adopt(adopt::Adopt),
-    /// Let the cluster go on from this stopped node after a majority was lost for good.
-    Recover(recover::Recover),
-    /// Seal the root of a stopped node, to move it to another disk or host.
+    /// Continue from a stopped node after a lost majority.
     ///
-    /// The node no longer starts on the original. Copy it with `cp -a` or `rsync -aH`, then run `ringway take` with the
-    /// configuration of the copy. The node keeps its votes and fetches nothing again.
+    /// Use this command only if the majority is lost for good.
+    Recover(recover::Recover),
+    /// Seal a stopped node's root, to move it to another disk.
+    ///
+    /// The node no longer starts on the original. Copy it with `cp -a` or `rsync -aH`, also to another host, then run
+    /// `ringway take` with the configuration of the copy. The node keeps its votes and fetches nothing again.
     Seal(seal::Seal),
-    /// Unseal the copy of a moved root, so that its node starts there.
+    /// Unseal the copy of a moved root.
     Take(seal::Take),
     /// Replace the damaged log or snapshot of a node by its peers'.
     ///
@@ -158,14 +173,14 @@ pub(crate) enum Command {
     /// this node, so this does not work in a cluster of two. For a shard that it cannot open, the node may keep
     /// running.
     Rejoin(rejoin::Rejoin),
-    /// Make an authority and the certificates of nodes, and renew those that end soon.
+    /// Make an authority and certificates, or renew them.
     ///
     /// The directory has one file for each node, with the certificate and its private key. Copy the file to its node,
     /// and `authority.pem` to all of them. A running node takes up a new file by itself.
     Certs(certs::Certs),
-    /// Print a token for admin endpoints that ends, or that permits only to read.
+    /// Print an admin token that ends, or permits only to read.
     Token(token::Token),
-    /// Let a running node read its configuration again, as SIGHUP does.
+    /// Let a node read its configuration again, as SIGHUP does.
     ///
     /// Secrets, certificates, time limits, rates and the log change at once. The command names every other key that was
     /// changed and needs a restart.
@@ -188,8 +203,14 @@ pub(crate) enum Command {
     },
 }
 
+/// Returns all commands, with their examples.
+pub(super) fn grammar() -> clap::Command {
+    help::with_examples(Cli::command(), "ringway")
+}
+
 pub(crate) fn main() -> ExitCode {
-    let cli = Cli::parse();
+    let matches = help::grouped(grammar()).get_matches();
+    let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());
     let prepared = prepare_process(&cli.command);
     log::start(cli.verbose, cli.quiet);
     match prepared.and_then(|()| run(cli)) {
@@ -249,7 +270,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Pull(args) => pull::run(args, output, quiet),
         Command::Digest(args) => digest::run(&args, output),
         Command::Doctor(args) => doctor::run(&args, output),
-        Command::Status(args) => status::run(&args, output, cli.verbose > 0),
+        Command::Status(args) => status::run(&args, output, verbose > 0),
         Command::Members(args) => members::run(args, output),
         Command::Cluster(args) => cluster::run(args, output),
         Command::Compact(args) => change::compact(&args, output),
@@ -288,7 +309,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
 
 fn write_manual(dir: &Path, output: Output) -> Result<(), Failure> {
     fs::create_dir_all(dir)
-        .and_then(|()| clap_mangen::generate_to(Cli::command(), dir))
+        .and_then(|()| clap_mangen::generate_to(grammar(), dir))
         .map_err(|error| Failure::from(error).at(dir.display()))?;
     print(output, &Done {}, |out| writeln!(out, "created manual pages: {}", dir.display()))
 }

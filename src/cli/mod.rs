@@ -1,7 +1,7 @@
 //! Command line. It uses only the public API of the library.
 //!
-//! `command` lists the commands and calls one. Each command has its arguments beside its code, in the folder of its
-//! topic. All of them build on `process`, those with secrets on `access`, and those for a running node on `client`.
+//! `command` lists the commands and calls one, and `help` groups them. Each command has its arguments beside its code,
+//! in the folder of its topic. The folders `process`, `access` and `client` have what the commands share.
 
 mod access;
 mod backup;
@@ -10,6 +10,7 @@ mod cluster;
 mod command;
 mod copy;
 mod files;
+mod help;
 mod node;
 mod offline;
 mod process;

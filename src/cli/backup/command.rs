@@ -67,8 +67,8 @@ pub(crate) struct CreateBackup {
     /// of other clusters stay. Incomplete or empty backups do not replace better ones.
     #[arg(long, value_name = "COUNT", value_parser = clap::value_parser!(u32).range(1..))]
     keep: Option<u32>,
-    /// Keep the backups of this number of days, and remove older ones. The newest backup of each shard stays.
-    /// Also with a unit, as in 2w.
+    /// Keep the backups of this number of days, and remove older ones. The newest backup of each shard stays. The
+    /// longest interval between two backups does not count. Also with a unit, as in 2w.
     #[arg(long, value_name = "DAYS")]
     #[arg(value_parser = Unit::Days.flag(1..=36_500_u32))]
     keep_days: Option<u32>,

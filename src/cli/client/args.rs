@@ -10,7 +10,7 @@ use crate::daemon::{Address, AddressError};
 /// Time limit of a change.
 #[derive(Args, Clone, Copy, Debug)]
 pub(crate) struct Within {
-    /// Seconds to wait for a leader and for the durability.
+    /// Seconds to wait for a leader and for the result. The time to read new files does not count.
     /// Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]

@@ -26,10 +26,10 @@ const LOOK: Duration = Duration::from_millis(200);
 pub(crate) struct Drain {
     #[command(flatten)]
     node: WriteArgs,
-    /// Let the node take new work again.
+    /// Let the node take new work again, and cancel its removal.
     #[arg(long)]
     undo: bool,
-    /// Do not wait for files that too few other nodes have, and list them.
+    /// Do not wait for files that too few other nodes have, or for a majority of their holders, and list them.
     #[arg(long)]
     accept_loss: bool,
     /// Seconds to wait until the node leads nothing.

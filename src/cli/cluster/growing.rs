@@ -27,7 +27,7 @@ pub(crate) struct RemoveGrowing {
     node: WriteArgs,
     #[command(flatten)]
     shard: OfShard,
-    /// Do not ask.
+    /// Do not ask. On a terminal, the command asks otherwise.
     #[arg(short, long)]
     yes: bool,
     /// Path of the growing file.

@@ -56,6 +56,8 @@ pub(crate) enum MembersCommand {
         role: MemberRole,
     },
     /// Change the role of a member.
+    ///
+    /// `ringway members promote` is short for `--role voter`.
     Role {
         #[command(flatten)]
         change: MemberChange,
@@ -66,6 +68,9 @@ pub(crate) enum MembersCommand {
     /// Make a non-voter a voter, once it has every segment.
     Promote(MemberChange),
     /// Remove a node, dead or alive. Its disk is left as it is.
+    ///
+    /// `ringway cluster leave` does the same for the node that is asked, and `ringway cluster remove-dead` for every
+    /// dead member.
     Remove(MemberRemoval),
     /// Allow the formats of the newest version that every member supports.
     ///
@@ -94,13 +99,13 @@ pub(crate) struct MemberChange {
 pub(crate) struct MemberRemoval {
     #[command(flatten)]
     change: MemberChange,
-    /// Do not wait for files that too few other nodes have, and list them.
+    /// Do not wait for files that too few other nodes have, or for a majority of their holders, and list them.
     #[arg(long)]
     accept_loss: bool,
     /// Fail if the node is not a member.
     #[arg(long)]
     strict: bool,
-    /// Do not ask.
+    /// Do not ask. On a terminal, the command asks otherwise.
     #[arg(short, long)]
     yes: bool,
 }

@@ -24,13 +24,13 @@ pub(crate) struct Replicas {
     /// Number of nodes that hold each shard, or `all`.
     #[arg(group = "rule")]
     copies: Option<Copies>,
-    /// Number of shards that are copied at a time.
+    /// Number of shards that are copied at a time. A new cluster has 4.
     #[arg(long, group = "rule")]
     moves: Option<u32>,
     /// Whether no new move begins, for the time of a maintenance.
     #[arg(long, group = "rule")]
     hold: Option<bool>,
-    /// Silence of a node in seconds after which its shards get copies elsewhere; 0 means never.
+    /// Silence of a node in seconds after which its shards get copies elsewhere; 0 means never. A new cluster has 600.
     /// Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", group = "rule")]
     #[arg(value_parser = Unit::Seconds.flag(0..=u32::MAX))]

@@ -24,10 +24,10 @@ const ANSWER_TIME: Duration = Duration::from_secs(900);
 pub(crate) struct Removal {
     #[command(flatten)]
     pub(super) admin: WriteArgs,
-    /// Do not wait for files that too few other nodes have, and list them.
+    /// Do not wait for files that too few other nodes have, or for a majority of their holders, and list them.
     #[arg(long)]
     pub(super) accept_loss: bool,
-    /// Do not ask.
+    /// Do not ask. On a terminal, the command asks otherwise.
     #[arg(short, long)]
     pub(super) yes: bool,
 }

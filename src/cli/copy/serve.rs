@@ -27,7 +27,7 @@ const ADDRESS_PAUSE: Duration = Duration::from_millis(20);
 /// `ringway serve`.
 #[derive(Args, Debug)]
 pub(crate) struct Serve {
-    /// Directory to serve.
+    /// Directory to serve. Its files are hashed first.
     dir: PathBuf,
     /// Address to listen on, such as 10.0.0.1:7400; port 0 chooses a free port.
     #[arg(long)]

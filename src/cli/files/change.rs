@@ -62,7 +62,7 @@ pub(crate) struct Delete {
     /// List the registered paths, and delete nothing.
     #[arg(long)]
     dry_run: bool,
-    /// Do not ask.
+    /// Do not ask. On a terminal, the command asks otherwise.
     #[arg(short, long)]
     yes: bool,
     /// Paths relative to the shard's directory.

@@ -44,7 +44,7 @@ pub(crate) struct Run {
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     #[arg(value_parser = Unit::Seconds.flag(0..=3600_u32))]
     stop_timeout: u32,
-    /// Engine with its arguments. It has to stay in the foreground.
+    /// Engine with its arguments, after `--`. It has to stay in the foreground.
     #[arg(last = true, required = true)]
     command: Vec<OsString>,
 }

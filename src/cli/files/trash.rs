@@ -87,7 +87,7 @@ pub(crate) struct EmptyTrash {
     /// Shard whose files go; all shards without it.
     #[arg(long)]
     shard: Option<u32>,
-    /// Do not ask.
+    /// Do not ask. On a terminal, the command asks otherwise.
     #[arg(long)]
     yes: bool,
 }

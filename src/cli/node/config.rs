@@ -24,7 +24,7 @@ use crate::daemon::{self, Address};
 pub(crate) enum ConfigCommand {
     /// Write the secret of a new cluster, and the configuration of each of its nodes.
     Init(Init),
-    /// Check a configuration file as `ringway node` would.
+    /// Check a configuration file as `ringway node` would, and that an existing data root fits it.
     Check {
         /// Configuration file of the node (TOML).
         #[arg(long)]
@@ -37,7 +37,8 @@ pub(crate) enum ConfigCommand {
 pub(crate) struct Init {
     /// Directory for the files; created if missing.
     dir: PathBuf,
-    /// Address of a node for the others, such as 10.0.0.1:7400. Once for each node, in the order of their numbers.
+    /// Address of a node for the others, such as 10.0.0.1:7400. Once for each node, in the order of their numbers. The
+    /// admin endpoint gets the next port that no node of the host uses.
     #[arg(long, value_name = "ADDRESS", required = true)]
     member: Vec<Address>,
     /// Number of shards, which stays as it is.

@@ -23,14 +23,14 @@ pub(crate) struct Reload {
     /// Configuration of a node on this host. Its admin address and its secret replace the other options.
     #[arg(long)]
     config: Option<PathBuf>,
-    /// Admin address of the node to ask.
+    /// Admin address of the node to ask. Required without `--config`.
     #[arg(long, env = "RINGWAY_ENDPOINT", hide_env_values = true, value_parser = admin_address)]
     #[arg(required_unless_present = "config")]
     endpoint: Option<Address>,
     /// File with the authority of the node's certificate, for an admin address with TLS.
     #[arg(long, env = "RINGWAY_AUTHORITY_FILE", hide_env_values = true)]
     authority_file: Option<PathBuf>,
-    /// File with the cluster's secret, or with a token that permits changes.
+    /// File with the cluster's secret, or with a token that permits changes. Required without `--config`.
     #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true, required_unless_present = "config")]
     secret_file: Option<PathBuf>,
 }

@@ -14,7 +14,7 @@ use crate::daemon;
 /// `ringway rejoin`.
 #[derive(Args, Debug)]
 pub(crate) struct Rejoin {
-    /// Configuration of the node.
+    /// Configuration of the node. Without further arguments, its damaged groups are replaced.
     #[arg(long)]
     config: PathBuf,
     /// Replace the cluster's group, damaged or not.

@@ -10,13 +10,13 @@ use crate::daemon::cuts::presets;
 /// `ringway up`.
 #[derive(Args, Debug)]
 pub(crate) struct Up {
-    /// Number of nodes. A new root gets 3; an existing one keeps its number.
+    /// Number of nodes, 1 to 9. A new root gets 3; an existing one keeps its number.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(crate) nodes: Option<u16>,
-    /// Number of shards. A new root gets 2, or 1 with `--watch`; an existing one keeps its number.
+    /// Number of shards, 1 to 64. A new root gets 2, or 1 with `--watch`; an existing one keeps its number.
     #[arg(long, value_parser = clap::value_parser!(u32).range(1..=64))]
     pub(crate) shards: Option<u32>,
-    /// Number of nodes that hold each shard of a new root. Without it, every node holds every shard.
+    /// Number of nodes that hold each shard of a new root, 1 to 9. Without it, every node holds every shard.
     #[arg(long, value_parser = clap::value_parser!(u16).range(1..=9))]
     pub(crate) copies: Option<u16>,
     /// Directory of the nodes' roots; created if missing, never removed.
@@ -26,7 +26,7 @@ pub(crate) struct Up {
     /// ones; it deletes none. Without this option, a new root gets sample files.
     #[arg(long)]
     pub(crate) import: Option<PathBuf>,
-    /// Directory of a running engine, which node 1 replicates from its place to the other nodes.
+    /// Directory of a running engine, which node 1 replicates from its place to the other nodes. The root remembers it.
     #[arg(long, value_name = "DIR", requires = "engine", conflicts_with_all = ["import", "copies"])]
     pub(crate) watch: Option<PathBuf>,
     /// Engine that writes the watched directory.
