@@ -42,7 +42,7 @@ pub(crate) struct ClusterToken {
     valid: u32,
 }
 
-#[derive(serde::Serialize)]
+#[derive(Serialize)]
 struct Made {
     token: String,
 }

@@ -92,7 +92,7 @@ pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Resu
 
 /// Asks a member for its figures. Returns the function that waits for them. Older and embedded nodes tell none.
 /// Any other lack of figures is an error.
-pub(crate) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFigures {
+pub(super) fn figures(engine: &Engine, node: NodeId, within: Nanos) -> PendingFigures {
     let request = PassedOn { target: "/v1/status".to_owned(), body: String::new() };
     let reply = engine.read_at(node, serde_json::to_vec(&request).expect("texts serialise"), within);
     Box::new(move || match reply.wait().map(|bytes| answer_of(&request.target, bytes)) {

@@ -48,14 +48,14 @@ const LINGER_TIME: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
 
 /// Function that answers a request, or puts a refusal into words.
-pub(super) trait Serve:
+pub(crate) trait Serve:
     Fn(Result<&mut Request<'_>, Refusal>) -> Answer + Send + Sync + 'static
 {
 }
 impl<F: Fn(Result<&mut Request<'_>, Refusal>) -> Answer + Send + Sync + 'static> Serve for F {}
 
 /// Function that returns the TLS settings for the next connection.
-pub(super) trait Tls: Fn() -> Option<Arc<ServerConfig>> + Send + Sync + 'static {}
+pub(crate) trait Tls: Fn() -> Option<Arc<ServerConfig>> + Send + Sync + 'static {}
 impl<F: Fn() -> Option<Arc<ServerConfig>> + Send + Sync + 'static> Tls for F {}
 
 /// Running server. Dropping it closes the connections that still send their request, and waits for those that are being
