@@ -21,9 +21,12 @@ use super::process::stop::{
 use super::process::{log, open_files};
 use super::{backup, help, up};
 
+/// Version of the program, and the highest level of a cluster that it supports.
+const VERSION: &str = concat!(env!("CARGO_PKG_VERSION"), " (level ", env!("CARGO_PKG_VERSION_PATCH"), ")");
+
 /// Replicates the immutable files of storage engines to several hosts, verified by SHA-256.
 #[derive(Parser, Debug)]
-#[command(name = "ringway", version, propagate_version = true, max_term_width = 100)]
+#[command(name = "ringway", version = VERSION, propagate_version = true, max_term_width = 100)]
 #[command(
     after_help = "Exit codes: 0 done, 1 failed, 2 usage, 3 configuration, secret or root, 4 authentication, \
 5 disk full, 6 no leader or not reachable, 7 damage found, 8 not ready or not healthy, 9 incomplete, \

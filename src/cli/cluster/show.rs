@@ -21,8 +21,8 @@ const WATCH_INTERVAL: Duration = Duration::from_secs(1);
 const CLEAR: &str = "\x1b[2J\x1b[H";
 
 /// Headings of the table.
-const HEADINGS: [&str; 9] =
-    ["node", "address", "state", "duty", "lease", "leads shards", "lag", "disk free", "version"];
+const HEADINGS: [&str; 10] =
+    ["node", "address", "state", "duty", "lease", "leads shards", "lag", "disk free", "version", "max level"];
 
 /// Prints the verdict, and fails unless the cluster is healthy.
 pub(super) fn check(node: &ReadArgs, output: Output) -> Result<(), Failure> {
@@ -118,7 +118,7 @@ fn write_overview(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
     writeln!(out, "cluster {}, level {}, leader {leader}", report.cluster, report.level)?;
     let members =
         report.members.iter().zip(&overview.nodes).map(|(member, node)| row(overview, member, node));
-    let rows: Vec<[String; 9]> = std::iter::once(HEADINGS.map(str::to_owned)).chain(members).collect();
+    let rows: Vec<[String; 10]> = std::iter::once(HEADINGS.map(str::to_owned)).chain(members).collect();
     for row in &rows {
         let mut line = String::new();
         for (column, cell) in row.iter().enumerate() {
@@ -132,7 +132,7 @@ fn write_overview(out: &mut dyn Write, overview: &Overview) -> io::Result<()> {
     write_verdict(out, overview)
 }
 
-fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 9] {
+fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 10] {
     let none = || "-".to_owned();
     let mut leases: Vec<&str> = Vec::new();
     leases.extend(Some(member.writer.as_str()).filter(|writer| !writer.is_empty()));
@@ -156,7 +156,13 @@ fn row(overview: &Overview, member: &ClusterMember, node: &NodeRow) -> [String; 
         member.lag.map_or_else(none, |lag| lag.to_string()),
         member.disk_free.map_or_else(none, bytes),
         member.version.clone().unwrap_or_else(none),
+        member.version.as_deref().and_then(level_of).map_or_else(none, str::to_owned),
     ]
+}
+
+/// Returns the highest level that a version supports. Builds of twelve levels call themselves 0.1.0.
+fn level_of(version: &str) -> Option<&str> {
+    version.strip_prefix("0.1.").filter(|level| *level != "0")
 }
 
 /// Returns a time in the largest unit that fits.
