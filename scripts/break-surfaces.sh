@@ -69,7 +69,7 @@ attempt metrics '`ringway_node_ready` is `ringway_ready`' src/daemon/metrics/nod
     daemon::reference_tests::the_page_has_every_metric_with_its_labels --bin ringway
 attempt labels '`direction` is `way`' src/daemon/metrics/node.rs 's/"direction"/"way"/' \
     daemon::reference_tests::the_page_has_every_metric_with_its_labels --bin ringway
-attempt page 'the page and the program lose `/livez` together' docs/reference.md 's|/livez|/alive|' \
+attempt page 'the page and the program lose `/livez` together' docs/reference/http.md 's|/livez|/alive|' \
     released::reference::every_name_of_level_1_is_still_there --test system
 attempt frames 'another mark at the start' src/wire/header.rs 's/RWF\\xf1/RWG\\xf1/' \
     format::every_frame_is_written_as_its_vector --test sim

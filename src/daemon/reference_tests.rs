@@ -1,4 +1,4 @@
-//! Tests that docs/reference.md and the node agree on configuration keys, the admin endpoint, status and metrics.
+//! Tests that docs/reference/ and the node agree on configuration keys, the admin endpoint, status and metrics.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;

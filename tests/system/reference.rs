@@ -1,4 +1,4 @@
-//! Compares the JSON output of the commands with docs/reference.md, in both directions.
+//! Compares the JSON output of the commands with docs/reference/http.md, in both directions.
 
 use std::collections::BTreeMap;
 use std::fs;

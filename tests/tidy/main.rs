@@ -342,7 +342,7 @@ fn files_functions_and_lines_fit() {
 
 #[test]
 fn lines_of_prose_fit() {
-    let pages: Vec<_> = ["", "docs", "kernel-notes"].into_iter().flat_map(pages).collect();
+    let pages: Vec<_> = ["", "docs", "docs/reference", "kernel-notes"].into_iter().flat_map(pages).collect();
     assert!(pages.len() > 10, "the pages were found");
     none(pages.iter().flat_map(|(name, text)| prose(name, text)));
 }
@@ -386,6 +386,16 @@ fn every_dependency_has_its_reason() {
 #[test]
 fn every_ignored_test_runs_in_a_tier() {
     none(tree().iter().flat_map(tiers::forgotten));
+}
+
+/// `ringway --version` and `ringway cluster` derive the level from the version.
+#[test]
+fn the_version_names_the_level_of_the_build() {
+    let (source, manifest) = (read("src/cluster/level.rs"), read("Cargo.toml"));
+    let level = name_at(source.split_once("const BUILD: Self = Self(").expect("the level").1);
+    assert!(manifest.contains(&format!("\nversion = \"0.1.{level}\"\n")), "the version must be 0.1.{level}");
+    let row = format!("\n| {level} | 0.1.{level}");
+    assert!(read("docs/formats.md").contains(&row), "docs/formats.md lacks level {level}");
 }
 
 #[test]

@@ -1,26 +1,69 @@
-//! Reads the tables of docs/reference.md, for the tests that compare them with the program.
+//! Reads the tables of docs/reference/, for the tests that compare them with the program.
 
 use std::collections::BTreeSet;
+use std::{env, fs};
 
 use serde_json::Value;
 
-/// Path of the page. `cargo package` builds this package without the page, so the tests read it when they run.
-const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/reference.md");
+const PAGES: [&str; 4] = ["commands", "configuration", "http", "metrics"];
+/// Line after which the rest of a page is generated.
+const MARK: &str =
+    "<!-- `UPDATE_PAGES=1 cargo test --bin ringway reference` writes the rest from the help. -->\n";
+const LINE_CHARACTERS_MAX: usize = 120;
+
+/// Returns the path of a page. `cargo package` builds this package without the pages, so tests read them when they run.
+fn path(page: &str) -> String {
+    format!("{}/../../docs/reference/{page}.md", env!("CARGO_MANIFEST_DIR"))
+}
+
+fn read(page: &str) -> String {
+    fs::read_to_string(path(page)).expect("the page is there")
+}
+
+/// Fails unless the generated part of a page is this text. With `UPDATE_PAGES` set, writes the text instead.
+#[track_caller]
+pub fn generated(page: &str, text: &str) {
+    let whole = read(page);
+    let (head, present) = whole.split_once(MARK).expect("the page has a generated part");
+    if env::var_os("UPDATE_PAGES").is_some() {
+        return fs::write(path(page), [head, MARK, text].concat()).expect("written");
+    }
+    let first = present.lines().zip(text.lines()).find(|(present, wanted)| present != wanted);
+    assert!(present == text, "{page}.md is outdated; run this test with UPDATE_PAGES=1: {first:#?}");
+}
+
+/// Breaks the paragraphs of a help text into lines, and ends the last one with a full stop.
+pub fn paragraphs(text: &str) -> String {
+    let mut lines = Vec::new();
+    let text = format!("{}.", text.trim_end_matches('.'));
+    for mut rest in text.lines() {
+        while let Some(end) = rest.get(..=LINE_CHARACTERS_MAX).and_then(|line| line.rfind(' ')) {
+            lines.push(&rest[..end]);
+            rest = &rest[end + 1..];
+        }
+        lines.push(rest);
+    }
+    lines.join("\n")
+}
 
 /// Returns the rows of the table under a heading, without its title row and without backticks. A first cell that lists
-/// several names gives one row for each.
+/// several names gives one row for each. `Arguments` joins the tables of all commands, with the command as first cell.
 #[track_caller]
 pub fn table(heading: &str) -> Vec<Vec<String>> {
-    let page = std::fs::read_to_string(PAGE).expect("the page is there");
-    let lines = page.lines().skip_while(|line| line.trim_start_matches('#').trim() != heading).skip(1);
-    let lines = lines.take_while(|line| !line.starts_with('#')).filter(|line| line.starts_with('|')).skip(2);
     let mut rows = Vec::new();
-    for line in lines {
-        let cells = line.trim_matches('|').split('|').map(|cell| cell.trim().replace('`', ""));
-        let cells: Vec<String> = cells.collect();
-        rows.extend(cells[0].split(", ").map(|name| [&[name.to_owned()], &cells[1..]].concat()));
+    for section in PAGES.map(read).join("\n").split("\n#") {
+        let title = section.lines().next().unwrap_or_default().trim_start_matches('#').trim();
+        for line in section.lines().filter(|line| line.starts_with('|')).skip(2) {
+            let cells = line.trim_matches('|').split('|').map(|cell| cell.trim().replace('`', ""));
+            let cells: Vec<String> = cells.collect();
+            if title == heading {
+                rows.extend(cells[0].split(", ").map(|name| [&[name.to_owned()], &cells[1..]].concat()));
+            } else if heading == "Arguments" && section.contains("\n| argument |") {
+                rows.push([vec![title.trim_start_matches("ringway ").to_owned()], cells].concat());
+            }
+        }
     }
-    assert!(!rows.is_empty(), "docs/reference.md has no table under {heading:?}");
+    assert!(!rows.is_empty(), "docs/reference/ has no table under {heading:?}");
     rows
 }
 

@@ -1,5 +1,5 @@
-//! Checks that docs/reference.md still has all names that programs and operators of a release use. Other tests compare
-//! the tables of that page with the program.
+//! Checks that docs/reference/ still has all names that programs and operators of a release use. Other tests compare
+//! the tables of these pages with the program.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
