@@ -62,17 +62,11 @@ pub(crate) enum Command {
     /// in RINGWAY_DIRECTORY. When it ends, the command waits for a last cut and exits with the engine's code.
     Run(runner::Run),
     /// Wait for the cuts of an engine's directory.
-    Cuts {
-        /// Command to run.
-        #[command(subcommand)]
-        command: cuts::CutsCommand,
-    },
+    #[command(subcommand)]
+    Cuts(cuts::CutsCommand),
     /// Write the configurations of a new cluster, or check one.
-    Config {
-        /// Command to run.
-        #[command(subcommand)]
-        command: config::ConfigCommand,
-    },
+    #[command(subcommand)]
+    Config(config::ConfigCommand),
     /// Serve a directory to `ringway pull`.
     Serve(serve::Serve),
     /// Copy a directory from `ringway serve`.
@@ -129,7 +123,8 @@ pub(crate) enum Command {
     ///
     /// If more than half of the bytes of a directory with `[register.N]` vanish, no node deletes them until this
     /// command confirms it. Ask the node that watches the directory.
-    Deletions(deletions::Deletions),
+    #[command(subcommand)]
+    Deletions(deletions::DeletionsCommand),
     /// Compare every segment of a data root with its digest.
     ///
     /// The command lists damaged files, exits with 1 if there are any, and changes nothing. To repair them, start the
@@ -147,11 +142,13 @@ pub(crate) enum Command {
     /// Collect a node's status, log and metrics, without secrets.
     Support(support::Support),
     /// Back a running cluster up as plain files, and restore it.
-    Backup(backup::Backup),
+    #[command(subcommand)]
+    Backup(backup::BackupCommand),
     /// List and restore deleted or replaced files.
     ///
     /// Each node keeps such files for a day and up to a tenth of its disk, unless it is configured otherwise.
-    Trash(trash::Trash),
+    #[command(subcommand)]
+    Trash(trash::TrashCommand),
     /// Turn the copy of a node's root into the root of a new node.
     ///
     /// The copy may come from a volume's clone or a backup; no node may run on it. The command removes the logs, votes
@@ -189,11 +186,8 @@ pub(crate) enum Command {
     /// changed and needs a restart.
     Reload(reload::Reload),
     /// Create secrets.
-    Secret {
-        /// Command to run.
-        #[command(subcommand)]
-        command: secret::SecretCommand,
-    },
+    #[command(subcommand)]
+    Secret(secret::SecretCommand),
     /// Print a completion script for a shell.
     Completions {
         /// Shell.
@@ -263,12 +257,10 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Up(args) => up::run(&args, output, up::Verbosity { verbose, quiet }),
         Command::Node(args) => lifecycle::run(&args, output),
         Command::Join(args) => join::run(&args, output),
-        Command::Config { command: config::ConfigCommand::Check { config } } => {
-            config::check(&config, output)
-        }
-        Command::Config { command: config::ConfigCommand::Init(args) } => config::init(&args, output),
+        Command::Config(config::ConfigCommand::Check { config }) => config::check(&config, output),
+        Command::Config(config::ConfigCommand::Init(args)) => config::init(&args, output),
         Command::Run(args) => runner::run(&args, quiet),
-        Command::Cuts { command: cuts::CutsCommand::Wait(of) } => cuts::run(&of, output),
+        Command::Cuts(cuts::CutsCommand::Wait(of)) => cuts::run(&of, output),
         Command::Serve(args) => serve::run(args, output, quiet),
         Command::Pull(args) => pull::run(args, output, quiet),
         Command::Digest(args) => digest::run(&args, output),
@@ -300,7 +292,7 @@ fn run(cli: Cli) -> Result<(), Failure> {
         Command::Certs(args) => certs::run(&args, output),
         Command::Token(args) => token::make_token(&args, output),
         Command::Reload(args) => reload::run(&args, output),
-        Command::Secret { command: secret::SecretCommand::New { file } } => secret::run(&file, output),
+        Command::Secret(secret::SecretCommand::New { file }) => secret::run(&file, output),
         Command::Completions { shell } => {
             let mut script = Vec::new();
             clap_complete::generate(shell, &mut Cli::command(), "ringway", &mut script);

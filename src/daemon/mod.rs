@@ -46,9 +46,7 @@ pub(crate) use admin::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody,
 pub(crate) use admin::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
 pub(crate) use admin::views::{ViewBody, ViewPage, ViewRow};
 pub(crate) use config::changeable::{Changeable, TlsFiles, Values};
-pub(crate) use config::file::{
-    Connections, Cores, DigestPart, FileError, HealthPart, NodeFile, Raft, Registering, Transfer, TrashPart,
-};
+pub(crate) use config::file::{Cores, FileError, NodeFile, Registering};
 pub(crate) use config::load::{Loaded, load};
 pub(crate) use host::{Executors, Host};
 pub(crate) use http::{Document, ErrorBody};

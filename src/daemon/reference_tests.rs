@@ -12,29 +12,14 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use support::page::{fields, lines, same, table};
 
-use super::admin::access::ReloadReport;
-use super::admin::change::{ChangeBody, ChangeReport};
-use super::admin::content::{ChunksBody, ChunksReport, ContentBody};
-use super::admin::duties::{CompactBody, DutyBody, InviteBody, InviteReport};
-use super::admin::health::{RestoreBody, RestoreReport, ScrubBody, SyncBody, SyncReport};
-use super::admin::members::{
-    CopiesBody, LevelBody, LevelReport, MemberBody, MemberRole, RemovalReport, TransferBody,
-};
-use super::admin::placement::{PinBody, PlacementBody};
-use super::admin::recovery;
-use super::admin::tails::{TailBody, TailHead, TailPathBody, TailRestoreBody, TailRestoreReport};
-use super::admin::trash::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestoreBody};
-use super::admin::views::{ViewBody, ViewPage};
-use super::config::file::NodeFile;
-use super::config::load::load;
 use super::cuts::requests::{ShardCuts, WaitBody, WaitReport};
 use super::cuts::runners::{RunBody, RunReport};
-use super::http::ErrorBody;
-use super::metrics::{self, Disk, HostFacts, Sources};
+use super::metrics::{Disk, HostFacts, Sources};
 use super::overview::Overview;
 use super::recent::LogReport;
 use super::sample::sample;
 use super::watch::{DeletionsBody, DeletionsReport};
+use super::*;
 
 /// Returns each field of a type, with the type of its value in JSON.
 fn fields_of<T: Serialize + DeserializeOwned>() -> BTreeSet<String> {
@@ -193,7 +178,7 @@ fn the_page_has_every_parameter_and_field_of_requests() {
         .chain(under("POST /v1/members", members.collect()))
         .chain(under("POST /v1/pin", fields_of::<PinBody>()))
         .chain(under("POST /v1/placement", fields_of::<PlacementBody>()))
-        .chain(under("POST /v1/recover", fields_of::<recovery::RecoveryBody>()))
+        .chain(under("POST /v1/recover", fields_of::<RecoveryBody>()))
         .chain(under("POST /v1/restore", fields_of::<RestoreBody>()))
         .chain(under("POST /v1/scrub", fields_of::<ScrubBody>()))
         .chain(under("POST /v1/sync", fields_of::<SyncBody>()))

@@ -53,15 +53,11 @@ pub(crate) struct Certs {
     /// Make a certificate for an end of `serve` and `pull` with this name. Can be repeated.
     #[arg(long, value_name = "NAME", value_parser = peer_name)]
     peer: Vec<String>,
-    /// Days for which new certificates are valid.
-    /// Also with a unit, as in 2w.
-    #[arg(long, default_value_t = 365)]
-    #[arg(value_parser = Unit::Days.flag(1..=3650_u32))]
+    /// Days for which new certificates are valid. Also with a unit, as in 2w.
+    #[arg(long, default_value_t = 365, value_parser = Unit::Days.flag(1..=3650_u32))]
     days: u32,
-    /// Renew the certificates of the directory that end within this number of days.
-    /// Also with a unit, as in 2w.
-    #[arg(long, value_name = "DAYS", default_value_t = 60)]
-    #[arg(value_parser = Unit::Days.flag(0..=u32::MAX))]
+    /// Renew the certificates of the directory that end within this number of days. Also with a unit, as in 2w.
+    #[arg(long, value_name = "DAYS", default_value_t = 60, value_parser = Unit::Days.flag(0..=u32::MAX))]
     renew_within: u32,
 }
 

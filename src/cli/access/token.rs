@@ -22,10 +22,8 @@ pub(crate) struct Token {
     /// Permit only to read.
     #[arg(long)]
     read_only: bool,
-    /// Days after which the token ends; without this option, it ends with the secret.
-    /// Also with a unit, as in 2w.
-    #[arg(long)]
-    #[arg(value_parser = Unit::Days.flag(0..=u32::MAX))]
+    /// Days after which the token ends; without this option, it ends with the secret. Also with a unit, as in 2w.
+    #[arg(long, value_parser = Unit::Days.flag(0..=u32::MAX))]
     days: Option<u32>,
 }
 
@@ -35,8 +33,7 @@ pub(crate) struct ClusterToken {
     /// File with the cluster's secret.
     #[arg(long, env = "RINGWAY_SECRET_FILE", hide_env_values = true)]
     secret_file: PathBuf,
-    /// Seconds for which the token is valid.
-    /// Also with a unit, as in 10m.
+    /// Seconds for which the token is valid. Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 3600)]
     #[arg(value_parser = Unit::Seconds.flag(1..=2_592_000_u32))]
     valid: u32,

@@ -20,13 +20,6 @@ use crate::cli::process::output::{Output, bytes, count, print};
 use crate::cli::process::progress_bar::bar;
 use crate::daemon::units::Unit;
 
-/// `ringway backup`.
-#[derive(Args, Debug)]
-pub(crate) struct Backup {
-    #[command(subcommand)]
-    command: BackupCommand,
-}
-
 /// Command for the backups in a directory.
 #[derive(Subcommand, Debug)]
 pub(crate) enum BackupCommand {
@@ -69,8 +62,7 @@ pub(crate) struct CreateBackup {
     keep: Option<u32>,
     /// Keep the backups of this number of days, and remove older ones. The newest backup of each shard stays. The
     /// longest interval between two backups does not count. Also with a unit, as in 2w.
-    #[arg(long, value_name = "DAYS")]
-    #[arg(value_parser = Unit::Days.flag(1..=36_500_u32))]
+    #[arg(long, value_name = "DAYS", value_parser = Unit::Days.flag(1..=36_500_u32))]
     keep_days: Option<u32>,
     /// Take the node's own state of a shard that has no leader. It may lack acknowledged changes.
     #[arg(long)]
@@ -100,8 +92,8 @@ pub(crate) struct RestoreBackup {
     config: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: Backup, output: Output, quiet: bool) -> Result<(), Failure> {
-    match args.command {
+pub(crate) fn run(command: BackupCommand, output: Output, quiet: bool) -> Result<(), Failure> {
+    match command {
         BackupCommand::Create(args) => create(&args, output, quiet),
         BackupCommand::List { dir } => list(&dir, output),
         BackupCommand::Check { dir } => check(&dir, output),

@@ -4,4 +4,4 @@ mod command;
 mod source;
 mod target;
 
-pub(super) use command::{Backup, run};
+pub(super) use command::{BackupCommand, run};

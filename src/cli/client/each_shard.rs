@@ -9,8 +9,7 @@ use crate::cli::process::exit::Failure;
 /// Interval between two reports of the progress.
 pub(crate) const LOOK: Duration = Duration::from_secs(1);
 
-/// Calls `request` for every shard at once, and `tell` every second until all have answered. Nothing is told if `quiet` is
-/// set.
+/// Calls `request` for every shard at once. Unless `quiet` is set, calls `tell` every second until all have answered.
 pub(crate) fn each_shard<T: Send>(
     shards: &[u32],
     quiet: bool,

@@ -32,8 +32,7 @@ pub(crate) struct Drain {
     /// Do not wait for files that too few other nodes have, or for a majority of their holders, and list them.
     #[arg(long)]
     accept_loss: bool,
-    /// Seconds to wait until the node leads nothing.
-    /// Also with a unit, as in 10m.
+    /// Seconds to wait until the node leads nothing. Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 30)]
     #[arg(value_parser = Unit::Seconds.flag(1..=3600_u32))]
     within: u32,

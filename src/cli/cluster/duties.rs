@@ -67,18 +67,15 @@ pub(crate) struct Lease {
     shard: Option<u32>,
     /// Silence in milliseconds after which the holder has lost the lease. A new cluster has 1500. Also with a unit, as
     /// in 1.5s.
-    #[arg(long, value_name = "MILLIS")]
-    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
+    #[arg(long, value_name = "MILLIS", value_parser = Unit::Millis.flag(0..=u32::MAX))]
     silence: Option<u32>,
     /// Time in milliseconds for which a node that lost the lease is avoided. A new cluster has 60000. Also with a unit,
     /// as in 1.5s.
-    #[arg(long, value_name = "MILLIS")]
-    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
+    #[arg(long, value_name = "MILLIS", value_parser = Unit::Millis.flag(0..=u32::MAX))]
     cool_down: Option<u32>,
     /// Longest time in milliseconds for which the holder completes its work before it hands the lease over. A new
     /// cluster has 5000. Also with a unit, as in 1.5s.
-    #[arg(long, value_name = "MILLIS")]
-    #[arg(value_parser = Unit::Millis.flag(0..=u32::MAX))]
+    #[arg(long, value_name = "MILLIS", value_parser = Unit::Millis.flag(0..=u32::MAX))]
     hand_over: Option<u32>,
 }
 

@@ -32,8 +32,7 @@ pub(crate) struct Replicas {
     hold: Option<bool>,
     /// Silence of a node in seconds after which its shards get copies elsewhere; 0 means never. A new cluster has 600.
     /// Also with a unit, as in 10m.
-    #[arg(long, value_name = "SECONDS", group = "rule")]
-    #[arg(value_parser = Unit::Seconds.flag(0..=u32::MAX))]
+    #[arg(long, value_name = "SECONDS", group = "rule", value_parser = Unit::Seconds.flag(0..=u32::MAX))]
     replace_after: Option<u32>,
     /// Change nothing, and show which shards would move.
     #[arg(long)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use clap::{Args, Subcommand};
+use clap::Subcommand;
 
 use crate::cli::client::args::WatchedShard;
 use crate::cli::client::endpoint::write_client_within;
@@ -13,13 +13,6 @@ use crate::daemon::watch::{DeletionsAction, DeletionsBody, DeletionsReport};
 
 /// Time to wait for an answer, in addition to the time limit of the request.
 const ANSWER_TIME: Duration = Duration::from_secs(30);
-
-/// `ringway deletions`.
-#[derive(Args, Debug)]
-pub(crate) struct Deletions {
-    #[command(subcommand)]
-    command: DeletionsCommand,
-}
 
 /// Command for the deletions that a watched directory holds back.
 #[derive(Subcommand, Debug)]
@@ -38,8 +31,8 @@ pub(crate) enum DeletionsCommand {
     Discard(WatchedShard),
 }
 
-pub(crate) fn run(args: &Deletions, output: Output) -> Result<(), Failure> {
-    let (of, action, end) = match &args.command {
+pub(crate) fn run(command: &DeletionsCommand, output: Output) -> Result<(), Failure> {
+    let (of, action, end) = match command {
         DeletionsCommand::List(of) => (of, DeletionsAction::List, "held back"),
         DeletionsCommand::Confirm { of, .. } => (of, DeletionsAction::Confirm, "deleted on every node"),
         DeletionsCommand::Discard(of) => (of, DeletionsAction::Discard, "back in the directory"),
@@ -49,7 +42,7 @@ pub(crate) fn run(args: &Deletions, output: Output) -> Result<(), Failure> {
     let post = |action| -> Result<DeletionsReport, Failure> {
         Ok(endpoint.post("/v1/deletions", &DeletionsBody { shard, action, timeout_millis })?)
     };
-    if let DeletionsCommand::Confirm { yes, .. } = args.command {
+    if let DeletionsCommand::Confirm { yes, .. } = *command {
         let held = post(DeletionsAction::List)?.files;
         confirm(
             &format!("Delete {} of shard {shard} on every node?", count(held, "file")),

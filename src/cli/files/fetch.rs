@@ -26,10 +26,8 @@ pub(crate) struct Fetch {
     shard: OfShard,
     /// Path of the segment.
     path: String,
-    /// Number of bytes to leave out at the beginning.
-    /// Also with a unit, as in 10MiB.
-    #[arg(long, value_name = "BYTES", default_value_t = 0)]
-    #[arg(value_parser = Unit::Bytes.flag(0..=u64::MAX))]
+    /// Number of bytes to leave out at the beginning. Also with a unit, as in 10MiB.
+    #[arg(long, value_name = "BYTES", default_value_t = 0, value_parser = Unit::Bytes.flag(0..=u64::MAX))]
     from: u64,
     /// File to write. With `--from`, the rest is appended to it. Without this option, the content goes to standard
     /// output.
@@ -38,13 +36,12 @@ pub(crate) struct Fetch {
 }
 
 pub(crate) fn run(args: &Fetch) -> Result<(), Failure> {
-    let failed = |error: io::Error| Failure::new(Exit::Failed, error.to_string());
     match &args.to {
         None => fetch(args, &mut io::stdout().lock()),
         Some(path) => {
             let mut target = Target { path, appends: args.from > 0, file: None };
             fetch(args, &mut target)?;
-            target.file().and_then(|file| file.sync_all()).map_err(failed)
+            target.file().and_then(|file| file.sync_all()).map_err(Failure::failed)
         }
     }
 }
@@ -93,10 +90,10 @@ fn fetch(args: &Fetch, out: &mut impl Write) -> Result<(), Failure> {
     for chunk in first..chunks.count() {
         let content = chunk_of(&endpoint, &chunks, (shard, chunk))?;
         let written = out.write_all(&content[skipped..]);
-        written.map_err(|error| Failure::new(Exit::Failed, error.to_string()))?;
+        written.map_err(Failure::failed)?;
         skipped = 0;
     }
-    out.flush().map_err(|error| Failure::new(Exit::Failed, error.to_string()))
+    out.flush().map_err(Failure::failed)
 }
 
 fn read(report: &ChunksReport) -> Option<SegmentChunks> {

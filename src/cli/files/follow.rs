@@ -125,7 +125,7 @@ impl Copy {
         self.keep(place)?;
         if let Some(file) = &mut self.file {
             let cut = file.set_len(place.offset).and_then(|()| file.seek(SeekFrom::End(0)));
-            cut.map_err(|error| Failure::failed(error.to_string()))?;
+            cut.map_err(Failure::failed)?;
         }
         Ok(())
     }
@@ -138,7 +138,7 @@ impl Copy {
             Some(file) => file.write_all(bytes).and_then(|()| file.sync_data()),
             None => io::stdout().lock().write_all(bytes).and_then(|()| io::stdout().flush()),
         };
-        written.map_err(|error| Failure::failed(error.to_string()))?;
+        written.map_err(Failure::failed)?;
         self.keep(place)
     }
 
@@ -168,7 +168,7 @@ fn load(path: &Path) -> Result<TailPlace, Failure> {
 }
 
 fn failed(error: &io::Error, path: &Path) -> Failure {
-    Failure::failed(error.to_string()).at(path.display())
+    Failure::failed(error).at(path.display())
 }
 
 /// Writes the growing files of a shard on a node, and what replicas and readers lack.

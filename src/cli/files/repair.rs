@@ -26,8 +26,7 @@ pub(crate) struct Scrub {
     /// Shard to read. Without it, all shards of the node; with paths, shard 0.
     #[arg(long)]
     shard: Option<u32>,
-    /// Seconds to wait. The scrub goes on after that.
-    /// Also with a unit, as in 10m.
+    /// Seconds to wait. The scrub goes on after that. Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 86_400)]
     #[arg(value_parser = Unit::Seconds.flag(1..=2_592_000_u32))]
     within: u32,

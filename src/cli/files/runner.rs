@@ -39,8 +39,7 @@ const SILENCE: Duration = Duration::from_secs(2);
 pub(crate) struct Run {
     #[command(flatten)]
     of: WatchedShard,
-    /// Seconds between SIGTERM and SIGKILL when the engine has to stop.
-    /// Also with a unit, as in 10m.
+    /// Seconds between SIGTERM and SIGKILL when the engine has to stop. Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 10)]
     #[arg(value_parser = Unit::Seconds.flag(0..=3600_u32))]
     stop_timeout: u32,

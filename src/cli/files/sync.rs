@@ -29,8 +29,7 @@ pub(crate) struct Sync {
     /// Another member to wait for.
     #[arg(long, value_name = "NODE")]
     to: Option<u64>,
-    /// Seconds for each attempt.
-    /// Also with a unit, as in 10m.
+    /// Seconds for each attempt. Also with a unit, as in 10m.
     #[arg(long, value_name = "SECONDS", default_value_t = 60)]
     #[arg(value_parser = Unit::Seconds.flag(1..=86_400_u32))]
     within: u32,

@@ -24,14 +24,6 @@ use crate::daemon::{TrashContentBody, TrashEmptyBody, TrashListBody, TrashRestor
 /// Time to wait for a node that restores or empties. It answers when it has done all.
 const WORK_TIMEOUT: Duration = Duration::from_secs(24 * 3600);
 
-/// `ringway trash`.
-#[derive(Args, Debug)]
-pub(crate) struct Trash {
-    /// Command to run.
-    #[command(subcommand)]
-    command: TrashCommand,
-}
-
 /// Commands about the trash.
 #[derive(Subcommand, Debug)]
 pub(crate) enum TrashCommand {
@@ -126,8 +118,8 @@ struct Remote {
     endpoint: Endpoint,
 }
 
-pub(crate) fn run(args: Trash, output: Output) -> Result<(), Failure> {
-    match args.command {
+pub(crate) fn run(command: TrashCommand, output: Output) -> Result<(), Failure> {
+    match command {
         TrashCommand::List(args) => list(&args, output),
         TrashCommand::Restore(args) => restore(&args, output),
         TrashCommand::Empty(args) => empty(&args, output),

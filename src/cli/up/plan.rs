@@ -1,7 +1,6 @@
 //! Layout of a cluster's root. The first start creates the secret, the ports and one configuration file per node. Later
 //! starts read them.
 
-use std::collections::BTreeMap;
 use std::fs::DirBuilder;
 use std::net::{SocketAddr, TcpListener};
 use std::os::unix::fs::DirBuilderExt;
@@ -171,34 +170,15 @@ fn make(args: &Up, live: Option<&Live>, root: &Path, stop: &AtomicBool) -> Resul
         let mut file = NodeFile {
             cluster: ClusterId(id).to_string(),
             node: u64::from(node),
-            root_must_exist: false,
             root: PathBuf::from("."),
             listen: listen[usize::from(node) - 1].to_string(),
             admin: Some(admin[usize::from(node) - 1]),
-            admin_beyond_loopback: false,
-            admin_names: Vec::new(),
-            register: BTreeMap::new(),
-            admin_tls: false,
-            admin_read_token: false,
-            tls: None,
-            authority_file: None,
-            certificate_file: None,
-            key_file: None,
-            log: None,
-            connections: daemon::Connections::default(),
-            health: daemon::HealthPart::default(),
-            trash: daemon::TrashPart::default(),
             secret_file: PathBuf::from("../secret"),
-            previous_secret_file: None,
             shards,
             copies: args.copies,
             members: members.clone().collect(),
-            segments: BTreeMap::new(),
-            owner: BTreeMap::new(),
             cores: daemon::Cores { slab_buffers: Some(SLAB_BUFFERS), ..daemon::Cores::default() },
-            raft: daemon::Raft::default(),
-            transfer: daemon::Transfer::default(),
-            digest: daemon::DigestPart::default(),
+            ..NodeFile::default()
         };
         if let Some(live) = live.filter(|_| node == 1) {
             live.configure(&mut file);

@@ -62,29 +62,29 @@ pub(crate) struct ChangeReport {
     pub(crate) absent: Vec<String>,
 }
 
-pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport, Refusal> {
+pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport, Refusal> {
     // `find .` and shell completion write paths with this prefix.
-    let paths: Vec<&str> = asked.paths.iter().map(|path| path.trim_start_matches("./")).collect();
-    if !asked.facts.is_empty() && asked.facts.len() != paths.len() {
+    let paths: Vec<&str> = args.paths.iter().map(|path| path.trim_start_matches("./")).collect();
+    if !args.facts.is_empty() && args.facts.len() != paths.len() {
         return Err((400, "facts must have one element for each path".to_owned()));
     }
-    let facts = asked.facts.iter().cloned().chain(std::iter::repeat_with(FileFacts::default));
-    let make = |(path, facts): (&&str, FileFacts)| match asked.kind.as_str() {
+    let facts = args.facts.iter().cloned().chain(std::iter::repeat_with(FileFacts::default));
+    let make = |(path, facts): (&&str, FileFacts)| match args.kind.as_str() {
         "register" => facts.file(path).map(Change::Register),
         "update" => facts.file(path).map(Change::Update),
-        "delete" => Ok(Change::delete(*path, &asked.reason)),
+        "delete" => Ok(Change::delete(*path, &args.reason)),
         other => Err((400, format!("{other:?} is no kind of change"))),
     };
     let mut changes = paths.iter().zip(facts).map(make).collect::<Result<Vec<_>, _>>()?;
-    let durability = match asked.durability.as_str() {
+    let durability = match args.durability.as_str() {
         "committed" => Durability::Committed,
         "quorum" => Durability::LandedQuorum,
         "all" => Durability::Landed(u32::MAX),
         other => return Err((400, format!("{other:?} is no durability"))),
     };
-    let options = ChangeOptions { durability, timeout: Nanos::from_millis(asked.timeout_millis) };
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
-    if watch::is_watched(asked.shard) {
+    let options = ChangeOptions { durability, timeout: Nanos::from_millis(args.timeout_millis) };
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    if watch::is_watched(args.shard) {
         changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
     }
     let refused = |error: ChangeError| {
@@ -99,13 +99,13 @@ pub(super) fn change(engine: &Engine, asked: &ChangeBody) -> Result<ChangeReport
         (if is_later { 503 } else { 409 }, why)
     };
     let mut absent = Vec::new();
-    if asked.kind == "delete" {
+    if args.kind == "delete" {
         let names = paths.iter().map(|path| (*path).to_owned()).collect();
         let there = shard.are_registered(names, options.timeout).wait().map_err(refused)?;
         absent
             .extend(paths.iter().zip(there).filter(|(_, there)| !there).map(|(path, _)| (*path).to_owned()));
     }
-    if asked.strict && !absent.is_empty() {
+    if args.strict && !absent.is_empty() {
         return Err((
             409,
             format!("nothing was deleted, as these are not registered: {}", absent.join(", ")),

@@ -45,16 +45,16 @@ pub(crate) struct ContentBody {
     pub(crate) view: Option<String>,
 }
 
-pub(super) fn chunks(engine: &Engine, asked: &ChunksBody) -> Result<ChunksReport, Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+pub(super) fn chunks(engine: &Engine, args: &ChunksBody) -> Result<ChunksReport, Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
     let is_it =
-        |problem: &Problem| problem.shard == Some(asked.shard) && problem.path.as_ref() == Some(&asked.path);
+        |problem: &Problem| problem.shard == Some(args.shard) && problem.path.as_ref() == Some(&args.path);
     if let Some(lost) = engine.problems().iter().find(|one| one.kind == ProblemKind::FileLost && is_it(one)) {
         return Err((503, lost.to_string()));
     }
     // A segment that is damaged or on its way is fetched first.
     let segment =
-        shard.open_within(asked.path.as_str(), BRING_TIME).wait().map_err(|error| refused(&error))?;
+        shard.open_within(args.path.as_str(), BRING_TIME).wait().map_err(|error| refused(&error))?;
     let chunks = shard.chunks(segment.id).wait().map_err(|error| refused(&error))?;
     Ok(ChunksReport {
         segment: chunks.id().to_string(),
@@ -64,16 +64,16 @@ pub(super) fn chunks(engine: &Engine, asked: &ChunksBody) -> Result<ChunksReport
     })
 }
 
-pub(super) fn content(engine: &Engine, views: &Views, asked: &ContentBody) -> Result<Vec<u8>, Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+pub(super) fn content(engine: &Engine, views: &Views, args: &ContentBody) -> Result<Vec<u8>, Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
     let bad = |why: &str| (400, why.to_owned());
-    let id: SegmentId = asked.segment.parse().map_err(|_| bad("segment must be the id of a segment"))?;
-    let opened = match &asked.view {
+    let id: SegmentId = args.segment.parse().map_err(|_| bad("segment must be the id of a segment"))?;
+    let opened = match &args.view {
         Some(view) => block_on(views.get(view)?.open(id)),
         None => block_on(shard.open_segment(SegmentRef::Id(id))),
     };
     let segment = opened.map_err(|error| refused(&error))?;
-    let offset = u64::from(asked.chunk) * SegmentChunks::CHUNK_BYTES as u64;
+    let offset = u64::from(args.chunk) * SegmentChunks::CHUNK_BYTES as u64;
     let left = segment.bytes.checked_sub(offset).filter(|left| *left > 0);
     let left = left.ok_or_else(|| bad("the segment has fewer chunks"))?;
     let mut content = vec![0; usize::try_from(left).unwrap_or(usize::MAX).min(SegmentChunks::CHUNK_BYTES)];

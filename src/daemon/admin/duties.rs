@@ -93,12 +93,12 @@ pub(super) fn cluster(engine: &Engine) -> Result<ClusterReport, Refusal> {
     engine.cluster().wait().map_err(|error| (503, error.to_string()))
 }
 
-pub(super) fn change(engine: &Engine, asked: DutyBody) -> Result<(), Refusal> {
+pub(super) fn change(engine: &Engine, args: DutyBody) -> Result<(), Refusal> {
     let refused = |error: DutyError| {
         let is_later = error.is_retryable() || error == DutyError::Stopped;
         (if is_later { 503 } else { 409 }, error.to_string())
     };
-    match asked {
+    match args {
         DutyBody::Plan { node, duty, priority, drained, zone, timeout_millis } => {
             let duty = duty.map(|text| Duty::parse(&text).ok_or((400, format!("{text:?} is no duty"))));
             let changes = [
@@ -156,12 +156,12 @@ fn kind(lease: &str) -> Result<LeaseKind, Refusal> {
     LeaseKind::parse(lease).ok_or((400, format!("{lease:?} is no lease")))
 }
 
-pub(super) fn compact(engine: &Engine, asked: CompactBody) -> Result<ChangeReport, Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
-    let outputs = asked.outputs.into_iter().map(NewSegment::at).collect();
-    let timeout = Nanos::from_millis(asked.timeout_millis);
+pub(super) fn compact(engine: &Engine, args: CompactBody) -> Result<ChangeReport, Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let outputs = args.outputs.into_iter().map(NewSegment::at).collect();
+    let timeout = Nanos::from_millis(args.timeout_millis);
     let options = ChangeOptions { timeout, ..ChangeOptions::default() };
-    let done = shard.compact(&asked.job, outputs, asked.sources, options).wait();
+    let done = shard.compact(&args.job, outputs, args.sources, options).wait();
     let done = done.map_err(|error| {
         let is_later = error.is_retryable() || error == ChangeError::Stopped;
         (if is_later { 503 } else { 409 }, error.to_string())

@@ -83,10 +83,10 @@ pub(super) fn read(engine: &Engine, views: &Views, target: &str, body: String) -
 
 /// Restores a growing file. If other nodes hold the shard, one of them tells whether it is restored already.
 pub(super) fn restore_tail(engine: &Engine, views: &Views, body: String) -> Result<Answer, Refusal> {
-    let asked: tails::TailRestoreBody = parse(&body)?;
-    match placement::elsewhere(engine, ShardId(asked.shard)) {
+    let args: tails::TailRestoreBody = parse(&body)?;
+    match placement::elsewhere(engine, ShardId(args.shard)) {
         Some(_) => read(engine, views, "/v1/tail-restore", body),
-        None => Ok(Answer::json(200, json(tails::restore(engine, &asked, true)?))),
+        None => Ok(Answer::json(200, json(tails::restore(engine, &args, true)?))),
     }
 }
 
@@ -218,8 +218,8 @@ pub(crate) fn serve(engine: Engine) -> io::Result<()> {
 }
 
 fn answer(engine: &Engine, views: &Views, request: EngineRequest) {
-    let asked: Result<PassedOn, _> = serde_json::from_slice(&request.bytes);
-    let answer = match asked {
+    let args: Result<PassedOn, _> = serde_json::from_slice(&request.bytes);
+    let answer = match args {
         Ok(PassedOn { target, body }) => read_here(engine, views, &target, &body),
         Err(error) => Err((400, error.to_string())),
     };

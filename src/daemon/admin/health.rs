@@ -69,28 +69,28 @@ pub(super) fn segments(
     Ok(SegmentRows { segments: rows.collect(), next, growing })
 }
 
-pub(super) fn scrub(engine: &Engine, asked: ScrubBody) -> Result<ScrubReport, Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
-    let timeout = Nanos::from_millis(asked.timeout_millis);
-    let done = match asked.paths.is_empty() {
+pub(super) fn scrub(engine: &Engine, args: ScrubBody) -> Result<ScrubReport, Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let timeout = Nanos::from_millis(args.timeout_millis);
+    let done = match args.paths.is_empty() {
         true => shard.scrub(timeout),
-        false => shard.scrub_paths(asked.paths, timeout),
+        false => shard.scrub_paths(args.paths, timeout),
     };
     done.wait().map_err(refused)
 }
 
-pub(super) fn restore(engine: &Engine, asked: RestoreBody) -> Result<RestoreReport, Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
-    let restored = shard.restore_file(asked.path).wait().map_err(refused)?;
+pub(super) fn restore(engine: &Engine, args: RestoreBody) -> Result<RestoreReport, Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let restored = shard.restore_file(args.path).wait().map_err(refused)?;
     Ok(RestoreReport { restored })
 }
 
 /// Returns the health of all shards on the node.
 pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
-    let asked: Vec<_> = (0..engine.config().shards)
+    let args: Vec<_> = (0..engine.config().shards)
         .filter_map(|shard| engine.shard(ShardId(shard)).ok().map(|shard| shard.health().or_elsewhere()))
         .collect();
-    let answered = asked.into_iter().filter_map(|health| match block_on(health) {
+    let answered = args.into_iter().filter_map(|health| match block_on(health) {
         Err(ShardError::Elsewhere(_)) => None,
         health => Some(health.map_err(|error| (503, error.to_string()))),
     });
@@ -133,10 +133,10 @@ pub(crate) struct SyncReport {
 }
 
 pub(super) fn sync(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let asked: SyncBody = parse(body)?;
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
-    let timeout = Nanos::from_millis(asked.timeout_millis);
-    let report = match asked.to {
+    let args: SyncBody = parse(body)?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let timeout = Nanos::from_millis(args.timeout_millis);
+    let report = match args.to {
         Some(node) => {
             let due = shard.sync_member(NodeId(node), timeout).wait().map_err(|error| {
                 let is_unknown = matches!(error, SyncError::NotAMember { .. });

@@ -23,8 +23,8 @@ pub(crate) struct RemovalReport {
 }
 
 pub(super) fn wait_for_copies(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let asked: CopiesBody = parse(body)?;
-    answer(engine.wait_for_copies(Nanos::from_millis(asked.timeout_millis)).wait())
+    let args: CopiesBody = parse(body)?;
+    answer(engine.wait_for_copies(Nanos::from_millis(args.timeout_millis)).wait())
 }
 
 pub(super) fn remove(
@@ -114,11 +114,11 @@ pub(super) fn change_members(engine: &Engine, body: &str) -> Result<String, Refu
         MemberRole::NonVoter => engine::MemberRole::NonVoter,
     };
     let done = match parse(body)? {
-        MemberBody::Add { node, address, role: asked, timeout_millis } => {
-            engine.add_member(NodeId(node), address, role(asked), Nanos::from_millis(timeout_millis))
+        MemberBody::Add { node, address, role: given, timeout_millis } => {
+            engine.add_member(NodeId(node), address, role(given), Nanos::from_millis(timeout_millis))
         }
-        MemberBody::Role { node, role: asked, timeout_millis } => {
-            engine.set_member_role(NodeId(node), role(asked), Nanos::from_millis(timeout_millis))
+        MemberBody::Role { node, role: given, timeout_millis } => {
+            engine.set_member_role(NodeId(node), role(given), Nanos::from_millis(timeout_millis))
         }
         MemberBody::Remove { node, timeout_millis, accept_loss, expect_answer, wait_millis } => {
             let mut options = RemovalOptions::default();
@@ -131,8 +131,8 @@ pub(super) fn change_members(engine: &Engine, body: &str) -> Result<String, Refu
 }
 
 pub(super) fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let asked: LevelBody = parse(body)?;
-    let raised = engine.raise_level(Nanos::from_millis(asked.timeout_millis)).wait();
+    let args: LevelBody = parse(body)?;
+    let raised = engine.raise_level(Nanos::from_millis(args.timeout_millis)).wait();
     raised.map(|level| json(LevelReport { level })).map_err(|error| {
         let is_later = error.is_retryable() || error == LevelError::Stopped;
         (if is_later { 503 } else { 409 }, error.to_string())
@@ -140,7 +140,7 @@ pub(super) fn raise_level(engine: &Engine, body: &str) -> Result<String, Refusal
 }
 
 pub(super) fn transfer_leader(engine: &Engine, body: &str) -> Result<String, Refusal> {
-    let asked: TransferBody = parse(body)?;
-    let done = engine.transfer_leader(GroupId(asked.group), NodeId(asked.to)).wait();
+    let args: TransferBody = parse(body)?;
+    let done = engine.transfer_leader(GroupId(args.group), NodeId(args.to)).wait();
     done.map(|()| json(Empty {})).map_err(|error| (409, error.to_string()))
 }

@@ -59,23 +59,23 @@ pub(super) fn show(engine: &Engine) -> Result<PlacementReport, Refusal> {
 }
 
 pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
-    let asked: PlacementBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let args: PlacementBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
     let mut change = PlacementChange::default();
-    (change.copies, change.moves, change.held) = (asked.copies, asked.moves, asked.held);
-    change.replace_after_seconds = asked.replace_after_seconds;
-    if asked.dry_run {
+    (change.copies, change.moves, change.held) = (args.copies, args.moves, args.held);
+    change.replace_after_seconds = args.replace_after_seconds;
+    if args.dry_run {
         return engine.try_placement(change).wait().map_err(|error| (503, error.to_string()));
     }
-    let done = engine.set_placement(change, Nanos::from_millis(asked.timeout_millis)).wait();
+    let done = engine.set_placement(change, Nanos::from_millis(args.timeout_millis)).wait();
     done.map_err(refusal)?;
     show(engine)
 }
 
 pub(super) fn pin(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
-    let asked: PinBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let args: PinBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
     let (shard, node, timeout) =
-        (ShardId(asked.shard), NodeId(asked.node), Nanos::from_millis(asked.timeout_millis));
-    let done = match asked.pinned {
+        (ShardId(args.shard), NodeId(args.node), Nanos::from_millis(args.timeout_millis));
+    let done = match args.pinned {
         true => engine.pin_shard(shard, node, timeout),
         false => engine.unpin_shard(shard, node, timeout),
     };

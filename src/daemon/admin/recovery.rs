@@ -18,10 +18,10 @@ pub(crate) struct RecoveryBody {
 }
 
 pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refusal> {
-    let asked: RecoveryBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let args: RecoveryBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
     let mut options = ShardRecoveryOptions::default();
-    (options.confirmed, options.accept_loss) = (asked.confirmed, asked.accept_loss);
-    let done = engine.recover_shard(ShardId(asked.shard), options, Nanos::from_millis(asked.timeout_millis));
+    (options.confirmed, options.accept_loss) = (args.confirmed, args.accept_loss);
+    let done = engine.recover_shard(ShardId(args.shard), options, Nanos::from_millis(args.timeout_millis));
     done.wait().map_err(|error| {
         let code = match &error {
             ShardRecoveryError::NoSuchShard(_) => 404,

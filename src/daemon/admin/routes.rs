@@ -147,8 +147,8 @@ fn route(
             let body = access.permitted(request)?;
             let done = match path {
                 "/v1/sync" => sync(engine, &body),
-                "/v1/scrub" => parse(&body).and_then(|asked| health::scrub(engine, asked)).map(json),
-                _ => parse(&body).and_then(|asked| health::restore(engine, asked)).map(json),
+                "/v1/scrub" => parse(&body).and_then(|args| health::scrub(engine, args)).map(json),
+                _ => parse(&body).and_then(|args| health::restore(engine, args)).map(json),
             };
             done.map_err(|refused| elsewhere::named(engine, &body, refused))
         }
@@ -175,8 +175,8 @@ fn typed(content_type: &'static str, text: String) -> Answer {
     Answer { content_type, ..Answer::json(200, text) }
 }
 
-fn deletions(engine: &Engine, asked: &watch::DeletionsBody) -> Result<String, Refusal> {
-    cuts::deletions(asked).unwrap_or_else(|| watch::answer(engine, asked)).map(json)
+fn deletions(engine: &Engine, args: &watch::DeletionsBody) -> Result<String, Refusal> {
+    cuts::deletions(args).unwrap_or_else(|| watch::answer(engine, args)).map(json)
 }
 
 fn give_tail_up(engine: &Engine, route: &str, body: &str) -> Result<String, Refusal> {

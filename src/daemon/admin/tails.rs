@@ -68,13 +68,13 @@ pub(crate) struct TailRestoreReport {
 /// Makes a file of the shard's directory a growing file. Without `may_open`, only compares the growing file with it.
 pub(super) fn restore(
     engine: &Engine,
-    asked: &TailRestoreBody,
+    args: &TailRestoreBody,
     may_open: bool,
 ) -> Result<TailRestoreReport, Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (409, error.to_string()))?;
-    let root = asked.root.parse().map_err(|_| (400, "root must be a digest".to_owned()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (409, error.to_string()))?;
+    let root = args.root.parse().map_err(|_| (400, "root must be a digest".to_owned()))?;
     let work = if may_open { Shard::reopen_restored } else { Shard::has_restored };
-    match work(&shard, &asked.path, asked.bytes, root) {
+    match work(&shard, &args.path, args.bytes, root) {
         Ok(restored) => Ok(TailRestoreReport { restored }),
         Err(NodeError::Refused(why)) => Err((409, why)),
         Err(error) => Err((503, error.to_string())),
@@ -82,21 +82,21 @@ pub(super) fn restore(
 }
 
 /// Lets the voters of a shard change without a growing file.
-pub(super) fn accept_loss(engine: &Engine, asked: &TailPathBody) -> Result<(), Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
-    match shard.accept_tail_loss(&asked.path).wait() {
+pub(super) fn accept_loss(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    match shard.accept_tail_loss(&args.path).wait() {
         Ok(true) => Ok(()),
-        Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", asked.path))),
+        Ok(false) => Err((404, format!("no member that answers has the growing file {:?}", args.path))),
         Err(error) => Err((503, error.to_string())),
     }
 }
 
 /// Removes a growing file on every node.
-pub(super) fn remove(engine: &Engine, asked: &TailPathBody) -> Result<(), Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
-    match shard.discard_tail(&asked.path, REMOVE_TIME).wait() {
+pub(super) fn remove(engine: &Engine, args: &TailPathBody) -> Result<(), Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    match shard.discard_tail(&args.path, REMOVE_TIME).wait() {
         Ok(true) => Ok(()),
-        Ok(false) => Err((404, format!("shard {} has no growing file {:?}", asked.shard, asked.path))),
+        Ok(false) => Err((404, format!("shard {} has no growing file {:?}", args.shard, args.path))),
         Err(error @ TailError::Path { .. }) => Err((400, error.to_string())),
         Err(error @ (TailError::NoQuorum { .. } | TailError::Stopped | TailError::Busy)) => {
             Err((503, error.to_string()))
@@ -106,12 +106,12 @@ pub(super) fn remove(engine: &Engine, asked: &TailPathBody) -> Result<(), Refusa
 }
 
 /// Returns the next bytes of a growing file with their head.
-pub(super) fn follow(engine: &Engine, asked: TailBody) -> Result<(TailHead, Vec<u8>), Refusal> {
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
-    let place = asked.place.as_deref().map_or(Ok(TailPlace::default()), str::parse);
+pub(super) fn follow(engine: &Engine, args: TailBody) -> Result<(TailHead, Vec<u8>), Refusal> {
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
+    let place = args.place.as_deref().map_or(Ok(TailPlace::default()), str::parse);
     let place = place.map_err(|error| (400, error.to_string()))?;
-    let mut follower = shard.follow_tail(asked.path).from(place).named(asked.reader.unwrap_or_default());
-    let wait = Nanos::from_millis(asked.wait_millis.min(WAIT_MILLIS_MAX));
+    let mut follower = shard.follow_tail(args.path).from(place).named(args.reader.unwrap_or_default());
+    let wait = Nanos::from_millis(args.wait_millis.min(WAIT_MILLIS_MAX));
     match block_on(follower.next(wait)) {
         Ok(TailBytes { bytes, place, is_end, lag_bytes, lag_millis, .. }) => {
             let place = place.to_string();

@@ -131,16 +131,16 @@ impl Views {
     }
 
     /// Opens a view or continues one, and returns a page of it.
-    pub(super) fn page(&self, engine: &Engine, asked: ViewBody) -> Result<ViewPage, Refusal> {
-        let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    pub(super) fn page(&self, engine: &Engine, args: ViewBody) -> Result<ViewPage, Refusal> {
+        let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
         let failed = |error: ViewError| (503, error.to_string());
-        let (name, view, growing, growing_ends) = match asked.view {
+        let (name, view, growing, growing_ends) = match args.view {
             Some(name) => (name.clone(), self.get(&name)?, None, Vec::new()),
             None => {
                 if is_copying(engine, shard.id()) {
                     return Err((409, "this node is still getting its copy of the shard".to_owned()));
                 }
-                let (view, ends) = shard.view_for_backup(asked.stale).map_err(|error| {
+                let (view, ends) = shard.view_for_backup(args.stale).map_err(|error| {
                     // The node has waited already, so a client gains nothing by asking again at once.
                     let has_waited = matches!(error, ViewError::NoLeader | ViewError::NotReadable { .. });
                     (if has_waited { 409 } else { 503 }, error.to_string())
@@ -149,11 +149,11 @@ impl Views {
                 (self.hold(view.clone(), engine.config().shards)?, view, Some(growing), ends)
             }
         };
-        if asked.last {
+        if args.last {
             self.held.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
         }
         let found =
-            view.find(SegmentFilter::All, asked.after.map(FindCursor::after_path)).wait().map_err(failed)?;
+            view.find(SegmentFilter::All, args.after.map(FindCursor::after_path)).wait().map_err(failed)?;
         let next = found.next.and_then(|_| found.segments.last().map(|last| last.path.clone()));
         let rows = found.segments.into_iter().map(|segment| ViewRow {
             segment: segment.id.to_string(),

@@ -13,7 +13,7 @@ use crate::daemon::host::NotBuilt;
 use crate::daemon::units;
 
 /// Content of the file. Unknown keys are refused, because a misspelt key would otherwise be ignored silently.
-#[derive(Deserialize, Serialize, Debug)]
+#[derive(Deserialize, Serialize, Debug, Default)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NodeFile {
     /// Id of the cluster: 32 hexadecimal digits, equal on all nodes.

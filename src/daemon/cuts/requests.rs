@@ -82,18 +82,18 @@ pub(crate) fn with_readiness(mut status: NodeStatus) -> NodeStatus {
 }
 
 /// Waits until a majority has everything that the directory has now.
-pub(crate) fn wait(asked: &WaitBody) -> Result<WaitReport, Refusal> {
-    let reply = with_section(asked.shard)?.control.ask(CutRequest::Wait);
-    let cut = answer_within(reply, Duration::from_millis(asked.timeout_millis))?;
+pub(crate) fn wait(args: &WaitBody) -> Result<WaitReport, Refusal> {
+    let reply = with_section(args.shard)?.control.ask(CutRequest::Wait);
+    let cut = answer_within(reply, Duration::from_millis(args.timeout_millis))?;
     Ok(WaitReport { cut: cut.map(|cut| cut.number) })
 }
 
 /// Answers a request about held deletions. Returns `None` if the shard has no section with markers.
-pub(crate) fn deletions(asked: &DeletionsBody) -> Option<Result<DeletionsReport, Refusal>> {
-    let control = with_section(asked.shard).ok()?.control;
+pub(crate) fn deletions(args: &DeletionsBody) -> Option<Result<DeletionsReport, Refusal>> {
+    let control = with_section(args.shard).ok()?.control;
     let held = control.status().held;
-    let send = |request| answer_within(control.ask(request), Duration::from_millis(asked.timeout_millis));
-    let done = match asked.action {
+    let send = |request| answer_within(control.ask(request), Duration::from_millis(args.timeout_millis));
+    let done = match args.action {
         DeletionsAction::List => Ok(None),
         DeletionsAction::Confirm => send(CutRequest::Confirm),
         DeletionsAction::Discard => send(CutRequest::Discard),

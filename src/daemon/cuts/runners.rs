@@ -83,17 +83,17 @@ pub(crate) fn admit() {
 }
 
 /// Connects to a runner, and answers its questions until it goes.
-pub(crate) fn connect(engine: &Engine, asked: &RunBody) -> Result<RunReport, Refusal> {
+pub(crate) fn connect(engine: &Engine, args: &RunBody) -> Result<RunReport, Refusal> {
     let later = |why: &dyn std::fmt::Display| (503, why.to_string());
     // The keepers go after `finish`, so their absence says nothing then.
-    let directory = with_section(asked.shard);
+    let directory = with_section(args.shard);
     runners().as_ref().ok_or_else(|| later(&"the node is stopping"))?;
     let directory = directory?;
-    let shard = engine.shard(ShardId(asked.shard)).map_err(|error| (404, error.to_string()))?;
+    let shard = engine.shard(ShardId(args.shard)).map_err(|error| (404, error.to_string()))?;
     let text = shard.directory().to_str().ok_or((409, "the directory's path is not UTF-8".to_owned()))?;
     let report = RunReport { directory: text.into() };
     let mut stream =
-        asked.address().and_then(|address| UnixStream::connect_addr(&address)).map_err(|error| {
+        args.address().and_then(|address| UnixStream::connect_addr(&address)).map_err(|error| {
             let elsewhere =
                 "the node is on another host or in another network namespace; run the command beside it";
             if error.kind() == io::ErrorKind::ConnectionRefused {
@@ -102,14 +102,14 @@ pub(crate) fn connect(engine: &Engine, asked: &RunBody) -> Result<RunReport, Ref
                 later(&error)
             }
         })?;
-    stream.write_all(&asked.key.to_le_bytes()).map_err(|error| later(&error))?;
+    stream.write_all(&args.key.to_le_bytes()).map_err(|error| later(&error))?;
     let (stream, mut runners) = (Arc::new(stream), runners());
     let runners = runners.as_mut().ok_or_else(|| later(&"the node is stopping"))?;
     runners.retain(|(stream, _)| stream.strong_count() > 0);
     if runners.len() >= RUNNERS_MAX {
         return Err(later(&format!("the node has {RUNNERS_MAX} runners already")));
     }
-    runners.push((Arc::downgrade(&stream), Duration::from_millis(asked.stop_millis)));
+    runners.push((Arc::downgrade(&stream), Duration::from_millis(args.stop_millis)));
     let work = move || {
         if let Err(error) = serve(&stream, &directory, &shard) {
             tracing::debug!(%error, "a runner has gone");

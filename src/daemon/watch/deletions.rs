@@ -140,12 +140,12 @@ pub(crate) fn is_watched(shard: u32) -> bool {
 }
 
 /// Answers a request about held deletions.
-pub(crate) fn answer(engine: &Engine, asked: &DeletionsBody) -> Result<DeletionsReport, Refusal> {
-    let (shard, within) = (asked.shard, Duration::from_millis(asked.timeout_millis));
+pub(crate) fn answer(engine: &Engine, args: &DeletionsBody) -> Result<DeletionsReport, Refusal> {
+    let (shard, within) = (args.shard, Duration::from_millis(args.timeout_millis));
     let directory = Directory::of(shard).ok_or_else(|| {
         (404, format!("this node has no section [register.{shard}]; ask the node that watches the directory"))
     })?;
-    let paths = match asked.action {
+    let paths = match args.action {
         DeletionsAction::List => directory.hold().files.keys().cloned().collect(),
         DeletionsAction::Confirm => directory.confirm(within)?,
         DeletionsAction::Discard => {
