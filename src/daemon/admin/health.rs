@@ -87,10 +87,10 @@ pub(super) fn restore(engine: &Engine, args: RestoreBody) -> Result<RestoreRepor
 
 /// Returns the health of all shards on the node.
 pub(super) fn all(engine: &Engine) -> Result<Vec<ShardHealth>, Refusal> {
-    let args: Vec<_> = (0..engine.config().shards)
+    let replies: Vec<_> = (0..engine.config().shards)
         .filter_map(|shard| engine.shard(ShardId(shard)).ok().map(|shard| shard.health().or_elsewhere()))
         .collect();
-    let answered = args.into_iter().filter_map(|health| match block_on(health) {
+    let answered = replies.into_iter().filter_map(|health| match block_on(health) {
         Err(ShardError::Elsewhere(_)) => None,
         health => Some(health.map_err(|error| (503, error.to_string()))),
     });

@@ -6,7 +6,7 @@ use ringway::engine::{
 use ringway::ids::{Nanos, NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, parse};
 
 /// Request to change the rules of placement. Values that are missing stay as they are.
 #[derive(Serialize, Deserialize, Debug)]
@@ -59,7 +59,7 @@ pub(super) fn show(engine: &Engine) -> Result<PlacementReport, Refusal> {
 }
 
 pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
-    let args: PlacementBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let args: PlacementBody = parse(body)?;
     let mut change = PlacementChange::default();
     (change.copies, change.moves, change.held) = (args.copies, args.moves, args.held);
     change.replace_after_seconds = args.replace_after_seconds;
@@ -72,7 +72,7 @@ pub(super) fn change(engine: &Engine, body: &str) -> Result<PlacementReport, Ref
 }
 
 pub(super) fn pin(engine: &Engine, body: &str) -> Result<PlacementReport, Refusal> {
-    let args: PinBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let args: PinBody = parse(body)?;
     let (shard, node, timeout) =
         (ShardId(args.shard), NodeId(args.node), Nanos::from_millis(args.timeout_millis));
     let done = match args.pinned {

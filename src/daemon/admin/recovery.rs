@@ -4,7 +4,7 @@ use ringway::engine::{DutyError, Engine, ShardRecovery, ShardRecoveryError, Shar
 use ringway::ids::{Nanos, ShardId};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Refusal, parse};
 
 /// Request to recover a shard, or to report what that would do.
 #[derive(Serialize, Deserialize, Debug)]
@@ -18,7 +18,7 @@ pub(crate) struct RecoveryBody {
 }
 
 pub(super) fn recover(engine: &Engine, body: &str) -> Result<ShardRecovery, Refusal> {
-    let args: RecoveryBody = serde_json::from_str(body).map_err(|error| (400, error.to_string()))?;
+    let args: RecoveryBody = parse(body)?;
     let mut options = ShardRecoveryOptions::default();
     (options.confirmed, options.accept_loss) = (args.confirmed, args.accept_loss);
     let done = engine.recover_shard(ShardId(args.shard), options, Nanos::from_millis(args.timeout_millis));
