@@ -135,11 +135,24 @@ mod tests {
 
     const CHILD: &str = "RINGWAY_TEST_ABORTS";
 
+    fn logs(text: &str, module: &str) -> bool {
+        targets_of("log", text).ok().flatten().expect("a list").would_enable(module, &Level::INFO)
+    }
+
+    #[test]
+    fn a_former_name_of_a_module_selects_its_events() {
+        let serve = |text| logs(text, "ringway::copy::serve");
+        assert!(
+            serve("ringway::engine=info") && serve("ringway::engine=off,ringway::engine::pull::serve=info")
+        );
+        assert!(
+            !serve("ringway::engine::pull=off,ringway::engine=info") && !serve("ringway::engine::node=info")
+        );
+        assert!(!serve("ringway::engine=info,ringway::copy=off"));
+    }
+
     #[test]
     fn the_consensus_library_logs_only_if_it_is_named() {
-        let logs = |text, module| {
-            targets_of("log", text).ok().flatten().expect("a list").would_enable(module, &Level::INFO)
-        };
         assert!(logs("info", "ringway::raft") && !logs("info", "openraft::core"));
         assert!(logs("warn,openraft=info", "openraft::core"));
     }

@@ -3,8 +3,26 @@
 use tracing_subscriber::filter::Targets;
 
 /// Top-level modules of the library and the program.
-const MODULES: &str = "auth broken capi cli cluster config daemon digest engine heap ids journal limits manifest \
-    problems raft repair segment shard stats tail transfer transport uring wire";
+const MODULES: &str = "auth backup broken capi cli cluster config copy cuts daemon digest engine handles heap host \
+    ids journal limits manifest node offline problems raft repair root segment shard stats tail transfer transport \
+    types uring wire";
+/// Modules that log and have moved, as `former=present`. A filter with a former name still selects their events.
+const MOVED: &str = "
+    engine::capabilities=host::capabilities  engine::cuts=cuts  engine::digesting=copy::digesting  engine::pull=copy
+    engine::node=node  engine::offline=offline  engine::root=root  engine::duties=node::control::duties
+    engine::node::core_node=node::state::core_node  engine::node::place=node::shards::place
+    engine::node::open=node::shards::open  engine::membership::level_keeper=node::state::level_keeper
+    engine::membership=node::control::membership  engine::membership::cluster_=node::control::cluster_
+    engine::placing=node::control::placing  engine::placing::change=node::control::placing::progress
+    engine::placing::follow=node::shards::follow  engine::placing::hooks=engine::hooks
+    engine::generation=offline::generation  engine::generation::watch=node::generation
+    engine::generation::shard=node::control::recovery  engine::generation::shard::switch=node::shards::switch
+    cli::cache=cli::copy::cache  cli::certs=cli::access::certs  cli::renewal=cli::access::renewal  cli::run=cli::command
+    cli::join=cli::node::join  cli::join_add=cli::node::applicant  cli::node_config=cli::node::start
+    cli::reload=cli::node::reload  cli::systemd=cli::node::systemd  cli::placement=cli::cluster::placement
+    cli::open_files=cli::process::open_files  cli::output=cli::process::output  cli::stop=cli::process::stop
+    cli::verify=cli::offline::verify  daemon::file=daemon::config  daemon::file_members=daemon::config::members
+    daemon::elsewhere=daemon::admin::elsewhere  daemon::connection_table=daemon::http::connection_table";
 /// Other crates that log.
 const CRATES: [&str; 2] = ["openraft", "glommio"];
 const EXAMPLE: &str = "such as `info` or `warn,ringway::raft=debug`";
@@ -36,8 +54,26 @@ impl Levels {
         // The consensus library logs each of its steps, so it is off unless it is named.
         let consensus = if known.contains("openraft") { "" } else { "openraft=off," };
         let targets = (!known.is_empty()).then(|| parse(&format!("{consensus}{known}"))).transpose()?;
-        Ok(Self { targets, warnings })
+        Ok(Self { targets: targets.map(with_moved), warnings })
     }
+}
+
+/// Adds the present names of the moved modules that a filter names.
+fn with_moved(given: Targets) -> Targets {
+    let mut entries: Vec<_> = given.iter().collect();
+    // A later entry replaces an earlier one of the same name, and the longest name has to count.
+    entries.sort_by_key(|(name, _)| name.len());
+    let mut all = given.clone();
+    for (name, level) in entries {
+        for (former, present) in MOVED.split_whitespace().filter_map(|pair| pair.split_once('=')) {
+            let (former, present) = (format!("ringway::{former}"), format!("ringway::{present}"));
+            let is_above = former.starts_with(name) && !present.starts_with(name);
+            all.extend(
+                name.strip_prefix(&former).or(is_above.then_some("")).map(|rest| (present + rest, level)),
+            );
+        }
+    }
+    all.with_targets(&given)
 }
 
 /// Returns whether a name can select events. The filter compares the beginnings of names.
