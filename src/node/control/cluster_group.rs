@@ -63,7 +63,7 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
     drop(core.spawn(Priority::Bulk, lead_placement(group.clone(), Arc::clone(&parts.duties))));
     let levels = LevelKeeper::new(root.clone(), *identity, level_rules);
     levels.begin(&group, admission, parts.problems.reporter());
-    let facts = FactsHeard::begin(&group, root.clone());
+    let facts = FactsHeard::begin(&group, root.clone(), parts.duties.is_simulated);
     let duties = DutyKeeper::begin(parts, group.clone(), root.clone(), identity.incarnation);
     serve_questions(&duties);
     Ok(Control {

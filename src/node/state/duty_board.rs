@@ -25,7 +25,7 @@ pub(crate) struct DutyBoard {
     /// Observations and requests about the placement of the shards.
     pub(crate) placing: PlacingBoard,
     /// Whether a lease ends by the clock of the simulator, and not by that of the system.
-    is_simulated: bool,
+    pub(crate) is_simulated: bool,
 }
 
 #[derive(Debug, Default)]

@@ -22,12 +22,14 @@ pub(crate) struct FactsHeard(Rc<RefCell<BTreeMap<NodeId, MemberFacts>>>);
 
 impl FactsHeard {
     /// Answers the other members with the room on the disk of `root`, and asks them until the group stops.
-    pub(crate) fn begin(group: &Group<ClusterState>, root: Dir) -> Self {
+    pub(crate) fn begin(group: &Group<ClusterState>, root: Dir, is_simulated: bool) -> Self {
+        // The length of a message changes a simulated run, and recorded seeds have to outlast a version.
+        let version = if is_simulated { "0.1.0" } else { env!("CARGO_PKG_VERSION") };
         group.serve_facts(Rc::new(move || {
             let root = root.clone();
             Box::pin(async move {
                 let space = root.space().await.map_err(|errno| errno.to_string())?;
-                let version = env!("CARGO_PKG_VERSION").to_owned();
+                let version = version.to_owned();
                 Ok(MemberFacts { version, disk_free: space.available, disk_total: space.total })
             })
         }));
