@@ -6,7 +6,7 @@ use std::{fmt, io};
 use super::report::{BackupCheck, BackupGap, BackupReport, RestoreReport};
 
 /// Error of a backup, a check or a restore. Work that was done in part is an error too, which has the report.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum BackupError {
     /// The backup was made, and lacks the shards or files that the report names.
@@ -18,7 +18,8 @@ pub enum BackupError {
     /// No shard could be read, so no backup was made.
     NoShard(Vec<BackupGap>),
     /// The node failed a request.
-    Node(NodeError),
+    #[error(transparent)]
+    Node(#[from] NodeError),
     /// The request does not fit the backups, the cluster or the directory to fill.
     Request {
         /// Reason, and what to do.
@@ -43,21 +44,26 @@ pub enum BackupError {
         /// Path of the file.
         path: PathBuf,
         /// Error of the system.
+        #[source]
         error: io::Error,
     },
 }
 
 /// Error of a request to the node that is backed up or restored. Each variant has the message.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum NodeError {
     /// The node does not answer.
+    #[error("{0}")]
     Unreachable(String),
     /// The node does not accept the caller.
+    #[error("{0}")]
     Unauthorized(String),
     /// The node cannot serve the request now, for example without a leader.
+    #[error("{0}")]
     Unavailable(String),
     /// The node refuses the request.
+    #[error("{0}")]
     Refused(String),
 }
 
@@ -78,12 +84,6 @@ impl NodeError {
             Self::Unavailable(why) | Self::Refused(why) => Ok(why),
             Self::Unreachable(_) | Self::Unauthorized(_) => Err(BackupError::Node(self)),
         }
-    }
-}
-
-impl From<NodeError> for BackupError {
-    fn from(error: NodeError) -> Self {
-        Self::Node(error)
     }
 }
 
@@ -132,14 +132,3 @@ impl fmt::Display for BackupError {
         }
     }
 }
-
-impl fmt::Display for NodeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let (Self::Unreachable(why) | Self::Unauthorized(why) | Self::Unavailable(why) | Self::Refused(why)) =
-            self;
-        f.write_str(why)
-    }
-}
-
-impl std::error::Error for BackupError {}
-impl std::error::Error for NodeError {}

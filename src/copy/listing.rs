@@ -127,26 +127,26 @@ const FILE_WITH_ATTRIBUTES: u8 = 3;
 const ENTRY: u8 = 4;
 
 /// Reason why a page of the list is refused.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum ListingError {
     /// The bytes do not decode.
-    Codec(CodecError),
+    #[error("the source's list does not decode: {0}")]
+    Codec(#[from] CodecError),
     /// The path is unsafe. Its control characters are escaped here.
+    #[error("the source lists the path {path:?}: {why}")]
     Path { path: String, why: String },
     /// The size is larger than any segment.
+    #[error("the source lists a file of {bytes} bytes")]
     Bytes { bytes: u64 },
     /// The path does not sort after the one before it.
+    #[error("the source lists {path:?} behind a path that follows it")]
     Order { path: String },
     /// The page has no rows and is not the last one, so that the list would have no end.
+    #[error("the source's list has no end: a page without files is not its last")]
     NoEnd,
     /// The list has more rows than a pull accepts.
+    #[error("the source lists more than {most} files")]
     TooMany { most: usize },
-}
-
-impl From<CodecError> for ListingError {
-    fn from(error: CodecError) -> Self {
-        Self::Codec(error)
-    }
 }
 
 /// Begins a page of format 1 with the number of entries that the source does not replicate.
@@ -307,21 +307,6 @@ fn file(reader: &mut Reader<'_>, takes: impl Fn(&str) -> bool) -> Result<Listed,
     }
     Ok(Listed { path, bytes, root: Digest(reader.array()?), attributes: None })
 }
-
-impl fmt::Display for ListingError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Codec(error) => write!(f, "the source's list does not decode: {error}"),
-            Self::Path { path, why } => write!(f, "the source lists the path {path:?}: {why}"),
-            Self::Bytes { bytes } => write!(f, "the source lists a file of {bytes} bytes"),
-            Self::Order { path } => write!(f, "the source lists {path:?} behind a path that follows it"),
-            Self::NoEnd => f.write_str("the source's list has no end: a page without files is not its last"),
-            Self::TooMany { most } => write!(f, "the source lists more than {most} files"),
-        }
-    }
-}
-
-impl std::error::Error for ListingError {}
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,5 @@
 //! Choice of files by patterns.
 
-use std::fmt;
-
 use globset::{GlobBuilder, GlobSet, GlobSetBuilder};
 
 /// Patterns that choose files by their relative paths. `*` and `?` match within a name, `**` also across folders. A
@@ -37,22 +35,15 @@ impl PathFilter {
 }
 
 /// Pattern that cannot be used, with an explanation.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("{pattern:?} is not a pattern: {why}")]
 pub struct PatternError {
     /// The pattern.
     pub pattern: String,
     /// Explanation.
     pub why: String,
 }
-
-impl fmt::Display for PatternError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:?} is not a pattern: {}", self.pattern, self.why)
-    }
-}
-
-impl std::error::Error for PatternError {}
 
 /// Compiles patterns. Each one matches a path, and everything below it if the path is a folder.
 fn set(patterns: &[String]) -> Result<GlobSet, PatternError> {

@@ -153,7 +153,7 @@ pub struct PullReport {
 }
 
 /// Reason why a pull failed. The next pull goes on from the chunks that this one verified.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PullError {
     /// The secret is not usable.
@@ -211,6 +211,7 @@ pub enum PullError {
         count: u64,
     },
     /// A pattern cannot be used.
+    #[error(transparent)]
     Pattern(PatternError),
     /// The pull was asked to stop.
     Interrupted,
@@ -294,8 +295,6 @@ impl fmt::Display for PullError {
         }
     }
 }
-
-impl std::error::Error for PullError {}
 
 #[cfg(test)]
 mod tests {

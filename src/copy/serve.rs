@@ -49,20 +49,23 @@ const LISTEN_PAUSE: Nanos = Nanos::from_millis(20);
 const RENEWAL_INTERVAL: Nanos = Nanos::from_millis(500);
 
 /// Reason why a directory is not served.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ServeError {
     /// The secret is not usable.
+    #[error("secret: {why}")]
     Secret {
         /// Explanation, which never has the secret in it.
         why: String,
     },
     /// The directory cannot be read.
+    #[error("{why}")]
     Directory {
         /// Explanation.
         why: String,
     },
     /// The address cannot be listened on.
+    #[error("cannot listen on {address}: {why}")]
     Listen {
         /// The address.
         address: SocketAddr,
@@ -70,23 +73,12 @@ pub enum ServeError {
         why: String,
     },
     /// The kernel refuses an io_uring.
+    #[error("{why}")]
     Ring {
         /// Explanation, and what to change.
         why: String,
     },
 }
-
-impl fmt::Display for ServeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Secret { why } => write!(f, "secret: {why}"),
-            Self::Directory { why } | Self::Ring { why } => f.write_str(why),
-            Self::Listen { address, why } => write!(f, "cannot listen on {address}: {why}"),
-        }
-    }
-}
-
-impl std::error::Error for ServeError {}
 
 /// Serves on the current core until the task is aborted. `ready` is called with the address, its port resolved.
 pub(crate) async fn run(

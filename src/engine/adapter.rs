@@ -66,13 +66,16 @@ pub struct DirectoryDiff {
 }
 
 /// Error of taking a cut.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum DirectoryScanError {
     /// The directory cannot be read.
-    Read(io::Error),
+    #[error("{0}")]
+    Read(#[source] io::Error),
     /// The directory changed during every scan.
+    #[error("the directory changed during every scan; hold the engine still for a cut")]
     Restless,
     /// The cut has more changes than one batch may have.
+    #[error("{changes} changes since the last cut; one batch takes {BATCH_OPERATIONS_MAX}")]
     TooLarge {
         /// Number of changes.
         changes: usize,
@@ -316,41 +319,16 @@ impl fmt::Debug for DirectoryAdapter {
     }
 }
 
-impl fmt::Display for DirectoryScanError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Read(error) => write!(f, "{error}"),
-            Self::Restless => {
-                f.write_str("the directory changed during every scan; hold the engine still for a cut")
-            }
-            Self::TooLarge { changes } => {
-                write!(f, "{changes} changes since the last cut; one batch takes {BATCH_OPERATIONS_MAX}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for DirectoryScanError {}
-
 /// Error of committing a cut.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 pub enum CommitError {
     /// No cut could be taken.
+    #[error(transparent)]
     Cut(DirectoryScanError),
     /// The batch did not happen, or its outcome is unknown.
+    #[error(transparent)]
     Change(ChangeError),
 }
-
-impl fmt::Display for CommitError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Cut(error) => error.fmt(f),
-            Self::Change(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for CommitError {}
 
 #[cfg(test)]
 mod tests {

@@ -86,12 +86,14 @@ pub struct GuestCore {
 }
 
 /// Error of a guest's host: it can no longer wait for the core's signal. The core was shut down.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("the host of core {core} cannot wait for it any more: {error}")]
 pub struct GuestError {
     /// Index of the core, from 0.
     pub core: u16,
     /// Error that the host returned.
+    #[source]
     pub error: io::Error,
 }
 
@@ -255,11 +257,3 @@ impl fmt::Debug for GuestCore {
         write!(f, "GuestCore({} of node {})", self.parts.index, self.parts.config.node)
     }
 }
-
-impl fmt::Display for GuestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the host of core {} cannot wait for it any more: {}", self.core, self.error)
-    }
-}
-
-impl std::error::Error for GuestError {}

@@ -68,18 +68,23 @@ pub struct Invitation {
 }
 
 /// Reason why a join token is refused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum JoinRefused {
     /// The text or the request is not of this format.
+    #[error("this is no join token; `ringway cluster token` makes one")]
     Malformed,
     /// The token comes from another cluster's secret.
+    #[error("the join token comes from another cluster's secret")]
     Foreign,
     /// The token has expired. Make another one.
+    #[error("the join token has expired; make another one with `ringway cluster token`")]
     Expired,
     /// The member is not in a cluster, or has stopped. Ask another one.
+    #[error("this node is in no cluster yet; ask another one")]
     NotReady,
     /// The answer was changed on its way, or is none.
+    #[error("the answer to the join token cannot be read: it was changed on its way")]
     Unreadable,
 }
 
@@ -328,20 +333,6 @@ impl fmt::Debug for JoinRequest {
         write!(f, "JoinRequest({:?})", self.token)
     }
 }
-
-impl fmt::Display for JoinRefused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Malformed => "this is no join token; `ringway cluster token` makes one",
-            Self::Foreign => "the join token comes from another cluster's secret",
-            Self::Expired => "the join token has expired; make another one with `ringway cluster token`",
-            Self::NotReady => "this node is in no cluster yet; ask another one",
-            Self::Unreadable => "the answer to the join token cannot be read: it was changed on its way",
-        })
-    }
-}
-
-impl std::error::Error for JoinRefused {}
 
 #[cfg(test)]
 mod tests {

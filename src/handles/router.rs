@@ -4,7 +4,6 @@
 //! A request that was sent to another node is never sent on: its router does not see it. So requests do not loop.
 
 use std::collections::BTreeMap;
-use std::fmt;
 use std::hash::{BuildHasher, Hasher, RandomState};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
@@ -51,33 +50,41 @@ pub enum Route {
 }
 
 /// Reason why a request was not answered.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RouteError {
     /// No available node can do the work, or no node holds the lease for it.
+    #[error("no available node can {work}")]
     NoNode {
         /// The work.
         work: Capability,
     },
     /// The duty of this node's engine does not include passing requests on.
+    #[error("the duty of this node is {duty}, which does not include passing requests on")]
     NotCoordinator {
         /// Duty of the engine.
         duty: Duty,
     },
     /// This node can answer the request itself.
+    #[error("this node can answer the request itself")]
     Here,
     /// The request is larger than 256 KiB. Send the client to the address of the route.
+    #[error("a request has at most {REQUEST_BYTES_MAX} bytes")]
     TooLarge,
     /// No node took the request.
+    #[error("no node took the request: {why}")]
     Failed {
         /// Answer of the last node.
         why: String,
     },
     /// A node may have done the work, and has not answered in time.
+    #[error("a node has not answered in time, and may have done the work")]
     OutcomeUnknown,
     /// The node has stopped.
+    #[error("{NODE_STOPPED}")]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
     Busy,
 }
 
@@ -289,27 +296,6 @@ impl From<SendError> for RouteError {
         }
     }
 }
-
-impl fmt::Display for RouteError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoNode { work } => write!(f, "no available node can {work}"),
-            Self::NotCoordinator { duty } => {
-                write!(f, "the duty of this node is {duty}, which does not include passing requests on")
-            }
-            Self::Here => f.write_str("this node can answer the request itself"),
-            Self::TooLarge => write!(f, "a request has at most {REQUEST_BYTES_MAX} bytes"),
-            Self::Failed { why } => write!(f, "no node took the request: {why}"),
-            Self::OutcomeUnknown => {
-                f.write_str("a node has not answered in time, and may have done the work")
-            }
-            Self::Stopped => f.write_str(NODE_STOPPED),
-            Self::Busy => NoAnswer::Busy.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for RouteError {}
 
 #[cfg(test)]
 mod tests {

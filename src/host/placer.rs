@@ -4,7 +4,6 @@
 //! followed: root may restore into a directory that another user controls.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::fs::{File, Metadata, Permissions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{MetadataExt, PermissionsExt, fchown};
@@ -55,22 +54,27 @@ pub enum Placed {
 }
 
 /// Reason why a file was not placed. The path is as it was before.
-#[derive(Debug)]
+#[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum PlaceError {
     /// A manifest would not accept the path.
+    #[error("the path is not valid: {why}")]
     Path {
         /// Reason.
         why: String,
     },
     /// Another file has the path, or the name of one of its folders.
+    #[error("another file is in its place; move that away, or restore elsewhere")]
     Occupied,
     /// The content does not have its digest.
+    #[error("the stored content is damaged")]
     Damaged,
     /// The content cannot be read.
-    Read(io::Error),
+    #[error("the stored content cannot be read: {0}")]
+    Read(#[source] io::Error),
     /// The directory refuses the file.
-    Write(io::Error),
+    #[error("it cannot be written: {0}")]
+    Write(#[source] io::Error),
 }
 
 impl FilePlacer {
@@ -425,19 +429,3 @@ fn refused(error: io::Error) -> PlaceError {
         _ => PlaceError::Write(error),
     }
 }
-
-impl fmt::Display for PlaceError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Path { why } => write!(f, "the path is not valid: {why}"),
-            Self::Occupied => {
-                f.write_str("another file is in its place; move that away, or restore elsewhere")
-            }
-            Self::Damaged => f.write_str("the stored content is damaged"),
-            Self::Read(error) => write!(f, "the stored content cannot be read: {error}"),
-            Self::Write(error) => write!(f, "it cannot be written: {error}"),
-        }
-    }
-}
-
-impl std::error::Error for PlaceError {}

@@ -13,7 +13,6 @@
 //! The new identity is written last. Until it is durable, the root is refused as before, and adopting it again
 //! continues the work.
 
-use std::fmt;
 use std::path::{Path, PathBuf};
 
 use super::stopped_root::{
@@ -46,11 +45,13 @@ pub struct Adopted {
 
 /// Error of adopting a root. In most cases nothing has changed. If the disk refused an operation or a group cannot be
 /// read, no node can use the root until its adoption is completed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum AdoptError {
     /// The root cannot be used, belongs to another cluster, or has another number of shards.
-    Root(RootError),
+    #[error(transparent)]
+    Root(#[from] RootError),
     /// The root belongs to this node already.
+    #[error("the root is node {node}'s own; there is nothing to adopt")]
     Own {
         /// Id of the node.
         node: NodeId,
@@ -173,20 +174,3 @@ async fn empty(private: &Dir, name: &str, segments: &Path) -> Result<(), RootErr
     folder.sync().await.map_err(&failed)?;
     Ok(())
 }
-
-impl From<RootError> for AdoptError {
-    fn from(error: RootError) -> Self {
-        Self::Root(error)
-    }
-}
-
-impl fmt::Display for AdoptError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Root(error) => error.fmt(f),
-            Self::Own { node } => write!(f, "the root is node {node}'s own; there is nothing to adopt"),
-        }
-    }
-}
-
-impl std::error::Error for AdoptError {}

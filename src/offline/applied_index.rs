@@ -26,12 +26,14 @@ pub enum OnDisk {
 }
 
 /// Error of reading the state of a shard from a disk.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum OnDiskError {
     /// The configuration has no such shard.
+    #[error(transparent)]
     NoShard(NoSuchShard),
     /// The log or the snapshot is damaged. `ringway rejoin` sets it aside.
+    #[error("{path}: {why}")]
     Damaged {
         /// Path of the group's folder.
         path: PathBuf,
@@ -39,6 +41,7 @@ pub enum OnDiskError {
         why: String,
     },
     /// The disk cannot be read.
+    #[error("{path}: {why}")]
     Disk {
         /// Path of the group's folder.
         path: PathBuf,
@@ -46,6 +49,7 @@ pub enum OnDiskError {
         why: String,
     },
     /// No ring can be created.
+    #[error("{why}")]
     Ring {
         /// Reason, with the remedy.
         why: String,
@@ -84,15 +88,3 @@ async fn read(path: PathBuf, shard: ShardId) -> Result<OnDisk, OnDiskError> {
         Err(error) => Err(disk(&error)),
     }
 }
-
-impl fmt::Display for OnDiskError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NoShard(error) => error.fmt(f),
-            Self::Damaged { path, why } | Self::Disk { path, why } => write!(f, "{}: {why}", path.display()),
-            Self::Ring { why } => f.write_str(why),
-        }
-    }
-}
-
-impl std::error::Error for OnDiskError {}

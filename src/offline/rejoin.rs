@@ -5,7 +5,6 @@
 //! The mark that the log is lost is durable before the first file is moved. Without it, the node would vote with an
 //! empty log against entries that it had acknowledged.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use super::stopped_root::{RootError, disk, group_aside, lock_all, lock_closed, open};
@@ -32,18 +31,22 @@ pub struct Rejoining {
 }
 
 /// Error of setting groups aside.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RejoinError {
     /// The data root cannot be used.
-    Root(RootError),
+    #[error(transparent)]
+    Root(#[from] RootError),
     /// The data root belongs to another node or another cluster.
+    #[error("{root}: the root is another node's than the configuration's")]
     Other {
         /// Path of the data root.
         root: PathBuf,
     },
     /// The log and the snapshot of every group are intact.
+    #[error("every group's log and snapshot read as they should; name a group to set it aside all the same")]
     NothingDamaged,
     /// The shard does not exist.
+    #[error("there is no shard {shard}")]
     NoShard {
         /// Number of the shard.
         shard: ShardId,
@@ -146,26 +149,3 @@ async fn is_damaged(config: &NodeConfig, root: &Dir, group: GroupId) -> Result<b
         Err(error) => Err(RootError::Group { path, why: error.to_string() }),
     }
 }
-
-impl From<RootError> for RejoinError {
-    fn from(error: RootError) -> Self {
-        Self::Root(error)
-    }
-}
-
-impl fmt::Display for RejoinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Root(error) => error.fmt(f),
-            Self::Other { root } => {
-                write!(f, "{}: the root is another node's than the configuration's", root.display())
-            }
-            Self::NothingDamaged => f.write_str(
-                "every group's log and snapshot read as they should; name a group to set it aside all the same",
-            ),
-            Self::NoShard { shard } => write!(f, "there is no shard {shard}"),
-        }
-    }
-}
-
-impl std::error::Error for RejoinError {}

@@ -4,7 +4,6 @@
 //! A copy without a seal may be an older state, which would break the promises that the node has made since. Such a
 //! copy comes back in another incarnation, by `adopt`.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use super::stopped_root::{RootError, lock_all, open};
@@ -13,17 +12,25 @@ use crate::ids::Incarnation;
 use crate::root::identity::Identity;
 
 /// Error of sealing a root or of removing its seal. Nothing has changed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum SealError {
     /// The root cannot be used, or belongs to another node.
-    Root(RootError),
+    #[error(transparent)]
+    Root(#[from] RootError),
     /// The root has no seal.
+    #[error(
+        "{root}: the root has no seal; seal the stopped original with `ringway seal` and copy it again, or use \
+         `ringway adopt`"
+    )]
     NotSealed {
         /// Path of the root.
         root: PathBuf,
     },
     /// The root is the sealed original, not a copy.
+    #[error(
+        "{root}: this is the sealed original, not its copy; --undo takes the seal back if no copy was started"
+    )]
     Original {
         /// Path of the root.
         root: PathBuf,
@@ -58,30 +65,3 @@ pub(crate) async fn take_seal(config: &NodeConfig, undo: bool) -> Result<Incarna
     let taken = identity.with_seal(&root, false).await.map_err(RootError::Identity)?;
     Ok(taken.incarnation)
 }
-
-impl From<RootError> for SealError {
-    fn from(error: RootError) -> Self {
-        Self::Root(error)
-    }
-}
-
-impl fmt::Display for SealError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Root(error) => error.fmt(f),
-            Self::NotSealed { root } => write!(
-                f,
-                "{}: the root has no seal; seal the stopped original with `ringway seal` and copy it again, or use \
-                 `ringway adopt`",
-                root.display()
-            ),
-            Self::Original { root } => write!(
-                f,
-                "{}: this is the sealed original, not its copy; --undo takes the seal back if no copy was started",
-                root.display()
-            ),
-        }
-    }
-}
-
-impl std::error::Error for SealError {}

@@ -11,35 +11,42 @@ use crate::segment::{PRIVATE_FOLDER, hold, take_lock};
 use crate::uring::{Dir, Errno, File};
 
 /// Error of working on a stopped node's data root.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum RootError {
     /// A running node uses the data root.
+    #[error("{path}: a node runs on it; stop it first")]
     InUse {
         /// Folder that the running node has locked.
         path: PathBuf,
     },
     /// The data root was never used by a node.
+    #[error("{root}: no node was ever here")]
     NoNode {
         /// Path of the data root.
         root: PathBuf,
     },
     /// The root's identity cannot be used.
+    #[error(transparent)]
     Identity(IdentityError),
     /// No ring for disk operations could be created.
+    #[error("{why}")]
     Ring {
         /// Explanation.
         why: String,
     },
     /// A disk operation failed.
+    #[error("cannot {doing} {path}: {errno}")]
     Disk {
         /// Operation that failed.
         doing: &'static str,
         /// Path of the file or folder.
         path: PathBuf,
         /// Error of the kernel.
+        #[source]
         errno: Errno,
     },
     /// The state of a group's files cannot be determined.
+    #[error("{path}: {why}")]
     Group {
         /// Folder of the group.
         path: PathBuf,
@@ -64,21 +71,6 @@ impl RootError {
         }
     }
 }
-
-impl fmt::Display for RootError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::InUse { path } => write!(f, "{}: a node runs on it; stop it first", path.display()),
-            Self::NoNode { root } => write!(f, "{}: no node was ever here", root.display()),
-            Self::Identity(error) => error.fmt(f),
-            Self::Ring { why } => f.write_str(why),
-            Self::Disk { doing, path, errno } => write!(f, "cannot {doing} {}: {errno}", path.display()),
-            Self::Group { path, why } => write!(f, "{}: {why}", path.display()),
-        }
-    }
-}
-
-impl std::error::Error for RootError {}
 
 /// Returns a function for `map_err` that adds the failed operation and its path to a kernel error.
 pub(crate) fn disk(doing: &'static str, path: &Path) -> impl Fn(Errno) -> RootError + use<> {

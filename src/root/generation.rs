@@ -1,7 +1,5 @@
 //! The file `generation` in a data root. docs/formats.md, section 19, has its bytes.
 
-use std::fmt;
-
 use crate::cluster::Lineage;
 use crate::ids::{ClusterId, Incarnation};
 use crate::journal::replace;
@@ -44,11 +42,14 @@ pub(crate) struct RootGeneration {
 }
 
 /// Error of reading the file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub(crate) enum GenerationFileError {
+    #[error("the file `{NAME}` in the data root is damaged; start the node with an empty root")]
     Damaged,
+    #[error("the file `{NAME}` in the data root has version {found}; this program reads {VERSION}")]
     Version { found: u32 },
-    Disk(Errno),
+    #[error("the file `{NAME}` in the data root: {0}")]
+    Disk(#[source] Errno),
 }
 
 impl RootGeneration {
@@ -120,25 +121,6 @@ fn checksum(bytes: &[u8]) -> u32 {
     hasher.update(&bytes[HEAD_BYTES..]);
     hasher.finalize()
 }
-
-impl fmt::Display for GenerationFileError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Damaged => {
-                write!(f, "the file `{NAME}` in the data root is damaged; start the node with an empty root")
-            }
-            Self::Version { found } => {
-                write!(
-                    f,
-                    "the file `{NAME}` in the data root has version {found}; this program reads {VERSION}"
-                )
-            }
-            Self::Disk(errno) => write!(f, "the file `{NAME}` in the data root: {errno}"),
-        }
-    }
-}
-
-impl std::error::Error for GenerationFileError {}
 
 #[cfg(test)]
 mod tests {

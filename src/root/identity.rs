@@ -7,7 +7,6 @@
 //! nodes must never share an incarnation. A copy can get the same number again, so the file `birth` is asked as well.
 //! The layout is fixed and little-endian, and ends with a checksum.
 
-use std::fmt;
 use std::fs::File;
 use std::io::{self, Read};
 use std::os::unix::fs::MetadataExt;
@@ -59,9 +58,10 @@ pub struct Identity {
 }
 
 /// Reason for which this node must not use a data root.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum IdentityError {
     /// The root belongs to another cluster.
+    #[error("the root belongs to cluster {found}, and this node to {expected}")]
     OtherCluster {
         /// Configured cluster.
         expected: ClusterId,
@@ -69,6 +69,10 @@ pub enum IdentityError {
         found: ClusterId,
     },
     /// The root belongs to another node.
+    #[error(
+        "the root belongs to node {found}, and this is node {expected}; if it is a copy, `ringway adopt` makes it \
+         this node's"
+    )]
     OtherNode {
         /// Configured node.
         expected: NodeId,
@@ -76,6 +80,7 @@ pub enum IdentityError {
         found: NodeId,
     },
     /// The root was created for another number of shards.
+    #[error("the root was made for {found} shards, and {expected} are configured")]
     OtherShards {
         /// Configured number.
         expected: u32,
@@ -83,23 +88,44 @@ pub enum IdentityError {
         found: u32,
     },
     /// The root is a copy: in the original, its files had other inodes.
+    #[error(
+        "the root is a copy of node {node}'s, and two nodes cannot run on one root; for a new node run `ringway adopt`"
+    )]
     Copied {
         /// Node that both the original and the copy claim to be.
         node: NodeId,
     },
     /// The file has an unknown format version.
+    #[error("{}", if found & SEALED != 0 {
+        String::from(
+            "the root is sealed, because it was moved; start the copy, after `ringway take` with its configuration"
+        )
+    } else {
+        format!(
+            "the root's identity has format version {found}; this program reads {}: a newer version of it has used \
+             the root",
+            Level::BUILD
+        )
+    })]
     UnknownVersion {
         /// Version in the file.
         found: u32,
     },
     /// The file is damaged.
+    #[error("the root's identity is damaged: {why}; restore the file or start empty")]
     Damaged {
         /// Kind of damage.
         why: &'static str,
     },
     /// A disk operation failed.
+    #[error("{}", if errno.is_damage() {
+        format!("the root's identity is unreadable: {errno}; restore the file or start empty")
+    } else {
+        format!("the root's identity: {errno}")
+    })]
     Disk {
         /// Error of the kernel.
+        #[source]
         errno: Errno,
     },
 }
@@ -339,51 +365,6 @@ pub(crate) fn decode(bytes: &[u8]) -> Result<(Identity, u64), IdentityError> {
     };
     Ok((identity, u64::from_le_bytes(field_at(bytes, AT_INODE))))
 }
-
-impl fmt::Display for IdentityError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::OtherCluster { expected, found } => {
-                write!(f, "the root belongs to cluster {found}, and this node to {expected}")
-            }
-            Self::OtherNode { expected, found } => {
-                write!(
-                    f,
-                    "the root belongs to node {found}, and this is node {expected}; if it is a copy, `ringway adopt` \
-                     makes it this node's"
-                )
-            }
-            Self::OtherShards { expected, found } => {
-                write!(f, "the root was made for {found} shards, and {expected} are configured")
-            }
-            Self::Copied { node } => write!(
-                f,
-                "the root is a copy of node {node}'s, and two nodes cannot run on one root; for a new node run \
-                 `ringway adopt`"
-            ),
-            Self::UnknownVersion { found } if found & SEALED != 0 => f.write_str(
-                "the root is sealed, because it was moved; start the copy, after `ringway take` with its configuration",
-            ),
-            Self::UnknownVersion { found } => {
-                write!(
-                    f,
-                    "the root's identity has format version {found}; this program reads {}: a newer version of it has \
-                     used the root",
-                    Level::BUILD
-                )
-            }
-            Self::Damaged { why } => {
-                write!(f, "the root's identity is damaged: {why}; restore the file or start empty")
-            }
-            Self::Disk { errno } if errno.is_damage() => {
-                write!(f, "the root's identity is unreadable: {errno}; restore the file or start empty")
-            }
-            Self::Disk { errno } => write!(f, "the root's identity: {errno}"),
-        }
-    }
-}
-
-impl std::error::Error for IdentityError {}
 
 #[cfg(test)]
 mod tests {

@@ -1,7 +1,5 @@
 //! Changes of a shard's manifest: what an embedder requests, how durable it has to be, and the outcome.
 
-use std::fmt;
-
 use super::error::{OUTCOME_UNKNOWN, no_leader};
 use super::placement::Holders;
 use super::reply::NoAnswer;
@@ -85,10 +83,11 @@ impl From<String> for NewSegment {
 }
 
 /// Error of a change. The change did not happen, or its outcome is unknown.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ChangeError {
     /// The manifest does not accept the path.
+    #[error("{path:?} is not a path for a manifest: {why}")]
     Path {
         /// The path, with control characters escaped.
         path: String,
@@ -96,6 +95,7 @@ pub enum ChangeError {
         why: String,
     },
     /// The file cannot be read as a sealed segment.
+    #[error("{path}: {why}")]
     File {
         /// Path of the file.
         path: String,
@@ -103,11 +103,13 @@ pub enum ChangeError {
         why: String,
     },
     /// The file changed while it was hashed, or since the engine chose it. It was not sealed.
+    #[error("{path} changed while it was read; register it when it is sealed")]
     Changed {
         /// Path of the file.
         path: String,
     },
     /// The file does not have the digest that the caller gave.
+    #[error("{path} has the SHA-256 {found}, not {expected} as given")]
     FlatDiffers {
         /// Path of the file.
         path: String,
@@ -117,6 +119,10 @@ pub enum ChangeError {
         found: Digest,
     },
     /// The manifest refuses the batch. None of its changes happened.
+    #[error("{}", match ordinal {
+        Some(ordinal) => format!("change {ordinal} is refused: {why}"),
+        None => format!("refused: {why}"),
+    })]
     Refused {
         /// Position of the refused change in the batch, if a single change is the cause.
         ordinal: Option<u32>,
@@ -124,6 +130,7 @@ pub enum ChangeError {
         why: String,
     },
     /// A condition of the batch does not hold. None of the batch's changes happened.
+    #[error("condition {condition} does not hold: {why}")]
     ConditionFailed {
         /// Position of the condition, from 0.
         condition: u32,
@@ -132,9 +139,14 @@ pub enum ChangeError {
     },
     /// The batch has conditions or a token, and the cluster's level is too low: some member may run an older build.
     /// Upgrade all members and raise the level (`Engine::raise_level`). Nothing was sent.
+    #[error("the cluster's level is too low for conditions or tokens; upgrade all members, then raise it")]
     LevelTooLow,
     /// Another node holds the lease for this work, or this node has lost it since it began the change. The change did
     /// not happen, at most an earlier attempt of it.
+    #[error("{}", match holder {
+        Some(holder) => format!("node {holder} holds the lease for this work, with epoch {epoch}; nothing was changed"),
+        None => String::from("this node does not hold the lease for this work; nothing was changed"),
+    })]
     NotHolder {
         /// Present epoch of the lease, as far as this node knows.
         epoch: u64,
@@ -142,6 +154,7 @@ pub enum ChangeError {
         holder: Option<NodeId>,
     },
     /// No leader was reached in time, and the proposal was never sent. The change did not happen.
+    #[error(fmt = no_leader)]
     NoLeader {
         /// Id of the leader last known.
         last: Option<NodeId>,
@@ -149,17 +162,22 @@ pub enum ChangeError {
     /// The time-out passed after the proposal was sent, or the shard was closed on this node meanwhile. The change may
     /// or may not be committed. It is safe to repeat the same change: a registration that happened is recognized.
     /// Conditional deletions need `Shard::apply_once`.
+    #[error("{OUTCOME_UNKNOWN}")]
     OutcomeUnknown,
     /// The shard is not open on this node, or is leaving it. The change did not happen.
+    #[error("{0}")]
     Elsewhere(Holders),
     /// The limit on waiting changes is reached. This change was not accepted.
+    #[error("as many changes are waiting as may; try again")]
     TooMany,
     /// The disk of this node refuses the record of its proposals. Nothing was sent.
+    #[error("{why}")]
     Disk {
         /// Reason.
         why: String,
     },
     /// The node has stopped, or the shard has after a disk error. A change that was in progress may have happened.
+    #[error("the shard has stopped")]
     Stopped,
 }
 
@@ -180,43 +198,3 @@ impl ChangeError {
             || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
     }
 }
-
-impl fmt::Display for ChangeError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Path { path, why } => write!(f, "{path:?} is not a path for a manifest: {why}"),
-            Self::Elsewhere(holders) => holders.fmt(f),
-            Self::File { path, why } => write!(f, "{path}: {why}"),
-            Self::Changed { path } => {
-                write!(f, "{path} changed while it was read; register it when it is sealed")
-            }
-            Self::FlatDiffers { path, expected, found } => {
-                write!(f, "{path} has the SHA-256 {found}, not {expected} as given")
-            }
-            Self::Refused { ordinal: Some(ordinal), why } => write!(f, "change {ordinal} is refused: {why}"),
-            Self::Refused { ordinal: None, why } => write!(f, "refused: {why}"),
-            Self::ConditionFailed { condition, why } => {
-                write!(f, "condition {condition} does not hold: {why}")
-            }
-            Self::LevelTooLow => f.write_str(
-                "the cluster's level is too low for conditions or tokens; upgrade all members, then raise it",
-            ),
-            Self::NotHolder { epoch, holder: Some(holder) } => {
-                write!(
-                    f,
-                    "node {holder} holds the lease for this work, with epoch {epoch}; nothing was changed"
-                )
-            }
-            Self::NotHolder { holder: None, .. } => {
-                f.write_str("this node does not hold the lease for this work; nothing was changed")
-            }
-            Self::NoLeader { last } => no_leader(f, *last),
-            Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
-            Self::Disk { why } => f.write_str(why),
-            Self::TooMany => f.write_str("as many changes are waiting as may; try again"),
-            Self::Stopped => f.write_str("the shard has stopped"),
-        }
-    }
-}
-
-impl std::error::Error for ChangeError {}

@@ -1,6 +1,5 @@
 //! Errors of checkpoints.
 
-use std::fmt;
 use std::time::Duration;
 
 use super::change::ChangeError;
@@ -8,22 +7,29 @@ use super::reply::{NODE_STOPPED, NoAnswer};
 
 /// Error of a checkpoint: there is none, or its outcome is unknown. The engine is thawed in every case. If `freeze`
 /// itself has not returned yet, the engine is thawed as soon as it does.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum CheckpointError {
     /// The engine was not frozen, or one of its hooks panicked.
+    #[error("the engine was not frozen: {why}")]
     Freeze {
         /// Reason.
         why: String,
     },
     /// The lease ended before everything was linked and copied.
+    #[error("not everything was linked and copied within {after:?}; the engine goes on")]
     LeaseExpired {
         /// Length of the lease.
         after: Duration,
     },
     /// Another checkpoint of this shard is in progress on this node.
+    #[error("another checkpoint of this shard is under way")]
     Busy,
     /// The engine named no file, or more files than one batch can hold.
+    #[error("{}", match count {
+        0 => String::from("the engine named no file"),
+        _ => format!("the engine named {count} files; {most} at most"),
+    })]
     Count {
         /// Number of files and deletions.
         count: usize,
@@ -31,6 +37,7 @@ pub enum CheckpointError {
         most: usize,
     },
     /// The manifest does not accept a path, or the path was named twice.
+    #[error("{path:?} is not a path for a checkpoint: {why}")]
     Path {
         /// The path, with control characters escaped.
         path: String,
@@ -43,6 +50,7 @@ pub enum CheckpointError {
     /// - It is shorter than the engine said.
     /// - It is to be linked, and is on another file system.
     /// - The path of its segment is taken by a file that does not belong to Ringway.
+    #[error("{path}: {why}")]
     File {
         /// Path of the file or of the segment.
         path: String,
@@ -50,15 +58,19 @@ pub enum CheckpointError {
         why: String,
     },
     /// The disk of the shard's directory refuses a link or a copy.
+    #[error("{why}")]
     Disk {
         /// Reason.
         why: String,
     },
     /// The files were captured, but not registered, or the outcome of the registration is unknown.
+    #[error(transparent)]
     Change(ChangeError),
     /// The limit on waiting requests or changes is reached. No checkpoint was registered.
+    #[error("{}", NoAnswer::Busy)]
     TooMany,
     /// The node has stopped.
+    #[error("{NODE_STOPPED}")]
     Stopped,
 }
 
@@ -108,25 +120,3 @@ impl From<ChangeError> for CheckpointError {
         }
     }
 }
-
-impl fmt::Display for CheckpointError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Freeze { why } => write!(f, "the engine was not frozen: {why}"),
-            Self::LeaseExpired { after } => {
-                write!(f, "not everything was linked and copied within {after:?}; the engine goes on")
-            }
-            Self::Busy => f.write_str("another checkpoint of this shard is under way"),
-            Self::Count { count: 0, .. } => f.write_str("the engine named no file"),
-            Self::Count { count, most } => write!(f, "the engine named {count} files; {most} at most"),
-            Self::Path { path, why } => write!(f, "{path:?} is not a path for a checkpoint: {why}"),
-            Self::File { path, why } => write!(f, "{path}: {why}"),
-            Self::Disk { why } => f.write_str(why),
-            Self::Change(error) => error.fmt(f),
-            Self::TooMany => NoAnswer::Busy.fmt(f),
-            Self::Stopped => f.write_str(NODE_STOPPED),
-        }
-    }
-}
-
-impl std::error::Error for CheckpointError {}

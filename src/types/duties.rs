@@ -1,7 +1,5 @@
 //! The cluster as one node sees it: its members, their duties and health, and the leases.
 
-use std::fmt;
-
 use rkyv::{Archive, Deserialize, Serialize};
 
 use super::error::{OUTCOME_UNKNOWN, no_leader};
@@ -318,42 +316,56 @@ impl From<NoAnswer> for SendError {
 }
 
 /// Error of a request about duties and leases. Nothing has changed, except after `OutcomeUnknown` or `HandOverWaits`.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum DutyError {
     /// There is no cluster yet; found it first.
+    #[error("there is no cluster yet; found it first")]
     NotFounded,
     /// Some member may run an older build. Upgrade all members and raise the level (`Engine::raise_level`).
+    #[error("the cluster's level is too low for this change; upgrade all members, then raise the level")]
     LevelTooLow,
     /// The cluster refuses the change.
+    #[error("the cluster refuses: {why}")]
     Refused {
         /// Explanation.
         why: String,
     },
     /// The node is not a member.
+    #[error("node {node} is not a member")]
     Unknown {
         /// The node.
         node: NodeId,
     },
     /// No other node can hold the lease.
+    #[error("no other node that answers can hold the lease")]
     NoSuccessor,
     /// No leader was reached in time. Nothing has changed.
+    #[error(fmt = no_leader)]
     NoLeader {
         /// Id of the leader last known.
         last: Option<NodeId>,
     },
     /// The time-out passed after the change was sent. It is safe to repeat the change.
+    #[error("{OUTCOME_UNKNOWN}")]
     OutcomeUnknown,
     /// The node has stopped.
+    #[error("{NODE_STOPPED}")]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
     Busy,
     /// The hand-over of a directory has begun, and goes on after the time-out.
+    #[error(
+        "the hand-over has begun, and still waits for the holder's last cut or the successor's copy; `ringway \
+         cluster` shows its progress"
+    )]
     HandOverWaits,
 }
 
 /// Error: the duty of this node's engine does not include the work.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the duty of this node is {duty}, which does not include {work}")]
 pub struct NotAllowed {
     /// Duty of the engine.
     pub duty: Duty,
@@ -481,35 +493,3 @@ impl From<NoAnswer> for DutyError {
         }
     }
 }
-
-impl fmt::Display for DutyError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotFounded => f.write_str("there is no cluster yet; found it first"),
-            Self::LevelTooLow => f.write_str(
-                "the cluster's level is too low for this change; upgrade all members, then raise the level",
-            ),
-            Self::Refused { why } => write!(f, "the cluster refuses: {why}"),
-            Self::Unknown { node } => write!(f, "node {node} is not a member"),
-            Self::HandOverWaits => f.write_str(
-                "the hand-over has begun, and still waits for the holder's last cut or the successor's copy; \
-                 `ringway cluster` shows its progress",
-            ),
-            Self::NoSuccessor => f.write_str("no other node that answers can hold the lease"),
-            Self::NoLeader { last } => no_leader(f, *last),
-            Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
-            Self::Stopped => f.write_str(NODE_STOPPED),
-            Self::Busy => NoAnswer::Busy.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for DutyError {}
-
-impl fmt::Display for NotAllowed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "the duty of this node is {}, which does not include {}", self.duty, self.work)
-    }
-}
-
-impl std::error::Error for NotAllowed {}

@@ -95,17 +95,10 @@ impl FromStr for LogPosition {
 }
 
 /// Text that is no position in a log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("a position in a log has the form file.offset, such as 12.4096")]
 pub struct ParsePositionError;
-
-impl fmt::Display for ParsePositionError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("a position in a log has the form file.offset, such as 12.4096")
-    }
-}
-
-impl std::error::Error for ParsePositionError {}
 
 /// Record of a log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -120,40 +113,49 @@ pub struct LogRecord {
 /// Error of a call of a log.
 ///
 /// After `TooLarge` and `Busy`, the record of an append is not in the log. After any other error it may be.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LogError {
     /// The cluster's level is below 10: some member may run an older build.
+    #[error("the cluster's level is too low for a log, which needs 10; upgrade all members, then raise it")]
     LevelTooLow,
     /// The name is not a path in the shard's directory.
+    #[error("the name of the log is refused: {why}")]
     Name {
         /// Reason.
         why: String,
     },
     /// The record is longer than [`Log::RECORD_BYTES_MAX`](crate::engine::Log::RECORD_BYTES_MAX).
+    #[error("the record has {bytes} bytes, and a log takes at most {WAL_RECORD_BYTES_MAX}")]
     TooLarge {
         /// Length of the record.
         bytes: usize,
     },
     /// The time is over. The writer or the reader may go on. The record of an append keeps its place: it is in the log
     /// if a later append of this writer succeeds.
+    #[error("the time is over; if the call was a change, its outcome is unknown")]
     TimedOut,
     /// This node is not the writer, or no longer. Open the log again to write.
+    #[error("this node does not write the log: {why}")]
     NotWriter {
         /// Reason, such as a later writer or the lease.
+        #[source]
         why: TailError,
     },
     /// The records after the reader's position were trimmed.
+    #[error("the log was trimmed, and begins at position {first}")]
     Trimmed {
         /// First position that the log still has.
         first: LogPosition,
     },
     /// No record of this log ends at the position.
+    #[error("no record of this log or replay ends at position {position}")]
     Position {
         /// The position.
         position: LogPosition,
     },
     /// Records are damaged or missing, and no member that answers has a sound copy.
+    #[error("{path:?} is damaged at offset {offset}, and no member that answers has a sound copy")]
     Damaged {
         /// Path of the file in the shard's directory.
         path: String,
@@ -161,15 +163,19 @@ pub enum LogError {
         offset: u64,
     },
     /// Other nodes hold the shard.
+    #[error("{0}")]
     Elsewhere(Holders),
     /// The disk or the manifest refuses the call.
+    #[error("{why}")]
     Refused {
         /// Reason.
         why: String,
     },
     /// The node has stopped.
+    #[error("the node has stopped")]
     Stopped,
     /// Too many requests or bytes wait, and this call was not taken.
+    #[error("the node is busy and has not taken the request; try again")]
     Busy,
 }
 
@@ -227,31 +233,3 @@ impl From<ChangeError> for LogError {
         }
     }
 }
-
-impl fmt::Display for LogError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::LevelTooLow => f.write_str(
-                "the cluster's level is too low for a log, which needs 10; upgrade all members, then raise it",
-            ),
-            Self::Name { why } => write!(f, "the name of the log is refused: {why}"),
-            Self::TooLarge { bytes } => {
-                write!(f, "the record has {bytes} bytes, and a log takes at most {WAL_RECORD_BYTES_MAX}")
-            }
-            Self::TimedOut => f.write_str("the time is over; if the call was a change, its outcome is unknown"),
-            Self::NotWriter { why } => write!(f, "this node does not write the log: {why}"),
-            Self::Trimmed { first } => write!(f, "the log was trimmed, and begins at position {first}"),
-            Self::Position { position } => write!(f, "no record of this log or replay ends at position {position}"),
-            Self::Damaged { path, offset } => write!(
-                f,
-                "{path:?} is damaged at offset {offset}, and no member that answers has a sound copy"
-            ),
-            Self::Elsewhere(holders) => holders.fmt(f),
-            Self::Refused { why } => f.write_str(why),
-            Self::Stopped => f.write_str("the node has stopped"),
-            Self::Busy => f.write_str("the node is busy and has not taken the request; try again"),
-        }
-    }
-}
-
-impl std::error::Error for LogError {}

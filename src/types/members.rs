@@ -19,13 +19,18 @@ pub enum MemberRole {
 }
 
 /// Error of a membership change. The members were not changed, except perhaps after `OutcomeUnknown`.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum MemberError {
     /// There is no cluster yet; found it first.
+    #[error("there is no cluster yet; found it first")]
     NotFounded,
     /// The node to add did not answer, or refused this node. It has to run with the cluster's secret and id, and its
     /// configuration has to list the current members.
+    #[error(
+        "node {node} cannot be added: {why}; is it running, with this cluster's secret and id, and with the present \
+         members in its configuration?"
+    )]
     Unreachable {
         /// Id of the node.
         node: NodeId,
@@ -33,6 +38,7 @@ pub enum MemberError {
         why: String,
     },
     /// The node is a member at another address; remove it first.
+    #[error("node {node} is a member at {address}; remove it first")]
     OtherAddress {
         /// Id of the node.
         node: NodeId,
@@ -40,14 +46,20 @@ pub enum MemberError {
         address: String,
     },
     /// The node is not a member.
+    #[error("node {node} is no member")]
     Unknown {
         /// Id of the node.
         node: NodeId,
     },
     /// The change would leave no voter.
+    #[error("no voter would be left")]
     LastVoter,
     /// The node gives its shards up before it is removed, and that takes longer than the time-out. The moves go on by
     /// themselves. Repeat the change.
+    #[error(
+        "node {node} still has copies of {shards} shards, which other nodes are fetching; it can be removed when \
+         they have them"
+    )]
     HoldsShards {
         /// Id of the node.
         node: NodeId,
@@ -55,6 +67,7 @@ pub enum MemberError {
         shards: usize,
     },
     /// The node has files that too few other nodes have, and the time to wait for them is over. Repeat the change.
+    #[error("{report}")]
     CopiesNeeded {
         /// Files and shards that are waited for.
         report: Box<CopyReport>,
@@ -62,22 +75,28 @@ pub enum MemberError {
         answers: bool,
     },
     /// The node does not answer, and a shard has no majority without it. The shard works again if the node returns.
+    #[error("{0}\nstart the nodes that do not answer, or accept the loss (`--accept-loss`)")]
     MajorityNeeded(Box<CopyReport>),
     /// The cluster group refused the change.
+    #[error("the cluster group refuses: {why}")]
     Refused {
         /// Explanation.
         why: String,
     },
     /// No leader was reached in time. Nothing has changed.
+    #[error(fmt = no_leader)]
     NoLeader {
         /// Id of the leader last known.
         last: Option<NodeId>,
     },
     /// The time-out passed after the change was sent. It is safe to repeat the change.
+    #[error("{OUTCOME_UNKNOWN}")]
     OutcomeUnknown,
     /// The node has stopped.
+    #[error("{NODE_STOPPED}")]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
     Busy,
 }
 
@@ -95,43 +114,6 @@ impl MemberError {
         )
     }
 }
-
-impl fmt::Display for MemberError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotFounded => f.write_str("there is no cluster yet; found it first"),
-            Self::Unreachable { node, why } => write!(
-                f,
-                "node {node} cannot be added: {why}; is it running, with this cluster's secret and id, and with \
-                 the present members in its configuration?"
-            ),
-            Self::OtherAddress { node, address } => {
-                write!(f, "node {node} is a member at {address}; remove it first")
-            }
-            Self::Unknown { node } => write!(f, "node {node} is no member"),
-            Self::LastVoter => f.write_str("no voter would be left"),
-            Self::HoldsShards { node, shards } => write!(
-                f,
-                "node {node} still has copies of {shards} shards, which other nodes are fetching; it can be removed \
-                 when they have them"
-            ),
-            Self::CopiesNeeded { report, .. } => report.fmt(f),
-            Self::MajorityNeeded(report) => {
-                write!(
-                    f,
-                    "{report}\nstart the nodes that do not answer, or accept the loss (`--accept-loss`)"
-                )
-            }
-            Self::Refused { why } => write!(f, "the cluster group refuses: {why}"),
-            Self::NoLeader { last } => no_leader(f, *last),
-            Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
-            Self::Stopped => f.write_str(NODE_STOPPED),
-            Self::Busy => NoAnswer::Busy.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for MemberError {}
 
 impl From<NoAnswer> for MemberError {
     fn from(none: NoAnswer) -> Self {
@@ -190,7 +172,7 @@ pub struct LowMember {
 }
 
 /// Error of raising the level. The level was not raised, except perhaps after `OutcomeUnknown`.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LevelError {
     /// There is no cluster yet, or its shards have no members yet.
@@ -238,12 +220,10 @@ impl fmt::Display for LevelError {
                 f.write_str("the level is held back")?;
                 by.iter().try_for_each(|low| write!(f, "; node {}: {}", low.node, low.why))
             }
-            Self::NoLeader { last } => no_leader(f, *last),
+            Self::NoLeader { last } => no_leader(last, f),
             Self::OutcomeUnknown => f.write_str(OUTCOME_UNKNOWN),
             Self::Stopped => f.write_str(NODE_STOPPED),
             Self::Busy => NoAnswer::Busy.fmt(f),
         }
     }
 }
-
-impl std::error::Error for LevelError {}

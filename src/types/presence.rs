@@ -3,7 +3,6 @@
 //! The shard's core notes the holders when it closes the shard or turns a call away. The reply of every call to a shard
 //! looks at this note when the call fails, so a call that was under way does not report a node that has stopped.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
@@ -17,14 +16,17 @@ use crate::ids::{LogIndex, ShardId};
 use crate::shard::{EnqueueError, FollowError, SyncError, TailError};
 
 /// Error of a call to a shard that has no errors of its own. [`Reply::or_elsewhere`](crate::engine::Reply) returns it.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShardError {
     /// The shard is not open on this node. The holders say why.
+    #[error("{0}")]
     Elsewhere(Holders),
     /// The node has stopped.
+    #[error("{}", super::reply::NODE_STOPPED)]
     Stopped,
     /// The limit on waiting requests is reached. This request was not accepted.
+    #[error("{}", NoAnswer::Busy)]
     Busy,
 }
 
@@ -184,15 +186,3 @@ impl From<ShardError> for ChangeError {
         }
     }
 }
-
-impl fmt::Display for ShardError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Elsewhere(holders) => holders.fmt(f),
-            Self::Stopped => f.write_str(super::reply::NODE_STOPPED),
-            Self::Busy => NoAnswer::Busy.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ShardError {}

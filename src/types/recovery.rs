@@ -71,7 +71,7 @@ pub struct SurvivingFile {
 }
 
 /// Error of the recovery of one shard.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum ShardRecoveryError {
     /// The cluster has no such shard.
@@ -93,13 +93,8 @@ pub enum ShardRecoveryError {
     /// The recovery is committed, and this node has not continued the shard in time. It goes on trying.
     NotContinued(NodeId),
     /// The cluster group took no change.
-    Cluster(DutyError),
-}
-
-impl From<DutyError> for ShardRecoveryError {
-    fn from(error: DutyError) -> Self {
-        Self::Cluster(error)
-    }
+    #[error(transparent)]
+    Cluster(#[from] DutyError),
 }
 
 impl From<NoAnswer> for ShardRecoveryError {
@@ -156,8 +151,6 @@ impl fmt::Display for ShardRecoveryError {
         }
     }
 }
-
-impl std::error::Error for ShardRecoveryError {}
 
 pub(crate) fn list(nodes: &[NodeId]) -> String {
     let nodes: Vec<String> = nodes.iter().map(ToString::to_string).collect();

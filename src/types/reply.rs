@@ -48,24 +48,15 @@ type Work<T, E> = Pin<Box<dyn Future<Output = Result<T, E>> + Send>>;
 pub(crate) struct Replier<T>(Option<Arc<Shared<T>>>);
 
 /// Reason why no answer will come. The error type of every request includes both reasons.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum NoAnswer {
     /// The node has stopped, or the shard of the call is not open on it. [`Reply::or_elsewhere`] tells these apart.
+    #[error("the shard is not open on this node, or the node has stopped")]
     Stopped,
     /// The request was not taken: too many requests wait for an answer, or the node is opening the shard of the call.
+    #[error("the node is busy and has not taken the request; try again")]
     Busy,
 }
-
-impl fmt::Display for NoAnswer {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Stopped => "the shard is not open on this node, or the node has stopped",
-            Self::Busy => "the node is busy and has not taken the request; try again",
-        })
-    }
-}
-
-impl std::error::Error for NoAnswer {}
 
 /// Creates the two ends of an answer.
 pub(crate) fn reply<T, E>() -> (Replier<Result<T, E>>, Reply<T, E>) {

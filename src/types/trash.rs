@@ -98,11 +98,12 @@ pub struct NotRestored {
 }
 
 /// Error of a call about the trash.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TrashError {
     /// This node cannot change the shard now.
-    Change(ChangeError),
+    #[error(transparent)]
+    Change(#[from] ChangeError),
     /// An engine on other nodes owns the shard's directory, so the files have to be restored there.
     Watched {
         /// Ids of those nodes.
@@ -114,7 +115,8 @@ pub enum TrashError {
         why: String,
     },
     /// This node did not answer.
-    NoAnswer(NoAnswer),
+    #[error(transparent)]
+    NoAnswer(#[from] NoAnswer),
 }
 
 impl TrashedFile {
@@ -147,18 +149,6 @@ impl TrashError {
     }
 }
 
-impl From<NoAnswer> for TrashError {
-    fn from(why: NoAnswer) -> Self {
-        Self::NoAnswer(why)
-    }
-}
-
-impl From<ChangeError> for TrashError {
-    fn from(error: ChangeError) -> Self {
-        Self::Change(error)
-    }
-}
-
 impl fmt::Display for TrashError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
@@ -172,5 +162,3 @@ impl fmt::Display for TrashError {
         }
     }
 }
-
-impl std::error::Error for TrashError {}

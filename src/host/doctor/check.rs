@@ -1,6 +1,5 @@
 //! Result of a check, and the function that makes all checks.
 
-use std::fmt;
 use std::path::PathBuf;
 
 use crate::digest::Kernel;
@@ -36,21 +35,15 @@ pub struct HostCheck {
 }
 
 /// Error of `doctor`: the directory in which to try the disk cannot be used.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("{dir}: no file can be tried there: {errno}")]
 pub struct DoctorError {
     /// Path of the directory.
     pub dir: PathBuf,
     /// Error of the kernel.
+    #[source]
     pub errno: Errno,
 }
-
-impl fmt::Display for DoctorError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: no file can be tried there: {}", self.dir.display(), self.errno)
-    }
-}
-
-impl std::error::Error for DoctorError {}
 
 impl HostCheck {
     pub(crate) fn new(name: impl Into<String>, standing: CheckStatus, found: impl Into<String>) -> Self {

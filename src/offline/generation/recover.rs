@@ -6,7 +6,6 @@
 //! in part. Each group is written beside the old one and renamed into its place; the old files stay, set aside.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
@@ -518,22 +517,35 @@ async fn join_late(
 }
 
 /// Error of a recovery.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum RecoverError {
     /// The root cannot be used, or belongs to another node.
-    Root(RootError),
+    #[error(transparent)]
+    Root(#[from] RootError),
     /// The root's generation cannot be read.
+    #[error("{why}")]
     Generation {
         /// Explanation.
         why: String,
     },
     /// None of the given roots has a log of the group.
+    #[error(
+        "the root has no log of {}; run the command on a node that has one, or name a copy of that node's root with \
+         --root, or let a shard go on empty with --accept-loss",
+        group.folder()
+    )]
     NoLog {
         /// Id of the group.
         group: GroupId,
     },
     /// None of the given roots has a log of the group, because other nodes hold its shard.
+    #[error(
+        "this node does not hold {}; let it go on empty with --accept-loss, or name a copy of the root of one of \
+         these nodes with --root: {}",
+        group.folder(),
+        list(nodes)
+    )]
     Elsewhere {
         /// Id of the group.
         group: GroupId,
@@ -541,11 +553,17 @@ pub enum RecoverError {
         nodes: Vec<NodeId>,
     },
     /// The node is not a member of the cluster.
+    #[error("node {node} is not a member of the cluster")]
     NotAMember {
         /// Id of the node.
         node: NodeId,
     },
     /// A majority of a group's voters runs without this node. Two histories would come of a recovery.
+    #[error(
+        "{} of the cluster still run and can go on with {} by themselves; stop them first",
+        list(nodes),
+        group.folder()
+    )]
     GoesOn {
         /// Id of the group.
         group: GroupId,
@@ -553,55 +571,15 @@ pub enum RecoverError {
         nodes: Vec<NodeId>,
     },
     /// With this node there is a majority of every group.
+    #[error("there is a majority of every group together with {}; start this node as usual", list(nodes))]
     NotNeeded {
         /// Members that answered.
         nodes: Vec<NodeId>,
     },
     /// The secret cannot be used.
+    #[error("{why}")]
     Secret {
         /// Explanation.
         why: String,
     },
 }
-
-impl From<RootError> for RecoverError {
-    fn from(error: RootError) -> Self {
-        Self::Root(error)
-    }
-}
-
-impl fmt::Display for RecoverError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Root(error) => error.fmt(f),
-            Self::Generation { why } | Self::Secret { why } => f.write_str(why),
-            Self::NoLog { group } => write!(
-                f,
-                "the root has no log of {}; run the command on a node that has one, or name a copy of that node's \
-                 root with --root, or let a shard go on empty with --accept-loss",
-                group.folder()
-            ),
-            Self::Elsewhere { group, nodes } => write!(
-                f,
-                "this node does not hold {}; let it go on empty with --accept-loss, or name a copy of the root of one \
-                 of these nodes with --root: {}",
-                group.folder(),
-                list(nodes)
-            ),
-            Self::NotAMember { node } => write!(f, "node {node} is not a member of the cluster"),
-            Self::GoesOn { group, nodes } => write!(
-                f,
-                "{} of the cluster still run and can go on with {} by themselves; stop them first",
-                list(nodes),
-                group.folder()
-            ),
-            Self::NotNeeded { nodes } => write!(
-                f,
-                "there is a majority of every group together with {}; start this node as usual",
-                list(nodes)
-            ),
-        }
-    }
-}
-
-impl std::error::Error for RecoverError {}
