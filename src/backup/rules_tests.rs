@@ -52,7 +52,7 @@ fn replacement<'a>(newer: &'a Candidate, older: &Candidate, part: &Part) -> Opti
 }
 
 #[test]
-fn o2_a_backup_goes_exactly_if_enough_newer_ones_that_stay_replace_each_of_its_shards() {
+fn a_backup_goes_exactly_if_enough_newer_ones_that_stay_replace_each_of_its_shards() {
     let mut gone = 0;
     for seed in 0..500 {
         let (mut chance, mut backups) = (Chance(seed), Vec::new());
@@ -91,7 +91,7 @@ fn o2_a_backup_goes_exactly_if_enough_newer_ones_that_stay_replace_each_of_its_s
 
 /// One lost file makes every backup incomplete. A run that was cut short then replaced the one that lacked only that.
 #[test]
-fn o2_a_backup_that_lacks_many_files_replaces_none_that_lacks_one() {
+fn a_backup_that_lacks_many_files_replaces_none_that_lacks_one() {
     let lacking = |lacks| {
         let parts = vec![Part { shard: 0, state: PartState::Lacking, has_files: true, lacks }];
         Candidate { time: 0, is_complete: false, parts }
@@ -103,7 +103,7 @@ fn o2_a_backup_that_lacks_many_files_replaces_none_that_lacks_one() {
 }
 
 #[test]
-fn o2_without_days_to_keep_the_clock_decides_nothing_and_without_any_rule_nothing_goes() {
+fn without_days_to_keep_the_clock_decides_nothing_and_without_any_rule_nothing_goes() {
     for seed in 0..200 {
         let mut chance = Chance(seed);
         let backups: Vec<Candidate> = (0..12).map(|_| chance.backup()).collect();
@@ -116,7 +116,7 @@ fn o2_without_days_to_keep_the_clock_decides_nothing_and_without_any_rule_nothin
 }
 
 #[test]
-fn o2_a_jump_of_the_clock_ages_no_backup_and_old_ones_go_all_the_same() {
+fn a_jump_of_the_clock_ages_no_backup_and_old_ones_go_all_the_same() {
     let keep = Keep { count: None, days: Some(7) };
     for seed in 0..300 {
         let mut chance = Chance(seed);

@@ -139,7 +139,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_in_the_way_of_a_path_stands_above_it_or_below() {
+    fn only_a_parent_or_a_child_of_a_path_obstructs_it() {
         let gone = gone(&["a", "a/b/c", "a/b/d/e", "a/b.x", "ab", "z"]);
         let found =
             |path| in_way_of(path, &gone).into_iter().map(|(path, _)| path).collect::<BTreeSet<String>>();
@@ -150,7 +150,7 @@ mod tests {
     }
 
     #[test]
-    fn a_path_that_is_left_out_keeps_itself_and_all_below_it() {
+    fn a_path_that_is_left_out_is_not_deleted_nor_anything_below_it() {
         let mut gone = gone(&["a", "a/b", "a/b/c", "a/bc", "b"]);
         let omitted =
             |path: &[u8]| Omitted { path: path.to_vec(), reason: LeftOutReason::Symlink, last: None };

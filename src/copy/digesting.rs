@@ -176,7 +176,7 @@ mod tests {
 
     /// A file that grew as fast as it was read used to be read for ever.
     #[test]
-    fn a_file_that_grows_without_end_is_read_to_one_byte_behind_its_size() {
+    fn a_file_that_grows_without_end_is_read_to_one_byte_past_its_size() {
         assert_eq!(hash(io::repeat(7), 100_000).expect("no disk").len, 100_001);
     }
 
@@ -196,7 +196,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_no_file_any_more_is_neither_followed_nor_waited_for() {
+    fn a_path_that_is_no_longer_a_regular_file_is_neither_followed_nor_waited_for() {
         let dir = tempfile::tempdir().expect("a directory");
         let root = dir.path();
         fs::write(root.join("file"), "file").expect("written");

@@ -334,7 +334,7 @@ mod tests {
     }
 
     #[test]
-    fn pages_and_cursors_are_those_of_format_md() {
+    fn pages_and_cursors_are_those_of_formats_md() {
         assert_eq!(hex(&files("a/b", 7)), vector("list 1"));
         let both = [Row::File(listed("a/b")), Row::LeftOut(omitted(b"a/c"))];
         assert_eq!(hex(&rows(&both)), vector("list 2"));

@@ -199,7 +199,7 @@ mod tests {
     }
 
     #[test]
-    fn a_link_to_a_folder_elsewhere_is_a_place_and_one_within_is_refused() {
+    fn a_link_to_an_outside_folder_is_a_destination_and_one_to_an_inside_folder_is_refused() {
         let dir = tempfile::tempdir().expect("a directory");
         let base = fs::canonicalize(dir.path()).expect("there");
         let (dest, fast) = (base.join("dest"), base.join("fast"));

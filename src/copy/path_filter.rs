@@ -88,7 +88,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pattern_that_is_none_is_named() {
+    fn an_invalid_pattern_is_named() {
         let error = PathFilter::new(&["a[".to_owned()], &[]).expect_err("an open class").to_string();
         assert!(error.contains("\"a[\""), "{error}");
     }

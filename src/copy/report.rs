@@ -301,7 +301,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_file_that_changed_at_the_source_sends_its_reader_to_the_source() {
+    fn the_error_for_a_file_that_changed_at_the_source_points_to_the_source() {
         let lost = |count, why| PullError::Incomplete { count, path: "a".to_owned(), why }.to_string();
         assert!(lost(1, FileFailure::Changed).starts_with("a could not be had: changed at the source"));
         assert!(lost(1, FileFailure::Changed).contains("restart serve"));

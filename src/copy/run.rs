@@ -305,7 +305,7 @@ mod tests {
     /// A chunk arrives twice if the connection breaks before its write. `bytes_reused` then fell below zero, and was
     /// reported as a number near 2^64.
     #[test]
-    fn what_came_twice_leaves_nothing_reused_and_not_less() {
+    fn chunks_that_arrive_twice_do_not_make_the_reused_bytes_underflow() {
         let stats = TransferStats::default();
         stats.bytes_fetched.add(3_000);
         stats.bytes_refetched.add(500);

@@ -166,7 +166,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_finds_files_in_order_and_says_what_it_leaves_out() {
+    fn a_walk_finds_files_in_order_and_says_what_it_leaves_out() {
         let dir = tempfile::tempdir().expect("a directory");
         let root = dir.path();
         fs::create_dir_all(root.join("b/c")).expect("made");

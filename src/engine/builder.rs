@@ -465,7 +465,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_root_is_made_with_all_that_is_missing_above_it_and_again_is_no_error() {
+    fn a_root_is_created_with_its_missing_parents_and_may_exist_already() {
         let dir = tempfile::tempdir().expect("a directory");
         let root = dir.path().join("a/b/c");
         let make_durably = |path: &Path| make_durably(path, 0o700, 0o700);

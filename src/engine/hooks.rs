@@ -134,7 +134,7 @@ mod tests {
     use crate::ids::NodeId;
 
     #[test]
-    fn n2_a_hook_that_fails_or_panics_is_called_again_and_the_failures_are_counted() {
+    fn a_hook_that_fails_or_panics_is_called_again_and_the_failures_are_counted() {
         let (shared, event) = (Shared::default(), ClusterEvent::Joined(NodeId(4)));
         let mut calls = 0;
         shared.deliver(&event, &mut |got| {

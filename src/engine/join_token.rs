@@ -342,7 +342,7 @@ mod tests {
     const OTHER: &str = "1123456789abcdeffedcba98765432100123456789abcdeffedcba9876543210";
 
     #[test]
-    fn k7_a_token_opens_the_cluster_until_it_expires_and_no_other() {
+    fn a_token_opens_the_cluster_until_it_expires_and_no_other() {
         let token = JoinToken::new(SECRET, 1000).expect("a secret");
         let token = JoinToken::parse(&format!(" {}\n", token.to_text())).expect("it reads back");
         let request = token.request();
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn k7_an_invitation_reads_back() {
+    fn an_invitation_reads_back() {
         let members = BTreeMap::from([(NodeId(1), "10.0.0.1:7400".parse().expect("an address"))]);
         let (cluster, secret) = (ClusterId([7; 16]), SECRET.to_owned());
         let invitation = Invitation { cluster, shards: 2, node: NodeId(4), members, secret };
@@ -369,7 +369,7 @@ mod tests {
     }
 
     #[test]
-    fn k7_a_changed_token_request_or_answer_is_refused() {
+    fn a_changed_token_request_or_answer_is_refused() {
         let token = JoinToken::new(SECRET, 1000).expect("a secret");
         let request = token.request();
         let (text, answer) = (request.to_text(), request.seal(b"answer"));

@@ -127,7 +127,7 @@ mod tests {
     }
 
     #[test]
-    fn only_the_same_token_is_the_same() {
+    fn a_token_equals_only_itself() {
         assert!(same_token("Bearer abc", "Bearer abc"));
         assert!(!same_token("Bearer abc", "Bearer abd"));
         assert!(!same_token("", "Bearer abc"));

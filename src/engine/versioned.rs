@@ -154,7 +154,7 @@ mod tests {
     use crate::ids::NodeId;
 
     #[test]
-    fn n4_the_order_of_updates_does_not_change_what_stays() {
+    fn the_order_of_updates_does_not_change_what_stays() {
         let of = |changes: &[u64]| {
             let changes = changes.iter().map(|node| NodeId(*node));
             changes.fold(VersionVector::default(), VersionVector::changed_by)

@@ -330,7 +330,7 @@ mod tests {
     }
 
     #[test]
-    fn k6_each_strategy_has_its_order_and_queries_prefer_readers() {
+    fn each_strategy_has_its_order_and_queries_prefer_readers() {
         let all = report();
         let query = |strategy, turn| ranked(&all, Capability::Query, strategy, turn);
         assert_eq!(query(Strategy::RoundRobin, 0), [3, 4, 2]);
@@ -342,7 +342,7 @@ mod tests {
     }
 
     #[test]
-    fn k6_writes_go_to_the_primary_and_never_to_a_node_that_is_down() {
+    fn writes_go_to_the_primary_and_never_to_a_node_that_is_down() {
         let mut all = report();
         assert_eq!(ranked(&all, Capability::Ingest, Strategy::RoundRobin, 0), [2]);
         all.members[1].state = "dead".to_owned();

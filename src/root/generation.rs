@@ -142,12 +142,12 @@ mod tests {
     }
 
     #[test]
-    fn its_bytes_are_those_of_format_md() {
+    fn a_generation_file_has_the_documented_bytes() {
         assert_eq!(hex(&generation().encode()), vector("generation"));
     }
 
     #[test]
-    fn it_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
+    fn a_generation_file_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
         for phase in [Phase::Recovering, Phase::Present, Phase::Next] {
             let stored = RootGeneration { phase, ..generation() };
             let whole = stored.encode();

@@ -382,12 +382,12 @@ mod tests {
     };
 
     #[test]
-    fn its_bytes_are_those_of_format_md() {
+    fn an_identity_has_the_documented_bytes() {
         assert_eq!(hex(&encode(&ID, 42)), vector("identity"));
     }
 
     #[test]
-    fn it_reads_back_and_every_flipped_bit_is_noticed() {
+    fn an_identity_reads_back_and_every_flipped_bit_is_noticed() {
         let bytes = encode(&ID, 42);
         assert_eq!(decode(&bytes), Ok((ID, 42)));
         let damaged = |why| Err(IdentityError::Damaged { why });

@@ -50,7 +50,7 @@ mod tests {
     use crate::segment::PRIVATE_FOLDER;
 
     #[test]
-    fn m3_no_manifest_takes_the_name_of_the_private_folder() {
+    fn no_manifest_takes_the_name_of_the_private_folder() {
         assert_eq!(RESERVED_COMPONENT, PRIVATE_FOLDER);
     }
 }

@@ -226,7 +226,7 @@ mod tests {
     }
 
     #[test]
-    fn s6_a_holder_that_never_comes_back_is_thawed_for_once() {
+    fn an_engine_is_thawed_once_if_the_lease_holder_never_returns() {
         // On a busy machine a short lease may end before `freeze` returns. The next attempt has twice the time.
         let frozen = (0..10).find_map(|attempt| {
             let (replier, waiting) = reply();
@@ -246,7 +246,7 @@ mod tests {
     }
 
     #[test]
-    fn s6_what_was_captured_for_nobody_does_not_count_whoever_thaws_first() {
+    fn an_abandoned_capture_fails_whichever_thread_thaws_first() {
         for _ in 0..200 {
             let (replier, waiting) = reply();
             let hooks = Arc::new(Counted::default());
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn s6_a_holder_that_panics_thaws_and_answers() {
+    fn a_holder_that_panics_thaws_and_answers() {
         let (replier, waiting) = reply();
         let hooks = Arc::new(Counted::default());
         let lease = Lease::new(Arc::clone(&hooks) as Arc<dyn ActiveFiles>, Duration::from_secs(60), replier);

@@ -141,7 +141,7 @@ mod tests {
     }
 
     #[test]
-    fn a_host_without_cubic_and_with_small_buffers_hears_what_to_change() {
+    fn a_host_without_cubic_and_with_small_buffers_gets_advice() {
         assert_eq!(congestion("bbr", "reno bbr cubic").standing, CheckStatus::Good);
         let check = congestion("bbr", "reno bbr");
         assert!(check.standing == CheckStatus::Slower && check.change.contains("tcp_cubic"), "{check:?}");
@@ -169,7 +169,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_without_hardware_is_none() {
+    fn a_device_without_hardware_is_not_listed() {
         let dir = tempfile::tempdir().expect("a directory");
         let class = dir.path();
         fs::create_dir_all(class.join("lo")).expect("a folder");

@@ -266,7 +266,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn r2_what_came_of_handing_over_is_read_as_it_was_written() {
+    fn the_outcome_of_a_hand_over_reads_back() {
         let to = NodeId(3);
         let all = [
             Ok(()),

@@ -236,7 +236,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn questions_and_reports_read_back_and_nothing_cut_does() {
+    fn questions_and_reports_read_back_and_truncated_ones_are_refused() {
         let questions = [
             Question::Propose(vec![1, 2, 3]),
             Question::Report,

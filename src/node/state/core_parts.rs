@@ -127,14 +127,14 @@ mod tests {
     }
 
     #[test]
-    fn every_congestion_control_that_a_configuration_may_name_is_one() {
+    fn every_configurable_congestion_control_is_known() {
         assert_eq!(CONGESTION_CONTROLS, Congestion::ALL.map(Congestion::name));
     }
 
     /// Regression test: a node had other times than the group in the failover test, and a new leader took more than a
     /// second.
     #[test]
-    fn r4_a_node_that_is_not_told_otherwise_has_the_times_of_the_failover_test() {
+    fn the_default_times_are_those_of_the_failover_test() {
         assert_eq!(group_config(&RaftConfig::default()), GroupConfig::default());
     }
 }

@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn k3_a_lease_ends_by_the_clock_whoever_forgets_to_end_it() {
+    fn a_lease_ends_by_the_clock_even_if_nothing_ends_it() {
         let (id, minute) = (LeaseId::of_shard(LeaseKind::Writer, ShardId(0)), Nanos::from_secs(60));
         let board = board(minute, false);
         assert_eq!(board.held(id), None);
@@ -423,7 +423,7 @@ mod tests {
     }
 
     #[test]
-    fn k3_a_change_needs_the_fence_of_its_own_shard_while_the_lease_is_on() {
+    fn a_change_needs_the_fence_of_its_own_shard_while_the_lease_is_on() {
         let (first, second) = (ShardId(0), ShardId(1));
         assert!(Arc::new(DutyBoard::default()).admit(first, false).expect("no lease").is_none());
         let board = board(Nanos(0), true);

@@ -243,7 +243,7 @@ mod tests {
 
     /// A node that was down while others joined could not hear their leader, because it did not know that node.
     #[test]
-    fn r2_a_newer_roll_counts_and_an_older_one_does_not() {
+    fn a_newer_node_directory_is_taken_and_an_older_one_is_ignored() {
         let mut state = ClusterState::new();
         let nodes = vec![record(1, 1, Role::Voter), record(2, 2, Role::Voter)];
         let bootstrap =
@@ -269,7 +269,7 @@ mod tests {
     }
 
     #[test]
-    fn s8_a_first_node_that_comes_back_or_comes_later_founds_nothing() {
+    fn a_first_node_that_comes_back_or_comes_later_founds_nothing() {
         let back = record(2, 9, Role::Promotable);
         let votes = record(2, 9, Role::Voter);
         assert_eq!(founder_after(std::slice::from_ref(&back)), None);

@@ -109,7 +109,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn it_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
+    fn a_record_of_taken_appends_reads_back_and_every_flipped_bit_and_every_cut_is_noticed() {
         let mut taken = Taken::default();
         for count in 0..3_u8 {
             let extent = |at: u8| Extent {

@@ -211,7 +211,7 @@ mod tests {
     }
 
     #[test]
-    fn r2_each_change_asks_for_what_is_not_so_already() {
+    fn a_member_change_plans_only_the_steps_that_are_missing() {
         let address: SocketAddr = "10.0.0.4:7400".parse().expect("an address");
         let other: SocketAddr = "10.0.0.5:7400".parse().expect("an address");
         let add = |address, role| MemberChange::Add(NodeId(4), address, role);

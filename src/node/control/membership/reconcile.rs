@@ -443,7 +443,7 @@ mod tests {
     }
 
     #[test]
-    fn a_record_says_voter_when_the_nodes_present_life_votes_and_not_while_it_learns() {
+    fn a_node_is_recorded_as_voter_only_when_its_current_incarnation_votes() {
         let mut state = founded();
         let (back, seen) = (record(2, Role::Promotable), state.nodes_changed());
         state.apply(LogIndex(2), &Command::SetNode { record: back, seen }.encode());
