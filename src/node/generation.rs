@@ -13,7 +13,7 @@ use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::limits::CHUNK_BYTES;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::request::{Request, read_core};
-use crate::offline::generation::ask::{COPIES, PIECE, TAKEN, ask, ask_growing, asking_transport};
+use crate::offline::generation::query::{COPIES, PIECE, TAKEN, ask, ask_growing, asking_transport};
 use crate::offline::generation::taken::{Extent, Taken};
 use crate::offline::growing::StoppedShard;
 use crate::raft::GroupRole;

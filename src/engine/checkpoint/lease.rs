@@ -8,7 +8,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::active::{ActiveFiles, Frozen};
-use super::ask::Checkpointed;
+use super::make::Checkpointed;
 use crate::stats::CheckpointStats;
 use crate::types::checkpoint::CheckpointError;
 use crate::types::reply::Replier;

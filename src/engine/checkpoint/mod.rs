@@ -7,9 +7,9 @@
 //! - The module never blocks a core, and gives no name to a file that was not verified.
 
 mod active;
-mod ask;
 mod capture;
 mod lease;
+mod make;
 
 pub use active::{ActiveFile, ActiveFiles, CaptureMode, Frozen};
-pub use ask::{Checkpointed, Checkpointing};
+pub use make::{Checkpointed, Checkpointing};

@@ -9,9 +9,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 
-use super::ask::{COPIES, NoStanding, ask, ask_growing, asking_transport};
 use super::growing::{FurtherCopy, LEFT, Plan, RecoveryFile};
 use super::join::{OnlyHere, appends_only_here, join, only_here};
+use super::query::{COPIES, NoStanding, ask, ask_growing, asking_transport};
 use super::rewrite::{
     finish_rename, forget_segments, group_error, open_store, read_group, stopped_store_options, write_group,
 };
