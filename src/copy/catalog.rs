@@ -2,7 +2,7 @@
 //! section 16).
 
 use super::left_out::{LeftOutReason, Omitted};
-use super::listing::{Ask, Listed, Row};
+use super::listing::{ListRequest, Listed, Row};
 use crate::copy::archive::entry::Entries;
 use crate::copy::listing;
 use crate::limits::{FRAME_BODY_BYTES_MAX, PAGE_ENTRIES_MAX};
@@ -38,15 +38,17 @@ impl Catalog {
     }
 
     /// Returns the page that follows a path, of at most `limit` rows.
-    pub(crate) fn page(&self, ask: Ask<'_>, limit: usize) -> Page {
+    pub(crate) fn page(&self, request: ListRequest<'_>, limit: usize) -> Page {
         let limit = limit.clamp(1, PAGE_ENTRIES_MAX);
-        match ask {
-            Ask::Files(after) => self.files(after, limit),
-            Ask::Rows(after) | Ask::Name(after) => {
-                page_of(self.after(after).iter().filter_map(in_format_2), limit, |last| Ask::Rows(last))
+        match request {
+            ListRequest::Files(after) => self.files(after, limit),
+            ListRequest::Rows(after) | ListRequest::Name(after) => {
+                page_of(self.after(after).iter().filter_map(in_format_2), limit, |last| {
+                    ListRequest::Rows(last)
+                })
             }
-            Ask::Archive(after) => {
-                page_of(self.after(after).iter().cloned(), limit, |last| Ask::Archive(last))
+            ListRequest::Archive(after) => {
+                page_of(self.after(after).iter().cloned(), limit, |last| ListRequest::Archive(last))
             }
         }
     }
@@ -77,7 +79,7 @@ impl Catalog {
 }
 
 /// Returns a page of the first rows. `after` makes the request for the next page.
-fn page_of(rows: impl Iterator<Item = Row>, limit: usize, after: fn(&[u8]) -> Ask<'_>) -> Page {
+fn page_of(rows: impl Iterator<Item = Row>, limit: usize, after: fn(&[u8]) -> ListRequest<'_>) -> Page {
     let (mut rows, mut entries) = (rows.zip(1..), listing::begin_rows());
     let last = rows.find(|(row, count)| {
         listing::put_row(row, &mut entries).expect("a surveyed path fits");
@@ -126,10 +128,10 @@ mod tests {
     }
 
     /// Reads all pages, from the first one on.
-    fn all(catalog: &Catalog, first: Ask<'_>, limit: usize) -> (Vec<String>, Option<u32>) {
+    fn all(catalog: &Catalog, first: ListRequest<'_>, limit: usize) -> (Vec<String>, Option<u32>) {
         let (mut paths, mut skipped, mut cursor) = (Vec::new(), None, first.encode());
         loop {
-            let page = catalog.page(Ask::decode(&cursor), limit);
+            let page = catalog.page(ListRequest::decode(&cursor), limit);
             let rows = match decode(&page.entries).expect("it reads back") {
                 Answer::Files(count, rows) => {
                     skipped = Some(count);
@@ -157,13 +159,13 @@ mod tests {
         let left_out = vec![omitted(b"busy", Some((1, Digest([1; 32])))), omitted(b"link\xff", None)];
         let catalog = Catalog::new(&files, folders.into(), left_out);
         for limit in [1, 2, 3, 100] {
-            let (paths, skipped) = all(&catalog, Ask::Files(b""), limit);
+            let (paths, skipped) = all(&catalog, ListRequest::Files(b""), limit);
             assert_eq!((paths, skipped), (["a", "b/c", "busy", "z"].map(str::to_owned).to_vec(), Some(2)));
-            let (paths, _) = all(&catalog, Ask::Rows(b""), limit);
+            let (paths, _) = all(&catalog, ListRequest::Rows(b""), limit);
             assert_eq!(paths, ["a", "b/c", "busy", "link\\xff", "x:1", "z"]);
-            let (paths, _) = all(&catalog, Ask::Archive(b""), limit);
+            let (paths, _) = all(&catalog, ListRequest::Archive(b""), limit);
             assert_eq!(paths, ["a", "b", "b/c", "busy", "link\\xff", "x:1", "z", "zz"]);
         }
-        assert_eq!(all(&Catalog::default(), Ask::Files(b""), 9), (vec![], Some(0)));
+        assert_eq!(all(&Catalog::default(), ListRequest::Files(b""), 9), (vec![], Some(0)));
     }
 }

@@ -18,11 +18,11 @@ use crate::wire::{CodecError, Reader, Writer};
 /// First byte of every cursor of format 2. It occurs in no UTF-8 text.
 const CURSOR_MARK: u8 = 0xff;
 /// Second byte of a cursor that asks for the rows after a path.
-const ASK_LIST: u8 = 1;
+const REQUEST_LIST: u8 = 1;
 /// Second byte of a cursor that asks whether a name exists.
-const ASK_NAME: u8 = 2;
+const REQUEST_NAME: u8 = 2;
 /// Second byte of a cursor that asks for the rows after a path, in format 3.
-const ASK_ARCHIVE: u8 = 3;
+const REQUEST_ARCHIVE: u8 = 3;
 /// First field of every page of format 2. In format 1 it is the number of skipped entries, which is never that large.
 const PAGE_MARK: u32 = u32::MAX;
 
@@ -70,7 +70,7 @@ impl Row {
 
 /// Request that a cursor encodes.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Ask<'a> {
+pub(crate) enum ListRequest<'a> {
     /// Asks for the rows after a path, in format 1.
     Files(&'a [u8]),
     /// Asks for the rows after a path, in format 2.
@@ -81,12 +81,12 @@ pub(crate) enum Ask<'a> {
     Archive(&'a [u8]),
 }
 
-impl<'a> Ask<'a> {
+impl<'a> ListRequest<'a> {
     pub(crate) fn decode(cursor: &'a [u8]) -> Self {
         match cursor {
-            [CURSOR_MARK, ASK_LIST, path @ ..] => Self::Rows(path),
-            [CURSOR_MARK, ASK_NAME, path @ ..] => Self::Name(path),
-            [CURSOR_MARK, ASK_ARCHIVE, path @ ..] => Self::Archive(path),
+            [CURSOR_MARK, REQUEST_LIST, path @ ..] => Self::Rows(path),
+            [CURSOR_MARK, REQUEST_NAME, path @ ..] => Self::Name(path),
+            [CURSOR_MARK, REQUEST_ARCHIVE, path @ ..] => Self::Archive(path),
             path => Self::Files(path),
         }
     }
@@ -94,9 +94,9 @@ impl<'a> Ask<'a> {
     pub(crate) fn encode(self) -> Vec<u8> {
         match self {
             Self::Files(path) => path.to_vec(),
-            Self::Rows(path) => [&[CURSOR_MARK, ASK_LIST], path].concat(),
-            Self::Name(path) => [&[CURSOR_MARK, ASK_NAME], path].concat(),
-            Self::Archive(path) => [&[CURSOR_MARK, ASK_ARCHIVE], path].concat(),
+            Self::Rows(path) => [&[CURSOR_MARK, REQUEST_LIST], path].concat(),
+            Self::Name(path) => [&[CURSOR_MARK, REQUEST_NAME], path].concat(),
+            Self::Archive(path) => [&[CURSOR_MARK, REQUEST_ARCHIVE], path].concat(),
         }
     }
 }
@@ -340,8 +340,8 @@ mod tests {
         assert_eq!(hex(&rows(&both)), vector("list 2"));
         assert_eq!(hex(&wait(9)), vector("list wait"));
         assert_eq!(hex(&name(true)), vector("list name"));
-        assert_eq!(hex(&Ask::Rows(b"a/b").encode()), vector("cursor rows"));
-        assert_eq!(hex(&Ask::Name(b"a/b").encode()), vector("cursor name"));
+        assert_eq!(hex(&ListRequest::Rows(b"a/b").encode()), vector("cursor rows"));
+        assert_eq!(hex(&ListRequest::Name(b"a/b").encode()), vector("cursor name"));
     }
 
     #[test]
@@ -397,10 +397,16 @@ mod tests {
     /// The released source answers a cursor that is not UTF-8 with its first page.
     #[test]
     fn a_cursor_of_format_2_is_no_text() {
-        for ask in [Ask::Rows(b""), Ask::Rows(b"a/b"), Ask::Name(b"a"), Ask::Files(b"a/b"), Ask::Files(b"")] {
-            let cursor = ask.encode();
-            assert_eq!(Ask::decode(&cursor), ask);
-            assert_eq!(std::str::from_utf8(&cursor).is_ok(), matches!(ask, Ask::Files(_)));
+        for request in [
+            ListRequest::Rows(b""),
+            ListRequest::Rows(b"a/b"),
+            ListRequest::Name(b"a"),
+            ListRequest::Files(b"a/b"),
+            ListRequest::Files(b""),
+        ] {
+            let cursor = request.encode();
+            assert_eq!(ListRequest::decode(&cursor), request);
+            assert_eq!(std::str::from_utf8(&cursor).is_ok(), matches!(request, ListRequest::Files(_)));
         }
     }
 

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use super::catalog::Catalog;
 use super::digest_directory::{DigestProgress, Scan, Scanner};
-use super::listing::Ask;
+use super::listing::ListRequest;
 use crate::copy::listing;
 use crate::ids::Nanos;
 use crate::limits::ANSWER_TIMEOUT;
@@ -109,7 +109,7 @@ impl Live {
         });
         Rc::new(move |cursor, limit| {
             let lister = Rc::clone(&lister);
-            Box::pin(async move { lister.page(Ask::decode(&cursor), limit).await })
+            Box::pin(async move { lister.page(ListRequest::decode(&cursor), limit).await })
         })
     }
 }
@@ -123,22 +123,22 @@ struct Lister {
 }
 
 impl Lister {
-    async fn page(&self, ask: Ask<'_>, limit: usize) -> Page {
-        let wait = match ask {
-            Ask::Name(path) => {
+    async fn page(&self, request: ListRequest<'_>, limit: usize) -> Page {
+        let wait = match request {
+            ListRequest::Name(path) => {
                 let exists = exists(&self.live.directory.root(), path).await;
                 return Page { entries: listing::name(exists), next: Vec::new() };
             }
-            Ask::Rows(b"") | Ask::Archive(b"") => Some(ROWS_WAIT),
-            Ask::Files(b"") => Some(FILES_WAIT),
-            Ask::Rows(_) | Ask::Archive(_) | Ask::Files(_) => None,
+            ListRequest::Rows(b"") | ListRequest::Archive(b"") => Some(ROWS_WAIT),
+            ListRequest::Files(b"") => Some(FILES_WAIT),
+            ListRequest::Rows(_) | ListRequest::Archive(_) | ListRequest::Files(_) => None,
         };
         if let Some(wait) = wait {
             let live = &self.live;
             let ticket = self.awaited.get().unwrap_or_else(|| live.ask());
             self.awaited.set(Some(ticket));
             let done = live.news.until(|| (live.done.get() >= ticket).then_some(()));
-            if timeout(wait, done).await.is_err() && !matches!(ask, Ask::Files(_)) {
+            if timeout(wait, done).await.is_err() && !matches!(request, ListRequest::Files(_)) {
                 let entries = listing::wait(live.bytes_done.load(Ordering::Relaxed));
                 return Page { entries, next: Vec::new() };
             }
@@ -146,7 +146,7 @@ impl Lister {
             *self.shown.borrow_mut() = Rc::clone(&live.catalog.borrow());
         }
         let shown = Rc::clone(&self.shown.borrow());
-        shown.page(ask, limit)
+        shown.page(request, limit)
     }
 }
 

@@ -6,7 +6,7 @@ use std::fmt;
 use futures_util::future::try_join;
 
 use super::left_out::{LeftOutReason, Omitted};
-use super::listing::{Answer, Ask, Listed, ListingError, Row};
+use super::listing::{Answer, ListRequest, Listed, ListingError, Row};
 use super::report::{PullError, PullProgress};
 use crate::copy::archive::entry::{Entries, Entry, ROOT};
 use crate::copy::listing;
@@ -96,13 +96,13 @@ pub(crate) async fn list(
         |error: &dyn fmt::Display| PullError::Unreachable { why: format!("{}: {error}", peer.address) };
     let bad = |why: &dyn fmt::Display| PullError::List { why: why.to_string() };
     let (mut rows, mut skipped) = (Vec::new(), None);
-    let first = if archive { Ask::Archive(b"") } else { Ask::Rows(b"") };
+    let first = if archive { ListRequest::Archive(b"") } else { ListRequest::Rows(b"") };
     let (mut after, mut busy) = (first.encode(), Busy::default());
     loop {
         let limit = u32::try_from(PAGE_ENTRIES_MAX).expect("a small constant");
-        let ask = ListPage { request: 0, limit, after: Cursor(&after) };
+        let request = ListPage { request: 0, limit, after: Cursor(&after) };
         let answer = timeout(ANSWER_TIMEOUT, async {
-            stream.send(ask).await?; // a source that gives no credit may still answer pings
+            stream.send(request).await?; // a source that gives no credit may still answer pings
             stream.receive().await
         });
         let answer = answer.await.map_err(|error| broken(&error))?;
@@ -136,7 +136,7 @@ pub(crate) async fn list(
         }
         // A source of format 1 answers a cursor of format 2 with its first page, and that cursor is above all of its
         // own.
-        let is_first = Ask::decode(&after) == first;
+        let is_first = ListRequest::decode(&after) == first;
         if !is_first && page.next.0 <= &after[..] {
             return Err(bad(&"it goes round"));
         }
@@ -211,11 +211,11 @@ pub(crate) async fn names_exist(
     let broken =
         |error: &dyn fmt::Display| PullError::Unreachable { why: format!("{}: {error}", peer.address) };
     let (sender, mut receiver) = open(transport, peer, &|_| {}).await?.split();
-    let ask = async {
+    let request = async {
         for path in paths {
-            let cursor = Ask::Name(path.as_bytes()).encode();
-            let ask = ListPage { request: 0, limit: 1, after: Cursor(&cursor) };
-            let sent = timeout(ANSWER_TIMEOUT, sender.send(ask)).await.map_err(|error| broken(&error))?;
+            let cursor = ListRequest::Name(path.as_bytes()).encode();
+            let request = ListPage { request: 0, limit: 1, after: Cursor(&cursor) };
+            let sent = timeout(ANSWER_TIMEOUT, sender.send(request)).await.map_err(|error| broken(&error))?;
             sent.map_err(|error| broken(&error))?;
         }
         Ok(())
@@ -238,7 +238,7 @@ pub(crate) async fn names_exist(
         }
         Ok(exist)
     };
-    try_join(ask, take).await.map(|((), exist)| exist)
+    try_join(request, take).await.map(|((), exist)| exist)
 }
 
 /// Appends a page to the list. Paths must be in ascending order, so that no path comes twice and the list ends.

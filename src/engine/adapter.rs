@@ -152,23 +152,23 @@ impl DirectoryAdapter {
     pub async fn commit(
         &mut self,
         shard: &Shard,
-        ask: ChangeOptions,
+        options: ChangeOptions,
     ) -> Result<Option<Committed>, CommitError> {
         let generation = shard.generation();
         if *self.generation.get_or_insert(generation) != generation {
-            shard.are_registered(Vec::new(), ask.timeout).await.map_err(CommitError::Change)?;
+            shard.are_registered(Vec::new(), options.timeout).await.map_err(CommitError::Change)?;
             self.known = known_paths(shard).await.map_err(|why| CommitError::Change(why.into()))?;
             self.generation = Some(generation);
         }
         self.growing = growing_paths(shard).await.map_err(|why| CommitError::Change(why.into()))?;
         let mut cut = self.cut().map_err(CommitError::Cut)?;
-        self.spare_awaited(shard, &mut cut, ask.timeout).await.map_err(CommitError::Change)?;
+        self.spare_awaited(shard, &mut cut, options.timeout).await.map_err(CommitError::Change)?;
         if cut.changes.is_empty() {
             self.committed(cut);
             return Ok(None);
         }
         let changes = std::mem::take(&mut cut.changes);
-        let committed = shard.batch(changes, ask).await.map_err(CommitError::Change)?;
+        let committed = shard.batch(changes, options).await.map_err(CommitError::Change)?;
         self.committed(cut);
         Ok(Some(committed))
     }

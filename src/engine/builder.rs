@@ -351,7 +351,7 @@ impl Builder {
         let config = Arc::new(self.config);
         let (senders, receivers): (Vec<_>, Vec<_>) =
             (0..config.cores.count).map(|_| mailbox(MAILBOX_MESSAGES_MAX)).unzip();
-        // Write gate of the root's device, shared by all cores.
+        // Write scheduler of the root's device, shared by all cores.
         let gate = WriteScheduler::new();
         let limits = Limits::new(&config.transfer.rates, config.shards);
         let signs = Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER));

@@ -79,7 +79,7 @@ pub use crate::node::open::Opened;
 pub use crate::node::state::section::HandOverDelay;
 #[cfg(feature = "sim")]
 #[doc(hidden)]
-pub use crate::node::state::test_hooks::{Seat, Watch};
+pub use crate::node::state::test_hooks::{CoreProbe, Watch};
 pub use crate::offline::adopt::{AdoptError, Adopted};
 pub use crate::offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
 pub use crate::offline::generation::growing::{FurtherCopy, RecoveryFile};

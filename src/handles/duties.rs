@@ -196,12 +196,12 @@ impl Shard {
         job: &str,
         outputs: Vec<NewSegment>,
         sources: Vec<String>,
-        ask: ChangeOptions,
+        options: ChangeOptions,
     ) -> Reply<Committed, ChangeError> {
         let reason = format!("compaction:{job}");
         let deleted = sources.into_iter().map(|path| Change::delete(path, reason.clone()));
         let changes = outputs.into_iter().map(Change::Register).chain(deleted).collect();
-        self.change(BatchRequest { compacts: true, ..ask.batch(Vec::new(), changes) }, None)
+        self.change(BatchRequest { compacts: true, ..options.batch(Vec::new(), changes) }, None)
     }
 
     /// Tells the cluster whether this node can write a shard of [`cut_shards`](crate::engine::Builder::cut_shards).

@@ -103,13 +103,13 @@ impl Shard {
     }
 
     /// Registers a sealed file that is in the shard's directory on this node.
-    pub fn register(&self, sealed: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::Register(sealed)], ask)
+    pub fn register(&self, sealed: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
+        self.batch(vec![Change::Register(sealed)], options)
     }
 
     /// Replaces the content of a registered path by the sealed file that has this path now.
-    pub fn update(&self, sealed: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::Update(sealed)], ask)
+    pub fn update(&self, sealed: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
+        self.batch(vec![Change::Update(sealed)], options)
     }
 
     /// Deletes a path from the manifest. Nothing happens if the manifest does not have the path.
@@ -117,9 +117,9 @@ impl Shard {
         &self,
         path: impl Into<String>,
         reason: impl Into<String>,
-        ask: ChangeOptions,
+        options: ChangeOptions,
     ) -> Reply<Committed, ChangeError> {
-        self.batch(vec![Change::delete(path, reason)], ask)
+        self.batch(vec![Change::delete(path, reason)], options)
     }
 
     /// Returns for each path whether it is registered. The answer covers every change that any node acknowledged before
@@ -141,8 +141,8 @@ impl Shard {
     }
 
     /// Performs changes as one log entry: either all of them or none.
-    pub fn batch(&self, changes: Vec<Change>, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
-        self.change(ask.batch(Vec::new(), changes), None)
+    pub fn batch(&self, changes: Vec<Change>, options: ChangeOptions) -> Reply<Committed, ChangeError> {
+        self.change(options.batch(Vec::new(), changes), None)
     }
 
     /// Waits until every segment up to the log index is stored on this node, superseded or deleted. Returns the index

@@ -211,14 +211,14 @@ impl Tail {
     ///
     /// The seal fails if a later writer has opened the file. It fails with [`ChangeError::NoLeader`] if no majority of
     /// the voters gets every byte in time.
-    pub fn seal(&self, mut new: NewSegment, ask: ChangeOptions) -> Reply<Committed, ChangeError> {
+    pub fn seal(&self, mut new: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
         new.path.clone_from(&self.path);
         // The task holds the writer, so that the writer stays.
         let (epoch, writer) = (self.epoch, Arc::clone(&self.advanced));
         self.shard.on_core(move |node, id, replier| {
             let own = Rc::clone(node);
             node.spawn_call(id, Need::Change, replier, async move |shard, replier| {
-                replier.answer(Box::pin(seal(&own, shard, (epoch, &writer), new, ask)).await);
+                replier.answer(Box::pin(seal(&own, shard, (epoch, &writer), new, options)).await);
             });
         })
     }

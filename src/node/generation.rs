@@ -27,9 +27,9 @@ use crate::wire::{Body, ProposeReply};
 /// Interval between two looks.
 const LOOK_INTERVAL: Nanos = Nanos::from_secs(1);
 /// Time without a connection after which a member is asked.
-const ASK_AFTER: Nanos = Nanos::from_secs(2);
+const QUERY_AFTER: Nanos = Nanos::from_secs(2);
 /// Time-out of one question.
-const ASK_TIMEOUT: Nanos = Nanos::from_millis(700);
+const QUERY_TIMEOUT: Nanos = Nanos::from_millis(700);
 
 /// Asks members that are not heard, until the cluster group stops or this node is left behind.
 pub(crate) async fn watch(node: Rc<CoreNode>) {
@@ -48,11 +48,11 @@ pub(crate) async fn watch(node: Rc<CoreNode>) {
         node.generation.others.borrow_mut().retain(|member, _| is_other(member));
         for (member, address) in addresses.into_iter().filter(|(member, _)| is_other(member)) {
             let since = unheard.entry(member).or_insert(now);
-            if now.since(*since) < ASK_AFTER {
+            if now.since(*since) < QUERY_AFTER {
                 continue;
             }
             *since = now;
-            let until = Core::current().now().plus(ASK_TIMEOUT);
+            let until = Core::current().now().plus(QUERY_TIMEOUT);
             let peer = Peer { node: Some(member), address };
             if let Ok(standing) = ask(&transport, peer, until).await {
                 judge(&node, (member, &transport, peer), standing).await;
@@ -67,11 +67,11 @@ async fn judge(
     (member, transport, peer): (NodeId, &Transport, Peer),
     standing: Standing,
 ) {
-    let (seat, cluster) = (&node.generation, node.parts.config.cluster);
+    let (generation, cluster) = (&node.generation, node.parts.config.cluster);
     if standing.cluster != cluster {
         return;
     }
-    let told = match seat.lineage.compare(&standing.lineage, cluster) {
+    let told = match generation.lineage.compare(&standing.lineage, cluster) {
         // Without a majority nobody can admit a node that has lost its disk, and its own files know no voters.
         Relation::Same if has_log(&standing) && is_outside(node) => format!(
             "that node has data of the cluster, and this node has none. If the others do not admit this node, a \
@@ -79,14 +79,14 @@ async fn judge(
              FILE` on node {member}"
         ),
         Relation::Same => {
-            seat.others.borrow_mut().remove(&member);
+            generation.others.borrow_mut().remove(&member);
             return;
         }
         Relation::Later(next) => {
             // Without the list, the node does not join by itself if it has any bytes of a growing file.
-            let until = Core::current().now().plus(ASK_AFTER);
+            let until = Core::current().now().plus(QUERY_AFTER);
             if let Some(taken) = ask_growing(transport, peer, TAKEN, until).await {
-                let _reported_by_the_next_start = taken.store(&seat.root).await;
+                let _reported_by_the_next_start = taken.store(&generation.root).await;
             }
             return leave(node, member, &next, standing.lineage).await;
         }
@@ -99,7 +99,7 @@ async fn judge(
                 .to_owned()
         }
     };
-    seat.others.borrow_mut().insert(member, told);
+    generation.others.borrow_mut().insert(member, told);
 }
 
 /// Whether a node has entries of the cluster group.
@@ -114,18 +114,18 @@ fn is_outside(node: &CoreNode) -> bool {
 
 /// Stops serving, and has the next start join the later generation.
 async fn leave(node: &Rc<CoreNode>, member: NodeId, next: &Generation, lineage: Lineage) {
-    let seat = &node.generation;
+    let current = &node.generation;
     let told = LeftBehind { generation: lineage.number(), node: next.node };
     let stored = RootGeneration {
         phase: Phase::Next,
         incarnation: node.identity.incarnation,
-        logs: seat.lineage.wire_id(node.parts.config.cluster),
+        logs: current.lineage.wire_id(node.parts.config.cluster),
         lineage,
     };
-    if let Err(errno) = stored.store(&seat.root).await {
+    if let Err(errno) = stored.store(&current.root).await {
         let told =
             format!("that node knows of a recovery, which this node cannot store in its root: {errno}");
-        seat.others.borrow_mut().insert(member, told);
+        current.others.borrow_mut().insert(member, told);
         return;
     }
     tracing::error!(
@@ -133,12 +133,12 @@ async fn leave(node: &Rc<CoreNode>, member: NodeId, next: &Generation, lineage: 
         node = %told.node,
         "the cluster was recovered without this node; the node stops serving and joins when it is restarted"
     );
-    seat.left_behind.set(Some(told));
+    current.left_behind.set(Some(told));
     for core in &node.parts.cores {
         // A full mailbox is waited for: the core would go on serving.
         let _stopped_already = core.send(Request::task(async |node| node.stop().await)).await;
     }
-    seat.waiting.take().into_iter().for_each(|replier| replier.answer(Ok(told)));
+    current.waiting.take().into_iter().for_each(|replier| replier.answer(Ok(told)));
 }
 
 /// Answers a node that asks for this node's generation, until its stream ends.

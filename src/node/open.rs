@@ -30,10 +30,10 @@ use crate::node::state::admission::PeerAdmission;
 use crate::node::state::control::Control;
 use crate::node::state::core_node::{CoreNode, Stopping};
 use crate::node::state::core_parts::{CoreParts, congestion};
-use crate::node::state::generation::GenerationSeat;
+use crate::node::state::generation::CurrentGeneration;
 use crate::node::state::open_shards::OpenShards;
 use crate::node::state::request::Request;
-use crate::node::state::shard_gates::ShardGates;
+use crate::node::state::shard_gates::GenerationGuard;
 use crate::node::state::test_hooks::Hooks;
 use crate::offline::generation::join::enter;
 use crate::root::identity::{Identity, IdentityError};
@@ -129,7 +129,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     remember_tls_peers(&root, &transport).await;
     let desk = Rc::<ServeLimiter>::default();
     let shards =
-        Rc::new(OpenShards::new(ShardGates::new(root.clone(), lineage.wire_id(config.cluster)).await));
+        Rc::new(OpenShards::new(GenerationGuard::new(root.clone(), lineage.wire_id(config.cluster)).await));
     let shared = (&transport, &addresses, &desk, trash.as_ref(), &*shards);
     open_shards(&parts, &root, (&identity, &admission), shared, hooks).await?;
     release_after_large_start(&shards);
@@ -140,7 +140,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
         reporter: parts.problems.reporter(),
         parts: Rc::new(parts),
         identity,
-        generation: GenerationSeat::new(root.clone(), lineage),
+        generation: CurrentGeneration::new(root.clone(), lineage),
         stopping: Stopping::default(),
         transport,
         addresses,

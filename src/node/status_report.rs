@@ -253,7 +253,7 @@ fn not_ready(shard: &Shard, status: &ShardStatus) -> Vec<String> {
     why
 }
 
-/// Returns the members of the cluster, each with its seats in the groups of this core.
+/// Returns the members of the cluster, each with its memberships in the groups of this core.
 fn members(node: &CoreNode) -> Vec<MemberStatus> {
     let mut members: BTreeMap<NodeId, MemberStatus> = match node.admission.placement() {
         Some(placement) => {
@@ -286,7 +286,7 @@ fn members(node: &CoreNode) -> Vec<MemberStatus> {
     members.into_values().collect()
 }
 
-/// Returns the seat of each member in a group, with the member's node id and incarnation.
+/// Returns the status of each member in a group, with the member's node id and incarnation.
 fn seats<M: Machine>(
     group: &Group<M>,
     installed: impl Fn(NodeId) -> Option<u64>,

@@ -259,7 +259,7 @@ fn a_snapshot_that_began_meanwhile_stays_and_an_older_one_replaces_no_newer_one(
         let server = group.server();
         let ((older, offer_older), (newer, offer_newer)) = (snapshot(7).await, snapshot(9).await);
         call(server, PEER, Call::SnapshotBegin, &rpc::write_offer(&offer_older)).await.expect("announced");
-        // The gate has no free permit, so the piece waits until the other snapshot has begun.
+        // The scheduler has no free permit, so the piece waits until the other snapshot has begun.
         let mut held: Vec<_> = std::iter::from_fn(|| gate.bulk(1).now_or_never()).collect();
         let piece = rpc::write_piece(offer_older.head.point, 0, &older);
         let piece = call(server, PEER, Call::SnapshotPiece, &piece);

@@ -30,7 +30,7 @@ pub struct NodeStatus {
     pub groups: Vec<GroupStatus>,
     /// Shards of the node.
     pub shards: Vec<ShardStatus>,
-    /// Members of the cluster, and other nodes that still have a seat in a group. Empty if an older node reports.
+    /// Members of the cluster, and other nodes that are still in a group. Empty if an older node reports.
     #[cfg_attr(feature = "serde", serde(default))]
     pub members: Vec<MemberStatus>,
     /// Connections with other nodes, of all cores. Empty if an older node reports.
@@ -252,11 +252,11 @@ pub struct MemberStatus {
     pub role: String,
     /// Whether the member votes in the cluster group.
     pub voter: bool,
-    /// Seats of the member, in the order of the groups.
+    /// Group memberships of the member, in the order of the groups.
     pub seats: Vec<SeatStatus>,
 }
 
-/// Seat of a member in one Raft group, as last committed.
+/// Membership of a node in one Raft group, as last committed.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
 pub struct SeatStatus {

@@ -83,7 +83,7 @@ impl Shard {
     /// even if a later checkpoint replaces them meanwhile.
     ///
     /// `lease` limits the time from the call of `freeze` until everything is linked and copied. When it ends, the
-    /// engine is thawed, and there is no checkpoint. `ask` applies to the batch.
+    /// engine is thawed, and there is no checkpoint. `options` apply to the batch.
     ///
     /// Once a checkpoint's file is installed, it is stored under its path in the shard's directory, on this node too.
     /// Such a file belongs to Ringway, which removes it when the path is deleted.
@@ -91,7 +91,7 @@ impl Shard {
         &self,
         hooks: Arc<dyn ActiveFiles>,
         lease: impl Into<Nanos>,
-        ask: ChangeOptions,
+        options: ChangeOptions,
     ) -> Checkpointing {
         let (replier, waiting) = reply();
         let lease = Lease::new(hooks, Duration::from_nanos(lease.into().0), replier);
@@ -99,7 +99,7 @@ impl Shard {
         let holder = thread::Builder::new().name("ringway-checkpoint".to_owned());
         let spawned = holder.spawn(move || {
             let holder = Holder(held);
-            if let Some(done) = work(&shard, &holder.0, ask) {
+            if let Some(done) = work(&shard, &holder.0, options) {
                 holder.0.answer(done);
             }
         });
@@ -115,7 +115,7 @@ impl Shard {
 fn work(
     shard: &Shard,
     lease: &Arc<Lease>,
-    ask: ChangeOptions,
+    options: ChangeOptions,
 ) -> Option<Result<Checkpointed, CheckpointError>> {
     let begun = shard.on_core(|node, id, replier| {
         spawn_change(admit_capture(node, id), replier, async |shard| {
@@ -143,7 +143,7 @@ fn work(
     let (count, deleted) = (files.len(), frozen.deleted);
     let registered = shard.on_core(move |node, id, replier| {
         spawn_change(admit_change(node, id, false), replier, async move |shard| {
-            let done = Box::pin(shard.checkpoint(files, deleted, ask.durability, ask.timeout)).await;
+            let done = Box::pin(shard.checkpoint(files, deleted, options.durability, options.timeout)).await;
             done.map_err(change_error)
         });
     });

@@ -62,9 +62,9 @@ pub(super) fn spawn_seal(shard: &shard::Shard, tail: impl Into<Arc<Tail>>, share
     shard.clone().spawn_call(async move {
         let seal = async || {
             check(&shard, &tail).await?;
-            let ask =
+            let change_options =
                 ChangeOptions::default().within(options.call_timeout.max(ChangeOptions::default().timeout));
-            Ok(tail.seal(NewSegment::at(tail.path()), ask).await?)
+            Ok(tail.seal(NewSegment::at(tail.path()), change_options).await?)
         };
         let sealed = Box::pin(insist(&shard, &tail, "sealed", seal)).await;
         let machine = shard.group().machine();

@@ -72,7 +72,7 @@ pub(super) struct Inner {
 
 impl Queue {
     /// Opens the queue in a folder, or begins a new one. The file is not written before there is a record to write.
-    /// Writes pass the device's gate as urgent ones.
+    /// Writes pass the device's scheduler as urgent ones.
     ///
     /// # Errors
     /// `QueueFileError`. The file is not changed.

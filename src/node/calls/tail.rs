@@ -17,7 +17,7 @@ pub(crate) async fn seal(
     shard: &Shard,
     writer: (u64, &Advanced),
     new: NewSegment,
-    ask: ChangeOptions,
+    options: ChangeOptions,
 ) -> Result<Committed, ChangeError> {
     let path = new.path.clone();
     let refused = |error: TailError| {
@@ -31,11 +31,11 @@ pub(crate) async fn seal(
             false => ChangeError::File { path: path.clone(), why: error.to_string() },
         }
     };
-    let until = Core::current().now().plus(ask.timeout);
+    let until = Core::current().now().plus(options.timeout);
     loop {
-        let sealing = shard.prepare_seal(new.clone(), writer, ask.timeout).await.map_err(refused)?;
+        let sealing = shard.prepare_seal(new.clone(), writer, options.timeout).await.map_err(refused)?;
         let (replier, registered) = reply();
-        perform(node, shard.id(), ask.batch(Vec::new(), vec![sealing.change()]), None, replier);
+        perform(node, shard.id(), options.batch(Vec::new(), vec![sealing.change()]), None, replier);
         match registered.await {
             // If the later opening has added nothing, the writer opens the file again.
             Err(ChangeError::Refused { .. }) if sealing.is_outdated(until).await => {}

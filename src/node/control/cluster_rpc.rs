@@ -25,7 +25,7 @@ const RETRY: Nanos = Nanos::from_millis(50);
 /// Time-out of one answer.
 const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Pause before another node is asked for its directory.
-const ASK_REST: Nanos = Nanos::from_millis(500);
+const QUERY_PAUSE: Nanos = Nanos::from_millis(500);
 
 /// Size of a group id and a node id.
 const HAND_OVER_BYTES: usize = 12;
@@ -251,7 +251,7 @@ pub(crate) async fn ask_forever(control: &Control) {
                 control.directory.note(roll);
             }
         }
-        sleep(ASK_REST).await;
+        sleep(QUERY_PAUSE).await;
     }
 }
 

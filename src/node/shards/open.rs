@@ -58,7 +58,7 @@ pub(crate) async fn open_shards(
         match open_shard(parts, root, id, identity, shared, hooks).await {
             Ok(shard) => {
                 begin_shard(parts, admission, &shard);
-                shards.gates.admit(&shard, None);
+                shards.guard.admit(&shard, None);
                 shards.insert(parts, shard);
             }
             Err(failure) if failure.concerns_node || broken::is(Broken::ShardStopsNode) => {
@@ -120,7 +120,7 @@ impl CoreNode {
         }
         begin_shard(&self.parts, &self.admission, &shard);
         let placement = self.admission.placement();
-        self.shards.gates.admit(&shard, placement.as_ref().map(|now| &now.generations));
+        self.shards.guard.admit(&shard, placement.as_ref().map(|now| &now.generations));
         if let Some(placement) = placement {
             obey(&shard, &placement);
             if self.shards.is_unopened(id) {
@@ -210,7 +210,7 @@ async fn open_shard(
     let config = &parts.config;
     let path = config.shard_dir(id);
     let dir = folder(root, &id.group().folder()).await.map_err(OpenError::disk(&path))?;
-    let transport = shards.gates.transport(transport, id).await.map_err(OpenError::disk(&config.root))?;
+    let transport = shards.guard.transport(transport, id).await.map_err(OpenError::disk(&config.root))?;
     let locked = lock_store(parts, id, hooks).await?;
     // `ringway rejoin` renames this folder under the store's lock.
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;

@@ -38,7 +38,7 @@ impl CoreNode {
         self.admission.place(Arc::clone(placement));
         self.placed.notify();
         self.shards.values().for_each(|shard| {
-            self.shards.gates.admit(&shard, Some(&placement.generations));
+            self.shards.guard.admit(&shard, Some(&placement.generations));
             obey(&shard, placement);
         });
         tell_refill(self);
@@ -106,24 +106,24 @@ pub(crate) fn emptied(node: &CoreNode) -> String {
 
 /// Has the placement confirmed once. On core 0, it then keeps the marker by which the next start knows that it must.
 pub(crate) async fn confirm_placement(node: Rc<CoreNode>) {
-    let gates = &node.shards.gates;
+    let guard = &node.shards.guard;
     let reporter = node.parts.problems.reporter();
-    if gates.confirmed.borrow().is_none() {
+    if guard.confirmed.borrow().is_none() {
         let message = "the shards take no changes until the cluster's leader has confirmed the placement, because a \
                        shard may have been recovered without this node";
         let problem =
             Problem::new(ProblemKind::PlacementUnconfirmed, message, "start the cluster's other nodes");
         reporter.set((node.parts.index == 0).then_some(problem));
     }
-    while gates.confirmed.borrow().is_none() && !node.is_stopping() {
+    while guard.confirmed.borrow().is_none() && !node.is_stopping() {
         match confirmed(&node.parts.cores[0]).await {
-            Some(now) => drop(gates.confirmed.replace(Some(now.generations.clone()))),
+            Some(now) => drop(guard.confirmed.replace(Some(now.generations.clone()))),
             None => sleep(RETRY).await,
         }
     }
     reporter.clear();
     let known = node.admission.placement();
-    node.shards.values().for_each(|shard| gates.admit(&shard, known.as_ref().map(|now| &now.generations)));
+    node.shards.values().for_each(|shard| guard.admit(&shard, known.as_ref().map(|now| &now.generations)));
     let mut is_marked = node.root.stat_name(PLACED).await.is_ok();
     while node.parts.index == 0 && !node.is_stopping() {
         let changed = node.placed.notified();

@@ -62,7 +62,7 @@ pub(crate) async fn switch(node: &CoreNode, id: ShardId, placement: &Placement) 
         let remedy = "register the files that are still needed, and remove the list";
         Problem::new(ProblemKind::FilesOnlyHere, message, remedy).in_shard(id)
     });
-    let mut reporters = node.shards.gates.reporters.borrow_mut();
+    let mut reporters = node.shards.guard.reporters.borrow_mut();
     reporters
         .entry(id)
         .or_insert_with(|| node.parts.problems.reporter())
@@ -71,7 +71,7 @@ pub(crate) async fn switch(node: &CoreNode, id: ShardId, placement: &Placement) 
 }
 
 async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(), String> {
-    let own = node.shards.gates.own(id).await.map_err(text)?;
+    let own = node.shards.guard.own(id).await.map_err(text)?;
     let is_source = |of: &ShardGeneration| {
         (of.source.node, of.source.incarnation) == (node.parts.config.node, node.identity.incarnation)
     };
@@ -106,7 +106,7 @@ async fn step(node: &CoreNode, id: ShardId, known: &ShardGeneration) -> Result<(
             offer_files(node, id, &now)?;
             leave(node, id, (latest.kept_of(own), latest.start.1), &present).await?;
         }
-        node.shards.gates.enter(id, latest.id).await.map_err(text)?;
+        node.shards.guard.enter(id, latest.id).await.map_err(text)?;
         tracing::info!(shard = %id, generation = %latest.id, "this node follows the recovery of the shard");
         // Only an open shard asks the holders before its files are deleted.
         if has_files && !founds {

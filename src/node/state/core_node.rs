@@ -10,7 +10,7 @@ use std::rc::Rc;
 use super::admission::PeerAdmission;
 use super::control::Control;
 use super::core_parts::CoreParts;
-use super::generation::GenerationSeat;
+use super::generation::CurrentGeneration;
 use super::open_shards::OpenShards;
 use super::placement::Moved;
 use super::test_hooks::Hooks;
@@ -28,7 +28,7 @@ use crate::uring::{Core, Dir, File, Notify, Priority};
 pub(crate) struct CoreNode {
     pub(crate) parts: Rc<CoreParts>,
     pub(crate) identity: Identity,
-    pub(crate) generation: GenerationSeat,
+    pub(crate) generation: CurrentGeneration,
     pub(crate) stopping: Stopping,
     pub(crate) transport: Transport,
     pub(crate) addresses: Addresses,

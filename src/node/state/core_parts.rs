@@ -29,7 +29,7 @@ pub(crate) struct CoreParts {
     pub(crate) secrets: SecretSet,
     pub(crate) boot: [u8; 16],
     pub(crate) kernel: Kernel,
-    /// Write gate of the root's device.
+    /// Write scheduler of the root's device.
     pub(crate) gate: WriteScheduler,
     /// Limits in bytes per second, shared by all cores.
     pub(crate) limits: Limits,

@@ -10,7 +10,7 @@ use crate::raft::{CallError, Group, GroupRole, MemberFacts};
 use crate::uring::{Core, Dir, Priority, sleep};
 
 /// Interval between two questions to the members.
-const ASK_INTERVAL: Nanos = Nanos::from_secs(10);
+const QUERY_INTERVAL: Nanos = Nanos::from_secs(10);
 /// Time after the start until the first one: members that start together have to find each other.
 const FIRST_AFTER: Nanos = Nanos::from_secs(1);
 /// Time-out of one member's answer.
@@ -58,7 +58,7 @@ impl FactsHeard {
                     Err(_) => is_complete &= self.0.borrow().contains_key(node),
                 }
             }
-            pause = if members.len() > 1 && is_complete { ASK_INTERVAL } else { FIRST_AFTER };
+            pause = if members.len() > 1 && is_complete { QUERY_INTERVAL } else { FIRST_AFTER };
         }
     }
 }

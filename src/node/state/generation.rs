@@ -11,7 +11,7 @@ use crate::types::reply::{NoAnswer, Replier};
 use crate::uring::Dir;
 
 /// Generation of a node, and what it knows of others'.
-pub(crate) struct GenerationSeat {
+pub(crate) struct CurrentGeneration {
     pub(crate) root: Dir,
     pub(crate) lineage: Lineage,
     pub(crate) left_behind: Cell<Option<LeftBehind>>,
@@ -20,7 +20,7 @@ pub(crate) struct GenerationSeat {
     pub(crate) others: RefCell<BTreeMap<NodeId, String>>,
 }
 
-impl GenerationSeat {
+impl CurrentGeneration {
     pub(crate) fn new(root: Dir, lineage: Lineage) -> Self {
         Self {
             root,

@@ -18,7 +18,7 @@ use crate::types::members::{ClusterLevel, LowMember};
 use crate::uring::{Core, Dir, Priority, Semaphore, sleep};
 
 /// Interval between two questions to the members, while the cluster's level is lower than that of this build.
-const ASK_INTERVAL: Nanos = Nanos::from_secs(10);
+const QUERY_INTERVAL: Nanos = Nanos::from_secs(10);
 /// Time-out of one member's answer.
 pub(crate) const ANSWER_TIMEOUT: Nanos = Nanos::from_secs(2);
 /// Time for which every member has to run a newer build before the leader raises the level by itself. Until then the
@@ -105,7 +105,7 @@ impl LevelKeeper {
     ) {
         let mut ready_since = None;
         loop {
-            sleep(ASK_INTERVAL).await;
+            sleep(QUERY_INTERVAL).await;
             if group.watermarks().role == GroupRole::Stopped {
                 return;
             }

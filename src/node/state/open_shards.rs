@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::core_parts::CoreParts;
-use super::shard_gates::ShardGates;
+use super::shard_gates::GenerationGuard;
 use super::unopened::{ShardOpenError, Unopened};
 use crate::cluster::NotHere;
 use crate::ids::{Nanos, ShardId};
@@ -15,7 +15,7 @@ use crate::uring::{Core, Priority, Task};
 /// Shards that are open on one core.
 pub(crate) struct OpenShards {
     /// Generations of the shards' logs.
-    pub(crate) gates: ShardGates,
+    pub(crate) guard: GenerationGuard,
     open: RefCell<BTreeMap<ShardId, OpenShard>>,
     /// Shards whose last opening has failed.
     unopened: RefCell<BTreeMap<ShardId, Unopened>>,
@@ -30,8 +30,8 @@ struct OpenShard {
 }
 
 impl OpenShards {
-    pub(crate) fn new(gates: ShardGates) -> Self {
-        Self { gates, open: RefCell::default(), unopened: RefCell::default(), pins: RefCell::default() }
+    pub(crate) fn new(guard: GenerationGuard) -> Self {
+        Self { guard, open: RefCell::default(), unopened: RefCell::default(), pins: RefCell::default() }
     }
 
     /// Returns a shard.

@@ -17,7 +17,7 @@ use crate::transport::Transport;
 use crate::uring::{Dir, Errno};
 
 /// Generations of the shards of one core.
-pub(crate) struct ShardGates {
+pub(crate) struct GenerationGuard {
     root: Dir,
     /// Id of the cluster's generation.
     cluster: ClusterId,
@@ -28,7 +28,7 @@ pub(crate) struct ShardGates {
     pub(crate) reporters: RefCell<BTreeMap<ShardId, ProblemReporter>>,
 }
 
-impl ShardGates {
+impl GenerationGuard {
     pub(crate) async fn new(root: Dir, cluster: ClusterId) -> Self {
         let is_unplaced = matches!(root.stat_name(PLACED).await, Err(Errno::NOT_FOUND));
         let is_free = is_unplaced || broken::is(Broken::GenerationUnconfirmed);

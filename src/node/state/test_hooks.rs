@@ -28,7 +28,7 @@ pub trait Watch {
     fn applied(&self, shard: ShardId, applied: &Applied<'_, State>);
 
     /// Called when a core is open: its files are recovered, and its groups take part.
-    fn opened(&self, seat: Seat);
+    fn opened(&self, probe: CoreProbe);
 
     /// Called before a shard is opened on a running node.
     fn opens_shard(&self, shard: ShardId) {
@@ -74,10 +74,10 @@ pub trait Watch {
 /// Access to everything that runs on one core of a node, for inspection. It keeps nothing alive.
 #[cfg(feature = "sim")]
 #[derive(Clone)]
-pub struct Seat(std::rc::Weak<CoreNode>);
+pub struct CoreProbe(std::rc::Weak<CoreNode>);
 
 #[cfg(feature = "sim")]
-impl Seat {
+impl CoreProbe {
     pub(crate) fn new(node: &Rc<CoreNode>) -> Self {
         Self(Rc::downgrade(node))
     }
@@ -119,7 +119,7 @@ impl Hooks {
     pub(crate) fn opened(&self, node: &Rc<CoreNode>) {
         #[cfg(feature = "sim")]
         if let Some(watch) = &self.watch {
-            watch.opened(Seat::new(node));
+            watch.opened(CoreProbe::new(node));
         }
         #[cfg(not(feature = "sim"))]
         let _unused = node;

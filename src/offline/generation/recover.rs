@@ -33,7 +33,7 @@ use crate::types::recovery::list;
 use crate::uring::{Core, Dir};
 
 /// Time-out of one question to another node.
-const ASK_TIMEOUT: Nanos = Nanos::from_secs(1);
+const QUERY_TIMEOUT: Nanos = Nanos::from_secs(1);
 /// Time-out of the question for another node's growing files. The node reads their records.
 const LIST_TIMEOUT: Nanos = Nanos::from_secs(10);
 
@@ -333,7 +333,7 @@ async fn ask_all(
     let (mut answers, mut copies) = (BTreeMap::new(), Vec::new());
     for (member, address) in members {
         let peer = Peer { node: Some(*member), address: *address };
-        match ask(&transport, peer, Core::current().now().plus(ASK_TIMEOUT)).await {
+        match ask(&transport, peer, Core::current().now().plus(QUERY_TIMEOUT)).await {
             Ok(standing) if standing.cluster == config.cluster => {
                 answers.insert(*member, Some(standing));
                 let told =

@@ -25,7 +25,7 @@ pub struct GroupOptions<M: Machine> {
     pub root: Option<Dir>,
     /// Directory of the group, for its log and snapshots.
     pub dir: Dir,
-    /// Write gate of that directory's device.
+    /// Write scheduler of that directory's device.
     pub gate: Option<WriteScheduler>,
     /// Transport to the other nodes.
     pub transport: Transport,

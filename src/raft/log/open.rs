@@ -78,7 +78,7 @@ impl StoredLog {
 }
 
 impl Log {
-    /// Opens the log in `dir`, or creates one there. Its writes pass the device's gate, if there is one.
+    /// Opens the log in `dir`, or creates one there. Its writes pass the device's scheduler, if there is one.
     ///
     /// # Errors
     /// `LogOpenError`. If the log is damaged, the disk is left unchanged.

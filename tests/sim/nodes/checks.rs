@@ -7,7 +7,7 @@ use std::io::Write;
 use std::rc::Rc;
 
 use ringway::cluster::Level;
-use ringway::engine::{Seat, Watch};
+use ringway::engine::{CoreProbe, Watch};
 use ringway::ids::{Digest, GroupId, LogIndex, NodeId, SegmentId, ShardId};
 use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, GENERATION_INDEX_LEAP, PROPOSALS_IN_FLIGHT_MAX};
 use ringway::manifest::{Change, Entry, State};
@@ -217,7 +217,7 @@ pub struct Watcher {
     pub node: NodeId,
     pub life: u32,
     pub checks: SharedChecks,
-    pub probes: Rc<RefCell<Vec<Seat>>>,
+    pub probes: Rc<RefCell<Vec<CoreProbe>>>,
     pub sabotage: Sabotage,
     /// Size of a log file, and the most entries that a leader sends at once.
     pub log: (u64, usize),
@@ -266,7 +266,7 @@ impl Watch for Watcher {
                     checks.found.get_or_insert(found);
                 }
                 let probes = self.probes.borrow();
-                let here = probes.iter().flat_map(Seat::shards).find(|here| here.id() == shard);
+                let here = probes.iter().flat_map(CoreProbe::shards).find(|here| here.id() == shard);
                 let is_here = |entry: &Entry| {
                     here.as_ref().is_some_and(|shard| shard.store().is_held(entry.id, entry.root))
                 };
@@ -287,7 +287,7 @@ impl Watch for Watcher {
         }
     }
 
-    fn opened(&self, probe: Seat) {
+    fn opened(&self, probe: CoreProbe) {
         if let Some(group) = probe.cluster() {
             watch_group(&Core::current(), self.node, GroupId::CLUSTER, group, &self.checks);
         }

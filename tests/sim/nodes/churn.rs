@@ -1,7 +1,7 @@
 //! Changes of members: the requests that scenes share, and leaders that are removed or lose their votes.
 
 use ringway::broken::Broken;
-use ringway::engine::{MemberError, MemberRole, Reply, Seat};
+use ringway::engine::{CoreProbe, MemberError, MemberRole, Reply};
 use ringway::ids::{GroupId, NodeId};
 use support::seeds::{Seeds, search};
 
@@ -120,7 +120,7 @@ impl Cluster {
 
     /// Returns whether a node knows that its removal has begun. It then takes no changes, although it may still vote.
     pub fn is_departing(&self, node: NodeId) -> bool {
-        let group = self.host(node).probes.borrow().iter().find_map(Seat::cluster);
+        let group = self.host(node).probes.borrow().iter().find_map(CoreProbe::cluster);
         group.is_some_and(|group| group.machine().borrow().departing().any(|one| one == node))
     }
 

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringway::cluster::{Command, Limit};
-use ringway::engine::{BootstrapError, ChangeOptions, Durability, MemberRole, Reply, Seat};
+use ringway::engine::{BootstrapError, ChangeOptions, CoreProbe, Durability, MemberRole, Reply};
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use ringway::raft::GroupRole;
 use ringway::uring::Priority;
@@ -442,7 +442,7 @@ fn set_limit(cluster: &mut Cluster, value: u64, done: &Rc<Cell<bool>>, asked: &R
         return;
     }
     let Some(leader) = cluster.leader_of(GroupId::CLUSTER) else { return };
-    let group = cluster.host(leader).probes.borrow().iter().find_map(Seat::cluster);
+    let group = cluster.host(leader).probes.borrow().iter().find_map(CoreProbe::cluster);
     let Some(group) = group else { return };
     asked.replace(Some(now));
     let (done, core) = (Rc::clone(done), cluster.sim.core(leader, 0));

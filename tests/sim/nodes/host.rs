@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker};
 
 use ringway::cluster::Level;
 use ringway::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TransferConfig};
-use ringway::engine::{Engine, NoAnswer, OpenError, Opened, Opening, Reply, Seat, TrashRules};
+use ringway::engine::{CoreProbe, Engine, NoAnswer, OpenError, Opened, Opening, Reply, TrashRules};
 use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
 use ringway::limits::{APPEND_ENTRIES_MAX, LOG_FILE_BYTES};
 use ringway::raft::GroupRole;
@@ -110,7 +110,7 @@ pub enum Stage {
 pub struct Host {
     pub node: NodeId,
     pub stage: Stage,
-    pub probes: Rc<RefCell<Vec<Seat>>>,
+    pub probes: Rc<RefCell<Vec<CoreProbe>>>,
     /// Reason for which the last start was refused.
     pub refused: Option<String>,
     pub life: u32,
@@ -184,12 +184,12 @@ impl Host {
 
     /// Returns the running part of a shard on this node.
     pub fn shard(&self, id: ShardId) -> Option<Shard> {
-        self.probes.borrow().iter().flat_map(Seat::shards).find(|shard| shard.id() == id)
+        self.probes.borrow().iter().flat_map(CoreProbe::shards).find(|shard| shard.id() == id)
     }
 
     /// Returns whether a group has stopped because its log failed. The process is then useless.
     pub fn has_stopped(&self) -> bool {
-        let stopped = |probe: &Seat| {
+        let stopped = |probe: &CoreProbe| {
             probe.cluster().is_some_and(|group| group.watermarks().role == GroupRole::Stopped)
                 || probe.shards().iter().any(|shard| shard.group().watermarks().role == GroupRole::Stopped)
         };

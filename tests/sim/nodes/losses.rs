@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{RejoinError, Rejoining, Seat, rejoin_here};
+use ringway::engine::{CoreProbe, RejoinError, Rejoining, rejoin_here};
 use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
 use ringway::journal::LogMark;
 use ringway::raft::{Group, GroupRole, Machine};
@@ -79,7 +79,9 @@ impl Cluster {
         self.host(node).engine()?;
         match group.shard() {
             Some(shard) => Some(view(self.shard(node, shard)?.group())),
-            None => self.host(node).probes.borrow().iter().find_map(Seat::cluster).map(|group| view(&group)),
+            None => {
+                self.host(node).probes.borrow().iter().find_map(CoreProbe::cluster).map(|group| view(&group))
+            }
         }
     }
 

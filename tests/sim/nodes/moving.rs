@@ -4,7 +4,7 @@
 
 use std::cell::RefCell;
 
-use ringway::engine::{Seat, seal_here};
+use ringway::engine::{CoreProbe, seal_here};
 use ringway::ids::{GroupId, NodeId};
 use support::seeds::Seeds;
 
@@ -38,7 +38,7 @@ impl Moving {
     fn are_known(&mut self) -> Result<(), Found> {
         let is_known = |cluster: &mut Cluster| {
             let leader = cluster.leader_of(GroupId::CLUSTER).map(|leader| cluster.host(leader));
-            let group = leader.and_then(|leader| leader.probes.borrow().iter().find_map(Seat::cluster));
+            let group = leader.and_then(|leader| leader.probes.borrow().iter().find_map(CoreProbe::cluster));
             let Some(group) = group else { return false };
             let machine = group.machine();
             let state = machine.borrow();

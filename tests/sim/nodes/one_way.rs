@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 
 use ringway::engine::{
-    ChangeOptions, Durability, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, ProblemKind, Seat, Tail,
-    TailOptions,
+    ChangeOptions, CoreProbe, Durability, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, ProblemKind,
+    Tail, TailOptions,
 };
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
 use support::seeds::Seeds;
@@ -268,7 +268,7 @@ fn a_node_that_calls_back_from_a_new_address_gets_that_address_agreed() {
         cluster.kill(node, millis(300));
         let address = cluster.config(node).listen.to_string();
         let knows = |host: &Host| {
-            let group = host.probes.borrow().iter().find_map(Seat::cluster);
+            let group = host.probes.borrow().iter().find_map(CoreProbe::cluster);
             group.is_some_and(|group| {
                 group.machine().borrow().node(node).is_some_and(|known| known.record.address == address)
             })

@@ -1,6 +1,6 @@
 //! Bugs that simulated clusters have found. Each one is described and reproduced.
 
-use ringway::engine::{ChangeOptions, Durability, NewSegment, Seat, TailOptions};
+use ringway::engine::{ChangeOptions, CoreProbe, Durability, NewSegment, TailOptions};
 use ringway::ids::{NodeId, ShardId};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
@@ -169,7 +169,7 @@ fn a_founding_goes_on_when_its_founder_was_killed_in_the_middle() {
         cluster.working = false;
         let has_members = |cluster: &mut Cluster| {
             let probes = cluster.host(NodeId(2)).probes.borrow();
-            probes.iter().filter_map(Seat::cluster).any(|group| !group.members().is_empty())
+            probes.iter().filter_map(CoreProbe::cluster).any(|group| !group.members().is_empty())
         };
         assert!(cluster.until(secs(20), has_members).expect("no checker minds"), "seed {seed}");
         assert!(!cluster.is_founded(), "seed {seed}");

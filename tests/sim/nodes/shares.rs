@@ -3,7 +3,7 @@
 
 use ringway::broken::Broken;
 use ringway::config::{Direction, Rates, Work};
-use ringway::engine::{ChangeOptions, Durability, Seat};
+use ringway::engine::{ChangeOptions, CoreProbe, Durability};
 use ringway::ids::{Nanos, NodeId, ShardId};
 use ringway::limits::{CHUNK_BYTES, RATE_BURST_BYTES_MIN, RATE_BURST_TIME};
 use ringway::shard::Shard;
@@ -27,7 +27,7 @@ const MIB: u64 = 1 << 20;
 pub fn look_at_limits(host: &Host, now: Nanos, checks: &mut Checks) {
     let probes = host.probes.borrow();
     // All cores of a node share the same limits.
-    let Some(limits) = probes.first().and_then(Seat::limits) else { return };
+    let Some(limits) = probes.first().and_then(CoreProbe::limits) else { return };
     for figures in limits.figures() {
         let LimitFigures { shard, direction, rate: Some(rate), shares, passed } = figures else { continue };
         let of = (host.node, host.life, shard, direction);
@@ -48,7 +48,7 @@ pub fn look_at_limits(host: &Host, now: Nanos, checks: &mut Checks) {
         let verdict = checks.shares.observe(of, limit, now, passed);
         checks.hold("shares_respected", verdict);
         let is_under = |other: &Shard| shard.is_none_or(|shard| shard == other.id());
-        let moved = probes.iter().flat_map(Seat::shards).filter(is_under).map(|shard| match direction {
+        let moved = probes.iter().flat_map(CoreProbe::shards).filter(is_under).map(|shard| match direction {
             // Small files that come in the log pass no limit, and count for no peer.
             Direction::Receive => shard.stats().peers.map(|_, peer| peer.bytes_fetched.get()).iter().sum(),
             Direction::Serve => shard.stats().bytes_served.get(),

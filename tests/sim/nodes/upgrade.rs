@@ -5,7 +5,7 @@ use std::cell::{Cell, RefCell};
 
 use ringway::broken::Broken;
 use ringway::cluster::Level;
-use ringway::engine::{LevelError, Reply, Seat};
+use ringway::engine::{CoreProbe, LevelError, Reply};
 use ringway::ids::NodeId;
 use support::seeds::Seeds;
 
@@ -33,7 +33,7 @@ impl Upgrade {
     /// Returns the level that a node has applied; `None` while the node does not run.
     fn level(&self, node: NodeId) -> Option<Level> {
         let probes = self.history.cluster.host(node).probes.borrow();
-        let group = probes.iter().find_map(Seat::cluster)?;
+        let group = probes.iter().find_map(CoreProbe::cluster)?;
         let level = group.machine().borrow().level();
         Some(level)
     }

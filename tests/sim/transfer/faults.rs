@@ -25,7 +25,7 @@ fn segments_of_every_awkward_size_arrive_once() {
 }
 
 /// Regression test: a segment that waited for its next chunk neglected its pending writes, and these kept their places
-/// at the write gate.
+/// at the write scheduler.
 #[test]
 fn many_large_segments_at_once_do_not_wait_for_each_other_for_ever() {
     for seed in Seeds::one_of(1..=4) {
