@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use super::core_parts::CoreParts;
-use super::shard_gates::GenerationGuard;
+use super::generation_guard::GenerationGuard;
 use super::unopened::{ShardOpenError, Unopened};
 use crate::cluster::NotHere;
 use crate::ids::{Nanos, ShardId};
