@@ -22,7 +22,8 @@ const MOVED: &str = "
     cli::reload=cli::node::reload  cli::systemd=cli::node::systemd  cli::placement=cli::cluster::placement
     cli::open_files=cli::process::open_files  cli::output=cli::process::output  cli::stop=cli::process::stop
     cli::verify=cli::offline::verify  daemon::file=daemon::config  daemon::file_members=daemon::config::members
-    daemon::elsewhere=daemon::admin::elsewhere  daemon::connection_table=daemon::http::connection_table";
+    daemon::elsewhere=daemon::admin::elsewhere  daemon::connection_table=daemon::http::connection_table
+    raft::serve_log=raft::serve";
 /// Other crates that log.
 const CRATES: [&str; 2] = ["openraft", "glommio"];
 const EXAMPLE: &str = "such as `info` or `warn,ringway::raft=debug`";
