@@ -1,5 +1,6 @@
 //! Three nodes with one shard, whose keepers crash between two calls, lose their majority, and hand the lease over.
 
+use ringway::engine::cuts::{At, Disk};
 use ringway::engine::{Engine, LeaseKind};
 use ringway::ids::{Nanos, NodeId};
 use support::seeds::Seeds;
@@ -19,6 +20,16 @@ struct Scene {
 }
 
 impl Scene {
+    /// Returns a cluster with its first cut.
+    fn new(seed: u64) -> Result<Self, Found> {
+        let shape = Shape { shards: 0, has_cuts: true, has_duties: true, ..three() };
+        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
+        cluster.working = false;
+        let mut scene = Self { markers: Markers::new(&cluster, true).expect("the shape has cuts"), cluster };
+        confirm(&mut scene, |_| true)?;
+        Ok(scene)
+    }
+
     fn go_on(&mut self, length: Nanos, works: bool) -> Result<(), Found> {
         (0..length.0 / millis(4).0).try_for_each(|_| {
             self.cluster.go_on(millis(4))?;
@@ -75,11 +86,7 @@ impl Driver for Scene {
 #[test]
 fn replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirmed() {
     seeds::campaign(Seeds::two_of(1..=16), |seed| {
-        let shape = Shape { shards: 0, has_cuts: true, has_duties: true, ..three() };
-        let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
-        cluster.working = false;
-        let mut scene = Scene { markers: Markers::new(&cluster, true).expect("the shape has cuts"), cluster };
-        confirm(&mut scene, |_| true)?;
+        let mut scene = Scene::new(seed)?;
         (0..10).try_for_each(|_| scene.strike())?;
         scene.cluster.nodes().into_iter().for_each(|node| scene.cluster.sim.clear_faults(node));
         scene.go_on(secs(3), false)?;
@@ -91,6 +98,26 @@ fn replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirmed() 
             history.layout,
             history.versions.len()
         );
+        Ok(())
+    });
+}
+
+/// A former writer removed its captured pieces once. A power cut brought them back, and they stayed for ever.
+#[test]
+fn a_node_that_starts_removes_the_pieces_of_unfinished_cuts() {
+    seeds::campaign(Seeds::one_of([1, 2]), |seed| {
+        let mut scene = Scene::new(seed)?;
+        let (folder, piece) = (At::Private("cuts/captured"), At::Private("cuts/captured/piece"));
+        for node in scene.cluster.nodes() {
+            scene.cluster.kill(node, millis(100));
+            let files = &mut scene.markers.sites[&node].borrow_mut().files;
+            let _may_exist = [At::Private("cuts"), folder].map(|at| files.make_folder(at));
+            files.append(piece, b"captured").expect("the disk works");
+        }
+        scene.go_on(secs(10), false)?;
+        for (node, site) in &scene.markers.sites {
+            assert!(site.borrow().files.inode(piece).is_err(), "node {node} keeps the piece");
+        }
         Ok(())
     });
 }
