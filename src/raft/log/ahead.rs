@@ -13,6 +13,8 @@ const AHEAD_BYTES: u64 = 256 * 1024;
 /// Size of a batch in bytes above which nothing is written ahead. Large batches are rare and spread the cost of their
 /// flush over many records.
 const BATCH_BYTES_MAX: u64 = 32 * 1024;
+/// Small batches after a large one that write nothing ahead either. The next large batch would use the zeros up at once.
+const BATCHES_AFTER_LARGE: u32 = 8;
 
 /// Blocks of the active file that were written ahead.
 #[derive(Default)]
@@ -21,6 +23,8 @@ pub(super) struct Ahead {
     file: u64,
     /// Offset up to which the file was written, or is being written.
     to: u64,
+    /// Number of batches that still write nothing ahead.
+    pause: u32,
     /// Write in progress, with the offset of its first byte.
     writing: Option<(u64, Task<()>)>,
 }
@@ -36,7 +40,9 @@ impl Ahead {
 
     /// Writes the next blocks ahead if few are left. `bytes` is the size of the last batch.
     pub(super) fn go_on(&mut self, active: &Active, bytes: u64, file_bytes: u64) {
-        if bytes > BATCH_BYTES_MAX || self.writing.as_ref().is_some_and(|(_, task)| !task.is_ended()) {
+        self.pause =
+            if bytes > BATCH_BYTES_MAX { BATCHES_AFTER_LARGE + 1 } else { self.pause.saturating_sub(1) };
+        if self.pause > 0 || self.writing.as_ref().is_some_and(|(_, task)| !task.is_ended()) {
             return;
         }
         if self.file != active.number {
