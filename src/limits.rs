@@ -84,7 +84,7 @@ pub const BULK_WINDOW_TIME_MAX: Nanos = Nanos::from_secs(2);
 /// open.
 pub const STORE_OPERATIONS_MAX: usize = 64;
 /// Segments that one store stages at a time. Each holds a file open.
-pub const LANDINGS_MAX: usize = 1024;
+pub const LANDINGS_MAX: usize = 4096;
 /// Attempts to give a segment its final name while another process creates files under that name.
 pub const RENAME_ATTEMPTS_MAX: usize = 8;
 /// Directories without files that a store removes to make way for one segment. If there are more under the segment's

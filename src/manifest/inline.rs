@@ -71,9 +71,20 @@ impl CommandV7 {
             .map(ArchivedCommandV7::files)
             .unwrap_or_default()
     }
+
+    /// Passes the position and the content of each file of the command to `visit`.
+    pub fn visit_files(bytes: &[u8], visit: &mut dyn FnMut(u32, &[u8])) {
+        if let Ok(command) = access_value::<ArchivedCommandV7>(bytes, &mut ValueBytes::new()) {
+            command.visit_files(visit);
+        }
+    }
 }
 
 impl ArchivedCommandV7 {
+    pub(super) fn visit_files(&self, visit: &mut dyn FnMut(u32, &[u8])) {
+        self.files.iter().for_each(|file| visit(file.ordinal.to_native(), &file.content));
+    }
+
     pub(super) fn files(&self) -> Vec<InlineFile> {
         let native = |file: &ArchivedInlineFile| InlineFile {
             ordinal: file.ordinal.to_native(),

@@ -108,6 +108,13 @@ impl CommandV9 {
             .map(|named| named.command.files())
             .unwrap_or_default()
     }
+
+    /// Passes the position and the content of each file of the command to `visit`.
+    pub fn visit_files(bytes: &[u8], visit: &mut dyn FnMut(u32, &[u8])) {
+        if let Ok(named) = access_value::<ArchivedCommandV9>(bytes, &mut ValueBytes::new()) {
+            named.command.visit_files(visit);
+        }
+    }
 }
 
 impl BatchName {

@@ -15,7 +15,7 @@ use crate::ids::{Digest, NodeId, SegmentId};
 use crate::limits::{CHUNK_BYTES, CHUNK_LEAVES, INLINE_CHANGES_MAX, LEAF_BYTES};
 use crate::segment::{self, Landing, VerifiedChunk};
 use crate::transport::Peer;
-use crate::uring::{Buffer, yield_now};
+use crate::uring::{Buffer, join_in_groups, yield_now};
 use crate::wire::Body;
 
 use super::failure::{Failure, Fetched};
@@ -211,7 +211,7 @@ impl Fetcher {
 
     /// Verifies and lands small segments whose contents are on this node. The error is `Failure::Corrupt` for a content
     /// that is not the segment's.
-    pub async fn land_contents(&self, files: Vec<(segment::Want, Vec<u8>)>) -> Outcomes {
+    pub async fn land_contents(&self, files: Vec<(segment::Want, Buffer)>) -> Outcomes {
         let mut files = files.into_iter();
         let parts = std::iter::from_fn(|| {
             Some(Vec::from_iter(files.by_ref().take(INLINE_CHANGES_MAX))).filter(|part| !part.is_empty())
@@ -226,8 +226,8 @@ impl Fetcher {
         join_all(parts.enumerate().map(land)).await.into_iter().flatten().collect()
     }
 
-    async fn land_part(&self, files: Vec<(segment::Want, Vec<u8>)>) -> Outcomes {
-        let contents: Vec<&[u8]> = files.iter().map(|(_, content)| content.as_slice()).collect();
+    async fn land_part(&self, files: Vec<(segment::Want, Buffer)>) -> Outcomes {
+        let contents: Vec<&[u8]> = files.iter().map(|(_, content)| content.filled()).collect();
         let mut digests = vec![Digest::default(); contents.len()];
         chunk_digests(self.store.kernel(), &contents, &mut digests);
         let (mut done, mut verified) =
@@ -242,7 +242,7 @@ impl Fetcher {
             }
             match (ChunkList { len: want.len, chunks: vec![digest] }).verify(want.root) {
                 Ok(chunks) => {
-                    verified.push(Verified { want, chunks, digest, content: Buffer::from_bytes(&content) });
+                    verified.push(Verified { want, chunks, digest, content });
                 }
                 Err(_) => done.push((want.id, Err(Failure::Corrupt))),
             }
@@ -255,7 +255,7 @@ impl Fetcher {
     async fn land_together(&self, verified: Vec<Verified>, done: &mut Outcomes) {
         let begin = async |one: Verified| (one.want.id, self.begin(one).await);
         let (mut landings, mut chunks) = (Vec::new(), Vec::new());
-        for (id, begun) in join_all(verified.into_iter().map(begin)).await {
+        for (id, begun) in join_in_groups(verified.into_iter().map(begin)).await {
             match begun {
                 Ok(Some((landing, chunk))) => {
                     landings.push(landing);

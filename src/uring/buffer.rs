@@ -23,7 +23,7 @@ use super::buffer_parts::{Cuts, PART_BYTES};
 struct Page([u8; IO_ALIGNMENT]);
 
 /// Pages that a thread keeps in dropped buffers of one size.
-const KEPT_PAGES_MAX: usize = 256;
+const KEPT_PAGES_MAX: usize = 1024;
 
 thread_local! {
 /// Dropped buffers of one to four pages. The allocator is slow to align them, and small files need many.

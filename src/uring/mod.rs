@@ -30,6 +30,7 @@ mod flushes;
 mod guest;
 mod handle;
 mod host;
+mod join;
 mod kernel;
 mod mailbox;
 mod map;
@@ -60,6 +61,7 @@ pub use guest::Tokio;
 pub use guest::{Guest, Hosting};
 pub use handle::Handle;
 pub use host::{HostError, Pinned, block_on, pinned, run};
+pub use join::join_in_groups;
 pub use kernel::{
     KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time, ignore_terminal_stops,
     open_ring, raise_open_files, sync_together,

@@ -165,6 +165,12 @@ impl<M: Machine> Group<M> {
         self.0.log.command_with_files(index).await
     }
 
+    /// Returns the command at `index` if the log has it in memory.
+    #[must_use]
+    pub fn cached_command(&self, index: LogIndex) -> Option<CommandBytes> {
+        self.0.log.cached_command(index)
+    }
+
     pub(super) fn guard(&self) -> Option<&VotersGuard> {
         self.0.guard.get()
     }

@@ -44,6 +44,14 @@ impl Log {
         }
     }
 
+    /// Returns the command at `index` if it is in memory.
+    pub(in crate::raft) fn cached_command(&self, index: LogIndex) -> Option<CommandBytes> {
+        match &self.0.state.borrow().cache.get(index.0)?.payload {
+            EntryPayload::Normal(command) => Some(command.clone()),
+            EntryPayload::Blank | EntryPayload::Membership(_) => None,
+        }
+    }
+
     /// Returns the last entry that does not fit `bytes` together with the later ones up to `last`.
     pub(in crate::raft) fn beyond(&self, last: LogIndex, bytes: u64) -> Option<LogPosition> {
         let (state, mut sum) = (self.0.state.borrow(), 0);

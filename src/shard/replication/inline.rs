@@ -4,23 +4,28 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
+
 use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
-use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX, LANDINGS_MAX};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::{CommandV7, CommandV9, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::segment::Want;
 use crate::transfer::{Failure, Fetched};
-use crate::uring::{Core, deadline, sleep, yield_now};
+use crate::uring::{Buffer, Core, Permit, deadline, sleep, yield_now};
 
 use crate::shard::context::{Inner, segment_want};
 
 /// Pause after a landing while files come faster than they land. The next landing then shares its flushes among more.
 const GATHER: Nanos = Nanos::from_millis(5);
+/// Files of one round, and rounds at a time. One round is written while another waits for the disk.
+const ROUND_FILES_MAX: usize = 512;
+const ROUNDS_MAX: usize = 2;
 
 /// Segment whose content was found in the log.
-type Found = (Rc<Entry>, Want, Vec<u8>);
+type Found = (Rc<Entry>, Want, Buffer);
 
 impl Inner {
     /// Returns whether the log of this node has the content of a segment.
@@ -45,6 +50,8 @@ impl Inner {
         let is_inline = self.is_inline(entry);
         if is_inline {
             self.replication.inline.borrow_mut().add(entry.id);
+            let index = entry.id.index;
+            self.replication.inline_memory.borrow_mut().keep(index, || self.group().cached_command(index));
             self.replication.inline_due.notify();
         }
         is_inline
@@ -54,7 +61,7 @@ impl Inner {
         let (mut rest, spare) = (BACKOFF_FIRST, Core::current().spare_descriptors().clone());
         while !self.stopped.get() {
             let due = self.replication.inline_due.until(|| {
-                let most = (INLINE_CHANGES_MAX + spare.free()).min(LANDINGS_MAX / 2);
+                let most = (INLINE_CHANGES_MAX + spare.free()).min(ROUND_FILES_MAX);
                 let ids = self.replication.inline.borrow().due(Core::current().now(), most);
                 (!ids.is_empty() || self.stopped.get()).then_some(ids)
             });
@@ -63,13 +70,10 @@ impl Inner {
                 Some(at) => deadline(at, due).await.unwrap_or_default(),
                 None => due.await,
             };
-            let descriptors = Vec::from_iter((INLINE_CHANGES_MAX..ids.len()).map(|_| spare.take()));
-            let found = self.read_from_log(&ids).await;
-            let is_written = self.land_found(found).await;
-            drop(descriptors);
-            if is_written {
+            let count = ids.len();
+            if self.land_rounds(ids).await {
                 rest = BACKOFF_FIRST;
-                if (2..INLINE_CHANGES_MAX).contains(&ids.len()) {
+                if (2..INLINE_CHANGES_MAX).contains(&count) {
                     sleep(GATHER).await;
                 }
                 continue;
@@ -80,10 +84,47 @@ impl Inner {
         }
     }
 
+    /// Lands these segments, and further whole rounds for as long as there are any. Returns false if the disk is full.
+    async fn land_rounds(self: &Rc<Self>, ids: Vec<SegmentId>) -> bool {
+        let spare = Core::current().spare_descriptors().clone();
+        let descriptors = |count| Vec::from_iter((0..count).map(|_| spare.take()));
+        let round = async |ids: Vec<SegmentId>, _descriptors: Vec<Permit>| {
+            let is_written = self.land_found(self.read_from_log(&ids).await).await;
+            let first = self.replication.inline.borrow().fresh_after(None).next();
+            self.replication.inline_memory.borrow_mut().drop_before(first.map(|id| id.index));
+            (ids.len(), is_written)
+        };
+        let (mut last, mut taken, mut is_written) = (ids.iter().max().copied(), ids.len(), true);
+        let first = round(ids, descriptors(taken.saturating_sub(INLINE_CHANGES_MAX)));
+        if taken < ROUND_FILES_MAX {
+            return first.await.1;
+        }
+        let mut rounds = FuturesUnordered::from_iter([first]);
+        loop {
+            while is_written
+                && rounds.len() < ROUNDS_MAX
+                && spare.free() >= ROUND_FILES_MAX
+                && !self.stopped.get()
+            {
+                let queue = self.replication.inline.borrow();
+                let ids = Vec::from_iter(queue.fresh_after(last).take(ROUND_FILES_MAX));
+                if ids.len() < ROUND_FILES_MAX
+                    || last.is_some_and(|last| queue.has_others_to(last, taken, Core::current().now()))
+                {
+                    break;
+                }
+                (last, taken) = (ids.last().copied(), taken + ids.len());
+                rounds.push(round(ids, descriptors(ROUND_FILES_MAX)));
+            }
+            let Some((count, has_room)) = rounds.next().await else { return is_written };
+            (taken, is_written) = (taken - count, is_written && has_room);
+        }
+    }
+
     /// Reads the contents of segments from the log. A segment whose content is not there is fetched.
     async fn read_from_log(&self, ids: &[SegmentId]) -> Vec<Found> {
         let mut found = Vec::with_capacity(ids.len());
-        let mut last: Option<(LogIndex, BTreeMap<u32, InlineFile>)> = None;
+        let mut last: Option<(LogIndex, BTreeMap<u32, Buffer>)> = None;
         for (count, id) in (1_usize..).zip(ids) {
             if count.is_multiple_of(INLINE_CHANGES_MAX) {
                 yield_now().await;
@@ -100,15 +141,15 @@ impl Inner {
                 continue;
             }
             if last.as_ref().is_none_or(|(index, _)| *index != id.index) {
-                last = self
-                    .group()
-                    .command_with_files(id.index)
-                    .await
-                    .map(|command| (id.index, files_in(&command)));
+                let mut command = self.replication.inline_memory.borrow().get(id.index);
+                if command.is_none() {
+                    command = self.group().command_with_files(id.index).await;
+                }
+                last = command.map(|command| (id.index, contents_in(&command)));
             }
             let file = last.as_mut().and_then(|(_, files)| files.remove(&id.ordinal));
             match file {
-                Some(file) => found.push((entry, want, file.content)),
+                Some(content) => found.push((entry, want, content)),
                 None => {
                     self.replication.inline.borrow_mut().remove(*id);
                     self.fetch_from_others(&entry, Work::CatchUp);
@@ -195,6 +236,15 @@ impl Inner {
         let unsynced = self.store.first_unsynced().map(|id| id.index);
         missing.into_iter().chain(unsynced).min()
     }
+}
+
+/// Returns the contents of a command's small files, by the positions of their registrations.
+fn contents_in(command: &CommandBytes) -> BTreeMap<u32, Buffer> {
+    let visit =
+        if command.format() == CommandFormat::V7 { CommandV7::visit_files } else { CommandV9::visit_files };
+    let mut contents = BTreeMap::new();
+    visit(command, &mut |ordinal, content| drop(contents.insert(ordinal, Buffer::from_bytes(content))));
+    contents
 }
 
 /// Returns the small files of a command, by the positions of their registrations.

@@ -1,6 +1,7 @@
 //! Queue of the small files that land from the log. Each file that the disk refuses has a back-off of its own. Pure.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound::{Excluded, Unbounded};
 
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
@@ -53,6 +54,16 @@ impl InlineQueue {
             rested.take(most.saturating_sub(self.fresh.len()).max(most / 4)).collect();
         let is_open = self.failed.is_empty() || !broken::is(Broken::SmallFilesQueued);
         self.fresh.iter().copied().filter(|_| is_open).take(most - rested.len()).chain(rested).collect()
+    }
+
+    /// Returns the segments without a failure, from the one after `last` on.
+    pub(super) fn fresh_after(&self, last: Option<SegmentId>) -> impl Iterator<Item = SegmentId> {
+        self.fresh.range((last.map_or(Unbounded, Excluded), Unbounded)).copied()
+    }
+
+    /// Returns whether a failed segment is due, or more than `taken` others wait up to `last`.
+    pub(super) fn has_others_to(&self, last: SegmentId, taken: usize, now: Nanos) -> bool {
+        self.next_attempt().is_some_and(|at| at <= now) || self.fresh.range(..=last).nth(taken).is_some()
     }
 
     /// Returns whether a segment waits to land.

@@ -10,6 +10,7 @@ pub(super) mod announce;
 pub(super) mod delete_files;
 pub(super) mod fetch_backlog;
 pub(super) mod inline;
+mod inline_memory;
 pub(super) mod inline_queue;
 pub(super) mod promotion;
 pub(super) mod readiness;

@@ -14,6 +14,7 @@ use crate::transfer::{Driver, Helpers, LocalShards, Pacer, Resolver};
 use crate::uring::Notify;
 
 use crate::shard::replication::absence::Absence;
+use crate::shard::replication::inline_memory::InlineMemory;
 use crate::shard::replication::inline_queue::InlineQueue;
 use crate::shard::replication::watermark::Installed;
 
@@ -34,6 +35,7 @@ pub(in crate::shard) struct Replication {
     /// Segments whose content is in the log, and that have not landed yet.
     pub(in crate::shard) inline: RefCell<InlineQueue>,
     pub(in crate::shard) inline_due: Notify,
+    pub(in crate::shard) inline_memory: RefCell<InlineMemory>,
     /// Segments that are being removed.
     pub(in crate::shard) removing: RefCell<BTreeSet<SegmentId>>,
     /// Segments that readers have pinned, now or earlier.
@@ -111,6 +113,7 @@ impl Replication {
             pinning: RefCell::default(),
             inline: RefCell::default(),
             inline_due: Notify::default(),
+            inline_memory: RefCell::default(),
             removing: RefCell::default(),
             pins: RefCell::default(),
             installed_snapshot: Cell::default(),

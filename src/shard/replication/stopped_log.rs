@@ -11,7 +11,7 @@ use crate::raft::{CommandBytes, CommandFormat, LogPosition, commands_after};
 use crate::segment::{Store, Want};
 use crate::transfer::{Failure, Fetcher};
 use crate::transport::Transport;
-use crate::uring::Dir;
+use crate::uring::{Buffer, Dir};
 
 use super::inline::files_in;
 use crate::shard::context::{Shard, segment_want};
@@ -47,7 +47,8 @@ pub(crate) async fn land_logged_files(
         let own =
             some.iter().filter(|(want, _)| state.entry(&want.id).is_some_and(|entry| entry.origin == node));
         own.for_each(|(want, _)| store.expect_engine_file(want.id));
-        for (id, done) in fetcher.land_contents(some.to_vec()).await {
+        let contents = some.iter().map(|(want, content)| (want.clone(), Buffer::from_bytes(content)));
+        for (id, done) in fetcher.land_contents(contents.collect()).await {
             // Another root's log may have another entry at the same index.
             if let (Err(failure), Some(entry)) = (done, state.entry(&id))
                 && failure != Failure::Corrupt
