@@ -454,6 +454,11 @@ impl Inner {
     }
 
     async fn make_all(&self, folder: &str) -> Result<Dir, Errno> {
+        if let Some((parent, name)) = folder.rsplit_once('/')
+            && let Ok(parent) = self.segments().open_dir(parent).await
+        {
+            return self.make_one(&parent, name).await;
+        }
         let mut at = self.segments();
         for component in folder.split('/') {
             at = self.make_one(&at, component).await?;

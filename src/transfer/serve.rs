@@ -24,7 +24,8 @@ use crate::wire::{Body, Chunk, ChunkList, Cursor, Fetch, FetchRefused, ListPage,
 use super::directory::Directory;
 use super::pace::Pace;
 
-/// Small segments of one stream that are sent together with one permit, and how many of them are open at a time.
+/// Small segments of one stream that are sent together with one permit, and how many of them are open at a time
+/// without spare descriptors.
 const TOGETHER_MAX: usize = 32;
 const READS_MAX: usize = 4;
 
@@ -166,7 +167,11 @@ async fn answer_together(
     let permit = limits.0.try_take();
     let reads = fetches.iter().filter(|_| permit.is_some()).map(|fetch| holdings.read_small(fetch));
     let (mut sent, mut last) = (0, None);
-    let contents: Vec<_> = stream::iter(reads).buffered(READS_MAX).collect().await;
+    let spare = Vec::from_iter(
+        (READS_MAX..fetches.len()).map_while(|_| Core::current().spare_descriptors().try_take()),
+    );
+    let contents: Vec<_> = stream::iter(reads).buffered(READS_MAX + spare.len()).collect().await;
+    drop(spare);
     for content in contents.into_iter().map_while(|content| content) {
         let (body, bytes) = (Chunk { request: fetches[sent].request, chunk: 0 }, content.filled().len());
         last = Some(sender.start_payload(body, content, 0..bytes).await.map_err(|(error, _)| error)?);

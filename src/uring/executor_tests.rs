@@ -181,7 +181,7 @@ fn a_read_that_is_given_up_runs_to_its_end_and_a_descriptor_nobody_wants_is_clos
     core.turn();
     assert_eq!(core.slab().free(), 2);
     assert_eq!(script.borrow().closed, [60], "the last handle was dropped inside the ring");
-    drop(core.submit(Op::OpenRoot { path: c"/".to_owned() }));
+    drop(core.submit(Op::OpenRoot { path: c"/".into() }));
     script.borrow_mut().answer(Ok(Outcome::Opened(70)));
     core.turn();
     assert_eq!(script.borrow().closed, [60, 70]);
@@ -190,7 +190,7 @@ fn a_read_that_is_given_up_runs_to_its_end_and_a_descriptor_nobody_wants_is_clos
 #[test]
 fn operations_above_the_bound_wait_in_order_and_can_be_given_up_or_cancelled_there() {
     let (core, script, _) = core();
-    let path = || Op::OpenRoot { path: c"/".to_owned() };
+    let path = || Op::OpenRoot { path: c"/".into() };
     let first: Vec<_> = (0..OPERATIONS_IN_FLIGHT_MAX).map(|_| core.submit(path())).collect();
     let given_up = core.submit(receive(&core, core.slab().try_take().expect("two are free")));
     let cancelled = core.submit(receive(&core, core.slab().try_take().expect("one is free")));

@@ -3,7 +3,7 @@
 
 #![expect(clippy::wildcard_enum_match_arm, reason = "an answer of another kind is a bug of the ring")]
 
-use std::ffi::CString;
+use std::ffi::{CStr, CString};
 use std::fmt;
 use std::rc::Rc;
 use std::sync::Arc;
@@ -13,7 +13,9 @@ use super::core::Core;
 use super::errno::Errno;
 use super::handle::Handle;
 use super::map::Mapping;
-use super::op::{FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, SmallRead, Space, Stat, Taken};
+use super::op::{
+    CName, FileKind, Name, NameFilter, Op, OpenOptions, Outcome, Owner, SmallRead, Space, Stat, Taken,
+};
 use super::operation::Operation;
 use crate::broken::{self, Broken};
 
@@ -32,12 +34,17 @@ pub(crate) fn submit(op: Op) -> Operation {
     Core::current().submit(op)
 }
 
-fn c_string(name: &str) -> Result<CString, Errno> {
-    CString::new(name).map_err(|_| Errno::INVALID)
+fn c_string(name: &str) -> Result<CName, Errno> {
+    let mut short = [0; 128];
+    let Some(ended) = short.get_mut(..=name.len()) else {
+        return CString::new(name).map(CName::from).map_err(|_| Errno::INVALID);
+    };
+    ended[..name.len()].copy_from_slice(name.as_bytes());
+    CStr::from_bytes_with_nul(ended).map(CName::from).map_err(|_| Errno::INVALID)
 }
 
 /// Returns a name as one path component, as rename, link and unlink require it.
-fn component(name: &str) -> Result<CString, Errno> {
+fn component(name: &str) -> Result<CName, Errno> {
     if name.is_empty() || name == "." || name == ".." || name.contains('/') {
         return Err(Errno::INVALID);
     }
@@ -300,7 +307,7 @@ impl File {
     /// # Errors
     /// The errors of `Dir::link`. `NOT_FOUND` if the file has no name any more.
     pub async fn link(&self, to_dir: &Dir, to: &str) -> Result<(), Errno> {
-        let (from, to) = (CString::default(), component(to)?);
+        let (from, to) = (CName::default(), component(to)?);
         done(Op::Link { from_dir: Rc::clone(&self.0), from, to_dir: Rc::clone(&to_dir.0), to }).await
     }
 

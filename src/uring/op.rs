@@ -1,7 +1,7 @@
 //! Requests that a core sends to its [`Ring`](super::ring::Ring), and the answers. All implementations of the trait
 //! answer exactly these requests.
 
-use std::ffi::CString;
+use std::ffi::CStr;
 use std::fmt;
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -14,6 +14,9 @@ use super::buffer::{Buffer, Span};
 use super::errno::Errno;
 use super::handle::Handle;
 use super::map::Mapping;
+
+/// Name or path for the kernel. A helper thread shares it, so that the core both allocates and frees it.
+pub type CName = Arc<CStr>;
 
 /// Options for opening a file below a directory. The call is openat2(2), always with RESOLVE_BENEATH,
 /// RESOLVE_NO_SYMLINKS, RESOLVE_NO_MAGICLINKS and O_CLOEXEC.
@@ -45,15 +48,15 @@ pub type Synced = Option<Result<(), Errno>>;
 #[derive(Debug)]
 pub enum Op {
     /// Opens a directory by absolute path and follows links. Only the configured roots are opened this way. -> `Opened`
-    OpenRoot { path: CString },
+    OpenRoot { path: CName },
     /// Opens a path below `dir`. -> `Opened`
-    Open { dir: Rc<Handle>, path: CString, options: OpenOptions },
+    Open { dir: Rc<Handle>, path: CName, options: OpenOptions },
     /// Opens a path below `dir`, and reads all of a regular file that has 1 to `most` bytes in the page cache. A ring
     /// may refuse it with any error. -> `Small`
-    ReadSmall { dir: Rc<Handle>, path: CString, most: u64 },
+    ReadSmall { dir: Rc<Handle>, path: CName, most: u64 },
     /// Creates a file with a mode, to read and write, if the name is free. Where the file system preallocates, the
     /// file gets blocks for `room` bytes, which become its size. A failed request leaves no name. -> `Opened`
-    Create { dir: Rc<Handle>, name: CString, direct: bool, room: u64, mode: u32 },
+    Create { dir: Rc<Handle>, name: CName, direct: bool, room: u64, mode: u32 },
     /// Closes a descriptor that nothing else refers to. With `aside`, a kernel thread does it, as it may take long.
     /// -> `Done`
     Close { raw: i32, aside: bool },
@@ -80,21 +83,21 @@ pub enum Op {
     /// Reads the metadata of an open file. -> `Stat`
     Stat { file: Rc<Handle> },
     /// Reads the metadata of a name in a directory and does not follow links. -> `Stat`
-    StatName { dir: Rc<Handle>, name: CString },
+    StatName { dir: Rc<Handle>, name: CName },
     /// Reads the metadata of many names, in their order. One request replaces many, each of which a ring would hand to
     /// a worker. May block. -> `Stats`
-    StatNames { dir: Rc<Handle>, names: Arc<[CString]> },
+    StatNames { dir: Rc<Handle>, names: Arc<[CName]> },
     /// Renames one component to another. -> `Done`; `Errno::INVALID` where the file system has only `Taken::Replaced`
-    Rename { from_dir: Rc<Handle>, from: CString, to_dir: Rc<Handle>, to: CString, taken: Taken },
+    Rename { from_dir: Rc<Handle>, from: CName, to_dir: Rc<Handle>, to: CName, taken: Taken },
     /// Creates a second name for a file. With an empty `from`, `from_dir` is the file itself. `Errno::EXISTS` if the
     /// name is taken. -> `Done`
-    Link { from_dir: Rc<Handle>, from: CString, to_dir: Rc<Handle>, to: CString },
+    Link { from_dir: Rc<Handle>, from: CName, to_dir: Rc<Handle>, to: CName },
     /// Removes a name of a file. -> `Done`
-    Unlink { dir: Rc<Handle>, name: CString },
+    Unlink { dir: Rc<Handle>, name: CName },
     /// Removes an empty directory. -> `Done`
-    RemoveDir { dir: Rc<Handle>, name: CString },
+    RemoveDir { dir: Rc<Handle>, name: CName },
     /// Creates a directory, mode 0700. -> `Done`
-    MakeDir { dir: Rc<Handle>, name: CString },
+    MakeDir { dir: Rc<Handle>, name: CName },
     /// Lists the names in a directory, sorted, without `.` and `..`. May block, and so runs on a helper thread.
     /// The names that `filter` takes are left out. -> `Names`
     List { dir: Rc<Handle>, filter: Option<Arc<dyn NameFilter>> },

@@ -295,7 +295,7 @@ fn drop_intents(intents: &mut Intents, id: SegmentId) {
 }
 
 fn intend(intents: &mut Intents, record: Record) {
-    let of_path = intents.entry(record.path.clone()).or_default();
+    let of_path = intents.entry(record.path.clone()).or_insert_with(|| Vec::with_capacity(1));
     // An attempt that failed before its rename may have left an intent of the same file.
     of_path.retain(|of| (of.id, of.identity.inode) != (record.id, record.identity.inode));
     of_path.push(record);

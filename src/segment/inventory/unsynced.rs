@@ -4,11 +4,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use futures_util::future::join_all;
-
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::INLINE_UNSYNCED_MAX;
-use crate::uring::{Core, Dir, Errno, File, Notify, OpenOptions, Permit, Priority, timeout};
+use crate::uring::{Core, Dir, Errno, File, Notify, OpenOptions, Permit, Priority, join_in_groups, timeout};
 
 use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::Record;
@@ -195,6 +193,6 @@ async fn flush(pins: &Pins, batch: &[(Record, Option<Open>)]) -> Vec<Result<Resu
         Some((file, _)) => Ok(file.clone()),
         None => Box::pin(pins.folder.open(&record.stem().to_string(), OpenOptions::default())).await,
     };
-    let files = join_all(batch.iter().map(open)).await;
-    join_all(files.into_iter().map(async |file| Ok(file?.sync_segment().await))).await
+    let files = join_in_groups(batch.iter().map(open)).await;
+    join_in_groups(files.into_iter().map(async |file| Ok(file?.sync_segment().await))).await
 }

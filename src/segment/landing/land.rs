@@ -11,7 +11,7 @@ use futures_util::stream::{self, StreamExt};
 
 use crate::ids::{Digest, SegmentId};
 use crate::limits::STORE_OPERATIONS_MAX;
-use crate::uring::{Core, Dir, Priority};
+use crate::uring::{Core, Dir, Priority, join_in_groups};
 
 use crate::segment::attributes::Attributes;
 use crate::segment::disk_error::{DiskError, Doing, failed};
@@ -342,7 +342,12 @@ impl Inner {
             let stem = flight.staging.want.stem();
             self.tidy_one(stem, flight.staging.has_map(), flight.replaced).await;
         };
-        stream::iter(landed).for_each_concurrent(STORE_OPERATIONS_MAX, one).await;
+        let has_rest = |flight: &&Flight| {
+            flight.replaced.is_some()
+                || flight.staging.has_map()
+                || self.staged.borrow().contains(&flight.staging.want.stem())
+        };
+        stream::iter(landed.filter(has_rest)).for_each_concurrent(STORE_OPERATIONS_MAX, one).await;
         for flight in flights.iter().filter(|flight| flight.failed == Some(LandError::Held)) {
             self.tidy_one(flight.staging.want.stem(), flight.staging.has_map(), None).await;
         }
@@ -380,14 +385,20 @@ async fn each(
     flights: impl Iterator<Item = &mut Flight>,
     step: impl AsyncFn(&mut Flight) -> Result<(), LandError>,
 ) {
-    join_all(flights.map(async |flight| flight.failed = step(flight).await.err())).await;
+    // With a known number, each group is allocated once.
+    let flights = Vec::from_iter(flights).into_iter();
+    join_in_groups(flights.map(async |flight| flight.failed = step(flight).await.err())).await;
 }
 
 /// Returns the landings that have not failed, by their final folders.
 fn by_folder(flights: &mut [Flight]) -> impl Iterator<Item = (String, Vec<&mut Flight>)> {
-    let mut folders = BTreeMap::<_, Vec<_>>::new();
+    let mut folders = BTreeMap::<String, Vec<_>>::new();
     for flight in going(flights) {
-        folders.entry(flight.staging.want.path.folder().to_owned()).or_default().push(flight);
+        let folder = flight.staging.want.path.folder();
+        match folders.get_mut(folder) {
+            Some(others) => others.push(flight),
+            None => drop(folders.insert(folder.to_owned(), vec![flight])),
+        }
     }
     folders.into_iter()
 }

@@ -10,12 +10,10 @@
 use std::ops::Range;
 use std::rc::Rc;
 
-use futures_util::future::join_all;
-
 use crate::broken::{self, Broken};
 use crate::digest::{ChunkError, Kernel, VerifiedChunks};
 use crate::ids::Digest;
-use crate::uring::{Buffer, Core, Errno, Priority};
+use crate::uring::{Buffer, Core, Errno, Priority, join_in_groups};
 
 use crate::segment::disk_error::{Doing, failed};
 use crate::segment::staging::error::{CheckpointError, WriteError};
@@ -222,7 +220,7 @@ impl Store {
                         done => done.map(drop),
                     }
                 };
-            join_all(marked.into_iter().map(write)).await
+            join_in_groups(marked.into_iter().map(write)).await
         };
         let written = Core::current().spawn(Priority::Bulk, writing).await;
         let canceled = || WriteError::Disk(failed(Doing::Write, "staging")(Errno::CANCELED));

@@ -191,7 +191,7 @@ impl Inner {
             let line = self.events.log.borrow();
             let (head, events) = line.unwritten(installed);
             let last = head.after + events.len() as u64;
-            let events = events.iter().map(encode_event).collect();
+            let events = events.map(encode_event).collect();
             (head, EventBatch { applied: line.applied(), installed, closed, events }, last)
         };
         self.events.files.append(head, &batch).await?;

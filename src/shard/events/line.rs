@@ -371,12 +371,15 @@ impl EventLog {
     }
 
     /// Returns all events that are not written, and the head of a file that would begin with them.
-    pub fn unwritten(&self, installed: LogIndex) -> (EventsHead, Vec<Event>) {
+    pub fn unwritten(
+        &self,
+        installed: LogIndex,
+    ) -> (EventsHead, std::collections::vec_deque::Iter<'_, Event>) {
         let in_memory = self.last - self.latest.len() as u64;
         let after = self.written.max(in_memory);
         let skip = usize::try_from(after - in_memory).unwrap_or(usize::MAX);
         let head = EventsHead { salt: 0, life: self.life, after, installed };
-        (head, self.latest.iter().skip(skip).cloned().collect())
+        (head, self.latest.range(skip.min(self.latest.len())..))
     }
 
     /// Returns whether any event is not written.

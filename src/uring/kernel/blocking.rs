@@ -1,6 +1,6 @@
 //! Jobs that may block. They run on a helper thread of the ring, never on the core.
 
-use std::ffi::{CStr, CString};
+use std::ffi::CStr;
 use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use std::thread;
 
 use crate::uring::errno::Errno;
 use crate::uring::map::Mapping;
-use crate::uring::op::{Name, NameFilter, Outcome, Owner, SmallRead, Space, Stat, Synced};
+use crate::uring::op::{CName, Name, NameFilter, Outcome, Owner, SmallRead, Space, Stat, Synced};
 
 use super::finish::stat;
 use super::helper::Work;
@@ -21,22 +21,22 @@ use super::sys;
 pub(super) enum Job {
     Create {
         dir: i32,
-        name: CString,
+        name: CName,
         direct: bool,
         room: u64,
         mode: u32,
     },
     RenameNew {
-        from: (i32, CString),
-        to: (i32, CString),
+        from: (i32, CName),
+        to: (i32, CName),
     },
     Link {
-        from: (i32, CString),
-        to: (i32, CString),
+        from: (i32, CName),
+        to: (i32, CName),
     },
     Stats {
         dir: i32,
-        names: Arc<[CString]>,
+        names: Arc<[CName]>,
     },
     List {
         dir: i32,
@@ -47,7 +47,7 @@ pub(super) enum Job {
     },
     ReadSmall {
         dir: i32,
-        path: CString,
+        path: CName,
         most: u64,
     },
     SyncAll {
@@ -274,8 +274,8 @@ fn kind(dir: i32, record: &Record<'_>) -> Result<(bool, bool), Errno> {
 }
 
 /// Reads the metadata of each name. If there are many, a second thread takes half of them.
-fn stats(dir: i32, names: &[CString]) -> Vec<Result<Stat, Errno>> {
-    let stats_of = |names: &[CString]| -> Vec<_> {
+fn stats(dir: i32, names: &[CName]) -> Vec<Result<Stat, Errno>> {
+    let stats_of = |names: &[CName]| -> Vec<_> {
         names.iter().map(|name| sys::facts_of(dir, name).map(|facts| stat(&facts))).collect()
     };
     if names.len() < STATS_SHARED_MIN {

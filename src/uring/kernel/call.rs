@@ -1,7 +1,7 @@
 //! File operations as system calls on a helper thread, for hosts that refuse io_uring. See
 //! kernel-notes/without-io-uring.md.
 
-use std::ffi::{CStr, CString};
+use std::ffi::CStr;
 use std::os::fd::{BorrowedFd, IntoRawFd};
 
 use rustix::fs::{AtFlags, FallocateFlags, Mode, OFlags, RenameFlags, ResolveFlags};
@@ -9,7 +9,7 @@ use rustix::{fs, io};
 
 use crate::uring::buffer::{Buffer, Span};
 use crate::uring::errno::Errno;
-use crate::uring::op::{Op, OpenOptions, Taken};
+use crate::uring::op::{CName, Op, OpenOptions, Taken};
 
 use super::blocking::{Job, Reply};
 use super::entry::{RESOLVE, open_flags};
@@ -22,8 +22,8 @@ use super::sys;
 pub(super) enum Call {
     /// Job that io_uring does not support either.
     Job(Job),
-    OpenRoot(CString),
-    Open(i32, CString, OpenOptions),
+    OpenRoot(CName),
+    Open(i32, CName, OpenOptions),
     Close(i32),
     Read(i32, Memory, u64),
     Write(i32, Memory, u64),
@@ -36,14 +36,14 @@ pub(super) enum Call {
         offset: u64,
         bytes: u64,
     },
-    StatName(i32, CString),
+    StatName(i32, CName),
     Rename {
-        from: (i32, CString),
-        to: (i32, CString),
+        from: (i32, CName),
+        to: (i32, CName),
         taken: Taken,
     },
-    Unlink(i32, CString, AtFlags),
-    MakeDir(i32, CString),
+    Unlink(i32, CName, AtFlags),
+    MakeDir(i32, CName),
 }
 
 /// Part of a buffer. The ring keeps the buffer with its operation until the call has completed.
@@ -145,7 +145,9 @@ impl Work for Call {
             Self::Job(job) => job.run(),
             Self::OpenRoot(path) => {
                 let flags = OFlags::RDONLY | OFlags::DIRECTORY | OFlags::CLOEXEC;
-                fs::open(path, flags, Mode::empty()).map(|fd| Reply::Opened(fd.into_raw_fd())).map_err(errno)
+                fs::open(&*path, flags, Mode::empty())
+                    .map(|fd| Reply::Opened(fd.into_raw_fd()))
+                    .map_err(errno)
             }
             Self::Open(dir, path, options) => open(dir, &path, options, 0).map(Reply::Opened),
             Self::Close(raw) => {
@@ -170,10 +172,10 @@ impl Work for Call {
                     Taken::Kept => RenameFlags::NOREPLACE,
                     Taken::Exchanged => RenameFlags::EXCHANGE,
                 };
-                done(fs::renameat_with(borrowed(from.0), from.1, borrowed(to.0), to.1, flags))
+                done(fs::renameat_with(borrowed(from.0), &*from.1, borrowed(to.0), &*to.1, flags))
             }
-            Self::Unlink(dir, name, flags) => done(fs::unlinkat(borrowed(dir), name, flags)),
-            Self::MakeDir(dir, name) => done(fs::mkdirat(borrowed(dir), name, Mode::RWXU)),
+            Self::Unlink(dir, name, flags) => done(fs::unlinkat(borrowed(dir), &*name, flags)),
+            Self::MakeDir(dir, name) => done(fs::mkdirat(borrowed(dir), &*name, Mode::RWXU)),
         }
     }
 }

@@ -154,7 +154,7 @@ pub struct Job {
 type Parts = (OpKind, Request, Vec<Rc<Handle>>, Option<(Buffer, Span)>);
 
 fn names(op: Op) -> Parts {
-    let bytes = std::ffi::CString::into_bytes;
+    let bytes = |name: std::sync::Arc<std::ffi::CStr>| name.to_bytes().to_vec();
     match op {
         Op::Rename { from_dir, from, to_dir, to, taken } => {
             let (from, to) = (bytes(from), bytes(to));
