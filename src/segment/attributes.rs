@@ -9,9 +9,9 @@ use std::fmt;
 use crate::ids::{Nanos, SegmentId};
 use crate::uring::{Dir, Errno, File, Owner, Stat};
 
+use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed};
 use super::file::hash::identity_of;
-use super::file::identity::Identity;
 use super::path::{RelativePath, is_cut_file};
 use super::store::{Inner, Store};
 

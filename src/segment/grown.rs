@@ -11,10 +11,10 @@ use crate::ids::{Digest, LogIndex};
 use crate::limits::CHUNK_BYTES;
 use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
 
+use super::disk::bytes::{read_all, write_file};
+use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
-use super::file::bytes::{read_all, write_file};
 use super::file::hash::identity_of;
-use super::file::identity::Identity;
 use super::file::stat::{absent, look_at};
 use super::inventory::record::{Ownership, Record};
 use super::landing::error::LandError;

@@ -6,7 +6,7 @@ use std::cell::{Cell, RefCell};
 #[cfg(feature = "sim")]
 use std::rc::Rc;
 
-use super::landing::land::Step;
+use super::step::Step;
 
 /// Side of a step at which the watcher is called.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -26,6 +26,7 @@
 
 mod archive;
 mod attributes;
+mod disk;
 mod disk_error;
 mod file;
 mod grown;
@@ -43,13 +44,14 @@ mod quarantine;
 mod recovery;
 mod reuse;
 mod staging;
+mod step;
 mod store;
 mod trash;
 
 pub use attributes::{ATTRIBUTES_LABEL, Attributes};
+pub use disk::identity::Identity;
 pub use disk_error::{DiskError, Doing};
 pub use file::chunked::{ChunkUnread, ChunkedFile, is_resident};
-pub use file::identity::Identity;
 pub use file::reader::{ReadError, Reader};
 pub use grown::{FOLDER as TAILS_FOLDER, LandGrownError, copy_range, copy_start, quarantine_appends};
 pub use healing::engine_file::EngineName;
@@ -60,7 +62,7 @@ pub use hooks::{Edge, Sabotage, Verdict};
 pub use inventory::file::{INVENTORY, records_in};
 pub use inventory::record::{InventoryCut, Ownership, Record};
 pub use landing::error::LandError;
-pub use landing::land::{Landed, Step};
+pub use landing::land::Landed;
 pub use path::{
     CUT_OUTDATED, CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, is_cut_file, is_inside_link,
 };
@@ -78,6 +80,7 @@ pub use staging::read_partial::{NotReady, Partial};
 pub use staging::shared_file::{Lent, LentFile, Outline};
 pub use staging::staging_file::Staging;
 pub use staging::writer::{ChunkSink, ChunkWriter};
+pub use step::Step;
 pub use store::{Held, Paths, Store, StoreOptions, Want};
 pub use trash::{
     TRASH_FOLDER, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState, TrashStatus,

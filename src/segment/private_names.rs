@@ -5,7 +5,7 @@ use std::fmt;
 
 use crate::ids::{Digest, LogIndex, SegmentId, hex_decode, hex_encode};
 
-use super::file::identity::Identity;
+use super::disk::identity::Identity;
 
 /// Version of a segment that a private file belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

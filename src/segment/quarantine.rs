@@ -8,9 +8,9 @@ use crate::ids::{Digest, SegmentId};
 use crate::limits::QUARANTINE_NAMES_MAX;
 use crate::uring::{Dir, Errno, FileKind};
 
+use super::disk::bytes::write_file;
+use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed};
-use super::file::bytes::write_file;
-use super::file::identity::Identity;
 use super::file::reader::ReadError;
 use super::file::stat::{absent, look_at};
 use super::inventory::record::{Ownership, Record};

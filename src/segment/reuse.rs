@@ -14,10 +14,10 @@ use crate::ids::Digest;
 use crate::limits::CHUNK_BYTES;
 use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, Priority};
 
+use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed, failed_at, from_disk};
 use super::file::chunked::{ChunkUnread, ChunkedFile};
 use super::file::hash::identity_of;
-use super::file::identity::Identity;
 use super::file::reader::{ReadError, open_past_cache};
 use super::file::stat::Folders;
 use super::inventory::record::{Change, Ownership, Record};

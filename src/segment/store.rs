@@ -16,9 +16,10 @@ use crate::limits::{PAGE_ENTRIES_MAX, SEGMENT_BYTES_DIRECT_MIN};
 use crate::uring::{Dir, Errno, File, Notify, OpenOptions, WriteScheduler};
 
 use super::attributes::AttributeSource;
+use super::disk::folder_sync::FolderSync;
+use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed};
 use super::file::chunked::is_resident;
-use super::file::identity::Identity;
 use super::file::stat::absent;
 use super::hooks::Hooks;
 #[cfg(feature = "sim")]
@@ -27,15 +28,14 @@ use super::inventory::file::Inventory;
 use super::inventory::record::{Ownership, Record};
 use super::inventory::table::RecordState;
 use super::inventory::unsynced::Pins;
-use super::landing::folder_sync::FolderSync;
-#[cfg(feature = "sim")]
-use super::landing::land::Step;
 use super::locks::Locks;
 use super::path::{PRIVATE_FOLDER, RelativePath};
 use super::pins::listing::PinListing;
 use super::pins::unregistered::Drafts;
 use super::private_names::SegmentVersion;
 use super::staging::staging_file::Staging;
+#[cfg(feature = "sim")]
+use super::step::Step;
 use super::trash::Trash;
 
 /// Options of a store.

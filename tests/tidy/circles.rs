@@ -108,9 +108,7 @@ fn folder_circles(sources: &[Source]) -> Vec<String> {
 
 #[test]
 fn no_folders_import_each_other_in_a_circle() {
-    let mut sources = product();
-    sources.retain(|source| source.room() != "segment");
-    none(folder_circles(&sources));
+    none(folder_circles(&product()));
 }
 
 #[test]

@@ -13,7 +13,7 @@ const AHEAD_BYTES: u64 = 256 * 1024;
 /// Size of a batch in bytes above which nothing is written ahead. Large batches are rare and spread the cost of their
 /// flush over many records.
 const BATCH_BYTES_MAX: u64 = 32 * 1024;
-/// Small batches after a large one that write nothing ahead either. The next large batch would use the zeros up at once.
+/// Small batches after a large one that write nothing ahead either. The next large batch would use the zeros up.
 const BATCHES_AFTER_LARGE: u32 = 8;
 
 /// Blocks of the active file that were written ahead.

@@ -10,8 +10,8 @@ use crate::ids::Digest;
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT, SEGMENT_BYTES_MAX};
 use crate::uring::{Buffer, Core, Errno, File, Priority, Task, yield_now};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed, failed_at};
-use crate::segment::file::identity::Identity;
 use crate::segment::store::Inner;
 
 /// Calls `look` with every chunk of a file of `len` bytes, in order. If the file ends earlier, so does the scan.

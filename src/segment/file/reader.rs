@@ -7,10 +7,10 @@ use crate::ids::{Digest, SegmentId};
 use crate::limits::{CHUNK_BYTES, CLOSE_ASIDE_BYTES_MIN, PATH_BYTES_MAX};
 use crate::uring::{Buffer, Dir, Errno, Extent, File, OpenOptions};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed_at, from_disk};
 use crate::segment::file::chunked::{ChunkUnread, ChunkedFile};
 use crate::segment::file::hash::identity_of;
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::absent;
 use crate::segment::inventory::record::{Ownership, Record};
 use crate::segment::inventory::table::RecordState;

@@ -8,8 +8,8 @@ use futures_util::stream::{self, StreamExt, TryStreamExt};
 use crate::limits::STORE_OPERATIONS_MAX;
 use crate::uring::{Dir, Errno, FileKind, Stat};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::identity::Identity;
 use crate::segment::inventory::record::{Ownership, Record};
 use crate::segment::path::RelativePath;
 use crate::segment::store::{Inner, Store};

@@ -7,9 +7,9 @@
 use crate::ids::{SegmentId, UnixNanos};
 use crate::uring::{Dir, Errno, File, FileKind, OpenOptions};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::hash::identity_of;
-use crate::segment::file::identity::Identity;
 use crate::segment::file::reader::open_past_cache;
 use crate::segment::file::stat::{absent, look_at};
 use crate::segment::inventory::record::{Change, Ownership, Record};

@@ -8,9 +8,9 @@ use crate::ids::{Digest, Nanos, SegmentId};
 use crate::limits::{CHUNK_BYTES, PAGE_ENTRIES_MAX, STORE_OPERATIONS_MAX};
 use crate::uring::{Buffer, Core, File, yield_now};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed, failed_at};
 use crate::segment::file::chunked::{ChunkUnread, ChunkedFile};
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Ownership, Record};
 use crate::segment::inventory::table::RecordState;

@@ -14,12 +14,12 @@ use crate::uring::{
     Core, Dir, Errno, File, Mapping, OneshotSender, OpenOptions, Priority, beside, oneshot, sleep, yield_now,
 };
 
+use crate::segment::disk::bytes::{read_into, write_all, write_file};
+use crate::segment::disk::folder_sync::FolderSync;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::bytes::{read_into, write_all, write_file};
 use crate::segment::inventory::record::{Change, InventoryCut, Record, header};
 use crate::segment::inventory::table::{RecordState, Table};
 use crate::segment::inventory::unsynced::Unsynced;
-use crate::segment::landing::folder_sync::FolderSync;
 use crate::segment::private_names::SegmentVersion;
 
 /// Name of the inventory's file in the private folder.

@@ -8,7 +8,7 @@ use std::fmt;
 use crate::ids::{Digest, LogIndex, SegmentId, UnixNanos};
 use crate::limits::PATH_BYTES_MAX;
 
-use crate::segment::file::identity::Identity;
+use crate::segment::disk::identity::Identity;
 use crate::segment::path::RelativePath;
 use crate::segment::private_names::SegmentVersion;
 

@@ -314,7 +314,7 @@ fn beginning(root: Digest) -> Beginning {
 mod tests {
     use super::*;
     use crate::ids::{LogIndex, UnixNanos};
-    use crate::segment::file::identity::Identity;
+    use crate::segment::disk::identity::Identity;
     use crate::segment::inventory::record::header;
 
     fn at(path: &str) -> RelativePath {

@@ -8,9 +8,9 @@ use crate::ids::{Nanos, SegmentId};
 use crate::limits::INLINE_UNSYNCED_MAX;
 use crate::uring::{Core, Dir, Errno, File, Notify, OpenOptions, Permit, Priority, join_in_groups, timeout};
 
+use crate::segment::disk::folder_sync::FolderSync;
 use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::Record;
-use crate::segment::landing::folder_sync::FolderSync;
 use crate::segment::locks::Locks;
 
 /// Time for which such files are gathered. Files that are flushed together share the flushes of the disk.

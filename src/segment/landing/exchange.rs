@@ -6,8 +6,8 @@
 
 use crate::uring::{Dir, Errno, FileKind};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::look_at;
 use crate::segment::landing::rename::Tried;
 use crate::segment::path::RelativePath;

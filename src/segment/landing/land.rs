@@ -14,9 +14,9 @@ use crate::limits::STORE_OPERATIONS_MAX;
 use crate::uring::{Core, Dir, Priority, join_in_groups};
 
 use crate::segment::attributes::Attributes;
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::hash::identity_of;
-use crate::segment::file::identity::Identity;
 use crate::segment::healing::engine_file::EngineFile;
 use crate::segment::hooks::{Edge, Sabotage};
 use crate::segment::inventory::record::{Change, Ownership, Record};
@@ -25,42 +25,8 @@ use crate::segment::landing::error::LandError;
 use crate::segment::private_names::SegmentVersion;
 use crate::segment::staging::handle::Landing;
 use crate::segment::staging::staging_file::Staging;
+use crate::segment::step::Step;
 use crate::segment::store::{Inner, Store};
-
-/// Steps of landing, in their order. Once a step is done, the state that it describes holds whatever happens next.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum Step {
-    /// The staging file exists and its space is allocated.
-    Staged,
-    /// Every chunk was verified and written at its offset. The last one is padded to the alignment of direct I/O.
-    Written,
-    /// The file has the segment's exact length, and its attributes.
-    Truncated,
-    /// The content is durable (fdatasync), and so is the intent in the inventory to hold the segment.
-    DataSynced,
-    /// The chunk list is durable in `digests/`.
-    ListDurable,
-    /// The file has its final name. The names of folders that were created for it were made durable before.
-    Renamed,
-    /// The file's name is durable (fsync of its folder).
-    DirSynced,
-    /// The record in the inventory is durable, so the segment is held.
-    Recorded,
-}
-
-impl Step {
-    /// All steps, in their order.
-    pub const ALL: [Self; 8] = [
-        Self::Staged,
-        Self::Written,
-        Self::Truncated,
-        Self::DataSynced,
-        Self::ListDurable,
-        Self::Renamed,
-        Self::DirSynced,
-        Self::Recorded,
-    ];
-}
 
 /// Segment that has landed: it is verified and durable under its final name.
 #[derive(Clone, PartialEq, Eq, Debug)]

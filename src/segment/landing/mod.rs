@@ -1,9 +1,8 @@
-//! Steps that make a verified file durable under its final name. `land` runs them in order, `rename` and `exchange`
-//! give the file its name, and `folder_sync` flushes directories.
+//! Steps that make a verified file durable under its final name. `land` runs them in order. `rename` and `exchange`
+//! give the file its name.
 
 pub(super) mod empty_directory;
 pub(super) mod error;
 pub(super) mod exchange;
-pub(super) mod folder_sync;
 pub(super) mod land;
 pub(super) mod rename;

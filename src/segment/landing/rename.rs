@@ -11,8 +11,8 @@
 use crate::limits::RENAME_ATTEMPTS_MAX;
 use crate::uring::{Dir, Errno, FileKind};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::absent;
 use crate::segment::path::RelativePath;
 use crate::segment::private_names::{SegmentVersion, SwapName};

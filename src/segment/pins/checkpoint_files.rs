@@ -8,8 +8,8 @@
 use crate::limits::DRAFTS_OF_FILE_MAX;
 use crate::uring::{Errno, FileKind, OpenOptions};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::{Folders, look_at};
 use crate::segment::inventory::record::Ownership;
 use crate::segment::path::{PRIVATE_FOLDER, RelativePath};

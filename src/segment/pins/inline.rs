@@ -6,8 +6,8 @@ use crate::ids::{Digest, SegmentId, UnixNanos};
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::uring::{Core, File, Priority, SmallRead, Task};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::look_at;
 use crate::segment::path::RelativePath;
 use crate::segment::pins::table::{DigestError, Digested, PinError};

@@ -17,9 +17,9 @@ use crate::ids::{Digest, SegmentId};
 use crate::limits::DRAFTS_OF_FILE_MAX;
 use crate::uring::{Dir, Errno, File, FileKind};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
 use crate::segment::file::hash::identity_of;
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::path::RelativePath;

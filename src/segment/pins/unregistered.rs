@@ -10,9 +10,9 @@ use crate::ids::Digest;
 use crate::limits::INLINE_FILE_BYTES_MAX;
 use crate::uring::{Errno, File, OpenOptions};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing};
 use crate::segment::file::hash::identity_of;
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::{absent, look_at};
 use crate::segment::inventory::record::Record;
 use crate::segment::path::RelativePath;

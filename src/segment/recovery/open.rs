@@ -13,13 +13,13 @@ use crate::limits::{LOOK_NAMES_MAX, LOOK_PAGES, LOOK_SAMPLE_SHARE, STORE_LOCK_AT
 use crate::uring::{Dir, Errno, File, Notify, OpenOptions, sleep};
 
 use crate::segment::attributes::AttributeSource;
+use crate::segment::disk::folder_sync::FolderSync;
 use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
 use crate::segment::file::stat::Folders;
 use crate::segment::hooks::{Hooks, Sabotage};
 use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::{InventoryCut, Ownership, Record};
 use crate::segment::inventory::table::RecordState;
-use crate::segment::landing::folder_sync::FolderSync;
 use crate::segment::locks::Locks;
 use crate::segment::path::PRIVATE_FOLDER;
 use crate::segment::pins::listing::PinListing;

@@ -7,8 +7,8 @@ use futures_util::stream::{self, StreamExt};
 use crate::ids::{LogIndex, SegmentId};
 use crate::limits::STORE_OPERATIONS_MAX;
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::inventory::table::RecordState;

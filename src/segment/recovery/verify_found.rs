@@ -3,9 +3,9 @@
 use crate::digest::{ChunkList, Tree};
 use crate::uring::{Errno, File};
 
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::file::hash::identity_of;
-use crate::segment::file::identity::Identity;
 use crate::segment::file::stat::{Folders, look_at};
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::path::RelativePath;

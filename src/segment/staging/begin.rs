@@ -12,16 +12,16 @@ use crate::ids::SegmentId;
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT, LANDINGS_MAX};
 use crate::uring::{Buffer, Core, Errno, File, OpenOptions, Priority, yield_now};
 
+use crate::segment::disk::bytes::{read_all, write_file};
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::bytes::{read_all, write_file};
 use crate::segment::hooks::Edge;
-use crate::segment::landing::land::Step;
 use crate::segment::locks::Locked;
 use crate::segment::private_names::SegmentVersion;
 use crate::segment::staging::bitmap::{Bits, map_decode};
 use crate::segment::staging::error::BeginError;
 use crate::segment::staging::handle::Landing;
 use crate::segment::staging::staging_file::Staging;
+use crate::segment::step::Step;
 use crate::segment::store::{Inner, Store, Want};
 
 impl Store {

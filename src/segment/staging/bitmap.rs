@@ -9,7 +9,7 @@ use crate::digest::FlatHasher;
 use crate::ids::{Digest, LogIndex, SegmentId};
 use crate::wire::field_at;
 
-use crate::segment::file::identity::Identity;
+use crate::segment::disk::identity::Identity;
 use crate::segment::private_names::SegmentVersion;
 
 /// Set of chunks.

@@ -12,17 +12,17 @@ use crate::ids::{Nanos, SegmentId};
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT};
 use crate::uring::{Buffer, Core, Errno, File, Notify, Priority};
 
+use crate::segment::disk::bytes::{write_all, write_file};
+use crate::segment::disk::identity::Identity;
 use crate::segment::disk_error::{DiskError, Doing, failed, failed_at};
-use crate::segment::file::bytes::{write_all, write_file};
-use crate::segment::file::identity::Identity;
 use crate::segment::holes::{content_of, has_holes};
 use crate::segment::hooks::{Edge, Sabotage};
-use crate::segment::landing::land::Step;
 use crate::segment::locks::{Locked, Locks};
 use crate::segment::path::RelativePath;
 use crate::segment::staging::bitmap::{Bits, MapHead, map_encode, moment};
 use crate::segment::staging::error::WriteError;
 use crate::segment::staging::handle::WithBuffer;
+use crate::segment::step::Step;
 use crate::segment::store::{Inner, Want};
 
 /// State that a landing and the readers of its staging file share.

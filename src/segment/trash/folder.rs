@@ -11,8 +11,8 @@ use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
 use super::index::{Loss, TrashIndex, TrashState};
 use super::note::{TrashCause, TrashNote};
+use crate::segment::disk::bytes::{read_into, write_all};
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::file::bytes::{read_into, write_all};
 use crate::segment::locks::Locks;
 use crate::segment::path::PRIVATE_FOLDER;
 use crate::segment::private_names::SegmentVersion;
