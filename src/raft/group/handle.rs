@@ -136,7 +136,17 @@ impl<M: Machine> Group<M> {
         let inner = &self.0;
         let watch = pass_on(inner.raft.metrics(), Rc::clone(&inner.changed), Rc::clone(&inner.ended));
         let core = Core::current();
-        let tasks = [core.spawn(Priority::Urgent, watch), core.spawn(Priority::Bulk, self.policy().run())];
+        let (log, raft) = (inner.log.clone(), inner.raft.clone());
+        // openraft only hears of the failures of its own writes, and an idle log's mark is none of them.
+        let stop = async move {
+            log.failed().await;
+            let _has_ended = raft.shutdown().await;
+        };
+        let tasks = [
+            core.spawn(Priority::Urgent, watch),
+            core.spawn(Priority::Bulk, self.policy().run()),
+            core.spawn(Priority::Urgent, stop),
+        ];
         inner.tasks.borrow_mut().extend(tasks);
     }
 

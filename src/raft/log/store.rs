@@ -440,6 +440,11 @@ impl Log {
         self.0.state.borrow().stopped.clone()
     }
 
+    /// Waits until a fault has stopped the log.
+    pub(in crate::raft) async fn failed(&self) {
+        self.0.flushed.until(|| self.stopped().filter(|why| *why != LogStopped::Closed)).await;
+    }
+
     /// Writes all pending records and stops the writer. On return everything is durable, and no file is being removed.
     ///
     /// # Errors

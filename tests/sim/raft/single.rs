@@ -109,6 +109,17 @@ fn a_flush_that_fails_stops_the_group_and_a_restart_recovers_what_was_acknowledg
     }
 }
 
+/// The mark of an idle log failed. The group kept its role, and the node counted as ready.
+#[test]
+fn a_write_that_fails_in_an_idle_log_stops_the_group() {
+    let mut cluster = one(1);
+    cluster.propose(b"last");
+    cluster.sim.run_for(Nanos::from_millis(200));
+    cluster.sim.fault(ONE, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Write).path("log"));
+    cluster.sim.run_for(secs(3));
+    assert_eq!(cluster.group(ONE).watermarks().role, GroupRole::Stopped);
+}
+
 #[test]
 fn a_shut_down_group_gives_up_its_files_and_opens_again() {
     let mut cluster = one(5);
