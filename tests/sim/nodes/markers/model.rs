@@ -249,6 +249,8 @@ impl Markers {
             return Ok(());
         };
         tracing::info!(node = %site.files.node, state, ?cut, "a wait ends");
+        // A wait outlasts the tenures of other nodes that make no cut. Their engines began before this confirmation.
+        let engine = if process.control.status().is_writer { self.engines.len() - 1 } else { engine };
         self.confirmed.extend((state > 0).then_some((engine, state)));
         let (folder, present) = (site.files.path(At::Directory(CUTS_FOLDER)), needs(site));
         // The cut may be a later one, without the files that a compaction has replaced since.
@@ -273,10 +275,17 @@ impl Markers {
         self.check_confirmed()
     }
 
-    /// Checks that each engine has begun with all that was confirmed to earlier ones.
+    /// Checks that each engine has begun with all that was confirmed before, and that confirmed states never fork.
     fn check_confirmed(&self) -> Result<(), Found> {
         let history = self.history.borrow();
         for (engine, state) in &self.confirmed {
+            let (_, last) = self.confirmed[self.confirmed.len() - 1];
+            if !history.includes(last, *state) && !history.includes(*state, last) {
+                return Err(found(
+                    "confirmed",
+                    format!("neither of the confirmed states {state} and {last} has the other"),
+                ));
+            }
             let mut later = self.engines[engine + 1..].iter();
             if let Some((node, first, _)) = later.find(|(_, first, _)| !history.includes(*first, *state)) {
                 let of = self.engines[*engine].0;
