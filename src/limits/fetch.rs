@@ -39,7 +39,7 @@ pub const RATE_BURST_BYTES_MIN: u64 = 2 * CHUNK_BYTES as u64;
 /// `RATE_BURST_BYTES_MIN`. The time is longer than a task waits for its turn.
 pub const RATE_BURST_TIME: Nanos = Nanos::from_millis(50);
 /// Segments that land with one group commit.
-pub const LANDING_BATCH_MAX: usize = 256;
+pub const LANDING_BATCH_MAX: usize = 512;
 /// Ranges of one segment that are requested at a time. The next ranges are requested when these have arrived.
 pub const FETCH_RANGES_MAX: usize = 64;
 /// Size of a segment from which its chunks of zeros are not fetched. Waiting for the chunk list costs a round trip.

@@ -97,7 +97,7 @@ impl Driver {
     #[must_use]
     pub fn widen(&self) -> Vec<Permit> {
         let spare = std::iter::from_fn(|| Core::current().spare_descriptors().try_take());
-        let permits = Vec::from_iter(spare.take(FETCHES_MAX));
+        let permits = Vec::from_iter(spare.take(3 * FETCHES_MAX));
         self.plan.borrow_mut().widen(permits.len());
         permits
     }
