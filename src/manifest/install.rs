@@ -5,7 +5,6 @@
 //! exists only after the last part.
 
 use std::collections::BTreeSet;
-use std::fmt;
 use std::rc::Rc;
 
 use rkyv::api::high::HighValidator;
@@ -40,11 +39,13 @@ use crate::wire::aligned;
 use crate::wire::archive::{ArchiveError, ArchiveHeader, ArchiveKind, open_archive};
 
 /// Reason why a snapshot is refused.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum SnapshotError {
     /// A part is not a complete archive of a manifest snapshot.
+    #[error(transparent)]
     Archive(ArchiveError),
     /// A part's archive is complete, but its payload is not of this format.
+    #[error("part {part} of the snapshot is not of its format: {why}")]
     Payload {
         /// Position of the part.
         part: u32,
@@ -52,6 +53,7 @@ pub enum SnapshotError {
         why: String,
     },
     /// A part is missing, repeated, of another snapshot, or of a kind that is not allowed at this position.
+    #[error("part {expected} of the snapshot was due; part {found}, or one of another snapshot, came")]
     Sequence {
         /// Position of the expected part.
         expected: u32,
@@ -59,18 +61,22 @@ pub enum SnapshotError {
         found: u32,
     },
     /// The parts ended before the last one.
+    #[error("the snapshot ends after {parts} parts, before its last")]
     Incomplete {
         /// Number of parts received.
         parts: u32,
     },
     /// A path is not safe.
+    #[error("entry {entry} of the snapshot: {error}")]
     Path {
         /// Position of the entry in the whole snapshot, from 0.
         entry: u64,
         /// Rule that the path breaks.
+        #[source]
         error: PathError,
     },
     /// An entry breaks a rule of the manifest.
+    #[error("entry {entry} of the snapshot breaks a rule: {rule}")]
     Entry {
         /// Position of the entry in the whole snapshot, from 0.
         entry: u64,
@@ -78,11 +84,13 @@ pub enum SnapshotError {
         rule: &'static str,
     },
     /// A session breaks a rule.
+    #[error("session {session} of the snapshot breaks a rule")]
     Session {
         /// Position of the session, from 0.
         session: u32,
     },
     /// The totals in the head differ from those of the parts.
+    #[error("the snapshot declares {declared} {of}, but has or may have {found}")]
     Totals {
         /// Quantity that differs.
         of: &'static str,
@@ -460,29 +468,3 @@ where
     rkyv::access::<T, rancor::Error>(payload)
         .map_err(|error| SnapshotError::Payload { part: header.ordinal, why: error.to_string() })
 }
-
-impl fmt::Display for SnapshotError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Archive(error) => fmt::Display::fmt(error, f),
-            Self::Payload { part, why } => {
-                write!(f, "part {part} of the snapshot is not of its format: {why}")
-            }
-            Self::Sequence { expected, found } => {
-                write!(
-                    f,
-                    "part {expected} of the snapshot was due; part {found}, or one of another snapshot, came"
-                )
-            }
-            Self::Incomplete { parts } => write!(f, "the snapshot ends after {parts} parts, before its last"),
-            Self::Path { entry, error } => write!(f, "entry {entry} of the snapshot: {error}"),
-            Self::Entry { entry, rule } => write!(f, "entry {entry} of the snapshot breaks a rule: {rule}"),
-            Self::Session { session } => write!(f, "session {session} of the snapshot breaks a rule"),
-            Self::Totals { of, declared, found } => {
-                write!(f, "the snapshot declares {declared} {of}, but has or may have {found}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for SnapshotError {}

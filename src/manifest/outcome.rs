@@ -36,41 +36,52 @@ pub enum Outcome {
 }
 
 /// Reason why a command was refused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize, thiserror::Error)]
 pub enum Refusal {
     /// The bytes are not a command of this format.
+    #[error("the bytes are no command that this version reads")]
     Undecodable,
     /// The command exceeds the size limit of a log entry. Split the batch.
+    #[error("the command has {bytes} bytes, more than {ENTRY_BYTES_MAX}; split the batch")]
     EntryTooLong {
         /// Size of the command in bytes.
         bytes: u64,
     },
     /// The limit on open sessions is reached. Retire old ones.
+    #[error("{SESSIONS_MAX} sessions are open; retire old ones")]
     SessionsFull,
     /// The session does not exist. Open one under a new id.
+    #[error("the session is unknown; open one under a new id")]
     SessionUnknown,
     /// The session was retired, and its id is never reused. Open one under a new id.
+    #[error("the session was retired; open one under a new id")]
     SessionRetired,
     /// The number is below the session's low-water mark. The proposal had its outcome, which is no longer stored.
+    #[error("the proposal had its outcome: the session's low-water mark is {low_water}")]
     Expired {
         /// Low-water mark of the session.
         low_water: u64,
     },
     /// The number is too far above the session's low-water mark to store an outcome for it. Send a newer mark.
+    #[error("the number is {SESSION_OUTCOMES_MAX} or more ahead of the low-water mark {low_water}")]
     TooFarAhead {
         /// Low-water mark of the session.
         low_water: u64,
     },
     /// The low-water mark of the proposal is above the proposal's number.
+    #[error("the proposal's low-water mark is above its number")]
     LowWaterAboveNumber,
     /// The batch has no operations.
+    #[error("the batch has no operations")]
     BatchEmpty,
     /// The batch has too many operations.
+    #[error("the batch has {operations} operations, more than {BATCH_OPERATIONS_MAX}")]
     BatchTooLong {
         /// Number of operations.
         operations: u32,
     },
     /// One operation failed, and so none was performed.
+    #[error("operation {ordinal}: {reason}")]
     Operation {
         /// Position of the operation in the batch, from 0.
         ordinal: u32,
@@ -79,6 +90,7 @@ pub enum Refusal {
     },
     /// A condition of the batch does not hold: a segment has changed since. Exists from level 3 on, like the two
     /// refusals below.
+    #[error("the manifest was changed at log entry {at}")]
     Changed {
         /// Position of the condition, from 0.
         condition: u32,
@@ -86,6 +98,7 @@ pub enum Refusal {
         at: LogIndex,
     },
     /// A condition of the batch does not hold: the path has another segment than expected.
+    #[error("the path has segment {id}")]
     OtherSegment {
         /// Position of the condition, from 0.
         condition: u32,
@@ -93,11 +106,16 @@ pub enum Refusal {
         id: SegmentId,
     },
     /// A condition of the batch does not hold: the path has no segment.
+    #[error("the path is not registered")]
     NotThere {
         /// Position of the condition, from 0.
         condition: u32,
     },
     /// The node may not change the manifest, or had lost that right when it began the proposal. Exists from level 5 on.
+    #[error("{}", match holder {
+        NodeId(0) => format!("this node had lost the right to write; every node has it again since epoch {epoch}"),
+        _ => format!("this node had lost the right to write; node {holder} has epoch {epoch}"),
+    })]
     Fenced {
         /// Epoch of the primary writer.
         epoch: u64,
@@ -105,13 +123,16 @@ pub enum Refusal {
         holder: NodeId,
     },
     /// Another batch was applied with the same token. Exists from level 9 on.
+    #[error("other changes were applied with this token, at log entry {at}; use a new token")]
     TokenUsed {
         /// Log index of that batch.
         at: LogIndex,
     },
     /// The growing file was opened again, or has ended. Exists from level 10 on, like the refusal below.
+    #[error("the growing file was opened again, or has ended")]
     Outdated,
     /// The limit on growing files is reached.
+    #[error("the shard has {TAILS_MAX} growing files and takes no more")]
     GrowingFull,
 }
 
@@ -193,54 +214,6 @@ impl fmt::Display for Outcome {
         }
     }
 }
-
-impl fmt::Display for Refusal {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Undecodable => write!(f, "the bytes are no command that this version reads"),
-            Self::EntryTooLong { bytes } => {
-                write!(f, "the command has {bytes} bytes, more than {ENTRY_BYTES_MAX}; split the batch")
-            }
-            Self::SessionsFull => write!(f, "{SESSIONS_MAX} sessions are open; retire old ones"),
-            Self::SessionUnknown => write!(f, "the session is unknown; open one under a new id"),
-            Self::SessionRetired => write!(f, "the session was retired; open one under a new id"),
-            Self::Expired { low_water } => {
-                write!(f, "the proposal had its outcome: the session's low-water mark is {low_water}")
-            }
-            Self::TooFarAhead { low_water } => {
-                write!(
-                    f,
-                    "the number is {SESSION_OUTCOMES_MAX} or more ahead of the low-water mark {low_water}"
-                )
-            }
-            Self::LowWaterAboveNumber => write!(f, "the proposal's low-water mark is above its number"),
-            Self::BatchEmpty => write!(f, "the batch has no operations"),
-            Self::BatchTooLong { operations } => {
-                write!(f, "the batch has {operations} operations, more than {BATCH_OPERATIONS_MAX}")
-            }
-            Self::Operation { ordinal, reason } => write!(f, "operation {ordinal}: {reason}"),
-            Self::Changed { at, .. } => write!(f, "the manifest was changed at log entry {at}"),
-            Self::OtherSegment { id, .. } => write!(f, "the path has segment {id}"),
-            Self::NotThere { .. } => write!(f, "the path is not registered"),
-            Self::TokenUsed { at } => {
-                write!(f, "other changes were applied with this token, at log entry {at}; use a new token")
-            }
-            Self::Outdated => write!(f, "the growing file was opened again, or has ended"),
-            Self::GrowingFull => write!(f, "the shard has {TAILS_MAX} growing files and takes no more"),
-            Self::Fenced { epoch, holder: NodeId(0) } => {
-                write!(
-                    f,
-                    "this node had lost the right to write; every node has it again since epoch {epoch}"
-                )
-            }
-            Self::Fenced { epoch, holder } => {
-                write!(f, "this node had lost the right to write; node {holder} has epoch {epoch}")
-            }
-        }
-    }
-}
-
-impl std::error::Error for Refusal {}
 
 impl fmt::Display for Reason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {

@@ -18,59 +18,73 @@ pub const RESERVED_COMPONENT: &str = ".ringway";
 pub struct SafePath<'a>(&'a str);
 
 /// Reason why a path is refused. `at` is an offset in bytes from the start of the path.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize, thiserror::Error)]
 pub enum PathError {
     /// The path is empty.
+    #[error("the path is empty")]
     Empty,
     /// The path has more than `PATH_BYTES_MAX` bytes.
+    #[error("the path has {bytes} bytes, more than {PATH_BYTES_MAX}")]
     TooLong {
         /// Length of the path in bytes.
         bytes: u64,
     },
     /// The path is not UTF-8.
+    #[error("the path is not UTF-8 from byte {at}")]
     NotUtf8 {
         /// Offset of the first invalid byte.
         at: u32,
     },
     /// The path begins with `/`.
+    #[error("the path is absolute; give it relative to the shard's directory")]
     Absolute,
     /// The path begins with a scheme and `://`.
+    #[error("the path begins with a scheme")]
     Scheme,
     /// The path begins with a drive letter and `:`.
+    #[error("the path begins with a drive letter")]
     DriveLetter,
     /// The path contains a NUL byte.
+    #[error("the path has a NUL at byte {at}")]
     Nul {
         /// Offset of the byte.
         at: u32,
     },
     /// The path contains a control character.
+    #[error("the path has a control character at byte {at}")]
     Control {
         /// Offset of the character.
         at: u32,
     },
     /// The path contains two slashes in a row.
+    #[error("the path has an empty component at byte {at}")]
     EmptyComponent {
         /// Offset of the second slash.
         at: u32,
     },
     /// The path ends with `/`.
+    #[error("the path ends with a slash; it must name a file")]
     TrailingSlash,
     /// The path contains a component `.`.
+    #[error("the path has a component '.' at byte {at}")]
     Current {
         /// Offset of the component.
         at: u32,
     },
     /// The path contains a component `..`.
+    #[error("the path has a component '..' at byte {at}")]
     Parent {
         /// Offset of the component.
         at: u32,
     },
     /// The path contains the component that is reserved for Ringway.
+    #[error("the name {RESERVED_COMPONENT} at byte {at} is reserved")]
     Reserved {
         /// Offset of the component.
         at: u32,
     },
     /// A component has more than `PATH_COMPONENT_BYTES_MAX` bytes.
+    #[error("the component at byte {at} has {bytes} bytes, more than {PATH_COMPONENT_BYTES_MAX}")]
     ComponentTooLong {
         /// Offset of the component.
         at: u32,
@@ -184,34 +198,6 @@ fn check_component(component: &[u8], at: usize, path_bytes: usize) -> Result<(),
         _ => Ok(()),
     }
 }
-
-impl fmt::Display for PathError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match *self {
-            Self::Empty => write!(f, "the path is empty"),
-            Self::TooLong { bytes } => write!(f, "the path has {bytes} bytes, more than {PATH_BYTES_MAX}"),
-            Self::NotUtf8 { at } => write!(f, "the path is not UTF-8 from byte {at}"),
-            Self::Absolute => write!(f, "the path is absolute; give it relative to the shard's directory"),
-            Self::Scheme => write!(f, "the path begins with a scheme"),
-            Self::DriveLetter => write!(f, "the path begins with a drive letter"),
-            Self::Nul { at } => write!(f, "the path has a NUL at byte {at}"),
-            Self::Control { at } => write!(f, "the path has a control character at byte {at}"),
-            Self::EmptyComponent { at } => write!(f, "the path has an empty component at byte {at}"),
-            Self::TrailingSlash => write!(f, "the path ends with a slash; it must name a file"),
-            Self::Current { at } => write!(f, "the path has a component '.' at byte {at}"),
-            Self::Parent { at } => write!(f, "the path has a component '..' at byte {at}"),
-            Self::Reserved { at } => write!(f, "the name {RESERVED_COMPONENT} at byte {at} is reserved"),
-            Self::ComponentTooLong { at, bytes } => {
-                write!(
-                    f,
-                    "the component at byte {at} has {bytes} bytes, more than {PATH_COMPONENT_BYTES_MAX}"
-                )
-            }
-        }
-    }
-}
-
-impl std::error::Error for PathError {}
 
 #[cfg(test)]
 mod tests {

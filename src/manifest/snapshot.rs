@@ -90,16 +90,9 @@ enum Step {
 }
 
 /// Error: the state that the snapshot was begun on was replaced. Begin another snapshot.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the state that the snapshot was begun on was replaced; begin another")]
 pub struct Replaced;
-
-impl std::fmt::Display for Replaced {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "the state that the snapshot was begun on was replaced; begin another")
-    }
-}
-
-impl std::error::Error for Replaced {}
 
 impl State {
     /// Begins a snapshot of the current state.

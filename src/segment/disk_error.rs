@@ -41,7 +41,7 @@ pub enum Doing {
 }
 
 /// Disk operation that failed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub struct DiskError {
     /// Operation that was requested.
     pub doing: Doing,
@@ -50,6 +50,7 @@ pub struct DiskError {
     /// Offset in the file, in bytes.
     pub offset: u64,
     /// Error of the kernel.
+    #[source]
     pub errno: Errno,
 }
 
@@ -106,8 +107,6 @@ impl fmt::Display for DiskError {
         write!(f, ": {}", self.errno)
     }
 }
-
-impl std::error::Error for DiskError {}
 
 /// Implements `From<DiskError>` for error enums that have a variant `Disk`.
 macro_rules! from_disk {

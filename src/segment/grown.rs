@@ -2,7 +2,6 @@
 //! sealed. Sealing then moves no bytes: the copy is checked against the segment's root and lands like a fetched
 //! segment.
 
-use std::fmt;
 use std::ops::Range;
 use std::rc::Rc;
 
@@ -296,32 +295,23 @@ pub async fn copy_range(from: &File, to: &File, range: Range<u64>) -> Result<(),
 }
 
 /// Reasons why the copy of a growing file did not land as a segment. The segment is fetched.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LandGrownError {
     /// The copy lacks bytes of the segment, or has others. It is staged, so that only those chunks are fetched.
+    #[error("the copy is not the segment with the root {expected}")]
     Differs {
         /// Root of the segment.
         expected: Digest,
     },
     /// The landing was not begun.
+    #[error(transparent)]
     Begin(BeginError),
     /// The landing failed.
+    #[error(transparent)]
     Land(LandError),
     /// A disk operation failed.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
 from_disk!(LandGrownError);
-
-impl fmt::Display for LandGrownError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Differs { expected } => write!(f, "the copy is not the segment with the root {expected}"),
-            Self::Begin(error) => error.fmt(f),
-            Self::Land(error) => error.fmt(f),
-            Self::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for LandGrownError {}

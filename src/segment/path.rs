@@ -41,20 +41,25 @@ pub fn is_inside_link(path: &str, target: &str) -> bool {
 pub struct RelativePath(Arc<str>);
 
 /// Reasons why a path is refused.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PathRefused {
     /// The path or a component is empty. The path then begins or ends with a slash, or has two in a row.
+    #[error("the path has an empty component")]
     Empty,
     /// The path or one component is longer than the limits.
+    #[error("{bytes} bytes are too long for a path or a component of one")]
     TooLong {
         /// Length in bytes.
         bytes: usize,
     },
     /// A component is `.` or `..`.
+    #[error("the path has a component of dots")]
     Dots,
     /// A component is the name of the private folder.
+    #[error("the path has the reserved component {PRIVATE_FOLDER}")]
     Reserved,
     /// The path has a NUL byte.
+    #[error("the path has a NUL byte")]
     Nul,
 }
 
@@ -129,22 +134,6 @@ impl fmt::Debug for RelativePath {
         write!(f, "{:?}", &*self.0)
     }
 }
-
-impl fmt::Display for PathRefused {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Empty => f.write_str("the path has an empty component"),
-            Self::TooLong { bytes } => {
-                write!(f, "{bytes} bytes are too long for a path or a component of one")
-            }
-            Self::Dots => f.write_str("the path has a component of dots"),
-            Self::Reserved => write!(f, "the path has the reserved component {PRIVATE_FOLDER}"),
-            Self::Nul => f.write_str("the path has a NUL byte"),
-        }
-    }
-}
-
-impl std::error::Error for PathRefused {}
 
 #[cfg(test)]
 mod tests {

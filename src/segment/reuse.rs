@@ -6,7 +6,6 @@
 //! become two. The source is read with direct I/O whatever its size, because the page cache may have content that the
 //! disk has lost. Otherwise two damaged names of one file would each count as repaired by a link to the other.
 
-use std::fmt;
 use std::rc::Rc;
 
 use crate::digest::{ChunkList, VerifiedChunks};
@@ -294,15 +293,19 @@ fn is_shared(record: &Record, len: u64) -> bool {
 }
 
 /// Reasons why content was not shared.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LinkError {
     /// The source cannot be read.
+    #[error(transparent)]
     Read(ReadError),
     /// The landing was not begun.
+    #[error(transparent)]
     Begin(BeginError),
     /// A chunk was not copied.
+    #[error(transparent)]
     Write(WriteError),
     /// A disk operation failed.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
@@ -318,16 +321,3 @@ macro_rules! from_errors {
     };
 }
 from_errors!(Read(ReadError), Begin(BeginError), Write(WriteError));
-
-impl fmt::Display for LinkError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Read(error) => error.fmt(f),
-            Self::Begin(error) => error.fmt(f),
-            Self::Write(error) => error.fmt(f),
-            Self::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for LinkError {}

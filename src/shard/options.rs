@@ -2,7 +2,6 @@
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
@@ -63,17 +62,22 @@ pub struct ShardParts {
 }
 
 /// Reason why a shard could not begin to work.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum StartError {
     /// The disk of the segments refuses an operation.
+    #[error(transparent)]
     Segments(DiskError),
     /// The record of the node's session cannot be read.
+    #[error(transparent)]
     Session(SessionFileError),
     /// The queue of the node's registrar cannot be read.
+    #[error(transparent)]
     Queue(QueueFileError),
     /// The disk refuses an operation on the event files.
+    #[error("the files of events: {errno}")]
     Events {
         /// Error of the disk.
+        #[source]
         errno: Errno,
     },
 }
@@ -128,16 +132,3 @@ impl StartError {
         }
     }
 }
-
-impl fmt::Display for StartError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Segments(error) => error.fmt(f),
-            Self::Session(error) => error.fmt(f),
-            Self::Queue(error) => error.fmt(f),
-            Self::Events { errno } => write!(f, "the files of events: {errno}"),
-        }
-    }
-}
-
-impl std::error::Error for StartError {}

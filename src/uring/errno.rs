@@ -3,7 +3,8 @@
 use std::fmt;
 
 /// An error number of Linux (errno(3)).
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
+#[error("{}", std::io::Error::from_raw_os_error(self.0))]
 pub struct Errno(pub i32);
 
 impl Errno {
@@ -82,19 +83,11 @@ impl Errno {
     }
 }
 
-impl fmt::Display for Errno {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}", std::io::Error::from_raw_os_error(self.0))
-    }
-}
-
 impl fmt::Debug for Errno {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "Errno({}: {self})", self.0)
     }
 }
-
-impl std::error::Error for Errno {}
 
 impl From<Errno> for std::io::Error {
     fn from(errno: Errno) -> Self {

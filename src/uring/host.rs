@@ -22,42 +22,27 @@ pub struct Pinned {
 }
 
 /// Error of starting a core's thread.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum HostError {
     /// The thread could not be started.
+    #[error("a core's thread cannot be started: {errno}")]
     Thread {
         /// The kernel's error.
+        #[source]
         errno: Errno,
     },
     /// The thread may not run on that many CPUs.
+    #[error("a core may run on no CPU of place {cpu}, from 0: {errno}")]
     Cpu {
         /// Requested CPU, as an index from 0 into those that the thread may run on.
         cpu: usize,
         /// The kernel's error.
+        #[source]
         errno: Errno,
     },
     /// The ring could not be created.
-    Ring(RingError),
-}
-
-impl fmt::Display for HostError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Thread { errno } => write!(f, "a core's thread cannot be started: {errno}"),
-            Self::Cpu { cpu, errno } => {
-                write!(f, "a core may run on no CPU of place {cpu}, from 0: {errno}")
-            }
-            Self::Ring(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for HostError {}
-
-impl From<RingError> for HostError {
-    fn from(error: RingError) -> Self {
-        Self::Ring(error)
-    }
+    #[error(transparent)]
+    Ring(#[from] RingError),
 }
 
 /// Starts a thread that creates a core with its ring and first tasks, and drives it. Returns once the core exists.

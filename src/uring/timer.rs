@@ -97,16 +97,9 @@ impl fmt::Debug for Sleep {
 }
 
 /// Error of a future that did not finish in time.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
+#[error("the time ran out")]
 pub struct Elapsed;
-
-impl fmt::Display for Elapsed {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the time ran out")
-    }
-}
-
-impl std::error::Error for Elapsed {}
 
 pin_project! {
     /// Future with a deadline. It is a type and not an `async fn`, which would reserve memory for the future twice.

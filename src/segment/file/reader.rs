@@ -1,7 +1,5 @@
 //! Reads segments that are held: with direct I/O if the file is cold, and through the page cache if it is cached.
 
-use std::fmt;
-
 use crate::digest::{ChunkList, VerifiedChunks, chunk_offset};
 use crate::ids::{Digest, SegmentId};
 use crate::limits::{CHUNK_BYTES, CLOSE_ASIDE_BYTES_MIN, PATH_BYTES_MAX};
@@ -214,11 +212,16 @@ impl Reader {
 }
 
 /// Reasons why a segment was not read.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum ReadError {
     /// The segment is not held on this node.
+    #[error("the segment is not held here")]
     NotHeld,
     /// The file is gone, or is no longer the one that was verified.
+    #[error("{}", match found {
+        Some(found) => format!("the file changed since it was verified: it was {expected}, it is {found}"),
+        None => format!("the file is gone: it was {expected}"),
+    })]
     Changed {
         /// Identity when the file was verified.
         expected: Identity,
@@ -226,6 +229,7 @@ pub enum ReadError {
         found: Option<Identity>,
     },
     /// The content is not that of the segment.
+    #[error("the content has root {found}, the segment {expected}")]
     Damaged {
         /// The segment's root.
         expected: Digest,
@@ -233,6 +237,7 @@ pub enum ReadError {
         found: Digest,
     },
     /// There is no such chunk.
+    #[error("no chunk {index} in a segment of {count} chunks")]
     Range {
         /// Index of the requested chunk.
         index: u32,
@@ -240,6 +245,7 @@ pub enum ReadError {
         count: u32,
     },
     /// The file ends within the chunk.
+    #[error("the file ends in chunk {index}: {found} of {expected} bytes")]
     Short {
         /// Index of the chunk.
         index: u32,
@@ -249,29 +255,8 @@ pub enum ReadError {
         found: usize,
     },
     /// A disk operation failed.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
 from_disk!(ReadError);
-
-impl fmt::Display for ReadError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotHeld => f.write_str("the segment is not held here"),
-            Self::Changed { expected, found: Some(found) } => {
-                write!(f, "the file changed since it was verified: it was {expected}, it is {found}")
-            }
-            Self::Changed { expected, found: None } => write!(f, "the file is gone: it was {expected}"),
-            Self::Damaged { expected, found } => {
-                write!(f, "the content has root {found}, the segment {expected}")
-            }
-            Self::Range { index, count } => write!(f, "no chunk {index} in a segment of {count} chunks"),
-            Self::Short { index, expected, found } => {
-                write!(f, "the file ends in chunk {index}: {found} of {expected} bytes")
-            }
-            Self::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for ReadError {}

@@ -1,15 +1,14 @@
 //! Errors of landing a staged segment.
 
-use std::fmt;
-
 use crate::ids::SegmentId;
 
 use crate::segment::disk_error::{DiskError, Doing};
 
 /// Reasons why a segment has not landed.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum LandError {
     /// Chunks are missing.
+    #[error("{found} of {expected} chunks are there")]
     Incomplete {
         /// Number of chunks in the segment.
         expected: u32,
@@ -17,13 +16,16 @@ pub enum LandError {
         found: u32,
     },
     /// A newer version has taken the path.
+    #[error("segment {by} has taken the path since")]
     Superseded {
         /// Id of the newer version.
         by: SegmentId,
     },
     /// The segment is held already, because it was pinned or adopted meanwhile.
+    #[error("the segment has come to be held meanwhile")]
     Held,
     /// The file has another length than the segment, because another process writes to it.
+    #[error("the file has {found} bytes, the segment {expected}")]
     Length {
         /// Length of the segment, in bytes.
         expected: u64,
@@ -32,14 +34,19 @@ pub enum LandError {
     },
     /// An fsync failed, so the data that it covered is not trusted. If it was the fsync of the staging file, that
     /// file was discarded.
-    SyncFailed(DiskError),
+    #[error("{0}; what was not made durable is not trusted")]
+    SyncFailed(#[source] DiskError),
     /// The staging file was discarded before.
+    #[error("the staging file was thrown away after a failed fsync")]
     Ruined,
     /// The disk is full. Staged data is kept.
+    #[error(transparent)]
     DiskFull(DiskError),
     /// Another disk operation failed. Staged data is kept.
+    #[error(transparent)]
     Disk(DiskError),
     /// The core was shut down meanwhile.
+    #[error("the core was shut down")]
     ShutDown,
 }
 
@@ -54,22 +61,3 @@ impl From<DiskError> for LandError {
         }
     }
 }
-
-impl fmt::Display for LandError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Incomplete { expected, found } => write!(f, "{found} of {expected} chunks are there"),
-            Self::Superseded { by } => write!(f, "segment {by} has taken the path since"),
-            Self::Held => f.write_str("the segment has come to be held meanwhile"),
-            Self::Length { expected, found } => {
-                write!(f, "the file has {found} bytes, the segment {expected}")
-            }
-            Self::SyncFailed(error) => write!(f, "{error}; what was not made durable is not trusted"),
-            Self::Ruined => f.write_str("the staging file was thrown away after a failed fsync"),
-            Self::DiskFull(error) | Self::Disk(error) => error.fmt(f),
-            Self::ShutDown => f.write_str("the core was shut down"),
-        }
-    }
-}
-
-impl std::error::Error for LandError {}

@@ -7,8 +7,6 @@
 //! Some files cannot be linked: they are on another file system, their file system refuses links, or another user owns
 //! them. Such a file is held open instead, until this process ends. `Store::paths` reports this fallback.
 
-use std::fmt;
-
 use futures_util::future::join;
 
 use crate::broken::{self, Broken};
@@ -404,11 +402,13 @@ impl DiskError {
 }
 
 /// Reasons why a file was not digested.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum DigestError {
     /// The file is not a regular file.
+    #[error("not a regular file")]
     NotRegular,
     /// The file changed while it was read, so it is not sealed.
+    #[error("the file changed while it was read: it was {expected}, it is {found}")]
     Changed {
         /// Identity before reading.
         expected: Identity,
@@ -416,19 +416,27 @@ pub enum DigestError {
         found: Identity,
     },
     /// The path for a checkpoint's file has a file that Ringway did not put there.
+    #[error("the name is taken by a file that is not Ringway's")]
     Occupied,
     /// The file system takes no more names in `pins/`, although it has space.
+    #[error(
+        "the file system takes no more names in .ringway/pins; delete segments or use more shards, or run `tune2fs \
+         -O large_dir` for ext4 and restart the node"
+    )]
     PinsFull,
     /// A disk operation failed. The error is `NOT_FOUND` if there is no such file.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
 /// Reasons why a file was not pinned.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum PinError {
     /// The file could not be digested.
+    #[error(transparent)]
     Digest(DigestError),
     /// The file has the content of another segment.
+    #[error("the file has root {found}, the segment {expected}")]
     OtherContent {
         /// Root of the segment.
         expected: Digest,
@@ -436,11 +444,13 @@ pub enum PinError {
         found: Digest,
     },
     /// A newer version already has the path.
+    #[error("segment {by} has taken the path since")]
     Superseded {
         /// Id of the newer version.
         by: SegmentId,
     },
     /// The file changed since it was digested.
+    #[error("the file changed since it was digested: it was {expected}, it is {found}")]
     Changed {
         /// Identity when the file was digested.
         expected: Identity,
@@ -448,6 +458,7 @@ pub enum PinError {
         found: Identity,
     },
     /// A disk operation failed.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
@@ -473,39 +484,3 @@ impl PinError {
         matches!(self, Self::Digest(DigestError::Disk(error)) if error.errno == Errno::NOT_FOUND)
     }
 }
-
-impl fmt::Display for DigestError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::NotRegular => f.write_str("not a regular file"),
-            Self::Changed { expected, found } => {
-                write!(f, "the file changed while it was read: it was {expected}, it is {found}")
-            }
-            Self::Occupied => f.write_str("the name is taken by a file that is not Ringway's"),
-            Self::PinsFull => f.write_str(
-                "the file system takes no more names in .ringway/pins; delete segments or use more shards, or run \
-                 `tune2fs -O large_dir` for ext4 and restart the node",
-            ),
-            Self::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl fmt::Display for PinError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Digest(error) => error.fmt(f),
-            Self::OtherContent { expected, found } => {
-                write!(f, "the file has root {found}, the segment {expected}")
-            }
-            Self::Superseded { by } => write!(f, "segment {by} has taken the path since"),
-            Self::Changed { expected, found } => {
-                write!(f, "the file changed since it was digested: it was {expected}, it is {found}")
-            }
-            Self::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for DigestError {}
-impl std::error::Error for PinError {}

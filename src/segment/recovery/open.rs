@@ -3,7 +3,6 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::rc::Rc;
 
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -353,14 +352,19 @@ async fn check_devices(
 }
 
 /// Reasons why a store was not opened.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum OpenError {
     /// Another process uses the store.
+    #[error("another process already uses {private:?}")]
     Locked {
         /// Path of the folder that contains the private folder.
         private: String,
     },
     /// A private folder is on another file system than the segments.
+    #[error(
+        "{folder} must be on the file system of {root:?}: devices {expected:#x} and {found:#x}; put the private \
+         folder beside the segments"
+    )]
     TwoFileSystems {
         /// Path of the segments' root.
         root: String,
@@ -372,6 +376,7 @@ pub enum OpenError {
         found: u64,
     },
     /// A disk operation failed.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
@@ -387,19 +392,3 @@ impl OpenError {
         }
     }
 }
-
-impl fmt::Display for OpenError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Locked { private } => write!(f, "another process already uses {private:?}"),
-            Self::TwoFileSystems { root, folder, expected, found } => write!(
-                f,
-                "{folder} must be on the file system of {root:?}: devices {expected:#x} and {found:#x}; put the \
-                 private folder beside the segments"
-            ),
-            Self::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for OpenError {}

@@ -1,25 +1,27 @@
 //! Errors of staging a segment: of its beginning, its writes and its checkpoints.
 
-use std::fmt;
-
 use crate::digest::ChunkError;
 use crate::ids::{Digest, SegmentId};
 
 use crate::segment::disk_error::{DiskError, from_disk};
 
 /// Reasons why a landing was not begun.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum BeginError {
     /// This version is held already.
+    #[error("the segment is held already")]
     Held,
     /// Another task is landing the segment.
+    #[error("the segment is being landed already")]
     Busy,
     /// Too many segments are being staged. The caller has to land some first.
+    #[error("{limit} segments are being staged already")]
     TooMany {
         /// Largest number of segments that may be staged at once.
         limit: usize,
     },
     /// The chunk list has another root or length.
+    #[error("the chunk list is of root {found} and {found_len} bytes, not {expected} and {expected_len}")]
     OtherSegment {
         /// The root that is wanted.
         expected: Digest,
@@ -31,50 +33,62 @@ pub enum BeginError {
         found_len: u64,
     },
     /// A newer version already has the path.
+    #[error("segment {by} has taken the path since")]
     Superseded {
         /// Id of the newer version.
         by: SegmentId,
     },
     /// The disk has no space for the whole segment. Data that was staged before is kept.
+    #[error("the disk has no room for {needed} bytes")]
     DiskFull {
         /// Length of the segment, in bytes.
         needed: u64,
     },
     /// A disk operation failed.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
 /// Reasons why a chunk was not written, or not read back.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum WriteError {
     /// The content is not that of the chunk.
+    #[error(transparent)]
     Content(ChunkError),
     /// The chunk is being written already.
+    #[error("chunk {index} is being written already")]
     Busy {
         /// Index of the chunk.
         index: u32,
     },
     /// The chunk cannot be read, because it is not written.
+    #[error("chunk {index} is not there yet")]
     Missing {
         /// Index of the chunk.
         index: u32,
     },
     /// The disk is full. Staged data is kept, and the chunk may be written again when there is space.
+    #[error(transparent)]
     DiskFull(DiskError),
     /// The staging file was discarded after a failed fsync. The caller has to begin again.
+    #[error("the staging file was thrown away after a failed fsync")]
     Ruined,
     /// Another disk operation failed.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
 /// Reasons why a checkpoint was not made.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 pub enum CheckpointError {
     /// An fsync failed, and the staging file was discarded.
-    SyncFailed(DiskError),
+    #[error("{0}; the staging file was thrown away")]
+    SyncFailed(#[source] DiskError),
     /// The staging file was discarded before.
+    #[error("the staging file was thrown away after a failed fsync")]
     Ruined,
     /// Another disk operation failed, or the disk is full. Staged data is kept.
+    #[error(transparent)]
     Disk(DiskError),
 }
 
@@ -101,46 +115,3 @@ impl From<DiskError> for WriteError {
         if error.is_disk_full() { Self::DiskFull(error) } else { Self::Disk(error) }
     }
 }
-
-impl fmt::Display for BeginError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Held => f.write_str("the segment is held already"),
-            Self::Busy => f.write_str("the segment is being landed already"),
-            Self::TooMany { limit } => write!(f, "{limit} segments are being staged already"),
-            Self::OtherSegment { expected, found, expected_len, found_len } => write!(
-                f,
-                "the chunk list is of root {found} and {found_len} bytes, not {expected} and {expected_len}"
-            ),
-            Self::Superseded { by } => write!(f, "segment {by} has taken the path since"),
-            Self::DiskFull { needed } => write!(f, "the disk has no room for {needed} bytes"),
-            Self::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl fmt::Display for WriteError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Content(error) => error.fmt(f),
-            Self::Busy { index } => write!(f, "chunk {index} is being written already"),
-            Self::Missing { index } => write!(f, "chunk {index} is not there yet"),
-            Self::DiskFull(error) | Self::Disk(error) => error.fmt(f),
-            Self::Ruined => f.write_str("the staging file was thrown away after a failed fsync"),
-        }
-    }
-}
-
-impl fmt::Display for CheckpointError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::SyncFailed(error) => write!(f, "{error}; the staging file was thrown away"),
-            Self::Ruined => f.write_str("the staging file was thrown away after a failed fsync"),
-            Self::Disk(error) => error.fmt(f),
-        }
-    }
-}
-
-impl std::error::Error for BeginError {}
-impl std::error::Error for WriteError {}
-impl std::error::Error for CheckpointError {}

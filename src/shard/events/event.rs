@@ -78,17 +78,10 @@ pub enum EventKind {
 }
 
 /// Error of parsing an [`EventCursor`]: the text is not one that a cursor displays.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
+#[error("the text is not an event cursor")]
 pub struct ParseCursorError;
-
-impl fmt::Display for ParseCursorError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("the text is not an event cursor")
-    }
-}
-
-impl std::error::Error for ParseCursorError {}
 
 impl FromStr for EventCursor {
     type Err = ParseCursorError;

@@ -1,6 +1,5 @@
 //! Requests about growing files, and their answers. The embedding API has the same types.
 
-use std::fmt;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
@@ -60,22 +59,29 @@ impl TailOptions {
 }
 
 /// Error of a writer of a growing file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum TailError {
     /// The cluster's level is too low: some member may run an older build.
+    #[error("the cluster's level is too low for growing files; upgrade all members, then raise the level")]
     LevelTooLow,
     /// Another node holds the writer lease, or none does.
+    #[error("{}", match holder {
+        Some(holder) => format!("node {holder} holds the writer lease"),
+        None => String::from("this node does not hold the writer lease"),
+    })]
     NotHolder {
         /// Node that holds it.
         holder: Option<NodeId>,
     },
     /// The duty of this node's engine does not include writing.
+    #[error("the duty of this node is {duty}, which does not include writing")]
     Duty {
         /// The duty.
         duty: Duty,
     },
     /// Too few replicas have answered in time.
+    #[error("{found} replicas have answered in time, and {needed} are needed")]
     NoQuorum {
         /// Number of replicas that have answered.
         found: u32,
@@ -83,22 +89,28 @@ pub enum TailError {
         needed: u32,
     },
     /// The path is registered already. A growing file is a new one.
+    #[error("the path is registered already; append to a new file")]
     Registered,
     /// A later writer has opened the file, on this node or on another one.
+    #[error("a later writer has opened the file, in epoch {epoch}")]
     Superseded {
         /// Epoch of the later writer.
         epoch: u64,
     },
     /// The file was cut or opened too often. No build returns this error any more.
+    #[error("the file was cut or opened too often; seal it")]
     TooManyTerms,
     /// The shard has as many growing files as it may.
+    #[error("the shard has as many growing files as it may; seal some")]
     TooMany,
     /// The path is not one for a segment.
+    #[error("the path is refused: {why}")]
     Path {
         /// Reason.
         why: String,
     },
     /// The file is shorter than its engine has said.
+    #[error("the file has {found} bytes, and its engine has given {expected}")]
     Short {
         /// Length that the engine has given.
         expected: u64,
@@ -106,24 +118,31 @@ pub enum TailError {
         found: u64,
     },
     /// The bytes are not durable on as many replicas yet. They stay in the tail, and may be waited for again.
+    #[error("the bytes are durable on {durable} replicas so far")]
     TimedOut {
         /// Number of replicas on which they are durable.
         durable: u32,
     },
     /// The disk of this node refuses an operation.
+    #[error("{why}")]
     Disk {
         /// Reason.
         why: String,
     },
     /// The node has stopped, or the file was closed.
+    #[error("the node has stopped, or the file was closed")]
     Stopped,
     /// Too many requests wait for the node.
+    #[error("the node is busy and has not taken the request; try again")]
     Busy,
     /// The shard has no such growing file, or it was removed.
+    #[error("the shard has no such growing file, or it was removed")]
     Removed,
     /// No voter has kept its copy of the file. Remove the file, or accept the loss to go on with an empty one.
+    #[error("no voter has kept its copy of the file; remove it, or accept the loss")]
     Lost,
     /// The call waits for more replicas than the cluster has nodes.
+    #[error("{asked} replicas are asked for, and the cluster has {nodes} nodes; wait for a majority")]
     TooFewReplicas {
         /// Number of replicas that the call asks for.
         asked: u32,
@@ -131,111 +150,60 @@ pub enum TailError {
         nodes: u32,
     },
     /// Other nodes hold the shard, or this node is giving it up.
+    #[error("{0}")]
     Elsewhere(Holders),
     /// An argument of the call is not valid.
+    #[error("{why}")]
     Invalid {
         /// Reason.
         why: String,
     },
 }
 
-impl fmt::Display for TailError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::LevelTooLow => f.write_str(
-                "the cluster's level is too low for growing files; upgrade all members, then raise the level",
-            ),
-            Self::NotHolder { holder: Some(holder) } => write!(f, "node {holder} holds the writer lease"),
-            Self::NotHolder { holder: None } => f.write_str("this node does not hold the writer lease"),
-            Self::Duty { duty } => {
-                write!(f, "the duty of this node is {duty}, which does not include writing")
-            }
-            Self::NoQuorum { found, needed } => {
-                write!(f, "{found} replicas have answered in time, and {needed} are needed")
-            }
-            Self::Registered => f.write_str("the path is registered already; append to a new file"),
-            Self::Superseded { epoch } => write!(f, "a later writer has opened the file, in epoch {epoch}"),
-            Self::TooManyTerms => f.write_str("the file was cut or opened too often; seal it"),
-            Self::TooMany => f.write_str("the shard has as many growing files as it may; seal some"),
-            Self::Path { why } => write!(f, "the path is refused: {why}"),
-            Self::Short { expected, found } => {
-                write!(f, "the file has {found} bytes, and its engine has given {expected}")
-            }
-            Self::TimedOut { durable } => write!(f, "the bytes are durable on {durable} replicas so far"),
-            Self::Removed => f.write_str("the shard has no such growing file, or it was removed"),
-            Self::Elsewhere(holders) => holders.fmt(f),
-            Self::Lost => {
-                f.write_str("no voter has kept its copy of the file; remove it, or accept the loss")
-            }
-            Self::TooFewReplicas { asked, nodes } => {
-                write!(
-                    f,
-                    "{asked} replicas are asked for, and the cluster has {nodes} nodes; wait for a majority"
-                )
-            }
-            Self::Disk { why } | Self::Invalid { why } => f.write_str(why),
-            Self::Stopped => f.write_str("the node has stopped, or the file was closed"),
-            Self::Busy => f.write_str("the node is busy and has not taken the request; try again"),
-        }
-    }
-}
-
-impl std::error::Error for TailError {}
-
 /// Error of a reader of a growing file.
-#[derive(Clone, PartialEq, Eq, Debug)]
+#[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum FollowError {
     /// The tail no longer has the bytes before the reader's place, because a later writer went on without them or the
     /// engine has cut them off. The reader undoes what it has read after `from`, and goes on there. If a new file
     /// has taken the path, `from` is its beginning.
+    #[error("{}", if from.offset == 0 {
+        String::from("all bytes were replaced, or a new file has the path; go on from the beginning")
+    } else {
+        format!("the bytes after place {from} were replaced; go on from there")
+    })]
     Gap {
         /// Place up to which the reader's bytes are still part of the tail.
         from: TailPlace,
     },
     /// A durable reader needs level 10 of the cluster.
+    #[error("the cluster's level is too low for durable readers; upgrade all members, then raise the level")]
     LevelTooLow,
     /// The file cannot be read.
+    #[error("{why}")]
     Disk {
         /// Reason.
         why: String,
     },
     /// The node has stopped.
+    #[error("the node has stopped")]
     Stopped,
     /// Too many requests wait for the node.
+    #[error("the node is busy and has not taken the request; try again")]
     Busy,
     /// The path is not one for a segment.
+    #[error("the path is refused: {why}")]
     Path {
         /// Reason.
         why: String,
     },
     /// The file of which the reader has bytes was removed, or was sealed and deleted.
+    #[error("the file was removed, or was sealed and deleted")]
     Removed,
     /// Other nodes hold the shard.
+    #[error("{0}")]
     Elsewhere(Holders),
 }
-
-impl fmt::Display for FollowError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Gap { from } if from.offset == 0 => {
-                f.write_str("all bytes were replaced, or a new file has the path; go on from the beginning")
-            }
-            Self::Path { why } => write!(f, "the path is refused: {why}"),
-            Self::Removed => f.write_str("the file was removed, or was sealed and deleted"),
-            Self::Elsewhere(holders) => holders.fmt(f),
-            Self::Gap { from } => write!(f, "the bytes after place {from} were replaced; go on from there"),
-            Self::LevelTooLow => f.write_str(
-                "the cluster's level is too low for durable readers; upgrade all members, then raise the level",
-            ),
-            Self::Disk { why } => f.write_str(why),
-            Self::Stopped => f.write_str("the node has stopped"),
-            Self::Busy => f.write_str("the node is busy and has not taken the request; try again"),
-        }
-    }
-}
-
-impl std::error::Error for FollowError {}
 
 /// Bytes of a growing file, or of the segment that it has become.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
