@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_command_tells_in_whose_name_it_is_made() {
+    fn a_command_names_its_proposer() {
         let session = SessionId::of(NodeId(3), [1; 8]);
         for own in [Command::OpenSession { session }, Command::RetireSession { session }] {
             assert_eq!(Command::proposer(&own.encode()), Ok(Some(NodeId(3))));

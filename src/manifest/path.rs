@@ -204,7 +204,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn m3_ordinary_relative_paths_are_taken_as_they_are() {
+    fn ordinary_relative_paths_are_taken_as_they_are() {
         for path in ["a", "db/cpu/2026/10/05/14/cpu_1.parquet", "a b/ü/..c/.hidden", "a/b:c", "x\\y", "ab:c"]
         {
             let safe = SafePath::parse(path).expect(path);
@@ -214,7 +214,7 @@ mod tests {
     }
 
     #[test]
-    fn m3_every_unsafe_path_is_refused_with_what_and_where() {
+    fn every_unsafe_path_is_refused_with_its_reason_and_position() {
         let cases = [
             ("", PathError::Empty),
             ("/a", PathError::Absolute),
@@ -245,7 +245,7 @@ mod tests {
     }
 
     #[test]
-    fn m3_the_length_limits_stand_at_their_byte() {
+    fn the_length_limits_are_exact_to_the_byte() {
         let component = "x".repeat(255);
         assert!(SafePath::parse(&component).is_ok());
         let long = format!("a/{component}x");

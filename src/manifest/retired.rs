@@ -103,7 +103,7 @@ mod tests {
     use crate::manifest::{Batch, Command, Operation, Registration, State};
 
     #[test]
-    fn a_record_reads_back_and_no_part_of_it_does() {
+    fn a_record_reads_back_and_a_truncated_one_is_refused() {
         let mut state = State::new();
         state.apply(LogIndex(1), &Command::OpenSession { session: session(1) }.encode());
         let labels = vec![label("kind", "table"), label("level", "0")];

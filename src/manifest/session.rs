@@ -192,7 +192,7 @@ mod tests {
     }
 
     #[test]
-    fn m4_a_repeated_number_is_answered_with_the_kept_outcome() {
+    fn a_repeated_number_is_answered_with_the_kept_outcome() {
         let mut sessions = opened();
         assert_eq!(sessions.admit(ID, LogIndex(2), 5, 0), Admission::New);
         sessions.keep(ID, 5, applied(2));
@@ -205,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn m4_the_window_is_fixed_and_moves_with_the_low_water_mark() {
+    fn the_window_is_fixed_and_moves_with_the_low_water_mark() {
         let mut sessions = opened();
         let width = SESSION_OUTCOMES_MAX as u64;
         assert_eq!(sessions.admit(ID, LogIndex(2), width - 1, 0), Admission::New);
@@ -219,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn m4_a_retired_session_does_not_come_back() {
+    fn a_retired_session_does_not_come_back() {
         let mut sessions = opened();
         assert_eq!(sessions.retire(ID, LogIndex(2)), Outcome::SessionRetired);
         assert_eq!(sessions.retire(ID, LogIndex(3)), Outcome::SessionRetired);
@@ -231,7 +231,7 @@ mod tests {
     }
 
     #[test]
-    fn m4_sessions_and_retired_ids_are_bounded() {
+    fn sessions_and_retired_ids_are_bounded() {
         let mut sessions = Sessions::default();
         let id = |number: u64| SessionId(u128::from(number).to_be_bytes());
         for number in 0..SESSIONS_MAX as u64 {

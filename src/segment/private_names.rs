@@ -260,7 +260,7 @@ mod tests {
     use crate::limits::PATH_COMPONENT_BYTES_MAX;
 
     #[test]
-    fn a_stem_reads_what_it_writes_and_nothing_else() {
+    fn a_segment_version_parses_only_the_name_that_it_displays() {
         let stem =
             SegmentVersion { id: SegmentId { index: LogIndex(0xfeed), ordinal: 3 }, root: Digest([7; 32]) };
         assert_eq!(SegmentVersion::parse(&stem.to_string()), Some(stem));
@@ -286,7 +286,7 @@ mod tests {
 
     /// Regression test: after a start that numbered the disks anew, a draft was not found for its file.
     #[test]
-    fn a_draft_is_known_for_its_file_s_whatever_number_the_disk_has() {
+    fn a_draft_matches_its_file_whatever_the_device_number_is() {
         let file = Identity { device: 0x7_0000_0001, inode: 0xabc, bytes: 77, modified: UnixNanos(5) };
         let name = draft_name(&file, 3);
         assert_eq!(name, "draft-700000001-abc-5-3", "as released builds write it");
@@ -298,7 +298,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_says_which_files_were_meant_and_a_number_that_comes_again_means_another() {
+    fn a_staging_name_identifies_its_files_even_if_an_inode_number_is_reused() {
         let stem =
             SegmentVersion { id: SegmentId { index: LogIndex(0xfeed), ordinal: 3 }, root: Digest([7; 32]) };
         let file = Identity { device: 1, inode: 0xabc, bytes: 77, modified: UnixNanos(5) };

@@ -273,7 +273,7 @@ impl Store {
         (page, after)
     }
 
-    /// Returns whether the same content is held under a name that belongs to Ringway (P10).
+    /// Returns whether the same content is held under a name that belongs to Ringway.
     #[must_use]
     pub fn has_content(&self, root: Digest, len: u64) -> bool {
         let table = self.0.inventory.table();

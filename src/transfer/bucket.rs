@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn p7_what_passes_in_any_time_is_bounded_and_nothing_is_left_over_while_somebody_waits() {
+    fn the_rate_is_bounded_in_every_interval_and_fully_used_while_a_taker_waits() {
         for shares in [WorkShares::default(), WorkShares { live: 1, catch_up: 0, scrub: 0 }] {
             for sizes in [[MIB, MIB, MIB], [1, MIB, 70_001], [300_007, 12, MIB]] {
                 let mut bucket = Bucket::new(Some(RATE), shares);
@@ -275,7 +275,7 @@ mod tests {
     /// Each row has the waiting work with its seconds, the seconds to measure, and the expected per cent of the limit
     /// by kind.
     #[test]
-    fn p7_each_kind_of_work_has_its_share_and_what_the_others_leave() {
+    fn each_kind_of_work_has_its_share_and_what_the_others_leave() {
         use Work::{CatchUp, Live, Scrub};
         type Row = (&'static [(Work, std::ops::Range<u64>)], std::ops::Range<u64>, [u64; 3]);
         let rows: [Row; 8] = [
@@ -309,7 +309,7 @@ mod tests {
     }
 
     #[test]
-    fn p7_who_is_live_waits_for_one_chunk_of_the_others_and_no_more() {
+    fn live_work_waits_for_at_most_one_chunk_of_other_work() {
         let mut bucket = Bucket::new(Some(RATE), WorkShares::default());
         let mut takers: Vec<_> = (0..50).map(|_| taker(Work::CatchUp, MIB, 0..3)).collect();
         // One chunk every 100 ms is far below the share of live work.
@@ -345,7 +345,7 @@ mod tests {
     }
 
     #[test]
-    fn p7_within_a_kind_of_work_who_came_first_goes_first_and_who_leaves_holds_up_nobody() {
+    fn takers_of_one_kind_are_served_in_order_and_one_that_leaves_blocks_no_other() {
         let mut bucket = Bucket::new(Some(MIB), WorkShares::default());
         let mut tickets: [Option<u64>; 5] = Default::default();
         let mut take = |bucket: &mut Bucket, place: usize, at: u64| {
@@ -368,7 +368,7 @@ mod tests {
     }
 
     #[test]
-    fn p7_a_limit_that_is_lifted_or_changed_holds_at_once() {
+    fn a_limit_that_is_lifted_or_changed_holds_at_once() {
         let mut bucket = Bucket::new(Some(MIB), WorkShares::default());
         let (mut none, mut ticket) = (None, None);
         for _ in 0..2 {

@@ -60,7 +60,7 @@ mod tests {
     }
 
     #[test]
-    fn p3_three_occasions_within_the_window_set_a_source_aside_and_what_comes_at_once_is_one() {
+    fn three_faults_within_the_window_set_a_source_aside_and_simultaneous_ones_count_once() {
         let window = DAMAGE_WINDOW.0 / Nanos::SECOND.0;
         assert_eq!(set_aside_at(&[10, 20, 30, 40]), [30]);
         assert_eq!(set_aside_at(&[10, 10, 10, 10, 20, 20]), [0; 0]);
@@ -68,7 +68,7 @@ mod tests {
     }
 
     #[test]
-    fn p3_a_source_that_is_set_aside_comes_back_after_its_time_or_in_another_life() {
+    fn a_source_that_is_set_aside_comes_back_after_its_time_or_in_another_incarnation() {
         let mut aside = CircuitBreaker::default();
         let at = Nanos::from_secs;
         assert!([1, 2, 3].map(|second| aside.damaged(at(second)))[2]);

@@ -105,7 +105,7 @@ mod tests {
     }
 
     #[test]
-    fn p10_of_the_same_content_one_goes_ahead_and_the_next_when_it_stands_or_has_failed() {
+    fn segments_with_equal_content_wait_until_the_first_has_landed_or_failed() {
         let wants: Vec<Want> =
             [7, 7, 7, 8].into_iter().zip(1..).map(|(byte, at)| want(at, byte, Work::CatchUp)).collect();
         let mut looks = LookupQueue::default();
@@ -125,7 +125,7 @@ mod tests {
     }
 
     #[test]
-    fn p10_what_is_live_is_looked_for_first_and_no_more_than_so_many_at_a_time() {
+    fn live_segments_are_looked_up_first_and_concurrent_lookups_are_bounded() {
         let behind = |at: u64| Want { root: Digest([(at % 251) as u8; 32]), ..want(at, 0, Work::CatchUp) };
         let mut wants: Vec<Want> =
             (1..=LOOKS_MAX as u64 + 9).map(|at| Want { bytes: LINK_BYTES_MIN + at, ..behind(at) }).collect();
@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn p10_a_small_segment_is_not_looked_for() {
+    fn a_small_segment_is_not_looked_for() {
         let mut looks = LookupQueue::default();
         for bytes in [0, LINK_BYTES_MIN - 1] {
             assert!(!looks.add(&Want { bytes, ..want(1, 1, Work::Live) }));
@@ -149,7 +149,7 @@ mod tests {
     }
 
     #[test]
-    fn p10_what_has_the_content_of_one_that_stands_goes_at_once() {
+    fn segments_whose_content_is_held_are_looked_up_at_once() {
         let wants: Vec<Want> = (1..=5).map(|at| want(at, 7, Work::CatchUp)).collect();
         let mut looks = LookupQueue::default();
         assert!(wants.iter().all(|want| looks.add(want)));

@@ -99,7 +99,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn p9_each_failure_is_counted_in_a_place_of_its_own() {
+    fn each_failure_is_counted_in_a_slot_of_its_own() {
         assert!(Failure::ALL.into_iter().map(Failure::place).eq(0..FAILURES_COUNTED));
     }
 }

@@ -36,7 +36,7 @@ fn a_segment_that_one_source_lacks_is_asked_of_the_next_at_once_and_of_an_early_
 }
 
 #[test]
-fn p6_a_large_segment_of_its_origin_alone_is_divided_among_the_replicas_and_one_of_many_holders_among_them() {
+fn a_large_segment_of_its_origin_alone_is_divided_among_the_replicas_and_one_of_many_holders_among_them() {
     let (mut plan, mut from, now) = (Plan::default(), sources(&[1, 2, 4]), Nanos(1));
     plan.spread(NodeId(3));
     let large = |index| Want { bytes: SPREAD_BYTES_MIN * 3, ..want(index) };
@@ -60,7 +60,7 @@ fn p6_a_large_segment_of_its_origin_alone_is_divided_among_the_replicas_and_one_
 
 /// Regression test: a segment was once divided again after a full disk, or after damage and a request to a second node.
 #[test]
-fn p6_a_segment_that_was_not_there_is_divided_again_and_one_that_has_begun_to_come_is_not() {
+fn a_segment_that_was_not_there_is_divided_again_and_one_that_has_begun_to_come_is_not() {
     use Failure::{Corrupt, Disk, DiskFull, NoProgress, NotHere};
     let cases: [(&[Failure], bool); 6] = [
         (&[NotHere], true),
@@ -105,7 +105,7 @@ fn a_segment_that_nobody_has_is_unavailable_and_tried_again_for_ever() {
 }
 
 #[test]
-fn what_rests_is_due_at_once_when_it_is_hurried_and_only_that_which_is_meant() {
+fn hurrying_ends_the_back_off_of_the_chosen_segments_only() {
     let (mut plan, mut from, now) = (Plan::default(), sources(&[1]), Nanos(1));
     let idle = |plan: &mut Plan, from: &mut Sources| assert_eq!(plan.next(from, now), None);
     for (index, failure) in [(5, Failure::Unreachable), (6, Failure::NotHere)] {
@@ -165,7 +165,7 @@ fn a_full_disk_pauses_everything_and_blames_no_source() {
 }
 
 #[test]
-fn what_has_no_room_is_derived_again_when_there_is_room() {
+fn segments_that_did_not_fit_the_plan_are_derived_again_when_it_has_space() {
     let (mut plan, mut from, now) = (Plan::default(), sources(&[1]), Nanos(1));
     for index in 0..FETCH_QUEUE_MAX as u64 {
         assert!(plan.want(want(index + 1), now));
@@ -183,7 +183,7 @@ fn what_has_no_room_is_derived_again_when_there_is_room() {
 /// Regression test: a fetch that was given up counted as in progress for ever, so that its source came last for all
 /// others.
 #[test]
-fn a_segment_forgotten_in_flight_weighs_on_its_source_no_more() {
+fn a_segment_forgotten_in_flight_no_longer_counts_as_load_of_its_source() {
     let (mut plan, mut from, now) = (Plan::default(), sources(&[1, 2]), Nanos(1));
     for node in [1, 2] {
         from.announce(NodeId(node), Announced { held_to: LogIndex(9), ..Announced::default() });
@@ -199,7 +199,7 @@ fn a_segment_forgotten_in_flight_weighs_on_its_source_no_more() {
 }
 
 #[test]
-fn p7_what_is_behind_leaves_room_for_what_is_live_which_goes_first() {
+fn catch_up_leaves_capacity_for_live_fetches_which_go_first() {
     let (mut plan, mut from, now) = (Plan::default(), sources(&[1]), Nanos(9));
     let behind = |index| Want { work: Work::CatchUp, ..want(index) };
     let taken = (0..FETCH_QUEUE_MAX as u64).filter(|index| plan.want(behind(*index), Nanos(1))).count();
@@ -216,7 +216,7 @@ fn p7_what_is_behind_leaves_room_for_what_is_live_which_goes_first() {
 
 /// A segment that is due but does not fit must not determine when the others are due.
 #[test]
-fn p7_what_is_live_and_rests_is_waited_for_beside_what_is_behind_and_has_no_room() {
+fn a_live_retry_keeps_its_deadline_while_a_catch_up_segment_does_not_fit() {
     let (mut plan, mut from, now) = (Plan::default(), sources(&[1]), Nanos(9));
     for index in 0..FETCHES_BEHIND_MAX as u64 + 1 {
         plan.want(Want { work: Work::CatchUp, ..want(index) }, Nanos(1));

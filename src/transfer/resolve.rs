@@ -1,4 +1,4 @@
-//! Embedder's own choice of the nodes that are asked for a segment (P2).
+//! Embedder's own choice of the nodes that are asked for a segment.
 
 use std::fmt;
 use std::panic::{AssertUnwindSafe, catch_unwind};

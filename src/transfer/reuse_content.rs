@@ -1,4 +1,4 @@
-//! Reuse of content that the node holds already, instead of fetching it (P10). This shard's store is asked first, then
+//! Reuse of content that the node holds already, instead of fetching it. This shard's store is asked first, then
 //! the node's other shards, on whichever cores they run.
 
 use std::collections::VecDeque;

@@ -501,7 +501,7 @@ mod tests {
     use crate::ids::NodeId;
 
     #[test]
-    fn a_desk_has_places_for_all_half_of_them_for_one_peer_and_one_for_whoever_has_none() {
+    fn one_peer_gets_at_most_half_of_the_permits_and_every_peer_gets_its_first() {
         let desk = ServeLimiter::default();
         let peers: Vec<_> = (1..=4).map(|node| desk.0.of(Who::Node(NodeId(node)))).collect();
         let all = |places: &Semaphore| -> Vec<Permit> {

@@ -435,7 +435,7 @@ mod tests {
     }
 
     #[test]
-    fn a_refusal_is_the_answer_to_one_asking_alone() {
+    fn a_refusal_answers_one_request_only() {
         let mut due = Due::default();
         for range in [0..3, 4..5] {
             due.ask(&want(9), &range, false);

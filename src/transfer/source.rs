@@ -291,7 +291,7 @@ mod tests {
     }
 
     #[test]
-    fn a_load_that_no_node_has_makes_nobody_the_first() {
+    fn an_absurd_announced_load_does_not_overflow_into_the_first_rank() {
         let mut sources = Sources::default();
         sources.set([NodeId(1), NodeId(2)]);
         sources.announce(NodeId(1), told(9, u32::MAX));
@@ -361,7 +361,7 @@ mod tests {
     }
 
     #[test]
-    fn p3_one_that_is_set_aside_is_asked_when_nobody_else_is_left_and_not_because_others_rest() {
+    fn a_source_that_is_set_aside_is_asked_as_the_last_one_but_not_while_others_back_off() {
         let (mut sources, now) = (with_one_aside(), Nanos::from_secs(4));
         let choose = |sources: &Sources, tried: &[NodeId]| sources.choose(ID, NodeId(1), tried, now);
         assert_eq!(choose(&sources, &[]), Some(NodeId(2)), "it says that it has it, and is its origin");
@@ -374,7 +374,7 @@ mod tests {
     }
 
     #[test]
-    fn p3_one_that_was_set_aside_is_back_in_another_life_or_after_its_time() {
+    fn a_source_that_was_set_aside_returns_in_a_new_incarnation_or_after_its_time() {
         let mut sources = with_one_aside();
         let now = Nanos::from_secs(4);
         sources.announce(NodeId(1), told(20, 0));
@@ -386,7 +386,7 @@ mod tests {
     }
 
     #[test]
-    fn what_a_node_told_before_is_given_when_it_holds_another_part_now() {
+    fn an_announcement_returns_the_previous_one_only_if_the_holdings_changed() {
         let mut sources = Sources::default();
         sources.set([NodeId(1)]);
         let except =
@@ -398,7 +398,7 @@ mod tests {
     }
 
     #[test]
-    fn a_source_that_fails_rests_for_longer_each_time_and_comes_back() {
+    fn a_source_that_fails_backs_off_longer_each_time_and_comes_back() {
         let mut sources = Sources::default();
         sources.set([NodeId(1)]);
         sources.begin(NodeId(1));

@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn a_part_of_another_is_the_one_that_it_asks_the_origin_for() {
+    fn a_replica_is_asked_for_the_part_that_it_fetches_from_the_origin() {
         let (two, three) = (
             among_replicas(NodeId(1), NodeId(2), &nodes(&[1, 3, 4]), 30),
             among_replicas(NodeId(1), NodeId(3), &nodes(&[1, 2, 4]), 30),
@@ -152,7 +152,7 @@ mod tests {
     }
 
     #[test]
-    fn shares_are_waited_for_as_long_as_they_keep_up_with_the_source_and_not_without_a_word() {
+    fn shares_are_awaited_while_they_keep_up_with_the_source_and_are_not_silent() {
         let (second, begun) = (Nanos::SECOND, Nanos::from_secs(100));
         let mut steady = Patience::new(10, Nanos::from_secs(10), begun);
         for came in 1..=30 {

@@ -43,7 +43,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn places_lie_side_by_side_inside_the_mapping_and_large_sets_begin_on_a_huge_page() {
+    fn buffers_lie_side_by_side_inside_the_mapping_and_large_sets_begin_on_a_huge_page() {
         for (count, bytes) in [(3, 4096), (8, 1 << 20)] {
             let arena = Arena::new(count, bytes);
             let range = arena.mapping.as_ptr_range();

@@ -69,7 +69,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_place_is_out_in_parts_until_the_last_has_come_home() {
+    fn a_split_buffer_is_free_only_when_its_last_part_is_returned() {
         let mut cuts = Cuts::of(4 * PART_BYTES);
         assert!(cuts.may_cut() && cuts.take().is_none());
         let mut out = vec![cuts.cut(7)];
@@ -82,7 +82,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_of_one_part_is_not_cut_and_one_of_many_has_64() {
+    fn a_small_buffer_is_not_split_and_a_large_one_has_at_most_64_parts() {
         assert!(!Cuts::of(PART_BYTES + 4096).may_cut());
         let mut cuts = Cuts::of(100 * PART_BYTES);
         let first = cuts.cut(0);

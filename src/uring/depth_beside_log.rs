@@ -160,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn a_trial_whose_places_are_never_all_taken_ends() {
+    fn a_trial_ends_even_if_its_depth_is_never_reached() {
         let mut climb = ContendedDepth::new();
         let mut now = Nanos(0);
         while climb.depth() == 1 {

@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn it_finds_the_rung_that_is_the_fastest_and_stays_there() {
+    fn the_search_finds_the_fastest_depth_and_stays_there() {
         for (rates, best) in [
             ([500, 900, 1500, 2600, 4000, 6000], 5),
             ([500, 900, 1500, 2600, 4000, 4100], 4),
@@ -165,13 +165,13 @@ mod tests {
     }
 
     #[test]
-    fn a_rate_that_no_depth_changes_moves_nothing() {
+    fn the_depth_stays_if_it_does_not_affect_the_rate() {
         let at = run([1000; 6], 30, 100);
         assert!(at[2] > 90_000 && at[0] + at[4] + at[5] == 0, "{at:?}");
     }
 
     #[test]
-    fn a_pause_is_no_rate() {
+    fn a_pause_does_not_count_in_the_measured_rate() {
         let (mut race, mut now) = (IdleDepth::new(), Nanos(0));
         for write in 0..20 * 1024_u64 {
             race.begin(now);

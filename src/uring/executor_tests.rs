@@ -36,7 +36,7 @@ const REGULAR: Stat = Stat {
 
 /// Before the fix, as many segment flushes as the kernel has workers kept the log's flush waiting.
 #[test]
-fn flushes_of_segments_leave_workers_for_the_log_s() {
+fn flushes_of_segments_leave_workers_for_flushes_of_the_log() {
     let (core, script, _) = core();
     let opened = core.spawn(Priority::Urgent, async {
         let dir = Dir::open_root("/").await.expect("opened");
@@ -106,7 +106,7 @@ fn urgent_tasks_run_before_bulk_ones_and_do_not_starve_them() {
 
 /// Before the fix, sixteen digests delayed the write of a chunk, and the next poll of an urgent task.
 #[test]
-fn a_bulk_task_that_takes_long_is_the_last_before_the_ring_and_the_urgent_ones() {
+fn a_bulk_task_that_takes_long_yields_to_the_ring_and_to_urgent_tasks() {
     let (core, script, _) = core();
     let log = Log::default();
     let waits = Rc::new(Notify::default());
@@ -160,7 +160,7 @@ fn an_abort_from_another_cores_turn_ends_the_right_task() {
 }
 
 #[test]
-fn a_receive_that_is_given_up_is_cancelled_and_its_buffer_comes_home() {
+fn a_receive_that_is_given_up_is_cancelled_and_its_buffer_is_returned() {
     let (core, script, _) = core();
     let operation = core.submit(receive(&core, core.slab().try_take().expect("two are free")));
     let token = script.borrow().held[0].0;
@@ -210,7 +210,7 @@ fn operations_above_the_bound_wait_in_order_and_can_be_given_up_or_cancelled_the
 }
 
 #[test]
-fn a_zero_copy_send_is_ready_with_its_second_answer() {
+fn a_zero_copy_send_is_ready_with_its_second_completion() {
     let (core, script, _) = core();
     let buffer = core.slab().try_take().expect("two are free");
     let socket = Rc::new(Handle::new(&core, 50));
@@ -254,7 +254,7 @@ fn a_wake_from_another_thread_ends_a_park_once() {
 
 /// Before the fix, both cores slept for ever in one of twenty runs of 5,000 rounds between them.
 #[test]
-fn a_wake_that_comes_between_the_looks_for_urgent_and_bulk_tasks_does_not_park() {
+fn a_wake_that_comes_between_the_checks_for_urgent_and_bulk_tasks_does_not_park() {
     let (core, _, unparks) = core();
     let (sender, mut receiver) = mailbox::<u32>(1);
     let got = core.spawn(Priority::Urgent, async move { receiver.receive().await });
@@ -272,7 +272,7 @@ fn a_wake_that_comes_between_the_looks_for_urgent_and_bulk_tasks_does_not_park()
 
 /// A wake during a turn unparks nothing. Without a check at the end of the turn, the task would wait for the next one.
 #[test]
-fn a_wake_that_comes_behind_the_last_look_for_tasks_does_not_park() {
+fn a_wake_that_comes_after_the_last_check_for_tasks_does_not_park() {
     let (core, _, unparks) = core();
     let (sender, mut receiver) = mailbox::<u32>(1);
     let got = core.spawn(Priority::Urgent, async move { receiver.receive().await });
@@ -315,7 +315,7 @@ fn timers_fire_in_the_order_of_their_times_and_say_when_the_next_is() {
 }
 
 #[test]
-fn buffers_go_to_those_who_wait_in_their_order_and_newcomers_do_not_overtake() {
+fn waiters_get_buffers_in_order_and_newcomers_do_not_overtake() {
     let (core, ..) = core();
     let log = Log::default();
     let taken = [core.slab().try_take(), core.slab().try_take()];

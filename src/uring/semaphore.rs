@@ -151,7 +151,7 @@ mod tests {
     }
 
     #[test]
-    fn nobody_has_more_than_a_share_and_whoever_has_none_gets_one() {
+    fn no_holder_exceeds_its_quota_and_each_gets_its_first_permit() {
         let shares = QuotaPool::new(8, 5);
         let (first, second) = (shares.of("first"), shares.of("second"));
         let line = first.share(2, 0);
@@ -170,7 +170,7 @@ mod tests {
     }
 
     #[test]
-    fn whoever_waits_is_woken_when_a_place_is_free_for_it_in_whichever_share() {
+    fn a_waiter_is_woken_when_a_permit_is_free_for_it_in_any_quota() {
         let (core, ..) = core();
         let shares = QuotaPool::new(2, 2);
         let (one, two) = (shares.of("one"), shares.of("two"));
@@ -187,7 +187,7 @@ mod tests {
     }
 
     #[test]
-    fn a_name_whose_share_nobody_keeps_is_forgotten_and_a_place_keeps_it() {
+    fn an_unused_quota_is_forgotten_and_a_permit_keeps_it_alive() {
         let shares = QuotaPool::new(8, 1);
         let place = shares.of(1).take();
         assert!(!shares.of(1).has_room(), "the place is known by its name");

@@ -317,7 +317,7 @@ mod tests {
     /// Before the fix, the waker of a dropped wait stayed in the list until the next notification. The list grew for as
     /// long as none came.
     #[test]
-    fn who_gives_up_waiting_leaves_nothing_behind_and_wakes_the_others_all_the_same() {
+    fn a_cancelled_waiter_leaves_nothing_behind_and_the_others_are_still_woken() {
         let notify = Notify::default();
         let [mut first, mut second, mut third] = [(); 3].map(|()| Box::pin(notify.notified()));
         for _ in 0..2 {
@@ -333,7 +333,7 @@ mod tests {
     }
 
     #[test]
-    fn a_question_that_is_used_again_knows_nothing_of_the_one_before() {
+    fn a_reused_oneshot_slot_keeps_no_earlier_state() {
         let questions = OneshotSlots::default();
         let (first, never) = questions.oneshot();
         drop(never);

@@ -59,7 +59,7 @@ mod tests {
     }
 
     #[test]
-    fn wakes_are_put_together_and_none_is_left_behind() {
+    fn wakes_are_batched_and_none_is_lost() {
         let (outside, count) = (WakeBatch::default(), Arc::new(Count::default()));
         let woken = || count.0.load(Ordering::Relaxed);
         let wake = || outside.wake(Waker::from(Arc::clone(&count)));

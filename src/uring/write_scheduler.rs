@@ -341,7 +341,7 @@ mod tests {
     }
 
     #[test]
-    fn bulk_that_is_alone_has_a_depth_of_its_own_and_gives_it_up_for_an_urgent_write() {
+    fn bulk_writes_have_their_own_depth_until_an_urgent_write_comes() {
         let mut state = Admission::new();
         assert!((0..BULK_ALONE_DEPTH_FIRST).all(|_| starts(&mut state, None, 1)));
         assert!(!starts(&mut state, None, 1));
@@ -411,7 +411,7 @@ mod tests {
     }
 
     #[test]
-    fn one_who_leaves_makes_way() {
+    fn a_cancelled_waiter_lets_the_next_one_start() {
         let mut state = shared();
         assert!(starts(&mut state, None, 1));
         let (first, second) = (enqueue(&mut state), enqueue(&mut state));

@@ -62,7 +62,7 @@ fn delete(path: &str) -> Operation {
 }
 
 #[test]
-fn m1_an_entry_has_all_that_was_said_and_is_found_by_path_id_and_label() {
+fn an_entry_keeps_all_its_fields_and_is_found_by_path_id_and_label() {
     let mut shard = Shard::new();
     let said = Registration {
         flat: Some(Digest([9; 32])),
@@ -82,7 +82,7 @@ fn m1_an_entry_has_all_that_was_said_and_is_found_by_path_id_and_label() {
 }
 
 #[test]
-fn m2_registering_the_same_content_again_changes_nothing_and_other_content_is_refused() {
+fn registering_the_same_content_again_changes_nothing_and_other_content_is_refused() {
     let mut shard = Shard::new();
     shard.apply(vec![register("a", 1)]);
     let id = SegmentId { index: LogIndex(2), ordinal: 0 };
@@ -93,7 +93,7 @@ fn m2_registering_the_same_content_again_changes_nothing_and_other_content_is_re
 }
 
 #[test]
-fn m2_an_update_is_a_new_segment_of_the_next_version_at_a_path_that_must_be_there() {
+fn an_update_is_a_new_segment_of_the_next_version_at_a_path_that_must_be_there() {
     let mut shard = Shard::new();
     assert_eq!(shard.reason(update("a", 1)), Reason::NotFound);
     shard.apply(vec![register("a", 1)]);
@@ -110,7 +110,7 @@ fn m2_an_update_is_a_new_segment_of_the_next_version_at_a_path_that_must_be_ther
 }
 
 #[test]
-fn m2_a_delete_gives_its_reason_and_an_unknown_path_is_a_success() {
+fn a_delete_gives_its_reason_and_an_unknown_path_is_a_success() {
     let mut shard = Shard::new();
     shard.apply(vec![register("a", 1)]);
     let effect = shard.apply(vec![delete("a"), delete("a")]);
@@ -121,7 +121,7 @@ fn m2_a_delete_gives_its_reason_and_an_unknown_path_is_a_success() {
 }
 
 #[test]
-fn m2_a_batch_is_all_or_nothing_and_names_the_operation_that_failed() {
+fn a_batch_is_all_or_nothing_and_names_the_operation_that_failed() {
     let mut shard = Shard::new();
     let labelled = Registration { labels: vec![label("n", "v")], ..registration("kept", 1) };
     shard.apply(vec![Operation::Register(labelled), register("gone", 2)]);
@@ -141,7 +141,7 @@ fn m2_a_batch_is_all_or_nothing_and_names_the_operation_that_failed() {
 }
 
 #[test]
-fn m2_later_operations_of_a_batch_see_earlier_ones() {
+fn later_operations_of_a_batch_see_earlier_ones() {
     let mut shard = Shard::new();
     shard.apply(vec![register("a", 1)]);
     let effect = shard.apply(vec![delete("a"), register("a/b", 2), update("a/b", 3)]);
@@ -199,7 +199,7 @@ fn every_rule_of_form_is_checked_at_apply() {
 }
 
 #[test]
-fn m2_a_batch_is_checked_before_it_is_proposed_as_at_apply() {
+fn a_batch_is_checked_before_it_is_proposed_as_at_apply() {
     let mut shard = Shard::new();
     let path = "a/".repeat(500) + "b";
     let long = (0..3000).map(|at| register(&format!("{path}{at}"), 1)).collect::<Vec<_>>();
@@ -229,7 +229,7 @@ fn m2_a_batch_is_checked_before_it_is_proposed_as_at_apply() {
 }
 
 #[test]
-fn m4_a_proposal_that_comes_twice_happens_once_and_is_answered_alike() {
+fn a_repeated_proposal_is_applied_once_and_gets_the_same_outcome() {
     let mut shard = Shard::new();
     let first = shard.apply(vec![register("a", 1)]);
     shard.apply(vec![delete("a")]);
@@ -264,7 +264,7 @@ fn an_index_that_was_applied_is_never_applied_again() {
 }
 
 #[test]
-fn m1_a_walk_by_pages_goes_on_where_it_was_whatever_changes() {
+fn a_walk_by_pages_goes_on_where_it_was_whatever_changes() {
     let mut shard = Shard::new();
     shard.apply((0..50).map(|n| register(&format!("{n:02}"), 1)).collect());
     let page = shard.state.page(None, 10);

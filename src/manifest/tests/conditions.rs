@@ -66,7 +66,7 @@ fn the_first_command_of_level_3_counts_as_a_change_and_plain_batches_count_from_
 }
 
 #[test]
-fn a_conditional_batch_tells_in_whose_name_it_is_made_and_what_it_changes() {
+fn a_conditional_batch_names_its_proposer_and_its_changes() {
     let own = SessionId::of(NodeId(3), [1; 8]);
     let operations = vec![Operation::Register(registration("a", 1))];
     let make = |session| {

@@ -44,7 +44,7 @@ fn is_applied(outcome: Outcome) -> bool {
 const NOBODY: Right = Right { epoch: 0, holder: NodeId(0) };
 
 #[test]
-fn k3_a_fence_ends_the_sessions_of_all_but_the_primary() {
+fn a_fence_ends_the_sessions_of_all_but_the_primary() {
     let mut state = State::new();
     let (one, two) = (session(1, 1), session(2, 1));
     for session in [one, two] {
@@ -58,7 +58,7 @@ fn k3_a_fence_ends_the_sessions_of_all_but_the_primary() {
 }
 
 #[test]
-fn k3_the_outcomes_of_an_ended_session_can_be_looked_up() {
+fn the_outcomes_of_an_ended_session_can_be_looked_up() {
     let mut state = State::new();
     let one = session(1, 1);
     open(&mut state, one);
@@ -71,7 +71,7 @@ fn k3_the_outcomes_of_an_ended_session_can_be_looked_up() {
 }
 
 #[test]
-fn k3_an_older_fence_does_nothing() {
+fn an_older_fence_does_nothing() {
     let mut state = State::new();
     fence(&mut state, right(3, 2), NOBODY);
     let before = state.fence();
@@ -85,7 +85,7 @@ fn k3_an_older_fence_does_nothing() {
 
 /// A call from before the pause must not count in the node's next epoch, although the node is the primary again.
 #[test]
-fn k3_a_node_that_gets_the_lease_back_proposes_in_a_new_session_only() {
+fn a_node_that_gets_the_lease_back_proposes_in_a_new_session_only() {
     let mut state = State::new();
     fence(&mut state, right(1, 1), NOBODY);
     let (old, new) = (session(1, 1), session(1, 2));
@@ -101,7 +101,7 @@ fn k3_a_node_that_gets_the_lease_back_proposes_in_a_new_session_only() {
 }
 
 #[test]
-fn k4_the_compactor_may_write_too_and_loses_its_session_with_its_lease() {
+fn the_compactor_may_write_too_and_loses_its_session_with_its_lease() {
     let mut state = State::new();
     fence(&mut state, right(1, 1), right(1, 3));
     let (writer, compactor) = (session(1, 1), session(3, 1));
@@ -113,7 +113,7 @@ fn k4_the_compactor_may_write_too_and_loses_its_session_with_its_lease() {
 }
 
 #[test]
-fn k3_without_a_lease_every_node_writes_again() {
+fn without_a_lease_every_node_writes_again() {
     let mut state = State::new();
     let old = session(2, 1);
     open(&mut state, old);

@@ -6,7 +6,7 @@ use super::snapshots::parts;
 use crate::ids::LogIndex;
 
 #[test]
-fn m2_any_sequence_of_commands_gives_what_the_naive_model_gives() {
+fn any_sequence_of_commands_gives_what_the_naive_model_gives() {
     let (mut seen, mut repeats) = (std::collections::BTreeSet::new(), 0);
     for seed in 0..20 {
         let (mut chance, mut state, mut model) = (Chance(seed), State::new(), Model::default());
@@ -43,7 +43,7 @@ fn changes_carry_a_set_of_segments_from_one_state_to_the_next() {
 }
 
 #[test]
-fn m7_a_snapshot_at_any_index_installs_as_the_same_state_and_both_go_on_alike() {
+fn a_snapshot_at_any_index_installs_as_the_same_state_and_both_go_on_alike() {
     for seed in 100..110 {
         let (mut chance, mut state) = (Chance(seed), State::new());
         let mut model = Model::default();
@@ -80,7 +80,7 @@ fn replicas_that_apply_the_same_commands_write_the_same_bytes() {
 }
 
 #[test]
-fn m7_a_frozen_view_stays_at_its_index_while_the_state_goes_on() {
+fn a_frozen_view_stays_at_its_index_while_the_state_goes_on() {
     for seed in 200..220 {
         let (mut chance, mut state) = (Chance(seed), State::new());
         let mut round = 1;

@@ -37,7 +37,7 @@ fn some_parts() -> Vec<Bytes> {
 }
 
 #[test]
-fn m7_an_empty_state_has_a_snapshot_too() {
+fn an_empty_state_has_a_snapshot_too() {
     let mut state = State::new();
     let parts = parts(&mut state, 1000);
     let installed = install(&parts).expect("our own");
@@ -45,7 +45,7 @@ fn m7_an_empty_state_has_a_snapshot_too() {
 }
 
 #[test]
-fn a_state_that_was_replaced_goes_in_small_pieces() {
+fn a_replaced_state_is_freed_in_small_pieces() {
     let mut state = install(&some_parts()).expect("our own");
     let count = state.len();
     assert!(count > 20, "{count}");
@@ -60,7 +60,7 @@ fn a_state_that_was_replaced_goes_in_small_pieces() {
 }
 
 #[test]
-fn m7_parts_that_miss_repeat_or_change_places_are_refused() {
+fn parts_that_miss_repeat_or_change_places_are_refused() {
     let whole = some_parts();
     assert!(install(&whole).is_ok());
     for at in 0..whole.len() {
@@ -78,7 +78,7 @@ fn m7_parts_that_miss_repeat_or_change_places_are_refused() {
 }
 
 #[test]
-fn m7_any_flipped_bit_is_refused() {
+fn any_flipped_bit_is_refused() {
     let whole = some_parts();
     let mut chance = Chance(5);
     for _ in 0..3000 {
@@ -91,7 +91,7 @@ fn m7_any_flipped_bit_is_refused() {
 }
 
 #[test]
-fn m7_parts_of_two_snapshots_do_not_mix() {
+fn parts_of_two_snapshots_do_not_mix() {
     let (mut chance, mut state) = (Chance(11), State::new());
     for round in 1..300 {
         state.apply(LogIndex(round), &some_command(&mut chance, round).encode());
@@ -106,7 +106,7 @@ fn m7_parts_of_two_snapshots_do_not_mix() {
 }
 
 #[test]
-fn m7_a_writer_whose_state_was_replaced_says_so() {
+fn a_writer_whose_state_was_replaced_says_so() {
     let mut state = State::new();
     let mut writer = state.freeze();
     assert!(writer.next_part(&state).is_ok());
@@ -164,13 +164,13 @@ fn rule(parts: &[Bytes]) -> String {
 }
 
 #[test]
-fn m3_paths_are_checked_again_at_snapshot_install() {
+fn paths_are_checked_again_at_snapshot_install() {
     let error = install(&forged(&[], vec![record("a", 1), record("b/../../etc", 2)])).expect_err("unsafe");
     assert_eq!(error, SnapshotError::Path { entry: 1, error: PathError::Parent { at: 2 } });
 }
 
 #[test]
-fn m7_a_forged_snapshot_with_right_checksums_breaks_no_rule_of_the_manifest() {
+fn a_forged_snapshot_with_right_checksums_breaks_no_rule_of_the_manifest() {
     assert!(install(&forged(&[("n", "v")], vec![EntryRecord { labels: vec![0], ..record("a", 1) }])).is_ok());
     let with = |change: fn(&mut EntryRecord)| {
         let mut entry = record("b", 2);
@@ -203,7 +203,7 @@ fn m7_a_forged_snapshot_with_right_checksums_breaks_no_rule_of_the_manifest() {
 }
 
 #[test]
-fn m7_a_head_that_lies_is_refused() {
+fn a_head_with_false_contents_is_refused() {
     let entries = || vec![record("a", 1)];
     let head = |entries, bytes_total, sessions| Head { entries, bytes_total, sessions, retired: vec![] };
     let body = seal(&Part::Entries { labels: vec![], entries: entries() }, 1, true);
@@ -248,7 +248,7 @@ fn of_sessions(
 
 /// The installer once accepted such a session, and would have performed its next proposal.
 #[test]
-fn m4_a_session_of_a_snapshot_is_open_or_retired_and_not_both() {
+fn a_session_of_a_snapshot_is_open_or_retired_and_not_both() {
     let at = LogIndex(7);
     assert!(of_sessions(vec![(session(2), at)], vec![good()]).is_ok());
     let refused = Some(SnapshotError::Session { session: 0 });
@@ -263,7 +263,7 @@ fn m4_a_session_of_a_snapshot_is_open_or_retired_and_not_both() {
 
 /// Each part is valid by itself. Only its position is wrong.
 #[test]
-fn m7_parts_of_a_kind_that_is_not_due_are_refused() {
+fn parts_of_a_kind_that_is_not_due_are_refused() {
     let head = || Part::Head(Head { entries: 1, bytes_total: 10, sessions: 1, retired: vec![] });
     let sessions = || Part::Sessions(vec![good()]);
     let entries = |count: usize| {
@@ -290,7 +290,7 @@ fn m7_parts_of_a_kind_that_is_not_due_are_refused() {
 }
 
 #[test]
-fn m4_sessions_of_a_snapshot_keep_their_rules() {
+fn sessions_of_a_snapshot_keep_their_rules() {
     let attempt = |records: Vec<SessionRecord>| of_sessions(vec![], records);
     assert!(attempt(vec![good()]).is_ok());
     let refused = Some(SnapshotError::Session { session: 0 });
@@ -306,7 +306,7 @@ fn m4_sessions_of_a_snapshot_keep_their_rules() {
 }
 
 #[test]
-fn n6_the_digest_of_a_snapshot_is_right_while_its_entries_are_hashed_between_changes() {
+fn the_digest_of_a_snapshot_is_right_while_its_entries_are_hashed_between_changes() {
     for seed in 0..20 {
         let (mut chance, mut state) = (Chance(seed), State::new());
         for round in 1..300 {

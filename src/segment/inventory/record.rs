@@ -248,7 +248,7 @@ mod tests {
     }
 
     #[test]
-    fn the_inventory_reads_what_it_wrote() {
+    fn the_inventory_reads_back() {
         assert_eq!(decoded(&file()), (changes(), None));
         assert_eq!(decoded(&[]), (vec![], None), "a new file");
     }
@@ -259,7 +259,7 @@ mod tests {
     }
 
     #[test]
-    fn a_file_of_the_version_before_is_read() {
+    fn a_file_of_the_previous_format_is_read() {
         let mut file = header_of(1).to_vec();
         changes()[..3].iter().for_each(|change| change.encode(&mut file));
         assert_eq!(decoded(&file), (changes()[..3].to_vec(), None));

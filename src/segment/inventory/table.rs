@@ -373,7 +373,7 @@ mod tests {
     }
 
     #[test]
-    fn a_suspect_is_known_and_not_held() {
+    fn a_suspect_segment_is_listed_but_does_not_count_as_held() {
         let mut table = Table::default();
         table.apply(Change::Put(record(1, "a", 7)), RecordState::Suspect);
         let id = record(1, "a", 7).id;
@@ -382,7 +382,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_read_is_what_applying_one_after_another_gives() {
+    fn loading_the_records_equals_applying_them_one_by_one() {
         let puts = [(1, "a", 7), (1, "b", 7), (2, "a", 8), (2, "b", 7)];
         let puts = puts.map(|(index, path, root)| record(index, path, root));
         let drops = puts.iter().step_by(2).map(|record| Change::Drop(record.id));
@@ -405,7 +405,7 @@ mod tests {
     }
 
     #[test]
-    fn a_pin_stands_until_it_is_gone_whatever_records_come_and_go() {
+    fn a_pin_stays_until_its_removal_whatever_records_change() {
         let puts = [(1, "a", 7), (1, "b", 7), (1, "a", 8), (2, "a", 8), (3, "b", 7)];
         let puts = puts.map(|(index, path, root)| record(index, path, root));
         let stems = [puts[0].stem(), puts[2].stem(), puts[3].stem()];
@@ -455,7 +455,7 @@ mod tests {
     }
 
     #[test]
-    fn roots_that_begin_alike_are_two() {
+    fn roots_with_the_same_prefix_are_distinct() {
         let mut table = Table::default();
         let (first, mut second) = (record(1, "a", 7), record(2, "b", 7));
         second.root.0[31] = 8;

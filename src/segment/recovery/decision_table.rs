@@ -140,7 +140,7 @@ mod tests {
     }
 
     #[test]
-    fn nothing_counts_unhashed_but_what_its_record_and_statx_agree_on() {
+    fn a_file_counts_without_hashing_only_if_its_record_and_statx_agree() {
         for (wanted, at_name, staged) in all() {
             let adopted = decide(wanted, at_name, staged) == Action::Adopt;
             assert_eq!(adopted, (wanted, at_name) == (Wanted::Yes, Final::This), "{at_name:?} {staged:?}");
@@ -158,14 +158,14 @@ mod tests {
     }
 
     #[test]
-    fn what_is_staged_of_this_version_is_never_thrown_away_while_it_is_wanted_and_missing() {
+    fn staged_data_of_a_wanted_and_missing_version_is_never_discarded() {
         for at_name in [Final::Absent, Final::Lost, Final::Other] {
             assert_eq!(decide(Wanted::Yes, at_name, Staged::This), Action::Resume);
         }
     }
 
     #[test]
-    fn what_is_not_wanted_leaves_nothing_staged() {
+    fn an_unwanted_segment_leaves_nothing_staged() {
         for at_name in Final::ALL {
             for staged in [Staged::This, Staged::Other] {
                 let action = decide(Wanted::No, at_name, staged);

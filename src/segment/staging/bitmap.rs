@@ -194,12 +194,12 @@ mod tests {
     }
 
     #[test]
-    fn its_bytes_are_those_of_format_md() {
+    fn a_bitmap_has_the_documented_bytes() {
         assert_eq!(hex(&map_encode(&head(), &some_bits())), vector("staged"));
     }
 
     #[test]
-    fn a_map_reads_what_it_wrote_and_knows_its_moment() {
+    fn a_bitmap_reads_back_only_with_the_stamp_that_it_was_written_with() {
         let bytes = map_encode(&head(), &some_bits());
         assert_eq!(map_decode(&bytes, &head(), 100), Some(some_bits()));
         let later = MapHead { moment: [4; 16], ..head() };
@@ -207,7 +207,7 @@ mod tests {
     }
 
     #[test]
-    fn a_map_with_any_bit_flipped_or_any_byte_missing_is_no_map() {
+    fn a_bitmap_with_a_flipped_bit_or_a_missing_byte_is_refused() {
         let bytes = map_encode(&head(), &some_bits());
         for bit in 0..bytes.len() * 8 {
             let mut bad = bytes.clone();
@@ -220,7 +220,7 @@ mod tests {
     }
 
     #[test]
-    fn a_map_of_another_segment_root_or_length_is_no_map() {
+    fn a_bitmap_of_another_segment_root_or_length_is_refused() {
         let bytes = map_encode(&head(), &some_bits());
         let mut other = head();
         other.stem.root = Digest([6; 32]);

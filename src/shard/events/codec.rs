@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn m6_every_event_is_read_as_it_was_written_and_no_cut_of_it_is() {
+    fn every_event_reads_back_and_a_truncated_one_is_refused() {
         let cursor = EventCursor { life: 3, number: 4 };
         let segment =
             Some(EventSegment { id: SegmentId { index: LogIndex(5), ordinal: 6 }, path: "a/b".to_owned() });

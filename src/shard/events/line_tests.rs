@@ -59,7 +59,7 @@ fn found(last: u64, applied: u64, closed: bool) -> Option<EventsFound> {
 }
 
 #[test]
-fn m6_nothing_is_told_that_is_not_written_and_a_disk_that_refuses_holds_nobody_up() {
+fn events_are_delivered_only_once_written_and_a_failing_disk_blocks_no_consumer() {
     let (mut line, entry) = (EventLog::new(2, None), entry());
     line.manifest_is_at(LogIndex(1));
     let start = line.end();
@@ -80,7 +80,7 @@ fn m6_nothing_is_told_that_is_not_written_and_a_disk_that_refuses_holds_nobody_u
 }
 
 #[test]
-fn m6_the_latest_are_in_memory_and_what_is_not_written_is_until_it_is_too_much() {
+fn memory_keeps_the_latest_events_and_the_unwritten_ones_up_to_a_limit() {
     let mut line = EventLog::new(2, None);
     line.manifest_is_at(LogIndex(1));
     let start = line.end();
@@ -102,7 +102,7 @@ fn m6_the_latest_are_in_memory_and_what_is_not_written_is_until_it_is_too_much()
 }
 
 #[test]
-fn m6_what_the_log_repeats_is_told_once_and_what_it_skips_is_a_gap() {
+fn replayed_entries_are_reported_once_and_skipped_ones_are_a_gap() {
     let entry = entry();
     let mut line = EventLog::new(2, found(5, 3, true));
     line.manifest_is_at(LogIndex(1));
@@ -126,7 +126,7 @@ fn m6_what_the_log_repeats_is_told_once_and_what_it_skips_is_a_gap() {
 }
 
 #[test]
-fn m6_what_befalls_a_segment_of_an_old_manifest_waits_until_the_log_has_repeated_what_was_told() {
+fn local_events_wait_until_the_log_has_replayed_the_reported_entries() {
     let entry = entry();
     let mut line = EventLog::new(2, found(5, 3, true));
     line.manifest_is_at(LogIndex(1));
@@ -140,7 +140,7 @@ fn m6_what_befalls_a_segment_of_an_old_manifest_waits_until_the_log_has_repeated
 }
 
 #[test]
-fn m6_after_a_kill_what_stands_here_and_was_not_told_is_told() {
+fn unreported_installations_are_reported_after_a_kill() {
     let entry = entry();
     let told = |line: &mut EventLog| {
         line.manifest_is_at(LogIndex(3));
@@ -169,7 +169,7 @@ fn m6_after_a_kill_what_stands_here_and_was_not_told_is_told() {
 }
 
 #[test]
-fn m6_what_stands_here_before_the_log_comes_to_it_is_told_then() {
+fn a_segment_held_before_its_entry_is_applied_is_reported_with_that_entry() {
     let entry = entry();
     // The files of an earlier start are missing, or its log is shorter than the segments that it has fetched.
     for (found, start) in [(None, after(2, 0)), (found(5, 1, true), after(1, 5))] {
@@ -192,7 +192,7 @@ fn m6_what_stands_here_before_the_log_comes_to_it_is_told_then() {
 }
 
 #[test]
-fn m6_damage_repair_and_lack_are_told_once_each_time() {
+fn each_damage_repair_and_loss_is_reported_once() {
     let (mut line, entry) = (EventLog::new(2, None), entry());
     line.manifest_is_at(LogIndex(2));
     let start = line.end();
@@ -220,7 +220,7 @@ fn m6_damage_repair_and_lack_are_told_once_each_time() {
 }
 
 #[test]
-fn m6_a_start_that_told_nothing_and_was_stopped_has_no_life_of_its_own() {
+fn a_start_without_events_does_not_change_the_cursor() {
     let kept = found(5, 3, true).map(|found| EventsFound { silent: Some(7), ..found });
     let mut line = EventLog::new(8, kept);
     line.manifest_is_at(LogIndex(3));

@@ -123,7 +123,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn what_became_of_it_reads_back_and_a_reply_without_sense_is_unknown() {
+    fn an_outcome_reads_back_and_a_malformed_reply_means_an_unknown_outcome() {
         let all = [
             Attempt::Applied(LogIndex(7), vec![1, 2, 3]),
             Attempt::NotTaken(None),

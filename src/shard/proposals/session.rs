@@ -253,7 +253,7 @@ mod tests {
     }
 
     #[test]
-    fn m4_a_node_leaves_its_older_sessions_behind_and_touches_nobody_else_s() {
+    fn a_node_retires_its_older_sessions_and_none_of_another_node() {
         let at = LogIndex;
         let sessions = [(id(1, 1), at(2)), (id(1, 2), at(9)), (id(1, 3), at(12)), (id(2, 1), at(3))];
         assert_eq!(
@@ -266,7 +266,7 @@ mod tests {
     }
 
     #[test]
-    fn m4_the_leader_leaves_behind_the_sessions_of_nodes_that_were_removed() {
+    fn the_leader_retires_the_sessions_of_nodes_that_were_removed() {
         let sessions = [(id(1, 1), LogIndex(2)), (id(2, 1), LogIndex(3)), (id(3, 1), LogIndex(4))];
         let members = BTreeSet::from([NodeId(1), NodeId(2)]);
         assert_eq!(left_behind(&sessions, NodeId(1), Some(id(1, 1)), Some(&members)), [id(3, 1)]);

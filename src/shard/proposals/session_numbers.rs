@@ -136,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn m4_no_number_is_given_that_is_not_reserved() {
+    fn no_number_is_given_that_is_not_reserved() {
         let mut session = Session::new(ID, 4096, 4098);
         let numbers = [session.ticket(), session.ticket()].map(|ticket| ticket.expect("reserved").number);
         assert_eq!(numbers, [4096, 4097], "after a restart it goes on where the reserved ones ended");

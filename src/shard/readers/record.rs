@@ -141,7 +141,7 @@ mod tests {
     use crate::ids::LogIndex;
 
     #[test]
-    fn a_damaged_record_is_none() {
+    fn a_damaged_record_is_ignored() {
         let version = ReadableVersion { index: Some(LogIndex(4)), applied: LogIndex(7), retired: Vec::new() };
         let bytes = encode_readable(&version);
         assert_eq!(decode_readable(&bytes), Some(version));

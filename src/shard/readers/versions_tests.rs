@@ -143,7 +143,7 @@ fn a_merged_file_that_is_merged_away_before_it_came_is_passed_over() {
 }
 
 #[test]
-fn what_is_given_up_ends_the_versions_that_need_it_and_no_other() {
+fn a_segment_that_is_given_up_ends_the_versions_that_need_it_and_no_other() {
     let mut replica = Replica::new();
     let empty = replica.versions.hold().expect("it is readable");
     let first = replica.apply(vec![register("a")]);

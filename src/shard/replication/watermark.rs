@@ -297,7 +297,7 @@ mod tests {
     }
 
     #[test]
-    fn c1_a_page_says_of_its_own_part_what_is_missing_and_of_no_other() {
+    fn a_page_updates_the_missing_segments_of_its_own_range_only() {
         let mut installed = Installed::default();
         all(&mut installed, &[(id(2, 0), 1), (id(4, 0), 1), (id(6, 0), 1)], Nanos(0));
         installed.unknown();
@@ -332,7 +332,7 @@ mod tests {
     }
 
     #[test]
-    fn before_what_is_missing_is_known_nothing_is_raised_and_nothing_claimed() {
+    fn no_watermark_rises_and_nothing_is_announced_before_the_missing_segments_are_known() {
         let mut installed = Installed::default();
         installed.applied(LogIndex(6));
         assert_eq!((installed.installed(), installed.held()), (LogIndex(0), (LogIndex(0), vec![])));
@@ -357,7 +357,7 @@ mod tests {
     }
 
     #[test]
-    fn p9_lag_is_what_is_missing_its_bytes_and_the_time_of_what_has_been_for_longest() {
+    fn lag_has_the_count_the_bytes_and_the_longest_wait_of_the_missing_segments() {
         let mut installed = Installed::default();
         assert_eq!(installed.lag(), ReplicationLag::default());
         all(&mut installed, &[(id(3, 0), 100), (id(5, 0), 20)], Nanos(50));
@@ -384,7 +384,7 @@ mod tests {
     }
 
     #[test]
-    fn damage_moves_no_watermark_but_is_told_to_others() {
+    fn damage_moves_no_watermark_but_is_announced_to_others() {
         let mut installed = Installed { known: true, ..Installed::default() };
         installed.applied(LogIndex(6));
         installed.damage(id(4, 0));
@@ -395,7 +395,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_told_is_bounded_and_never_claims_too_much() {
+    fn an_announcement_is_bounded_and_never_claims_too_much() {
         let mut installed = Installed { known: true, ..Installed::default() };
         for index in 1..=200 {
             installed.lacks(id(index * 2, 0), LACK);

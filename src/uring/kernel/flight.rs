@@ -146,7 +146,7 @@ mod tests {
     }
 
     #[test]
-    fn a_late_completion_never_finds_the_next_flight_of_its_slot() {
+    fn a_late_completion_never_finds_the_next_operation_of_its_slot() {
         let mut flights = Flights::new();
         let first = flights.insert(flight(1));
         assert!(flights.remove(first).is_some());

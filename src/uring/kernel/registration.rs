@@ -120,7 +120,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_refusal_says_what_to_allow_and_no_number_of_buffers_that_a_node_does_not_take() {
+    fn a_refusal_says_what_to_allow_and_suggests_no_unusable_number_of_buffers() {
         let told = |errno, limit| refusal(Errno(errno), limit, 32 << 20, 1 << 20);
         for words in ["33554432 bytes wanted", "8388608 may be locked", "at most 6 buffers", "CAP_IPC_LOCK"] {
             assert!(told(libc::ENOMEM, 8 << 20).contains(words), "{words}");

@@ -95,7 +95,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_that_is_over_is_an_error_and_no_signal() {
+    fn a_send_on_a_closed_connection_is_an_error_and_raises_no_signal() {
         let (one, _two) = pair();
         one.shutdown(Shutdown::Write).expect("connected");
         // SAFETY: the default action is no handler of this process. Sockets of other tests send with MSG_NOSIGNAL.
@@ -109,7 +109,7 @@ mod tests {
     }
 
     #[test]
-    fn a_connection_without_room_says_so_and_is_left_as_it_was() {
+    fn a_full_socket_is_reported_and_left_as_it_was() {
         let (one, mut two) = pair();
         let (file, before) = (file(), flags(&one));
         let mut sent = 0;
