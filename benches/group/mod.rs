@@ -48,7 +48,7 @@ pub async fn open(folder: &Path, config: GroupConfig) -> Group<State> {
         group: GroupId(1),
         node: NODE,
         dir,
-        gate: None,
+        scheduler: None,
         transport: Transport::new(options),
         root: None,
         resolve: None,

@@ -183,7 +183,7 @@ pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store
         direct: true,
         kernel: kernel(),
         boot,
-        gate: WriteScheduler::new(),
+        scheduler: WriteScheduler::new(),
         removes_engine_files: false,
         is_owned: |_| false,
         looks_first: usize::MAX,
@@ -222,7 +222,8 @@ fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
     for staged in store.staged() {
         generation = generation.max(staged.id.index);
     }
-    let staged: BTreeMap<_, _> = store.staged().into_iter().map(|stem| (stem.root, stem.id)).collect();
+    let staged: BTreeMap<_, _> =
+        store.staged().into_iter().map(|version| (version.root, version.id)).collect();
     let (mut have, mut want) = (Files::new(), Files::new());
     for (ordinal, file) in listed.into_iter().enumerate() {
         match held.remove(&file.path) {
@@ -250,9 +251,9 @@ fn sort_out(store: &Store, listed: Vec<Listed>) -> (Files, Files, Gone) {
 
 /// Removes staged files that an interrupted pull left and this one does not need.
 async fn discard_unwanted(store: &Store, want: &Files) -> Result<(), PullError> {
-    for stem in store.staged() {
-        if want.get(&stem.id).is_none_or(|file| file.root != stem.root) {
-            let discarded = store.discard_staged(stem.id).await;
+    for version in store.staged() {
+        if want.get(&version.id).is_none_or(|file| file.root != version.root) {
+            let discarded = store.discard_staged(version.id).await;
             discarded.map_err(|error| PullError::Dest { why: error.to_string() })?;
         }
     }

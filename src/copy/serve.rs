@@ -106,7 +106,7 @@ pub(crate) async fn run(
         .await
         .map_err(|error| ServeError::Listen { address: listen, why: error.to_string() })?;
     ready(address);
-    let (core, desk) = (Core::current(), Rc::<ServeLimiter>::default());
+    let (core, serve_limiter) = (Core::current(), Rc::<ServeLimiter>::default());
     while let Some(next) = incoming.receive().await {
         if next.purpose != Purpose::Transfer {
             tracing::warn!(purpose = %next.purpose, "a peer opened a stream of a kind that is not served");
@@ -115,7 +115,7 @@ pub(crate) async fn run(
         let (holdings, pages) = (holdings.clone(), Some(live.pages()));
         let pace = Pacer::default().of(Work::Live);
         let serving =
-            transfer::serve(next.stream, holdings, pages, Rc::clone(&desk), pace, Rc::clone(&stats));
+            transfer::serve(next.stream, holdings, pages, Rc::clone(&serve_limiter), pace, Rc::clone(&stats));
         drop(core.spawn(Priority::Bulk, serving));
     }
     Ok(())

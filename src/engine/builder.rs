@@ -352,7 +352,7 @@ impl Builder {
         let (senders, receivers): (Vec<_>, Vec<_>) =
             (0..config.cores.count).map(|_| mailbox(MAILBOX_MESSAGES_MAX)).unzip();
         // Write scheduler of the root's device, shared by all cores.
-        let gate = WriteScheduler::new();
+        let scheduler = WriteScheduler::new();
         let limits = Limits::new(&config.transfer.rates, config.shards);
         let signs = Arc::new(NodeSigns::new(config.cores.count, &shard_times(&config), SLEEP_AFTER));
         let (problems, presences) = (Problems::default(), Presences::new(config.shards));
@@ -363,7 +363,7 @@ impl Builder {
             secrets: secrets.clone(),
             boot: boot_id(),
             kernel,
-            gate: gate.clone(),
+            scheduler: scheduler.clone(),
             limits: limits.clone(),
             resolver: self.resolver.clone(),
             scrub_period: self.scrub_period,

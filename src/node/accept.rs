@@ -87,8 +87,9 @@ impl CoreNode {
 
     fn serve(&self, shard: &Shard, stream: Stream, work: Work) {
         let pace = self.parts.limits.pacer(shard.id(), Direction::Serve).of(work);
-        let (holdings, desk) = (Holdings::Store(Rc::clone(shard.store())), Rc::clone(&self.desk));
-        let serving = serve(stream, holdings, None, desk, pace, Rc::clone(shard.stats()));
+        let (holdings, serve_limiter) =
+            (Holdings::Store(Rc::clone(shard.store())), Rc::clone(&self.serve_limiter));
+        let serving = serve(stream, holdings, None, serve_limiter, pace, Rc::clone(shard.stats()));
         self.shards.serve(shard.id(), Priority::Bulk, serving);
     }
 }

@@ -127,10 +127,10 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     let admission = Rc::new(PeerAdmission::new(config.members.keys().copied().collect()));
     let transport = transport(&parts, (&identity, &lineage), &admission, hooks);
     remember_tls_peers(&root, &transport).await;
-    let desk = Rc::<ServeLimiter>::default();
+    let serve_limiter = Rc::<ServeLimiter>::default();
     let shards =
         Rc::new(OpenShards::new(GenerationGuard::new(root.clone(), lineage.wire_id(config.cluster)).await));
-    let shared = (&transport, &addresses, &desk, trash.as_ref(), &*shards);
+    let shared = (&transport, &addresses, &serve_limiter, trash.as_ref(), &*shards);
     open_shards(&parts, &root, (&identity, &admission), shared, hooks).await?;
     release_after_large_start(&shards);
     let own = Rc::clone(&shards);
@@ -151,7 +151,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
         admission,
         shards,
         control: None,
-        desk,
+        serve_limiter,
         helper,
         root: root.clone(),
         _lock: lock,

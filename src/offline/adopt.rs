@@ -132,11 +132,12 @@ async fn unpin(private: &Dir, segments: &Path, manifest: &State) -> Result<(), R
     };
     let Some(root) = open_if_there(segments).await? else { return Ok(()) };
     for name in pins.list().await.map_err(&failed)? {
-        let stem = std::str::from_utf8(&name.bytes).ok().and_then(SegmentVersion::parse);
-        let entry = stem.and_then(|stem| manifest.entry(&stem.id).filter(|entry| entry.root == stem.root));
-        if let (Some(stem), Some(entry)) = (stem, entry) {
+        let version = std::str::from_utf8(&name.bytes).ok().and_then(SegmentVersion::parse);
+        let entry = version
+            .and_then(|version| manifest.entry(&version.id).filter(|entry| entry.root == version.root));
+        if let (Some(version), Some(entry)) = (version, entry) {
             let (folder, last) = folder_of(&root, entry.path()).await.map_err(&failed)?;
-            match pins.link(&stem.to_string(), &folder, last).await {
+            match pins.link(&version.to_string(), &folder, last).await {
                 Ok(()) => folder.sync().await.map_err(&failed)?,
                 Err(Errno::EXISTS) => {}
                 Err(errno) => return Err(failed(errno)),

@@ -337,7 +337,7 @@ impl<M: Machine> Server<M> {
         let is_it = |incoming: &mut Incoming| Some(incoming.from()) == peer && incoming.point() == point;
         let incoming = self.0.incoming.borrow_mut().take_if(is_it);
         let mut incoming = incoming.ok_or("no snapshot was announced")?;
-        let written = incoming.piece(self.0.state_store.gate(), offset, piece).await;
+        let written = incoming.piece(self.0.state_store.scheduler(), offset, piece).await;
         let received = incoming.received();
         // A snapshot that was begun meanwhile is kept, and this one is given up.
         let is_newer_there = self.0.incoming.borrow().is_some();

@@ -33,7 +33,7 @@ async fn group(dir: Dir) -> Group<State> {
     group_behind(dir, None).await
 }
 
-async fn group_behind(dir: Dir, gate: Option<WriteScheduler>) -> Group<State> {
+async fn group_behind(dir: Dir, scheduler: Option<WriteScheduler>) -> Group<State> {
     let random: [u8; 32] = std::array::from_fn(|place| place as u8 ^ 9);
     let secrets = SecretSet::new(Secret::generate(&mut { random }).expect("not weak"), None);
     let (cluster, node) = (Some(ClusterId([3; 16])), NodeId(1));
@@ -44,7 +44,7 @@ async fn group_behind(dir: Dir, gate: Option<WriteScheduler>) -> Group<State> {
         node,
         root: None,
         dir,
-        gate,
+        scheduler,
         transport,
         resolve: None,
         hook: None,
@@ -254,13 +254,13 @@ fn pieces_out_of_order_beyond_the_announced_size_or_of_another_snapshot_are_refu
 fn a_snapshot_that_began_meanwhile_stays_and_an_older_one_replaces_no_newer_one() {
     let folder = scratch();
     on_core(async {
-        let gate = WriteScheduler::new();
-        let group = group_behind(open(&folder).await, Some(gate.clone())).await;
+        let scheduler = WriteScheduler::new();
+        let group = group_behind(open(&folder).await, Some(scheduler.clone())).await;
         let server = group.server();
         let ((older, offer_older), (newer, offer_newer)) = (snapshot(7).await, snapshot(9).await);
         call(server, PEER, Call::SnapshotBegin, &rpc::write_offer(&offer_older)).await.expect("announced");
         // The scheduler has no free permit, so the piece waits until the other snapshot has begun.
-        let mut held: Vec<_> = std::iter::from_fn(|| gate.bulk(1).now_or_never()).collect();
+        let mut held: Vec<_> = std::iter::from_fn(|| scheduler.bulk(1).now_or_never()).collect();
         let piece = rpc::write_piece(offer_older.head.point, 0, &older);
         let piece = call(server, PEER, Call::SnapshotPiece, &piece);
         let offered = rpc::write_offer(&offer_newer);

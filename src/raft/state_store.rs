@@ -34,7 +34,7 @@ struct Inner<M: Machine> {
     group: GroupId,
     own: OwnLog,
     dir: Dir,
-    gate: Option<WriteScheduler>,
+    scheduler: Option<WriteScheduler>,
     /// Log of the group: what it has to write goes before a snapshot that comes in.
     log: RefCell<Option<Log>>,
     machine: Rc<RefCell<M>>,
@@ -68,7 +68,7 @@ impl<M: Machine> StateMachineStore<M> {
     pub(super) async fn open(
         (group, own): (GroupId, OwnLog),
         dir: Dir,
-        gate: Option<WriteScheduler>,
+        scheduler: Option<WriteScheduler>,
         hook: Option<Hook<M>>,
         changed: Rc<Notify>,
     ) -> Result<Self, SnapshotFault> {
@@ -81,7 +81,7 @@ impl<M: Machine> StateMachineStore<M> {
             group,
             own,
             dir,
-            gate,
+            scheduler,
             log: RefCell::default(),
             machine: Rc::new(RefCell::new(machine)),
             applied: Cell::new(head.point),
@@ -108,8 +108,8 @@ impl<M: Machine> StateMachineStore<M> {
         &self.0.dir
     }
 
-    pub(super) fn gate(&self) -> Option<&WriteScheduler> {
-        self.0.gate.as_ref()
+    pub(super) fn scheduler(&self) -> Option<&WriteScheduler> {
+        self.0.scheduler.as_ref()
     }
 
     /// Returns the state for reading. Only this module applies changes to it.
@@ -171,8 +171,8 @@ impl<M: Machine> StateMachineStore<M> {
     async fn write(&self, head: SnapshotHead, frozen: M::Frozen) -> Result<SnapshotFile, SnapshotFault> {
         // The state may have entries that the leader committed while this node's log was slow.
         self.log_is_durable().await?;
-        let Inner { group, dir, gate, machine, .. } = &*self.0;
-        let written = snapshot::write(dir, *group, gate.as_ref(), head, machine, frozen).await;
+        let Inner { group, dir, scheduler, machine, .. } = &*self.0;
+        let written = snapshot::write(dir, *group, scheduler.as_ref(), head, machine, frozen).await;
         let newer = self.0.current.borrow().clone();
         let file = match (written, newer) {
             (Err(SnapshotFault::Replaced), Some(newer)) => newer,

@@ -225,17 +225,17 @@ impl Store {
         };
         let verified = chunks.verify(want.root);
         let claim = self.0.claims.try_lock(&want.id).ok_or(LandGrownError::Begin(BeginError::Busy))?;
-        let stem = want.stem();
-        if self.0.staged.borrow().contains(&stem) {
-            self.0.unlink_staged(stem).await?;
+        let version = want.version();
+        if self.0.staged.borrow().contains(&version) {
+            self.0.unlink_staged(version).await?;
         }
         let staging = &self.0.folders.staging;
-        tails.rename(name, staging, &stem.to_string()).await.map_err(failed(Doing::Rename, name))?;
-        self.0.staged.borrow_mut().insert(stem);
+        tails.rename(name, staging, &version.to_string()).await.map_err(failed(Doing::Rename, name))?;
+        self.0.staged.borrow_mut().insert(version);
         let Ok(chunks) = verified else { return Err(LandGrownError::Differs { expected: want.root }) };
         let staged = Rc::new(Staging::new(Rc::clone(&self.0), want.clone(), chunks, (file, false), claim));
         staged.fill();
-        self.0.landings.borrow_mut().insert(stem.id, Rc::downgrade(&staged));
+        self.0.landings.borrow_mut().insert(version.id, Rc::downgrade(&staged));
         Landing(staged).land().await.map_err(LandGrownError::Land)
     }
 }

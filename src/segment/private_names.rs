@@ -72,18 +72,18 @@ impl fmt::Display for Mark {
 /// may have put a new file under the final name since it was checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct GoneName {
-    stem: SegmentVersion,
+    version: SegmentVersion,
     file: Mark,
 }
 
 impl GoneName {
-    pub(super) fn new(stem: SegmentVersion, file: &Identity) -> Self {
-        Self { stem, file: Mark::of(file) }
+    pub(super) fn new(version: SegmentVersion, file: &Identity) -> Self {
+        Self { version, file: Mark::of(file) }
     }
 
     /// Returns the version that is being removed.
-    pub(super) fn stem(&self) -> SegmentVersion {
-        self.stem
+    pub(super) fn version(&self) -> SegmentVersion {
+        self.version
     }
 
     /// Returns whether a file is the one that was meant. A file whose time was reverted by a power cut is not.
@@ -94,14 +94,14 @@ impl GoneName {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix(GONE)?.splitn(4, '-');
         let file = Mark::parse(&mut parts)?;
-        let gone = Self { stem: SegmentVersion::parse(parts.next()?)?, file };
+        let gone = Self { version: SegmentVersion::parse(parts.next()?)?, file };
         (gone.to_string() == text).then_some(gone)
     }
 }
 
 impl fmt::Display for GoneName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{GONE}{}-{}", self.file, self.stem)
+        write!(f, "{GONE}{}-{}", self.file, self.version)
     }
 }
 
@@ -109,19 +109,19 @@ impl fmt::Display for GoneName {
 /// one was expected to come out. See `exchange.rs`.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) struct SwapName {
-    stem: SegmentVersion,
+    version: SegmentVersion,
     ours: Mark,
     older: Mark,
 }
 
 impl SwapName {
-    pub(super) fn new(stem: SegmentVersion, ours: &Identity, older: &Identity) -> Self {
-        Self { stem, ours: Mark::of(ours), older: Mark::of(older) }
+    pub(super) fn new(version: SegmentVersion, ours: &Identity, older: &Identity) -> Self {
+        Self { version, ours: Mark::of(ours), older: Mark::of(older) }
     }
 
     /// Returns the staged version.
-    pub(super) fn stem(&self) -> SegmentVersion {
-        self.stem
+    pub(super) fn version(&self) -> SegmentVersion {
+        self.version
     }
 
     /// Returns whether a file is the staged one. The staged file is held open for as long as an exchange with it is
@@ -139,21 +139,21 @@ impl SwapName {
     fn parse(text: &str) -> Option<Self> {
         let mut parts = text.strip_prefix(SWAP)?.splitn(7, '-');
         let (ours, older) = (Mark::parse(&mut parts)?, Mark::parse(&mut parts)?);
-        let swap = Self { stem: SegmentVersion::parse(parts.next()?)?, ours, older };
+        let swap = Self { version: SegmentVersion::parse(parts.next()?)?, ours, older };
         (swap.to_string() == text).then_some(swap)
     }
 }
 
 impl fmt::Display for SwapName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{SWAP}{}-{}-{}", self.ours, self.older, self.stem)
+        write!(f, "{SWAP}{}-{}-{}", self.ours, self.older, self.version)
     }
 }
 
-/// Number of hexadecimal digits of the log index in a stem's name.
+/// Number of hexadecimal digits of the log index in the name of a segment version.
 const INDEX_DIGITS: usize = 16;
 const ORDINAL_DIGITS: usize = 8;
-const STEM_DIGITS: usize = INDEX_DIGITS + ORDINAL_DIGITS + 2 * Digest::BYTES;
+const VERSION_DIGITS: usize = INDEX_DIGITS + ORDINAL_DIGITS + 2 * Digest::BYTES;
 
 impl SegmentVersion {
     /// Returns the name of the bitmap beside the staged data.
@@ -185,7 +185,7 @@ impl SegmentVersion {
 
 impl fmt::Display for SegmentVersion {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let mut name = [b'-'; STEM_DIGITS + 2];
+        let mut name = [b'-'; VERSION_DIGITS + 2];
         let (index, rest) = name.split_at_mut(INDEX_DIGITS);
         let (ordinal, root) = rest[1..].split_at_mut(ORDINAL_DIGITS);
         index.copy_from_slice(hex_encode(self.id.index.0.to_be_bytes()).as_flattened());
@@ -205,7 +205,7 @@ pub(super) fn staging_name(bytes: &[u8]) -> Option<StagingName> {
         return Some(StagingName::Swap(swap));
     }
     match text.strip_suffix(MAP) {
-        Some(stem) => SegmentVersion::parse(stem).map(StagingName::Map),
+        Some(version) => SegmentVersion::parse(version).map(StagingName::Map),
         None => SegmentVersion::parse(text).map(StagingName::Data),
     }
 }
@@ -261,27 +261,27 @@ mod tests {
 
     #[test]
     fn a_segment_version_parses_only_the_name_that_it_displays() {
-        let stem =
+        let version =
             SegmentVersion { id: SegmentId { index: LogIndex(0xfeed), ordinal: 3 }, root: Digest([7; 32]) };
-        assert_eq!(SegmentVersion::parse(&stem.to_string()), Some(stem));
-        assert_eq!(staging_name(stem.to_string().as_bytes()), Some(StagingName::Data(stem)));
-        assert_eq!(staging_name(stem.map().as_bytes()), Some(StagingName::Map(stem)));
-        assert_eq!(stem.to_string(), format!("000000000000feed-00000003-{}", "07".repeat(32)));
-        assert_eq!(SegmentVersion::parse(&stem.to_string().to_uppercase()), None, "one name only");
+        assert_eq!(SegmentVersion::parse(&version.to_string()), Some(version));
+        assert_eq!(staging_name(version.to_string().as_bytes()), Some(StagingName::Data(version)));
+        assert_eq!(staging_name(version.map().as_bytes()), Some(StagingName::Map(version)));
+        assert_eq!(version.to_string(), format!("000000000000feed-00000003-{}", "07".repeat(32)));
+        assert_eq!(SegmentVersion::parse(&version.to_string().to_uppercase()), None, "one name only");
         for at in [0, 16, 17, 25, 26, 89] {
-            let mut shorter = stem.to_string();
+            let mut shorter = version.to_string();
             shorter.remove(at);
-            let longer = format!("{}0{}", &stem.to_string()[..at], &stem.to_string()[at..]);
+            let longer = format!("{}0{}", &version.to_string()[..at], &version.to_string()[at..]);
             assert_eq!(
                 (SegmentVersion::parse(&shorter), SegmentVersion::parse(&longer)),
                 (None, None),
                 "at {at}"
             );
         }
-        for other in ["", "inventory", "1-2-3", &format!("{stem}-x"), &format!("+{stem}")] {
+        for other in ["", "inventory", "1-2-3", &format!("{version}-x"), &format!("+{version}")] {
             assert_eq!(staging_name(other.as_bytes()), None, "{other:?}");
         }
-        assert!(SegmentVersion::all_of(stem.id).contains(&stem));
+        assert!(SegmentVersion::all_of(version.id).contains(&version));
     }
 
     /// Regression test: after a start that numbered the disks anew, a draft was not found for its file.
@@ -299,7 +299,7 @@ mod tests {
 
     #[test]
     fn a_staging_name_identifies_its_files_even_if_an_inode_number_is_reused() {
-        let stem =
+        let version =
             SegmentVersion { id: SegmentId { index: LogIndex(0xfeed), ordinal: 3 }, root: Digest([7; 32]) };
         let file = Identity { device: 1, inode: 0xabc, bytes: 77, modified: UnixNanos(5) };
         let others = [
@@ -307,18 +307,18 @@ mod tests {
             Identity { bytes: 78, ..file },
             Identity { modified: UnixNanos(6), ..file },
         ];
-        let gone = GoneName::new(stem, &file);
+        let gone = GoneName::new(version, &file);
         assert_eq!(staging_name(gone.to_string().as_bytes()), Some(StagingName::Gone(gone)));
-        assert!(gone.means(&file) && gone.stem() == stem);
+        assert!(gone.means(&file) && gone.version() == version);
         let ours = Identity { inode: u64::MAX, bytes: u64::MAX, modified: UnixNanos(u64::MAX), ..file };
-        let swap = SwapName::new(stem, &ours, &file);
+        let swap = SwapName::new(version, &ours, &file);
         assert_eq!(staging_name(swap.to_string().as_bytes()), Some(StagingName::Swap(swap)));
-        assert!(swap.is_older(&file) && swap.is_ours(&ours) && swap.stem() == stem);
+        assert!(swap.is_older(&file) && swap.is_ours(&ours) && swap.version() == version);
         for other in &others {
             assert!(!gone.means(other) && !swap.is_older(other) && !swap.is_ours(other), "{other}");
         }
         assert!(swap.is_ours(&Identity { modified: UnixNanos(6), ..ours }), "a power cut takes a time back");
-        let longest = SwapName::new(stem, &ours, &ours).to_string();
+        let longest = SwapName::new(version, &ours, &ours).to_string();
         assert!(longest.len() <= PATH_COMPONENT_BYTES_MAX, "{}", longest.len());
     }
 }

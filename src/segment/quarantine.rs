@@ -159,7 +159,7 @@ impl Store {
                 }
             },
         };
-        if why.is_none() && self.0.is_expected(record.stem()) {
+        if why.is_none() && self.0.is_expected(record.version()) {
             self.0.move_pins_to_trash(id).await?;
         }
         self.0.forget(&record).await?;
@@ -197,7 +197,7 @@ impl Inner {
         match why.or((!is_known).then_some(&unknown)) {
             Some(why) => self.set_aside(&folder, &record.path, &found, why).await?,
             None => {
-                let gone = GoneName::new(record.stem(), &found);
+                let gone = GoneName::new(record.version(), &found);
                 self.take_known(&folder, &record.path, &found, gone).await?;
             }
         }
@@ -226,7 +226,7 @@ impl Inner {
         if found != Some(record.identity) || self.is_proposed(&record.identity).await? {
             return Ok(Gone::Record);
         }
-        let gone = GoneName::new(record.stem(), &record.identity);
+        let gone = GoneName::new(record.version(), &record.identity);
         self.take_known(&folder, &record.path, &record.identity, gone).await?;
         self.sync_folder(record.path.folder()).await?;
         Ok(Gone::File)
@@ -256,7 +256,7 @@ impl Inner {
         found: &Identity,
         gone: GoneName,
     ) -> Result<(), DiskError> {
-        let (staging, version, gone) = (&self.folders.staging, gone.stem(), gone.to_string());
+        let (staging, version, gone) = (&self.folders.staging, gone.version(), gone.to_string());
         match folder.rename(path.name(), staging, &gone).await {
             Ok(()) => {}
             Err(Errno::NOT_FOUND) => return Ok(()),
@@ -297,12 +297,12 @@ impl Inner {
         let stat = staging.stat_name(&name).await.map_err(failed(Doing::Stat, &name))?;
         let found = Identity::from(stat);
         if stat.kind == FileKind::Regular && gone.means(&found) {
-            let record = self.inventory.table().known(gone.stem().id).map(|(record, _)| record.clone());
+            let record = self.inventory.table().known(gone.version().id).map(|(record, _)| record.clone());
             record.inspect(|record| self.expect_record(record, TrashCause::Deleted));
-            self.move_to_trash(gone.stem(), (staging, &name)).await;
+            self.move_to_trash(gone.version(), (staging, &name)).await;
             return staging.remove(&name).await.map_err(failed(Doing::Unlink, &name));
         }
-        let whence = self.path_of(gone.stem().id);
+        let whence = self.path_of(gone.version().id);
         self.set_aside_from((staging, &name), &whence, &found, &Why::Unknown(found)).await
     }
 
@@ -362,15 +362,19 @@ impl Inner {
     }
 
     /// Removes the private files of a version that is no longer held.
-    pub(super) async fn drop_private(&self, stem: SegmentVersion) -> Result<(), DiskError> {
-        self.drop_pins(stem.id).await?;
-        self.unlink_list(stem).await
+    pub(super) async fn drop_private(&self, version: SegmentVersion) -> Result<(), DiskError> {
+        self.drop_pins(version.id).await?;
+        self.unlink_list(version).await
     }
 
     /// Removes the private files of a version that has lost its name to a newer one. Its pin stays if such versions are
     /// kept.
-    pub(super) async fn drop_replaced(&self, stem: SegmentVersion) -> Result<(), DiskError> {
-        if self.options.keeps_replaced { self.unlink_list(stem).await } else { self.drop_private(stem).await }
+    pub(super) async fn drop_replaced(&self, version: SegmentVersion) -> Result<(), DiskError> {
+        if self.options.keeps_replaced {
+            self.unlink_list(version).await
+        } else {
+            self.drop_private(version).await
+        }
     }
 
     /// Removes all pins of a segment.
@@ -378,9 +382,9 @@ impl Inner {
         self.held_open.borrow_mut().remove(&id);
         self.list_pins().await?;
         let pinned: Vec<SegmentVersion> = self.inventory.table().pins_of(id).collect();
-        for stem in pinned {
-            self.folders.pins.remove(&stem.to_string()).await.map_err(failed(Doing::Unlink, stem))?;
-            self.inventory.set_pin(stem, false);
+        for version in pinned {
+            self.folders.pins.remove(&version.to_string()).await.map_err(failed(Doing::Unlink, version))?;
+            self.inventory.set_pin(version, false);
         }
         Ok(())
     }

@@ -169,7 +169,7 @@ impl Store {
             return Ok(None);
         }
         let (id, root, len, replaced) = (want.id, want.root, want.len, Some(source.id));
-        self.0.rename_private(SegmentVersion { id: source.id, root }, want.stem()).await?;
+        self.0.rename_private(SegmentVersion { id: source.id, root }, want.version()).await?;
         self.0.inventory.append(vec![Change::Put(Record { id, ..source })]).await?;
         Ok(Some(Landed { id, root, len, replaced }))
     }
@@ -218,10 +218,10 @@ impl Inner {
         chunks: &VerifiedChunks,
         source: &Source,
     ) -> Result<Option<(Landing, Shared)>, LinkError> {
-        let stem = want.stem();
+        let version = want.version();
         let claim = self.claims.try_lock(&want.id).ok_or(BeginError::Busy)?;
-        if self.staged.borrow().contains(&stem) {
-            self.unlink_staged(stem).await?;
+        if self.staged.borrow().contains(&version) {
+            self.unlink_staged(version).await?;
         }
         let Some((file, shared)) = self.reflinked_or_linked(want, source).await? else { return Ok(None) };
         // The link leads to the file that has the name now, maybe a newer version. A file that shares its blocks may
@@ -230,13 +230,13 @@ impl Inner {
         let found = identity_of(taken, source.path.as_str()).await?;
         if found != source.identity {
             drop(file);
-            self.unlink_staged(stem).await?;
+            self.unlink_staged(version).await?;
             return Err(ReadError::Changed { expected: source.identity, found: Some(found) }.into());
         }
         let staging =
             Rc::new(Staging::new(Rc::clone(&self), want.clone(), chunks.clone(), (file, false), claim));
         staging.fill();
-        self.landings.borrow_mut().insert(stem.id, Rc::downgrade(&staging));
+        self.landings.borrow_mut().insert(version.id, Rc::downgrade(&staging));
         Ok(Some((Landing(staging), shared)))
     }
 
@@ -245,15 +245,15 @@ impl Inner {
         want: &Want,
         source: &Source,
     ) -> Result<Option<(File, Shared)>, DiskError> {
-        let (stem, staging) = (want.stem(), &self.folders.staging);
-        let name = stem.to_string();
+        let (version, staging) = (want.version(), &self.folders.staging);
+        let name = version.to_string();
         let file = staging.create(&name, false, 0).await.map_err(failed(Doing::Create, &want.path))?;
-        self.staged.borrow_mut().insert(stem);
+        self.staged.borrow_mut().insert(version);
         if source.file.reflink_to(&file).await.is_ok() {
             return Ok(Some((file, Shared::Reflinked)));
         }
         drop(file);
-        self.unlink_staged(stem).await?;
+        self.unlink_staged(version).await?;
         if !self.may_be_one_file(want, source).await {
             return Ok(None);
         }
@@ -261,7 +261,7 @@ impl Inner {
         if folder.link(source.path.name(), staging, &name).await.is_err() {
             return Ok(None); // too many links, another file system, links are refused, or the name is gone
         }
-        self.staged.borrow_mut().insert(stem);
+        self.staged.borrow_mut().insert(version);
         let file = staging.open(&name, OpenOptions::default()).await;
         Ok(Some((file.map_err(failed(Doing::Open, &want.path))?, Shared::Linked)))
     }

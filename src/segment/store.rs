@@ -52,8 +52,8 @@ pub struct StoreOptions {
     pub direct: bool,
     /// Digest kernel.
     pub kernel: Kernel,
-    /// Gate of the device, which admits the writes of chunks as bulk.
-    pub gate: WriteScheduler,
+    /// Write scheduler of the device, which admits the writes of chunks as bulk.
+    pub scheduler: WriteScheduler,
     /// Boot id of the machine (/proc/sys/kernel/random/boot_id). Data that an earlier boot staged is hashed again.
     pub boot: [u8; 16],
     /// Whether `Store::remove` also removes the engine's own file, if it is the one that was registered.
@@ -300,7 +300,7 @@ impl Store {
                 [pin(), named].into_iter().chain(held).collect()
             }
             // An engine may have put its next file under the name of a deleted segment that is kept for readers.
-            Ownership::Ours if self.0.may_be_pinned(&record.stem()) => vec![pin(), named],
+            Ownership::Ours if self.0.may_be_pinned(&record.version()) => vec![pin(), named],
             Ownership::Ours => vec![named],
         };
         Some((places, record.identity))
@@ -310,7 +310,7 @@ impl Store {
     #[must_use]
     pub fn staged(&self) -> Vec<SegmentVersion> {
         let landings = self.0.landings.borrow();
-        self.0.staged.borrow().iter().filter(|stem| !landings.contains_key(&stem.id)).copied().collect()
+        self.0.staged.borrow().iter().filter(|version| !landings.contains_key(&version.id)).copied().collect()
     }
 
     /// Writes the records that are still to be written, before the store is closed.
@@ -538,7 +538,7 @@ fn above(folder: &str) -> &str {
 impl Want {
     /// Returns the name of this version in the private folders.
     #[must_use]
-    pub(super) fn stem(&self) -> SegmentVersion {
+    pub(super) fn version(&self) -> SegmentVersion {
         SegmentVersion { id: self.id, root: self.root }
     }
 }

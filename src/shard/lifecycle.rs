@@ -43,8 +43,8 @@ impl Shard {
     /// # Errors
     /// The event files cannot be read or written, or the pins cannot be listed.
     pub async fn open(parts: ShardParts) -> Result<Self, StartError> {
-        let ShardParts { id, node, incarnation, store, transport, addresses, desk, .. } = parts;
-        let ShardParts { journal, gate, derive_page, health, problems, .. } = parts;
+        let ShardParts { id, node, incarnation, store, transport, addresses, serve_limiter, .. } = parts;
+        let ShardParts { journal, scheduler, derive_page, health, problems, .. } = parts;
         let ShardParts { delete_grace, spread, helpers, neighbours, resolver, pacer, serving, .. } = parts;
         let neighbours = Cell::new(neighbours);
         let options =
@@ -66,10 +66,10 @@ impl Shard {
             store,
             transport,
             addresses,
-            desk,
+            serve_limiter,
             group: OnceCell::new(),
             journal,
-            gate,
+            scheduler,
             problems,
             proposals: Proposals::new(),
             replication,
@@ -141,7 +141,7 @@ impl Shard {
             inner.events.log.borrow_mut().log_is_lost();
         }
         inner.proposals.kept_session.set(load(&inner.journal, inner.id).await.map_err(StartError::Session)?);
-        let queue = Queue::open(inner.journal.clone(), Some(inner.gate.clone())).await;
+        let queue = Queue::open(inner.journal.clone(), Some(inner.scheduler.clone())).await;
         inner.take_registrar(queue.map_err(StartError::Queue)?);
         share_attributes(&group, &inner.store);
         let (wanted, applied) = {

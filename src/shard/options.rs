@@ -34,11 +34,11 @@ pub struct ShardParts {
     /// Addresses of the nodes.
     pub addresses: Addresses,
     /// Limits and counts the segments that the core serves to other nodes.
-    pub desk: Rc<ServeLimiter>,
+    pub serve_limiter: Rc<ServeLimiter>,
     /// Folder of the node's own records of this shard.
     pub journal: Dir,
     /// Write admission of the device that holds these records.
-    pub gate: WriteScheduler,
+    pub scheduler: WriteScheduler,
     /// Whether large segments are fetched from several nodes at once.
     pub spread: Spread,
     /// Time for which the file of a deleted segment stays.

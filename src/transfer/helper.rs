@@ -2,8 +2,8 @@
 //! or of its pull.
 //!
 //! The helping core has its own connection to the source and its own handle of the staging file. It verifies each chunk
-//! and writes it through the node's write gate. It keeps no record of the chunks. Instead, it reports each chunk to the
-//! owner, which alone knows the chunks that are present. Its last report is that it writes no more.
+//! and writes it through the node's write scheduler. It keeps no record of the chunks. Instead, it reports each chunk
+//! to the owner, which alone knows the chunks that are present. Its last report is that it writes no more.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;

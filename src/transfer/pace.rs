@@ -1,7 +1,7 @@
 //! Limits on bytes per second. A task that receives or serves a chunk waits here until the chunk may pass.
 //!
-//! The cores of a node share its limits, as they share its write gate (decision D18). No task wakes another one. Each
-//! asks again at the time that it was told, on its core's clock.
+//! The cores of a node share its limits, as they share its write scheduler (decision D18). No task wakes another one.
+//! Each asks again at the time that it was told, on its core's clock.
 
 use std::fmt;
 use std::sync::atomic::{AtomicBool, Ordering};

@@ -7,11 +7,11 @@ use std::sync::Arc;
 use crate::ids::NodeId;
 use crate::limits::NODES_MAX;
 
-type Ask = dyn Fn(NodeId, &str) -> Vec<NodeId> + Send + Sync;
+type ChooseSources = dyn Fn(NodeId, &str) -> Vec<NodeId> + Send + Sync;
 
 /// Callback that returns the nodes to ask for a segment, in order, given its origin and its path. Clones share it.
 #[derive(Clone)]
-pub struct Resolver(Arc<Ask>);
+pub struct Resolver(Arc<ChooseSources>);
 
 /// Error: the callback panicked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

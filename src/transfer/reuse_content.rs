@@ -33,13 +33,13 @@ impl ContentLookup {
 }
 
 /// Callback that passes an inquiry to a core, or drops it.
-type Ask = dyn Fn(u16, Box<ContentLookup>);
+type SendLookup = dyn Fn(u16, Box<ContentLookup>);
 
 /// Cores on which the node's other shards run.
 #[derive(Default)]
 pub struct LocalShards {
     cores: Vec<u16>,
-    ask: Option<Box<Ask>>,
+    ask: Option<Box<SendLookup>>,
 }
 
 impl LocalShards {

@@ -96,17 +96,17 @@ pub struct Page {
 }
 
 /// Answers requests until the peer ends the stream, no faster than `pace`. If there are `pages`, peers may list them. A
-/// segment for which `desk` has no permit is refused as busy.
+/// segment for which `serve_limiter` has no permit is refused as busy.
 pub async fn serve(
     stream: Stream,
     holdings: Holdings,
     pages: Option<Pages>,
-    desk: Rc<ServeLimiter>,
+    serve_limiter: Rc<ServeLimiter>,
     pace: Pace,
     stats: Rc<TransferStats>,
 ) {
     let who = stream.who();
-    let places = desk.0.of(who);
+    let places = serve_limiter.0.of(who);
     let (sender, mut receiver) = stream.split();
     let mut next = None;
     loop {
@@ -132,7 +132,7 @@ pub async fn serve(
             (Ok(Body::Fetch(fetch)), _) => {
                 answer(&sender, (&places, &pace), &holdings, &fetch, (&stats, who)).await
             }
-            (Ok(Body::ListPage(ask)), Some(pages)) => list(&sender, pages, &ask).await,
+            (Ok(Body::ListPage(request)), Some(pages)) => list(&sender, pages, &request).await,
             _ => {
                 tracing::warn!(peer = ?who, kind = %message.kind, "a peer sent an invalid request for segments");
                 return;
@@ -145,13 +145,13 @@ pub async fn serve(
     }
 }
 
-async fn list(sender: &StreamSender, pages: &Pages, ask: &ListPage<'_>) -> Result<(), StreamError> {
+async fn list(sender: &StreamSender, pages: &Pages, request: &ListPage<'_>) -> Result<(), StreamError> {
     // The page is made only when the stream can take it.
     sender.ready().await?;
-    let page = pages(ask.after.0.to_vec(), usize::try_from(ask.limit).unwrap_or(usize::MAX)).await;
+    let page = pages(request.after.0.to_vec(), usize::try_from(request.limit).unwrap_or(usize::MAX)).await;
     let (entries, next) = (&page.entries[..], Cursor(&page.next));
     let end = page.next.is_empty();
-    sender.send(ListReply { request: ask.request, end, entries, next }).await
+    sender.send(ListReply { request: request.request, end, entries, next }).await
 }
 
 /// Answers requests for small segments in their order. All are read before the first is sent, so that they share the
@@ -207,7 +207,7 @@ async fn answer(
         tracing::debug!(peer = ?who, segment = %fetch.segment, "refused as one too many");
         return refuse(Refusal::Busy).await;
     }
-    let mut seat = ServePermit { places, place: Some(places.take()), pace };
+    let mut permit = ServePermit { places, place: Some(places.take()), pace };
     let mut open = match holdings.open(fetch.segment, fetch.root).await {
         Ok(open) => open,
         Err(code) => return refuse(code).await,
@@ -228,7 +228,7 @@ async fn answer(
             Some(loaded) => loaded,
             None => {
                 sender.ready().await?;
-                open.load(sender, &mut seat, chunk).await?
+                open.load(sender, &mut permit, chunk).await?
             }
         };
         let loaded = match loaded {
@@ -242,7 +242,7 @@ async fn answer(
             if chunk + 1 >= end || sender.ready().await.is_err() {
                 return None;
             }
-            Some(open.load(sender, &mut seat, chunk + 1).await)
+            Some(open.load(sender, &mut permit, chunk + 1).await)
         };
         let (sent, loaded) = join(send, next).await;
         sent?;
@@ -347,17 +347,17 @@ impl Open {
 
     /// Waits until a chunk of a segment that is being fetched here is present. A segment that has landed meanwhile is
     /// opened from the store.
-    async fn await_chunk(&mut self, seat: &mut ServePermit<'_>, chunk: u32) -> Result<(), Refusal> {
+    async fn await_chunk(&mut self, permit: &mut ServePermit<'_>, chunk: u32) -> Result<(), Refusal> {
         let Self::Partial(partial, store, id, root) = self else { return Ok(()) };
         if partial.is_there(chunk) {
             return Ok(());
         }
-        seat.leave();
+        permit.leave();
         let ready = partial.ready(chunk).await;
         if ready == Err(NotReady::Stalled) {
             return Err(Refusal::NotHere);
         }
-        seat.come_back().await?;
+        permit.come_back().await?;
         if ready == Err(NotReady::Ended) {
             *self = held(store, *id, *root).await?;
         }
@@ -369,11 +369,11 @@ impl Open {
     async fn load(
         &mut self,
         sender: &StreamSender,
-        seat: &mut ServePermit<'_>,
+        permit: &mut ServePermit<'_>,
         chunk: u32,
     ) -> Result<Result<Loaded, Refusal>, StreamError> {
         let until = Core::current().now().plus(PACE_WAIT_MAX);
-        if let Err(code) = self.await_chunk(seat, chunk).await {
+        if let Err(code) = self.await_chunk(permit, chunk).await {
             return Ok(Err(code));
         }
         let span = match self {
@@ -381,7 +381,7 @@ impl Open {
             Self::Plain(file) | Self::Damaged(file, ..) => file.span(chunk),
             Self::Partial(..) => CHUNK_BYTES,
         };
-        if let Err(code) = seat.pay(span, until).await {
+        if let Err(code) = permit.pay(span, until).await {
             return Ok(Err(code));
         }
         let cached = match self {
@@ -502,14 +502,14 @@ mod tests {
 
     #[test]
     fn one_peer_gets_at_most_half_of_the_permits_and_every_peer_gets_its_first() {
-        let desk = ServeLimiter::default();
-        let peers: Vec<_> = (1..=4).map(|node| desk.0.of(Who::Node(NodeId(node)))).collect();
+        let serve_limiter = ServeLimiter::default();
+        let peers: Vec<_> = (1..=4).map(|node| serve_limiter.0.of(Who::Node(NodeId(node)))).collect();
         let all = |places: &Semaphore| -> Vec<Permit> {
             std::iter::from_fn(|| places.has_room().then(|| places.take())).collect()
         };
         let held: Vec<_> = peers.iter().map(all).collect();
         let counts: Vec<_> = held.iter().map(Vec::len).collect();
         assert_eq!(counts, [PEER_SERVES_MAX, PEER_SERVES_MAX, 1, 1]);
-        assert_eq!(desk.serving() as usize, SERVES_MAX + 2);
+        assert_eq!(serve_limiter.serving() as usize, SERVES_MAX + 2);
     }
 }

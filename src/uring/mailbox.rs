@@ -1,5 +1,5 @@
-//! Bounded queues between cores, and from any other thread to a core. Cores share little else: the write gates of
-//! devices (`gate.rs`), and a few counters and flags.
+//! Bounded queues between cores, and from any other thread to a core. Cores share little else: the write schedulers of
+//! devices (`write_scheduler.rs`), and a few counters and flags.
 
 use std::collections::VecDeque;
 use std::fmt;

@@ -9,7 +9,8 @@
 //! Without one for `BULK_ALONE_AFTER`, no flush would suffer from a deeper queue, and `race.rs` finds the fastest
 //! depth.
 //!
-//! All cores of the process share the device, and so they share its gate. Beside mailboxes, cores share little else.
+//! All cores of the process share the device, and so they share its scheduler. Beside mailboxes, cores share little
+//! else.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -39,11 +40,11 @@ pub struct Urgent(WriteScheduler);
 /// until the permit is dropped.
 #[must_use = "the place is held only while the permit lives"]
 pub struct Bulk {
-    gate: WriteScheduler,
+    scheduler: WriteScheduler,
     bytes: u64,
 }
 
-/// State and counters of a gate.
+/// State and counters of a scheduler.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct WriteSchedulerFigures {
     /// Number of bulk writes that may run at the same time now.
@@ -201,7 +202,7 @@ fn present() -> Option<Nanos> {
 }
 
 impl WriteScheduler {
-    /// Creates a gate for a device. All writes to the device have to use this gate.
+    /// Creates a scheduler for a device. All writes to the device have to use this scheduler.
     #[must_use]
     pub fn new() -> Self {
         Self(Arc::new(Mutex::new(Admission::new())))
@@ -219,7 +220,7 @@ impl WriteScheduler {
 
     /// Waits until a bulk write of `bytes` may start. Dropping the future leaves the queue.
     pub async fn bulk(&self, bytes: usize) -> Bulk {
-        let mut place = Place { gate: self, ticket: None };
+        let mut place = Place { scheduler: self, ticket: None };
         let mut patience = pin!(None);
         poll_fn(|context| {
             loop {
@@ -236,10 +237,10 @@ impl WriteScheduler {
             }
         })
         .await;
-        Bulk { gate: self.clone(), bytes: bytes as u64 }
+        Bulk { scheduler: self.clone(), bytes: bytes as u64 }
     }
 
-    /// Returns the state and the counters of the gate.
+    /// Returns the state and the counters of the scheduler.
     #[must_use]
     pub fn figures(&self) -> WriteSchedulerFigures {
         let state = self.lock();
@@ -255,7 +256,7 @@ impl WriteScheduler {
 
 /// Entry in the queue of bulk writes.
 struct Place<'a> {
-    gate: &'a WriteScheduler,
+    scheduler: &'a WriteScheduler,
     ticket: Option<u64>,
 }
 
@@ -263,7 +264,7 @@ impl Place<'_> {
     /// Tries to start, and queues the write if it may not. Both happen under one lock, so that no write can end
     /// unnoticed in between.
     fn ask(&mut self, now: Nanos, waker: &Waker) -> Verdict {
-        let mut state = self.gate.lock();
+        let mut state = self.scheduler.lock();
         let verdict = state.try_start(self.ticket, now);
         match verdict {
             Verdict::Start => self.ticket = None,
@@ -276,7 +277,7 @@ impl Place<'_> {
 impl Drop for Place<'_> {
     fn drop(&mut self) {
         if let Some(ticket) = self.ticket {
-            self.gate.lock().leave(ticket);
+            self.scheduler.lock().leave(ticket);
         }
     }
 }
@@ -289,7 +290,7 @@ impl Drop for Urgent {
 
 impl Drop for Bulk {
     fn drop(&mut self) {
-        self.gate.lock().end_bulk(present(), self.bytes);
+        self.scheduler.lock().end_bulk(present(), self.bytes);
     }
 }
 
@@ -388,16 +389,16 @@ mod tests {
     fn bulk_tasks_of_two_cores_take_turns_at_one_device() {
         let (one, script, _) = crate::uring::test_ring::core();
         let (two, ..) = crate::uring::test_ring::core();
-        let gate = WriteScheduler::new();
-        let held = one.enter(|| gate.urgent());
+        let scheduler = WriteScheduler::new();
+        let held = one.enter(|| scheduler.urgent());
         let start = |core: &Core| {
-            let gate = gate.clone();
-            core.spawn(crate::uring::Priority::Bulk, async move { gate.bulk(1).await })
+            let scheduler = scheduler.clone();
+            core.spawn(crate::uring::Priority::Bulk, async move { scheduler.bulk(1).await })
         };
         let (first, second) = (start(&one), start(&two));
         assert_eq!(one.turn(), crate::uring::Turn::Park(Some(BULK_PATIENCE)));
         two.turn();
-        assert_eq!(gate.figures().waiting, 2);
+        assert_eq!(scheduler.figures().waiting, 2);
         script.borrow_mut().now = BULK_PATIENCE;
         one.turn();
         assert!(first.is_ended() && !second.is_ended(), "one place, and one patience at its end");
@@ -407,7 +408,7 @@ mod tests {
         one.enter(|| drop(first));
         two.turn();
         assert!(second.is_ended());
-        assert_eq!(gate.figures().impatient, 1);
+        assert_eq!(scheduler.figures().impatient, 1);
     }
 
     #[test]

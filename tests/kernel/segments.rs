@@ -34,7 +34,7 @@ async fn open(root: &Path, ownership: Ownership) -> Store {
         ownership,
         direct: true,
         kernel: Kernel::Ring,
-        gate: WriteScheduler::new(),
+        scheduler: WriteScheduler::new(),
         boot: [1; 16],
         removes_engine_files: false,
         is_owned: |_| false,

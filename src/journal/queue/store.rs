@@ -62,7 +62,7 @@ pub(super) struct State {
 
 pub(super) struct Inner {
     pub(super) dir: Dir,
-    pub(super) gate: Option<WriteScheduler>,
+    pub(super) scheduler: Option<WriteScheduler>,
     pub(super) state: RefCell<State>,
     /// Signals the writer that there is work.
     pub(super) work: Notify,
@@ -76,7 +76,7 @@ impl Queue {
     ///
     /// # Errors
     /// `QueueFileError`. The file is not changed.
-    pub async fn open(dir: Dir, gate: Option<WriteScheduler>) -> Result<Self, QueueFileError> {
+    pub async fn open(dir: Dir, scheduler: Option<WriteScheduler>) -> Result<Self, QueueFileError> {
         let kept = match read(&dir).await.map_err(|errno| QueueFileError::Disk { errno })? {
             Some(bytes) => replay(&bytes)?,
             None => Kept::default(),
@@ -101,7 +101,7 @@ impl Queue {
         };
         let inner = Rc::new(Inner {
             dir,
-            gate,
+            scheduler,
             state: RefCell::new(state),
             work: Notify::default(),
             moved: Notify::default(),

@@ -133,7 +133,7 @@ impl Writer {
     }
 
     async fn write(&mut self, batch: &[Waiting]) -> Result<Reach, Errno> {
-        let _permit = self.queue.gate.as_ref().map(WriteScheduler::urgent);
+        let _permit = self.queue.scheduler.as_ref().map(WriteScheduler::urgent);
         let Some(active) = &mut self.active else {
             return self.write_anew(batch.is_empty()).await;
         };

@@ -46,7 +46,7 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
         node: config.node,
         root: Some(root.clone()),
         dir,
-        gate: Some(parts.gate.clone()),
+        scheduler: Some(parts.scheduler.clone()),
         transport: transport.clone(),
         resolve: Some(resolver(addresses)),
         hook: Some(Rc::new(move |_| hooked.changed.notify())),

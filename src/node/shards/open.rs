@@ -144,7 +144,8 @@ impl CoreNode {
             let above = text(beside(&config.segments_dir(id)))?;
             trash.load_late(id, &above).await;
         }
-        let shared = (&self.transport, &self.addresses, &self.desk, self.trash.as_ref(), &*self.shards);
+        let shared =
+            (&self.transport, &self.addresses, &self.serve_limiter, self.trash.as_ref(), &*self.shards);
         self.hooks.opens_shard(id);
         open_shard(&self.parts, &self.root, id, &self.identity, shared, &self.hooks).await
     }
@@ -178,7 +179,7 @@ fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<St
         direct: parts.config.transfer.direct,
         kernel: parts.kernel,
         boot: parts.boot,
-        gate: parts.gate.clone(),
+        scheduler: parts.scheduler.clone(),
         removes_engine_files: parts.removes_deleted,
         is_owned: |path| crate::tail::is_log_file(path) || crate::segment::is_cut_file(path),
         looks_first: hooks.looks_first(),
@@ -204,7 +205,7 @@ async fn open_shard(
     root: &Dir,
     id: ShardId,
     identity: &Identity,
-    (transport, addresses, desk, trash, shards): Shared<'_>,
+    (transport, addresses, serve_limiter, trash, shards): Shared<'_>,
     hooks: &Hooks,
 ) -> Result<Shard, ShardOpenError> {
     let config = &parts.config;
@@ -215,7 +216,7 @@ async fn open_shard(
     // `ringway rejoin` renames this folder under the store's lock.
     let raft = folder(&dir, group_place(config, id.group()).1).await.map_err(OpenError::disk(&path))?;
     let replica = (id.group(), config.node, transport.incarnation());
-    let reading = StoredGroup::read(Some(root.clone()), &raft, replica, Some(parts.gate.clone()));
+    let reading = StoredGroup::read(Some(root.clone()), &raft, replica, Some(parts.scheduler.clone()));
     let (opened, stored) = Box::pin(join(locked.with_trash(trash, id).open(), reading)).await;
     let (store, recovery) = opened.map_err(|error| OpenError::files(&path, error.is_disk_full(), &error))?;
     if let Some(cut) = &recovery.inventory_cut {
@@ -230,9 +231,9 @@ async fn open_shard(
         store: Rc::new(store),
         transport: transport.clone(),
         addresses: Rc::clone(addresses),
-        desk: Rc::clone(desk),
+        serve_limiter: Rc::clone(serve_limiter),
         journal: dir,
-        gate: parts.gate.clone(),
+        scheduler: parts.scheduler.clone(),
         spread: config.transfer.spread,
         delete_grace: config.transfer.delete_grace,
         helpers: helpers(parts),
@@ -254,7 +255,7 @@ async fn open_shard(
         node: config.node,
         root: Some(root.clone()),
         dir: raft,
-        gate: Some(parts.gate.clone()),
+        scheduler: Some(parts.scheduler.clone()),
         transport: transport.clone(),
         resolve: Some(resolver(addresses)),
         hook: Some(hooks.on_apply(id, shard.hook())),

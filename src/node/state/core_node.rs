@@ -46,7 +46,7 @@ pub(crate) struct CoreNode {
     pub(crate) shards: Rc<OpenShards>,
     /// Context of the control plane; on core 0.
     pub(crate) control: Option<Rc<Control>>,
-    pub(crate) desk: Rc<ServeLimiter>,
+    pub(crate) serve_limiter: Rc<ServeLimiter>,
     pub(crate) root: Dir,
     /// Lock of the data root; on core 0. The locks of the stores do not suffice, because no shard may be open.
     pub(crate) _lock: Option<File>,

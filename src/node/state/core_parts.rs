@@ -30,7 +30,7 @@ pub(crate) struct CoreParts {
     pub(crate) boot: [u8; 16],
     pub(crate) kernel: Kernel,
     /// Write scheduler of the root's device.
-    pub(crate) gate: WriteScheduler,
+    pub(crate) scheduler: WriteScheduler,
     /// Limits in bytes per second, shared by all cores.
     pub(crate) limits: Limits,
     /// The embedder's choice of source nodes.

@@ -74,7 +74,7 @@ pub(super) fn stopped_store_options(config: &NodeConfig, shard: ShardId) -> Resu
         ownership: Ownership::Ours,
         direct: false,
         kernel: kernel(),
-        gate: WriteScheduler::new(),
+        scheduler: WriteScheduler::new(),
         // No boot has this id, so the next start hashes what is staged.
         boot: [0; 16],
         removes_engine_files: false,

@@ -74,7 +74,8 @@ impl<M: Machine> Group<M> {
     /// `OpenError`. If the files are damaged, the disk is left unchanged.
     pub async fn open(options: GroupOptions<M>) -> Result<Self, OpenError> {
         let replica = (options.group, options.node, options.transport.incarnation());
-        let reading = StoredGroup::read(options.root.clone(), &options.dir, replica, options.gate.clone());
+        let reading =
+            StoredGroup::read(options.root.clone(), &options.dir, replica, options.scheduler.clone());
         let stored = Box::pin(reading).await?;
         Self::open_stored(options, stored).await
     }
@@ -84,13 +85,14 @@ impl<M: Machine> Group<M> {
     /// # Errors
     /// The errors of `open`.
     pub async fn open_stored(options: GroupOptions<M>, stored: StoredGroup<M>) -> Result<Self, OpenError> {
-        let GroupOptions { group, node, root: _, dir, gate, transport, resolve, hook, config } = options;
+        let GroupOptions { group, node, root: _, dir, scheduler, transport, resolve, hook, config } = options;
         let replica = ReplicaId { group, node };
         let openraft =
             config.openraft(group).map_err(|error| OpenError::Config { why: error.to_string() })?;
         let StoredGroup { own, state_store, log, changed } = stored;
         state_store.set_hook(hook);
-        let log = Log::open_stored(log, dir, (group, own.clone()), (gate, config.log_file_bytes)).await?;
+        let log =
+            Log::open_stored(log, dir, (group, own.clone()), (scheduler, config.log_file_bytes)).await?;
         state_store.follows(&log);
         let (purged, snapshot) = (log.ends().0, state_store.applied());
         // The log has a task from here on, which a failed opening must not leave behind.

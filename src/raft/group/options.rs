@@ -26,7 +26,7 @@ pub struct GroupOptions<M: Machine> {
     /// Directory of the group, for its log and snapshots.
     pub dir: Dir,
     /// Write scheduler of that directory's device.
-    pub gate: Option<WriteScheduler>,
+    pub scheduler: Option<WriteScheduler>,
     /// Transport to the other nodes.
     pub transport: Transport,
     /// Looks up the address of a member. Without it, the address in the membership is used.

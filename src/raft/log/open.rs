@@ -85,9 +85,10 @@ impl Log {
     pub(in crate::raft) async fn open(
         dir: Dir,
         (group, own): (GroupId, OwnLog),
-        (gate, file_bytes): (Option<WriteScheduler>, u64),
+        (scheduler, file_bytes): (Option<WriteScheduler>, u64),
     ) -> Result<Self, LogOpenError> {
-        Self::open_stored(StoredLog::read(&dir, group).await?, dir, (group, own), (gate, file_bytes)).await
+        Self::open_stored(StoredLog::read(&dir, group).await?, dir, (group, own), (scheduler, file_bytes))
+            .await
     }
 
     /// Opens a log that was read from `dir`.
@@ -95,7 +96,7 @@ impl Log {
         StoredLog(mut replay): StoredLog,
         dir: Dir,
         (group, own): (GroupId, OwnLog),
-        (gate, file_bytes): (Option<WriteScheduler>, u64),
+        (scheduler, file_bytes): (Option<WriteScheduler>, u64),
     ) -> Result<Self, LogOpenError> {
         if broken::is(Broken::VoteForgotten) {
             replay.vote = None;
@@ -103,7 +104,7 @@ impl Log {
         let active = recovery::repair(&dir, &replay, file_bytes).await?;
         let next_batch = replay.next_batch;
         let next_file = replay.files.last().map_or(1, |last| last.number + 1);
-        let log = Self::new((group, own), dir, (gate, file_bytes), replay, active.as_ref());
+        let log = Self::new((group, own), dir, (scheduler, file_bytes), replay, active.as_ref());
         let run = writer::run(Rc::clone(&log.0), active, next_batch, next_file);
         drop(Core::current().spawn(Priority::Urgent, run));
         Ok(log)

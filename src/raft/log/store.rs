@@ -29,7 +29,7 @@ pub(super) struct Inner {
     pub(super) group: GroupId,
     pub(super) own: OwnLog,
     pub(super) dir: Dir,
-    pub(super) gate: Option<WriteScheduler>,
+    pub(super) scheduler: Option<WriteScheduler>,
     /// Size of a new file.
     pub(super) file_bytes: u64,
     pub(super) state: RefCell<State>,
@@ -275,7 +275,7 @@ impl Log {
     pub(super) fn new(
         (group, own): (GroupId, OwnLog),
         dir: Dir,
-        (gate, file_bytes): (Option<WriteScheduler>, u64),
+        (scheduler, file_bytes): (Option<WriteScheduler>, u64),
         replay: Replay,
         active: Option<&Active>,
     ) -> Self {
@@ -283,7 +283,7 @@ impl Log {
             group,
             own,
             dir,
-            gate,
+            scheduler,
             file_bytes,
             state: RefCell::new(State::new(replay, active)),
             work: Notify::default(),

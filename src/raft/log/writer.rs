@@ -282,7 +282,7 @@ impl Writer {
         self.ahead.clear(active.offset + padded as u64).await;
         let core = Core::current();
         let begun = core.now();
-        let permit = self.log.gate.as_ref().map(crate::uring::WriteScheduler::urgent);
+        let permit = self.log.scheduler.as_ref().map(crate::uring::WriteScheduler::urgent);
         // All earlier bytes of the file are durable: those of a batch, of the head, and of a repair at the start.
         let (written, buffer) = match is_left_in_cache(lines) {
             true => active.file.write_at(buffer, 0..padded, active.offset).await,

@@ -84,7 +84,7 @@ impl Incoming {
     /// Writes the piece at `offset`.
     pub(in crate::raft) async fn piece(
         &mut self,
-        gate: Option<&WriteScheduler>,
+        scheduler: Option<&WriteScheduler>,
         offset: u64,
         piece: &[u8],
     ) -> Result<(), SnapshotFault> {
@@ -93,8 +93,8 @@ impl Incoming {
         if offset != self.received || !fits {
             return Err(SnapshotFault::Order { due: self.received, found: offset });
         }
-        let permit = match gate {
-            Some(gate) => Some(gate.bulk(piece.len()).await),
+        let permit = match scheduler {
+            Some(scheduler) => Some(scheduler.bulk(piece.len()).await),
             None => None,
         };
         let done = self.file.write_at(Buffer::from_bytes(piece), 0..piece.len(), offset).await.0;

@@ -88,12 +88,12 @@ fn disk(step: SnapshotStep, file: &str) -> impl FnOnce(Errno) -> SnapshotFault {
 pub(in crate::raft) async fn write<M: Machine>(
     dir: &Dir,
     group: GroupId,
-    gate: Option<&WriteScheduler>,
+    scheduler: Option<&WriteScheduler>,
     head: SnapshotHead,
     machine: &Rc<RefCell<M>>,
     frozen: M::Frozen,
 ) -> Result<SnapshotFile, SnapshotFault> {
-    let written = write_steps(dir, group, gate, head, machine, frozen).await;
+    let written = write_steps(dir, group, scheduler, head, machine, frozen).await;
     if written.is_err()
         && let Err(errno) = dir.remove(NEW).await
     {
@@ -105,7 +105,7 @@ pub(in crate::raft) async fn write<M: Machine>(
 async fn write_steps<M: Machine>(
     dir: &Dir,
     group: GroupId,
-    gate: Option<&WriteScheduler>,
+    scheduler: Option<&WriteScheduler>,
     head: SnapshotHead,
     machine: &Rc<RefCell<M>>,
     mut frozen: M::Frozen,
@@ -122,7 +122,7 @@ async fn write_steps<M: Machine>(
                 // The next snapshot removes this file while it is open. Its last close then frees blocks and page
                 // cache, and this core must not wait for that.
                 file.close_aside();
-                out = Some(Slices { file, bytes: 0, synced: 0, gate });
+                out = Some(Slices { file, bytes: 0, synced: 0, scheduler });
             }
             (SnapshotStep::Write, Some(out)) => {
                 let failed = |errno| disk(step, &name)(errno);
@@ -198,13 +198,13 @@ struct Slices<'a> {
     bytes: u64,
     /// Number of bytes that are durable.
     synced: u64,
-    gate: Option<&'a WriteScheduler>,
+    scheduler: Option<&'a WriteScheduler>,
 }
 
 impl Slices<'_> {
     async fn put(&mut self, bytes: &[u8]) -> Result<(), Errno> {
-        let permit = match self.gate {
-            Some(gate) => Some(gate.bulk(bytes.len()).await),
+        let permit = match self.scheduler {
+            Some(scheduler) => Some(scheduler.bulk(bytes.len()).await),
             None => None,
         };
         let buffer = Buffer::from_bytes(bytes);

@@ -46,9 +46,9 @@ impl Store {
     /// The errors of `open_segment`, and a file that has another root than the segment.
     pub async fn chunk_list(&self, id: SegmentId) -> Result<VerifiedChunks, ReadError> {
         let record = self.record(id).ok_or(ReadError::NotHeld)?;
-        let stem = SegmentVersion { id, root: record.root };
+        let version = SegmentVersion { id, root: record.root };
         let is_small = record.len <= CHUNK_BYTES as u64;
-        let kept = if is_small { None } else { self.0.read_list(stem).await };
+        let kept = if is_small { None } else { self.0.read_list(version).await };
         if let Some(chunks) = kept {
             return Ok(chunks);
         }
@@ -59,7 +59,7 @@ impl Store {
             return Err(ReadError::Damaged { expected, found });
         };
         if !is_small {
-            self.0.write_list(stem, &chunks).await?;
+            self.0.write_list(version, &chunks).await?;
         }
         Ok(chunks)
     }
@@ -109,7 +109,7 @@ impl Inner {
             if let Some(file) = self.held_open.borrow().get(&record.id) {
                 return Ok(Some((file.clone(), file.is_direct())));
             }
-            let name = record.stem().to_string();
+            let name = record.version().to_string();
             let pins = self.folders.pins.clone();
             if let Some(file) = self.open_best(&pins, &name, record.len, may_be_resident).await? {
                 return Ok(Some(file));

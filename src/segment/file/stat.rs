@@ -46,9 +46,9 @@ impl Inner {
         record: &Record,
         folders: &Folders,
     ) -> Result<Option<Identity>, DiskError> {
-        let stem = record.stem();
-        if record.owner == Ownership::Engine && self.may_be_pinned(&stem) {
-            let name = stem.to_string();
+        let version = record.version();
+        if record.owner == Ownership::Engine && self.may_be_pinned(&version) {
+            let name = version.to_string();
             if let Some(found) = look_at(&self.folders.pins, &name, &name).await? {
                 return Ok(Some(found));
             }
@@ -65,7 +65,7 @@ impl Inner {
     ) -> Result<Vec<Option<Identity>>, DiskError> {
         let mut places = BTreeMap::<Place<'_>, Vec<usize>>::new();
         for (at, record) in records.iter().enumerate() {
-            let is_pinned = record.owner == Ownership::Engine && self.may_be_pinned(&record.stem());
+            let is_pinned = record.owner == Ownership::Engine && self.may_be_pinned(&record.version());
             let place = if is_pinned { Place::Pins } else { Place::Folder(record.path.folder()) };
             places.entry(place).or_default().push(at);
         }
@@ -93,7 +93,7 @@ impl Inner {
         members: &[usize],
         folders: &Folders,
     ) -> Result<Vec<Option<Identity>>, DiskError> {
-        let names: Vec<String> = members.iter().map(|at| records[*at].stem().to_string()).collect();
+        let names: Vec<String> = members.iter().map(|at| records[*at].version().to_string()).collect();
         let names: Vec<&str> = names.iter().map(String::as_str).collect();
         let mut found = identities(&self.folders.pins, &names, "pins").await?;
         for (at, found) in members.iter().zip(&mut found).filter(|(_, found)| found.is_none()) {

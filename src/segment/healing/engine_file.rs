@@ -82,7 +82,7 @@ impl Store {
             let is_same = self.0.pin_same_content(&record, &found, &folder).await?;
             return Ok(if is_same { EngineName::Settled } else { EngineName::Changed(found) });
         }
-        let pin = record.stem().to_string();
+        let pin = record.version().to_string();
         let file = self.0.folders.pins.open(&pin, OpenOptions::default()).await;
         let file = file.map_err(failed(Doing::Open, path))?;
         if identity_of(&file, path.as_str()).await? != record.identity {
@@ -106,7 +106,7 @@ impl Inner {
 
     /// Returns what a landing of `want` means for a file of this node's engine. `known` is the record of its path.
     pub(in crate::segment) fn engine_file(&self, known: Option<&Record>, want: &Want) -> EngineFile {
-        let known = known.filter(|record| record.stem() == want.stem()).cloned();
+        let known = known.filter(|record| record.version() == want.version()).cloned();
         match known.filter(|_| self.options.ownership == Ownership::Ours) {
             Some(record) if record.owner == Ownership::Engine => EngineFile::Repaired(record),
             Some(record) if self.engine_files.borrow().contains(&want.id) => EngineFile::Fetched(record),
@@ -125,8 +125,8 @@ impl Inner {
         (file, ours): (&File, Identity),
         folder: &Dir,
     ) -> Result<(), DiskError> {
-        let (stem, path) = (before.stem(), &before.path);
-        let (pins, staging, name) = (&self.folders.pins, &self.folders.staging, stem.to_string());
+        let (version, path) = (before.version(), &before.path);
+        let (pins, staging, name) = (&self.folders.pins, &self.folders.staging, version.to_string());
         let found = look_at(folder, path.name(), path.as_str()).await?;
         if before.owner == Ownership::Engine && found == Some(before.identity) {
             let now = Record { identity: ours, ..before.clone() };
@@ -141,8 +141,8 @@ impl Inner {
                 // Without links the file is held open instead of pinned.
                 Err(_) => match self.rename_to_free((staging, &name), (folder, path.name())).await {
                     Ok(()) => {
-                        self.staged.borrow_mut().remove(&stem);
-                        self.held_open.borrow_mut().insert(stem.id, file.clone());
+                        self.staged.borrow_mut().remove(&version);
+                        self.held_open.borrow_mut().insert(version.id, file.clone());
                         return Ok(());
                     }
                     Err(Errno::EXISTS) => {}
@@ -151,9 +151,9 @@ impl Inner {
             }
         }
         staging.rename(&name, pins, &name).await.map_err(failed(Doing::Rename, path))?;
-        self.staged.borrow_mut().remove(&stem);
-        self.held_open.borrow_mut().remove(&stem.id);
-        self.inventory.set_pin(stem, true);
+        self.staged.borrow_mut().remove(&version);
+        self.held_open.borrow_mut().remove(&version.id);
+        self.inventory.set_pin(version, true);
         self.folders.pins_sync.sync().await.map_err(failed(Doing::SyncFolder, "pins"))
     }
 
@@ -186,7 +186,7 @@ impl Inner {
 
     /// Gives a pinned file its name, which is free.
     async fn name_pin_again(&self, record: &Record, folder: &Dir) -> Result<(), DiskError> {
-        let linked = self.folders.pins.link(&record.stem().to_string(), folder, record.path.name()).await;
+        let linked = self.folders.pins.link(&record.version().to_string(), folder, record.path.name()).await;
         linked.map_err(failed(Doing::Link, &record.path))?;
         self.sync_folder(record.path.folder()).await
     }
@@ -225,7 +225,9 @@ impl Inner {
             pins.remove(&draft).await.map_err(failed(Doing::Unlink, &draft))?;
             return Ok(false); // the engine has replaced the file meanwhile
         }
-        pins.rename(&draft, pins, &record.stem().to_string()).await.map_err(failed(Doing::Rename, path))?;
+        pins.rename(&draft, pins, &record.version().to_string())
+            .await
+            .map_err(failed(Doing::Rename, path))?;
         self.folders.pins_sync.sync().await.map_err(failed(Doing::SyncFolder, "pins"))?;
         let now = Record { identity: *found, ..record.clone() };
         self.inventory.append(vec![Change::Put(now)]).await?;
@@ -261,7 +263,7 @@ impl Inner {
         }
         // No file has the mark of an older version. After a crash, a start then moves the old file to quarantine.
         let never = Identity { modified: UnixNanos(!found.modified.0), ..*found };
-        let swap = SwapName::new(record.stem(), &record.identity, &never);
+        let swap = SwapName::new(record.version(), &record.identity, &never);
         let name = swap.to_string();
         staging.remove(&name).await.map_err(failed(Doing::Unlink, path))?;
         if from.link(from_name, staging, &name).await.is_err() {

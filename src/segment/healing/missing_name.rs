@@ -72,7 +72,7 @@ impl Store {
             Err(Errno::NOT_FOUND) => return Ok(Named::NoFile),
             Err(errno) => return Err(failed(Doing::Stat, path)(errno)),
         }
-        match self.0.folders.pins.link(&record.stem().to_string(), &folder, path.name()).await {
+        match self.0.folders.pins.link(&record.version().to_string(), &folder, path.name()).await {
             Ok(()) => Ok(Named::Restored),
             Err(Errno::EXISTS) => Ok(Named::Taken),
             Err(Errno::NOT_FOUND) => Ok(Named::NoFile),

@@ -51,7 +51,7 @@ impl Store {
             return Err(ReadError::Changed { expected: record.identity, found: Some(now) });
         }
         let known = match found.len() > 1 {
-            true => self.0.read_list(record.stem()).await,
+            true => self.0.read_list(record.version()).await,
             false => None,
         };
         if let Some(known) = known {
@@ -66,7 +66,7 @@ impl Store {
         let list = all.and_then(|chunks| ChunkList { len: record.len, chunks }.verify(record.root).ok());
         let Some(list) = list else { return Ok(Scrubbed::Damaged { chunks: (0..count).collect() }) };
         if count > 1 {
-            self.0.write_list(record.stem(), &list).await?;
+            self.0.write_list(record.version(), &list).await?;
         }
         Ok(Scrubbed::Sound)
     }
@@ -106,9 +106,9 @@ impl Inner {
     ) -> Result<Option<(File, bool)>, DiskError> {
         let path = &record.path;
         if record.owner == Ownership::Engine {
-            let pin = open_past_cache(&self.folders.pins, &record.stem().to_string()).await;
+            let pin = open_past_cache(&self.folders.pins, &record.version().to_string()).await;
             let pin = pin.map_err(failed(Doing::Open, path))?;
-            if pin.is_some() || self.inventory.is_pinned(&record.stem()) {
+            if pin.is_some() || self.inventory.is_pinned(&record.version()) {
                 return Ok(pin);
             }
         }

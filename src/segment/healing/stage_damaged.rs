@@ -136,7 +136,7 @@ impl Store {
         if self.0.names.is_locked(&record.path) {
             return None; // it is being removed or replaced
         }
-        let chunks = self.0.read_list(record.stem()).await?;
+        let chunks = self.0.read_list(record.version()).await?;
         let (file, direct) = self.0.open_record(&record, false).await.ok()??;
         Some((ChunkedFile::new(file, direct, record.len)?, chunks))
     }
@@ -153,13 +153,13 @@ impl Store {
             return Ok(());
         }
         let Some(_claim) = self.0.claims.try_lock(&id) else { return Ok(()) };
-        if self.0.staged.borrow().contains(&record.stem()) {
+        if self.0.staged.borrow().contains(&record.version()) {
             return Ok(());
         }
         let Some((file, direct)) = self.0.open_record(&record, false).await? else { return Ok(()) };
         let copied = self.0.copy_to_staging(&record, file, direct).await;
         if copied.is_err() {
-            self.0.unlink_staged(record.stem()).await?;
+            self.0.unlink_staged(record.version()).await?;
         }
         copied
     }
@@ -167,9 +167,9 @@ impl Store {
 
 impl Inner {
     async fn copy_to_staging(&self, record: &Record, file: File, direct: bool) -> Result<(), DiskError> {
-        let name = record.stem().to_string();
+        let name = record.version().to_string();
         let created = self.folders.staging.create(&name, false, 0).await;
-        self.staged.borrow_mut().insert(record.stem());
+        self.staged.borrow_mut().insert(record.version());
         let copy = created.map_err(failed(Doing::Create, &record.path))?;
         if file.reflink_to(&copy).await.is_ok() {
             return Ok(());
@@ -182,7 +182,7 @@ impl Inner {
             match read {
                 Ok(bytes) => {
                     let at = u64::from(index) * CHUNK_BYTES as u64;
-                    let _permit = self.options.gate.bulk(bytes).await;
+                    let _permit = self.options.scheduler.bulk(bytes).await;
                     let (written, back) = copy.write_at(buffer, 0..bytes, at).await;
                     buffer = back;
                     written.map_err(failed_at(Doing::Write, &record.path, at))?;

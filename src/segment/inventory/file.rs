@@ -196,18 +196,18 @@ impl Inventory {
     }
 
     /// Notes pins that were found in `pins/`. They come in the order of their ids.
-    pub(in crate::segment) fn set_pins(&self, stems: &[SegmentVersion]) {
-        self.0.table.borrow_mut().set_pins(stems);
+    pub(in crate::segment) fn set_pins(&self, versions: &[SegmentVersion]) {
+        self.0.table.borrow_mut().set_pins(versions);
     }
 
     /// Notes that a pin was created or removed.
-    pub(in crate::segment) fn set_pin(&self, stem: SegmentVersion, stands: bool) {
-        self.0.table.borrow_mut().set_pin(stem, stands);
+    pub(in crate::segment) fn set_pin(&self, version: SegmentVersion, stands: bool) {
+        self.0.table.borrow_mut().set_pin(version, stands);
     }
 
     /// Returns whether a version has a pin.
-    pub(in crate::segment) fn is_pinned(&self, stem: &SegmentVersion) -> bool {
-        self.table().is_pinned(stem)
+    pub(in crate::segment) fn is_pinned(&self, version: &SegmentVersion) -> bool {
+        self.table().is_pinned(version)
     }
 
     /// Removes a segment from the table at once. The caller appends the change `Drop` for it.

@@ -40,7 +40,7 @@ pub struct Record {
 
 impl Record {
     /// Returns the name of this version in the private folders.
-    pub(in crate::segment) fn stem(&self) -> SegmentVersion {
+    pub(in crate::segment) fn version(&self) -> SegmentVersion {
         SegmentVersion { id: self.id, root: self.root }
     }
 }

@@ -83,7 +83,7 @@ impl Table {
                     self.remove(older);
                 }
                 self.by_root.extend(root_key(&record));
-                let is_pinned = self.loose_pins.remove(&record.stem());
+                let is_pinned = self.loose_pins.remove(&record.version());
                 self.by_id.insert(record.id, Box::new(Row { record, standing, is_pinned }));
             }
         }
@@ -97,7 +97,7 @@ impl Table {
             self.by_path.remove(&record.path);
         }
         if row.is_pinned {
-            self.loose_pins.insert(record.stem());
+            self.loose_pins.insert(record.version());
         }
     }
 
@@ -109,36 +109,36 @@ impl Table {
     }
 
     /// Notes pins that were found in `pins/`. They come in the order of their ids.
-    pub(in crate::segment) fn set_pins(&mut self, stems: &[SegmentVersion]) {
-        let Some(first) = stems.first() else { return };
+    pub(in crate::segment) fn set_pins(&mut self, versions: &[SegmentVersion]) {
+        let Some(first) = versions.first() else { return };
         let mut rows = self.by_id.range_mut(first.id..).peekable();
-        for &stem in stems {
-            while rows.next_if(|(id, _)| **id < stem.id).is_some() {}
+        for &version in versions {
+            while rows.next_if(|(id, _)| **id < version.id).is_some() {}
             match rows.peek_mut() {
-                Some((_, row)) if row.record.stem() == stem => row.is_pinned = true,
-                _ => drop(self.loose_pins.insert(stem)),
+                Some((_, row)) if row.record.version() == version => row.is_pinned = true,
+                _ => drop(self.loose_pins.insert(version)),
             }
         }
     }
 
     /// Notes that a pin was created or removed.
-    pub(in crate::segment) fn set_pin(&mut self, stem: SegmentVersion, stands: bool) {
-        match self.by_id.get_mut(&stem.id).filter(|row| row.record.root == stem.root) {
+    pub(in crate::segment) fn set_pin(&mut self, version: SegmentVersion, stands: bool) {
+        match self.by_id.get_mut(&version.id).filter(|row| row.record.root == version.root) {
             Some(row) => row.is_pinned = stands,
-            None if stands => drop(self.loose_pins.insert(stem)),
-            None => drop(self.loose_pins.remove(&stem)),
+            None if stands => drop(self.loose_pins.insert(version)),
+            None => drop(self.loose_pins.remove(&version)),
         }
     }
 
     /// Returns whether a version has a pin.
-    pub(in crate::segment) fn is_pinned(&self, stem: &SegmentVersion) -> bool {
-        let row = self.by_id.get(&stem.id).filter(|row| row.record.root == stem.root);
-        row.map_or_else(|| self.loose_pins.contains(stem), |row| row.is_pinned)
+    pub(in crate::segment) fn is_pinned(&self, version: &SegmentVersion) -> bool {
+        let row = self.by_id.get(&version.id).filter(|row| row.record.root == version.root);
+        row.map_or_else(|| self.loose_pins.contains(version), |row| row.is_pinned)
     }
 
     /// Returns all pins of a segment, including those of other content than the recorded one.
     pub(in crate::segment) fn pins_of(&self, id: SegmentId) -> impl Iterator<Item = SegmentVersion> {
-        let of_record = self.by_id.get(&id).filter(|row| row.is_pinned).map(|row| row.record.stem());
+        let of_record = self.by_id.get(&id).filter(|row| row.is_pinned).map(|row| row.record.version());
         of_record.into_iter().chain(self.loose_pins.range(SegmentVersion::all_of(id)).copied())
     }
 
@@ -408,9 +408,9 @@ mod tests {
     fn a_pin_stays_until_its_removal_whatever_records_change() {
         let puts = [(1, "a", 7), (1, "b", 7), (1, "a", 8), (2, "a", 8), (3, "b", 7)];
         let puts = puts.map(|(index, path, root)| record(index, path, root));
-        let stems = [puts[0].stem(), puts[2].stem(), puts[3].stem()];
+        let versions = [puts[0].version(), puts[2].version(), puts[3].version()];
         let changes = puts.len() + 2;
-        let all = changes + 2 * stems.len();
+        let all = changes + 2 * versions.len();
         let length = 5;
         for case in 0..all.pow(length) {
             let (mut table, mut pins) = (Table::default(), BTreeSet::new());
@@ -421,26 +421,27 @@ mod tests {
                         table.apply(Change::Drop(puts[2 * (drop - puts.len())].id), RecordState::Held);
                     }
                     pin => {
-                        let (stem, stands) = (stems[(pin - changes) / 2], (pin - changes) % 2 == 0);
-                        table.set_pin(stem, stands);
-                        let _was = if stands { pins.insert(stem) } else { pins.remove(&stem) };
+                        let (version, stands) = (versions[(pin - changes) / 2], (pin - changes) % 2 == 0);
+                        table.set_pin(version, stands);
+                        let _was = if stands { pins.insert(version) } else { pins.remove(&version) };
                     }
                 }
             }
-            let is_recorded = |stem: &SegmentVersion| {
-                table.known(stem.id).is_some_and(|(record, _)| record.stem() == *stem)
+            let is_recorded = |version: &SegmentVersion| {
+                table.known(version.id).is_some_and(|(record, _)| record.version() == *version)
             };
-            let loose: Vec<SegmentVersion> = pins.iter().copied().filter(|stem| !is_recorded(stem)).collect();
+            let loose: Vec<SegmentVersion> =
+                pins.iter().copied().filter(|version| !is_recorded(version)).collect();
             assert_eq!(table.loose_pins().copied().collect::<Vec<_>>(), loose, "case {case}");
             assert_eq!(
-                stems.map(|stem| table.is_pinned(&stem)),
-                stems.map(|stem| pins.contains(&stem)),
+                versions.map(|version| table.is_pinned(&version)),
+                versions.map(|version| pins.contains(&version)),
                 "{case}"
             );
-            let of_first: BTreeSet<SegmentVersion> = table.pins_of(stems[0].id).collect();
+            let of_first: BTreeSet<SegmentVersion> = table.pins_of(versions[0].id).collect();
             assert_eq!(
                 of_first,
-                pins.range(SegmentVersion::all_of(stems[0].id)).copied().collect(),
+                pins.range(SegmentVersion::all_of(versions[0].id)).copied().collect(),
                 "case {case}"
             );
             // A table that gets all pins at once knows the same.

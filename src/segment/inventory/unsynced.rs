@@ -191,7 +191,7 @@ impl Inventory {
 async fn flush(pins: &Pins, batch: &[(Record, Option<Open>)]) -> Vec<Result<Result<(), Errno>, Errno>> {
     let open = async |(record, file): &(Record, Option<Open>)| match file {
         Some((file, _)) => Ok(file.clone()),
-        None => Box::pin(pins.folder.open(&record.stem().to_string(), OpenOptions::default())).await,
+        None => Box::pin(pins.folder.open(&record.version().to_string(), OpenOptions::default())).await,
     };
     let files = join_in_groups(batch.iter().map(open)).await;
     join_in_groups(files.into_iter().map(async |file| Ok(file?.sync_segment().await))).await

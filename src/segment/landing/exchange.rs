@@ -23,15 +23,15 @@ impl Inner {
         folder: &Dir,
         path: &RelativePath,
     ) -> Result<Tried, DiskError> {
-        let (staging, stem) = (&self.folders.staging, swap.stem());
-        let (staged, name) = (stem.to_string(), swap.to_string());
+        let (staging, version) = (&self.folders.staging, swap.version());
+        let (staged, name) = (version.to_string(), swap.to_string());
         if self.rename_flags_refused.get() {
             let named = staging.rename(&staged, folder, path.name()).await;
-            return self.tried(stem, path, named);
+            return self.tried(version, path, named);
         }
         let moved = self.rename_to_free((staging, &staged), (staging, &name)).await;
         moved.map_err(failed(Doing::Rename, path))?;
-        self.staged.borrow_mut().remove(&stem);
+        self.staged.borrow_mut().remove(&version);
         let Err(errno) = staging.exchange(&name, folder, path.name()).await else {
             return self.look_at_exchanged(swap, folder, path).await;
         };
@@ -40,7 +40,7 @@ impl Inner {
             self.note_flags_refused();
             return Ok(Tried::Again(errno));
         }
-        self.tried(stem, path, Err(errno))
+        self.tried(version, path, Err(errno))
     }
 
     /// Checks the file that came out of the exchange. The previous version is removed, and any other file is moved to
@@ -74,10 +74,10 @@ impl Inner {
     /// Completes an exchange that was refused or undone. If the staged file is gone, its map is removed too.
     async fn take_back(&self, swap: SwapName) -> Result<(), DiskError> {
         let ended = self.end_exchange(swap).await;
-        if self.staged.borrow().contains(&swap.stem()) {
+        if self.staged.borrow().contains(&swap.version()) {
             return ended;
         }
-        ended.and(self.unlink_staged(swap.stem()).await)
+        ended.and(self.unlink_staged(swap.version()).await)
     }
 
     /// Moves a file to quarantine that came out from under a final name and is not the expected one. A directory is
@@ -100,7 +100,7 @@ impl Inner {
     /// exchange's name. The staged file is staged again, and the previous version is removed. Any other file is moved
     /// to quarantine.
     pub(in crate::segment) async fn end_exchange(&self, swap: SwapName) -> Result<(), DiskError> {
-        let (staging, stem, name) = (&self.folders.staging, swap.stem(), swap.to_string());
+        let (staging, version, name) = (&self.folders.staging, swap.version(), swap.to_string());
         let stat = match staging.stat_name(&name).await {
             Ok(stat) => stat,
             Err(Errno::NOT_FOUND) => return Ok(()),
@@ -110,9 +110,9 @@ impl Inner {
         let is_file = stat.kind == FileKind::Regular;
         let mut is_useless = is_file && swap.is_older(&found);
         if is_file && swap.is_ours(&found) {
-            match self.rename_to_free((staging, &name), (staging, &stem.to_string())).await {
+            match self.rename_to_free((staging, &name), (staging, &version.to_string())).await {
                 Ok(()) => {
-                    self.staged.borrow_mut().insert(stem);
+                    self.staged.borrow_mut().insert(version);
                     return Ok(());
                 }
                 Err(Errno::EXISTS) => is_useless = true, // a later attempt has begun anew
@@ -122,7 +122,7 @@ impl Inner {
         if is_useless {
             return staging.unlink(&name).await.map_err(failed(Doing::Unlink, &name));
         }
-        let whence = self.path_of(stem.id);
+        let whence = self.path_of(version.id);
         self.set_aside_from((staging, &name), &whence, &found, &Why::Unknown(found)).await
     }
 }

@@ -150,11 +150,11 @@ impl Inner {
             if by != want.id {
                 flight.failed = Some(LandError::Superseded { by });
             } else if known.is_some_and(|(record, standing)| {
-                record.stem() == want.stem() && standing == RecordState::Held
+                record.version() == want.version() && standing == RecordState::Held
             }) {
                 flight.failed = Some(LandError::Held);
             }
-            flight.replaced = known.map(|(record, _)| record.stem());
+            flight.replaced = known.map(|(record, _)| record.version());
             flight.engine = self.engine_file(known.map(|(record, _)| record), want);
             if matches!(flight.engine, EngineFile::Repaired(_)) {
                 flight.owner = Ownership::Engine;
@@ -239,13 +239,13 @@ impl Inner {
         }
         match flight.owner {
             Ownership::Engine => {
-                let (staging, from) = (&self.folders.staging, want.stem().to_string());
+                let (staging, from) = (&self.folders.staging, want.version().to_string());
                 let linked = staging.link(&from, folder, want.path.name()).await;
                 linked.map_err(failed(Doing::Link, &want.path))?;
             }
             Ownership::Ours => {
                 if self.options.keeps_replaced
-                    && let Some(old) = flight.replaced.filter(|old| *old != want.stem())
+                    && let Some(old) = flight.replaced.filter(|old| *old != want.version())
                 {
                     Box::pin(self.pin_replaced(old, folder, &want.path)).await;
                 }
@@ -253,7 +253,7 @@ impl Inner {
                     self.set_mode((&flight.staging.file, flight.mode), folder, want).await;
                 }
                 let ours = flight.record().identity;
-                self.give_name((want.stem(), &ours), folder, &want.path).await?;
+                self.give_name((want.version(), &ours), folder, &want.path).await?;
             }
         }
         Ok(())
@@ -305,17 +305,17 @@ impl Inner {
             self.engine_files.borrow_mut().remove(&flight.staging.want.id);
         }
         let one = async |flight: &Flight| {
-            let stem = flight.staging.want.stem();
-            self.tidy_one(stem, flight.staging.has_map(), flight.replaced).await;
+            let version = flight.staging.want.version();
+            self.tidy_one(version, flight.staging.has_map(), flight.replaced).await;
         };
         let has_rest = |flight: &&Flight| {
             flight.replaced.is_some()
                 || flight.staging.has_map()
-                || self.staged.borrow().contains(&flight.staging.want.stem())
+                || self.staged.borrow().contains(&flight.staging.want.version())
         };
         stream::iter(landed.filter(has_rest)).for_each_concurrent(STORE_OPERATIONS_MAX, one).await;
         for flight in flights.iter().filter(|flight| flight.failed == Some(LandError::Held)) {
-            self.tidy_one(flight.staging.want.stem(), flight.staging.has_map(), None).await;
+            self.tidy_one(flight.staging.want.version(), flight.staging.has_map(), None).await;
         }
     }
 
@@ -323,15 +323,15 @@ impl Inner {
     /// cannot be removed now are removed at the next start.
     pub(in crate::segment) async fn tidy_one(
         &self,
-        stem: SegmentVersion,
+        version: SegmentVersion,
         has_map: bool,
         replaced: Option<SegmentVersion>,
     ) {
-        let done = match self.staged.borrow().contains(&stem) || has_map {
-            true => Box::pin(self.unlink_staged(stem)).await,
+        let done = match self.staged.borrow().contains(&version) || has_map {
+            true => Box::pin(self.unlink_staged(version)).await,
             false => Ok(()),
         };
-        let dropped = match replaced.filter(|old| *old != stem) {
+        let dropped = match replaced.filter(|old| *old != version) {
             Some(old) => Box::pin(self.drop_replaced(old)).await,
             None => Ok(()),
         };

@@ -59,7 +59,7 @@ impl Inner {
     /// quarantine. The caller holds the name's lock, and keeps the staged file open.
     pub(in crate::segment) async fn give_name(
         &self,
-        (stem, ours): (SegmentVersion, &Identity),
+        (version, ours): (SegmentVersion, &Identity),
         folder: &Dir,
         path: &RelativePath,
     ) -> Result<(), DiskError> {
@@ -71,9 +71,9 @@ impl Inner {
                 false => Box::pin(self.there(folder, path)).await?,
             };
             let tried = match there {
-                There::Nothing => self.name_new(stem, folder, path).await?,
+                There::Nothing => self.name_new(version, folder, path).await?,
                 There::Ours(older) => {
-                    Box::pin(self.name_instead(SwapName::new(stem, ours, &older), folder, path)).await?
+                    Box::pin(self.name_instead(SwapName::new(version, ours, &older), folder, path)).await?
                 }
                 There::Stranger(found) => {
                     Box::pin(self.set_aside(folder, path, &found, &Why::Unknown(found))).await?;
@@ -117,13 +117,13 @@ impl Inner {
 
     async fn name_new(
         &self,
-        stem: SegmentVersion,
+        version: SegmentVersion,
         folder: &Dir,
         path: &RelativePath,
     ) -> Result<Tried, DiskError> {
-        let from = stem.to_string();
+        let from = version.to_string();
         let named = self.rename_to_free((&self.folders.staging, &from), (folder, path.name())).await;
-        self.tried(stem, path, named)
+        self.tried(version, path, named)
     }
 
     /// Renames a file to a free name. Returns `EXISTS` if the name is taken.
@@ -148,13 +148,13 @@ impl Inner {
     /// Returns the outcome of an attempt to give the staged file its final name.
     pub(in crate::segment) fn tried(
         &self,
-        stem: SegmentVersion,
+        version: SegmentVersion,
         path: &RelativePath,
         named: Result<(), Errno>,
     ) -> Result<Tried, DiskError> {
         match named {
             Ok(()) => {
-                self.staged.borrow_mut().remove(&stem);
+                self.staged.borrow_mut().remove(&version);
                 Ok(Tried::Named)
             }
             Err(errno @ (Errno::EXISTS | Errno::NOT_FOUND)) => Ok(Tried::Again(errno)),

@@ -178,12 +178,12 @@ impl Inner {
         want: &Want,
         draft: UnregisteredFile,
     ) -> Option<UnregisteredFile> {
-        let name = want.stem().to_string();
+        let name = want.version().to_string();
         if Identity::from(draft.file.stat().await.ok()?) != draft.identity {
             return None;
         }
         draft.file.link(&self.folders.pins, &name).await.ok()?;
-        self.inventory.set_pin(want.stem(), true);
+        self.inventory.set_pin(want.version(), true);
         Some(UnregisteredFile { name: Some(name), ..draft })
     }
 

@@ -42,8 +42,8 @@ impl Store {
 
 impl Inner {
     /// Returns false if a version is known to have no pin.
-    pub(in crate::segment) fn may_be_pinned(&self, stem: &SegmentVersion) -> bool {
-        !self.pin_listing.is_done.get() || self.inventory.is_pinned(stem)
+    pub(in crate::segment) fn may_be_pinned(&self, version: &SegmentVersion) -> bool {
+        !self.pin_listing.is_done.get() || self.inventory.is_pinned(version)
     }
 
     /// Lists `pins/` unless that was done. Returns the names that this call has found and Ringway did not choose.
@@ -60,7 +60,7 @@ impl Inner {
         if self.pin_listing.is_done.get() {
             return Ok(Vec::new());
         }
-        let (stems, others) = list(&self.folders.pins).await.map_err(failed(Doing::List, "pins"))?;
+        let (versions, others) = list(&self.folders.pins).await.map_err(failed(Doing::List, "pins"))?;
         let mut strangers = Vec::new();
         for name in others {
             match std::str::from_utf8(&name.bytes) {
@@ -73,7 +73,7 @@ impl Inner {
                 Ok(_) | Err(_) => strangers.push(name),
             }
         }
-        for (number, page) in stems.chunks(INVENTORY_PAGE_RECORDS).enumerate() {
+        for (number, page) in versions.chunks(INVENTORY_PAGE_RECORDS).enumerate() {
             if number > 0 {
                 yield_now().await;
             }

@@ -18,16 +18,16 @@ impl Store {
     /// processes.
     #[must_use]
     pub fn place_of_kept(&self, id: SegmentId, root: Digest) -> Option<String> {
-        let stem = SegmentVersion { id, root };
+        let version = SegmentVersion { id, root };
         let table = self.0.inventory.table();
-        let is_kept = table.known(id).is_none() && table.is_pinned(&stem);
-        is_kept.then(|| format!("{}/{PRIVATE_FOLDER}/pins/{stem}", self.0.options.private))
+        let is_kept = table.known(id).is_none() && table.is_pinned(&version);
+        is_kept.then(|| format!("{}/{PRIVATE_FOLDER}/pins/{version}", self.0.options.private))
     }
 
     /// Returns the segments that have a pin and no record.
     #[must_use]
     pub fn kept(&self) -> Vec<SegmentId> {
-        self.0.inventory.table().loose_pins().map(|stem| stem.id).collect()
+        self.0.inventory.table().loose_pins().map(|version| version.id).collect()
     }
 
     /// Gives the file of a deleted segment a pin, because its name may be given to another file at any time. Returns
@@ -66,7 +66,7 @@ impl Store {
         }
         self.0.take_file(&record, None).await?;
         self.0.inventory.append(vec![Change::Drop(id)]).await?;
-        self.0.unlink_list(record.stem()).await
+        self.0.unlink_list(record.version()).await
     }
 }
 
@@ -79,7 +79,7 @@ impl Inner {
         folder: &Dir,
         path: &RelativePath,
     ) {
-        let record = self.inventory.table().held(old.id).filter(|record| record.stem() == old).cloned();
+        let record = self.inventory.table().held(old.id).filter(|record| record.version() == old).cloned();
         let Some(record) = record.filter(|record| record.owner == Ownership::Ours) else { return };
         self.expect_record(&record, TrashCause::Replaced);
         match self.pin_version(&record, folder).await {
@@ -91,8 +91,8 @@ impl Inner {
 
     /// Links a record's file into `pins/`. Returns false if another file has the name.
     async fn pin_version(&self, record: &Record, folder: &Dir) -> Result<bool, DiskError> {
-        let (stem, pins) = (record.stem(), &self.folders.pins);
-        let name = stem.to_string();
+        let (version, pins) = (record.version(), &self.folders.pins);
+        let name = version.to_string();
         match folder.link(record.path.name(), pins, &name).await {
             Ok(()) | Err(Errno::EXISTS) => {}
             Err(Errno::NOT_FOUND) => return Ok(false),
@@ -101,10 +101,10 @@ impl Inner {
         if look_at(pins, &name, &name).await? != Some(record.identity) {
             self.list_pins().await?;
             pins.remove(&name).await.map_err(failed(Doing::Unlink, &name))?;
-            self.inventory.set_pin(stem, false);
+            self.inventory.set_pin(version, false);
             return Ok(false);
         }
-        self.inventory.set_pin(stem, true);
+        self.inventory.set_pin(version, true);
         Ok(true)
     }
 }

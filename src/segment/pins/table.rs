@@ -291,53 +291,53 @@ impl Inner {
         draft: UnregisteredFile,
         older: Option<&Record>,
     ) -> Result<(), PinError> {
-        let (stem, name) = (want.stem(), draft.name.as_deref().expect("the caller has looked"));
-        let (is_taken, pin) = (draft.is_taken(), stem.to_string());
+        let (version, name) = (want.version(), draft.name.as_deref().expect("the caller has looked"));
+        let (is_taken, pin) = (draft.is_taken(), version.to_string());
         if !draft.is_synced {
             self.check_link(want, name, draft.identity).await?;
             self.sync_draft(&draft.file, &want.path).await?;
         }
         if draft.chunks.chunk_count() > 1 {
-            self.write_list(stem, &draft.chunks).await?;
+            self.write_list(version, &draft.chunks).await?;
         }
         // The engine may delete the file that has its name, but the pin remains. A restart finds an unrecorded file by
         // its pin. A checkpoint's file keeps the name that marks it as such until it has the segment's name.
         if !is_taken {
-            self.name_pin(stem, name).await?;
+            self.name_pin(version, name).await?;
         }
-        self.unlink_staged(stem).await?;
+        self.unlink_staged(version).await?;
         let folder = self.make_folder(want.path.folder()).await?;
         let kept = if is_taken { name } else { &pin };
         let linked = self.folders.pins.link(kept, &self.folders.staging, &pin).await;
         linked.map_err(failed(Doing::Link, &pin))?;
-        self.staged.borrow_mut().insert(stem);
+        self.staged.borrow_mut().insert(version);
         let (id, root, len, path) = (want.id, want.root, want.len, want.path.clone());
         let record = Record { id, root, len, path, identity: draft.identity, owner: Ownership::Ours };
         self.inventory.append(vec![Change::Intend(record.clone())]).await?;
         if let Some(older) = older.filter(|_| self.options.keeps_replaced) {
-            self.pin_replaced(older.stem(), &folder, &want.path).await;
+            self.pin_replaced(older.version(), &folder, &want.path).await;
         }
-        self.give_name((stem, &draft.identity), &folder, &want.path).await?;
+        self.give_name((version, &draft.identity), &folder, &want.path).await?;
         self.sync_folder(want.path.folder()).await?;
         self.inventory.append(vec![Change::Put(record)]).await?;
         if is_taken {
-            self.name_pin(stem, name).await?;
+            self.name_pin(version, name).await?;
         }
         match older {
-            Some(older) => Ok(self.drop_replaced(older.stem()).await?),
+            Some(older) => Ok(self.drop_replaced(older.version()).await?),
             None => Ok(()),
         }
     }
 
     /// Renames a draft to the segment's pin, durably.
-    async fn name_pin(&self, stem: SegmentVersion, name: &str) -> Result<(), DiskError> {
-        self.rename_pin(stem, name).await?;
+    async fn name_pin(&self, version: SegmentVersion, name: &str) -> Result<(), DiskError> {
+        self.rename_pin(version, name).await?;
         self.folders.pins_sync.sync().await.map_err(failed(Doing::SyncFolder, "pins"))
     }
 
     /// Renames a draft to the segment's pin. After a power cut, the file may have either name.
-    async fn rename_pin(&self, stem: SegmentVersion, name: &str) -> Result<(), DiskError> {
-        let (pins, to) = (&self.folders.pins, stem.to_string());
+    async fn rename_pin(&self, version: SegmentVersion, name: &str) -> Result<(), DiskError> {
+        let (pins, to) = (&self.folders.pins, version.to_string());
         if *name != to {
             // The name is free, unless an earlier start has left a file there.
             let renamed = match pins.rename_new(name, pins, &to).await {
@@ -347,7 +347,7 @@ impl Inner {
             renamed.map_err(failed(Doing::Rename, name))?;
             self.draft_names.borrow_mut().remove(name);
         }
-        self.inventory.set_pin(stem, true);
+        self.inventory.set_pin(version, true);
         Ok(())
     }
 
@@ -355,13 +355,13 @@ impl Inner {
     /// content and the draft's name are durable already, or the log has the content. The rare steps
     /// are boxed, because each registration has this future.
     async fn settle_pin(&self, want: &Want, mut draft: UnregisteredFile) -> Result<(), PinError> {
-        let (stem, pin) = (want.stem(), want.stem().to_string());
+        let (version, pin) = (want.version(), want.version().to_string());
         // A draft with the name of the pin was opened by that name, or linked by its descriptor.
         let is_renamed = draft.name.as_ref() != Some(&pin);
         if !is_renamed {
-            self.inventory.set_pin(stem, true);
+            self.inventory.set_pin(version, true);
         } else if let Some(name) = &draft.name
-            && let Err(error) = Box::pin(self.rename_pin(stem, name)).await
+            && let Err(error) = Box::pin(self.rename_pin(version, name)).await
         {
             if !Box::pin(self.are_pins_full(error.errno)).await {
                 return Err(error.into());
@@ -379,7 +379,7 @@ impl Inner {
             self.held_open.borrow_mut().insert(want.id, draft.file.clone());
         }
         if draft.chunks.chunk_count() > 1 {
-            Box::pin(self.write_list(stem, &draft.chunks)).await?;
+            Box::pin(self.write_list(version, &draft.chunks)).await?;
         }
         let (id, root, len, path) = (want.id, want.root, want.len, want.path.clone());
         let record = Record { id, root, len, path, identity: draft.identity, owner: Ownership::Engine };

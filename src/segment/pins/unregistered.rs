@@ -229,7 +229,7 @@ impl Inner {
         let names: Vec<String> = {
             let (drafts, table) = (self.draft_names.borrow(), self.inventory.table());
             let drafts = drafts.keys().filter(|name| is_draft_of(name, found)).cloned();
-            let unrecorded = table.loose_pins().filter(|stem| table.known(stem.id).is_none());
+            let unrecorded = table.loose_pins().filter(|version| table.known(version.id).is_none());
             drafts.chain(unrecorded.map(SegmentVersion::to_string)).collect()
         };
         for name in names {
@@ -254,10 +254,10 @@ impl Inner {
         &self,
         want: &Want,
     ) -> Result<Option<UnregisteredFile>, DiskError> {
-        let stem = want.stem();
-        if !self.may_be_pinned(&stem) {
+        let version = want.version();
+        if !self.may_be_pinned(&version) {
             return Ok(None);
         }
-        Box::pin(self.open_draft(stem.to_string(), want)).await
+        Box::pin(self.open_draft(version.to_string(), want)).await
     }
 }

@@ -58,13 +58,13 @@ impl Inner {
     async fn record_landed(&self, want: &Want) -> Result<(), DiskError> {
         let _name = self.names.lock(want.path.clone()).await;
         let Some(record) = self.unrecorded.borrow().get(&want.id).cloned() else { return Ok(()) };
-        let older = self.inventory.table().at_path(&want.path).map(|(older, _)| older.stem());
+        let older = self.inventory.table().at_path(&want.path).map(|(older, _)| older.version());
         let is_newest = older.is_none_or(|older| older.id < want.id);
         let is_wanted = (record.root, &record.path) == (want.root, &want.path);
         let found = self.look_at_path(&want.path, &Folders::default()).await?;
         if is_newest && is_wanted && found == Some(record.identity) {
             self.inventory.append(vec![Change::Put(record)]).await?;
-            self.tidy_one(want.stem(), true, older).await;
+            self.tidy_one(want.version(), true, older).await;
         }
         self.unrecorded.borrow_mut().remove(&want.id);
         Ok(())

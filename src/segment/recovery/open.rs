@@ -164,10 +164,10 @@ impl Store {
         let (mut maps, mut gone, mut swaps) = (Vec::new(), Vec::new(), Vec::new());
         for name in folder.list().await.map_err(failed(Doing::List, "staging"))? {
             match staging_name(&name.bytes).filter(|_| !name.is_dir) {
-                Some(StagingName::Data(stem)) => {
-                    self.0.staged.borrow_mut().insert(stem);
+                Some(StagingName::Data(version)) => {
+                    self.0.staged.borrow_mut().insert(version);
                 }
-                Some(StagingName::Map(stem)) => maps.push(stem),
+                Some(StagingName::Map(version)) => maps.push(version),
                 Some(StagingName::Gone(name)) => gone.push(name),
                 Some(StagingName::Swap(name)) => swaps.push(name),
                 None => recovery.strangers.push(stranger("staging", &name.bytes)),
@@ -180,9 +180,9 @@ impl Store {
             left(self.0.end_exchange(name).await);
         }
         recovery.staged = self.0.staged.borrow().iter().copied().collect();
-        for stem in maps {
-            if !self.0.staged.borrow().contains(&stem) {
-                let name = stem.map();
+        for version in maps {
+            if !self.0.staged.borrow().contains(&version) {
+                let name = version.map();
                 folder.unlink(&name).await.map_err(failed(Doing::Unlink, name))?;
             }
         }

@@ -69,7 +69,7 @@ impl Store {
     /// A disk operation fails.
     pub async fn recognise_beside_pin(&self, want: &Want) -> Result<bool, DiskError> {
         let (_name, path) = (self.0.names.lock(want.path.clone()).await, want.path.as_str());
-        if !self.is_suspect(want.id) || !self.0.may_be_pinned(&want.stem()) {
+        if !self.is_suspect(want.id) || !self.0.may_be_pinned(&want.version()) {
             return Ok(false);
         }
         let Some(file) = self.0.open_named(&want.path, u64::MAX, false).await? else { return Ok(false) };
@@ -113,13 +113,13 @@ impl Store {
     pub async fn recognise_wanted(&self, want: &Want) -> Result<bool, DiskError> {
         let older = {
             let table = self.0.inventory.table();
-            table.at_path(&want.path).map(|(record, standing)| (record.stem(), standing))
+            table.at_path(&want.path).map(|(record, standing)| (record.version(), standing))
         };
         if let Some((_, RecordState::Held)) = older {
             return Ok(false); // the file's content is known, and is not the wanted one
         }
         let is_known = self.recognise(Some(want), None).await?;
-        if let Some((older, _)) = older.filter(|(older, _)| is_known && *older != want.stem()) {
+        if let Some((older, _)) = older.filter(|(older, _)| is_known && *older != want.version()) {
             self.0.drop_private(older).await?;
         }
         Ok(is_known)

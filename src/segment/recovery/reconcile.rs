@@ -99,7 +99,7 @@ impl Store {
             .after(None)
             .filter(|(_, standing)| *standing == RecordState::Suspect)
             .map(|(record, _)| record.id);
-        let staged = self.staged().into_iter().map(|stem| stem.id).filter(|id| id.index <= known_to);
+        let staged = self.staged().into_iter().map(|version| version.id).filter(|id| id.index <= known_to);
         suspects.chain(staged).collect()
     }
 
@@ -144,7 +144,7 @@ impl Store {
         if of_id.peek().is_none() {
             return Staged::None;
         }
-        let is_this = want.is_none_or(|want| staged.contains(&want.stem()));
+        let is_this = want.is_none_or(|want| staged.contains(&want.version()));
         if is_this { Staged::This } else { Staged::Other }
     }
 
@@ -190,8 +190,8 @@ impl Store {
         if record.id == want.id {
             self.0.inventory.set_standing(want.id, RecordState::Held);
         } else {
-            let old = record.stem();
-            self.0.rename_private(old, want.stem()).await?;
+            let old = record.version();
+            self.0.rename_private(old, want.version()).await?;
             self.0.inventory.append(vec![Change::Put(Record { id: want.id, ..record })]).await?;
         }
         self.discard_staged(want.id).await?;
@@ -275,25 +275,26 @@ impl Store {
         known_to: LogIndex,
         is_listed: impl Fn(SegmentId) -> bool,
     ) -> Result<(), DiskError> {
-        let is_of_use = |stem: &SegmentVersion| {
+        let is_of_use = |version: &SegmentVersion| {
             let table = self.0.inventory.table();
-            let is_known = table.known(stem.id).is_some_and(|(record, _)| record.root == stem.root);
-            let is_landing = |intent: &Record| (intent.id, intent.root) == (stem.id, stem.root);
-            is_known || table.intents().any(is_landing) || self.0.staged.borrow().contains(stem)
+            let is_known = table.known(version.id).is_some_and(|(record, _)| record.root == version.root);
+            let is_landing = |intent: &Record| (intent.id, intent.root) == (version.id, version.root);
+            is_known || table.intents().any(is_landing) || self.0.staged.borrow().contains(version)
         };
         let names = self.0.folders.digests.list().await.map_err(failed(Doing::List, "digests"))?;
         // The check of a damaged file system may leave a folder under such a name.
         let files = names.iter().filter(|name| !name.is_dir);
-        let stems = files.filter_map(|name| SegmentVersion::parse(std::str::from_utf8(&name.bytes).ok()?));
-        for stem in stems.filter(|stem| !is_of_use(stem)).collect::<Vec<_>>() {
-            self.0.unlink_list(stem).await?;
+        let versions = files.filter_map(|name| SegmentVersion::parse(std::str::from_utf8(&name.bytes).ok()?));
+        for version in versions.filter(|version| !is_of_use(version)).collect::<Vec<_>>() {
+            self.0.unlink_list(version).await?;
         }
         let loose: Vec<SegmentVersion> = self.0.inventory.table().loose_pins().copied().collect();
-        let is_settled =
-            |stem: &SegmentVersion| stem.id.index <= known_to && !is_listed(stem.id) && !is_of_use(stem);
-        for stem in loose.into_iter().filter(is_settled) {
-            self.0.move_pins_to_trash(stem.id).await?;
-            self.0.drop_pins(stem.id).await?;
+        let is_settled = |version: &SegmentVersion| {
+            version.id.index <= known_to && !is_listed(version.id) && !is_of_use(version)
+        };
+        for version in loose.into_iter().filter(is_settled) {
+            self.0.move_pins_to_trash(version.id).await?;
+            self.0.drop_pins(version.id).await?;
         }
         Ok(())
     }

@@ -32,9 +32,9 @@ impl Inner {
         want: &Want,
         folders: &Folders,
     ) -> Result<Option<Identity>, DiskError> {
-        let stem = want.stem();
-        if self.may_be_pinned(&stem) {
-            let name = stem.to_string();
+        let version = want.version();
+        if self.may_be_pinned(&version) {
+            let name = version.to_string();
             if let Some(found) = look_at(&self.folders.pins, &name, &name).await? {
                 return Ok(Some(found));
             }
@@ -48,12 +48,12 @@ impl Inner {
         record: Option<&Record>,
         path: &RelativePath,
     ) -> Result<Hashed, DiskError> {
-        let stem = match (record, want) {
-            (Some(record), _) => record.stem(),
-            (None, Some(want)) => want.stem(),
+        let version = match (record, want) {
+            (Some(record), _) => record.version(),
+            (None, Some(want)) => want.version(),
             (None, None) => unreachable!("a file is hashed for a want or a record"),
         };
-        let Some(file) = self.open_either(stem, path).await? else { return Ok(Hashed::Gone) };
+        let Some(file) = self.open_either(version, path).await? else { return Ok(Hashed::Gone) };
         let before = identity_of(&file.0, path.as_str()).await?;
         // A file with the metadata of its record is in doubt because of its content on the disk.
         let file = match record.filter(|record| !file.1 && record.identity == before) {
@@ -74,23 +74,23 @@ impl Inner {
         if is_wanted || is_recorded {
             // The process that has put the file there may not have made it durable.
             file.0.sync_segment().await.map_err(failed(Doing::SyncData, path))?;
-            let id = want.filter(|_| is_wanted).map_or(stem.id, |want| want.id);
+            let id = want.filter(|_| is_wanted).map_or(version.id, |want| want.id);
             let after = self.restore_attributes(&file.0, id, path).await?.unwrap_or(after);
             return Ok(if is_wanted { Hashed::Wanted(tree, after) } else { Hashed::Recorded(after) });
         }
-        let expected = want.map_or(stem.root, |want| want.root);
+        let expected = want.map_or(version.root, |want| want.root);
         Ok(Hashed::Neither(after, Why::Content { expected, found: tree.root }))
     }
 
     /// Opens a version's pin, or the file at its path.
     async fn open_either(
         &self,
-        stem: SegmentVersion,
+        version: SegmentVersion,
         path: &RelativePath,
     ) -> Result<Option<(File, bool)>, DiskError> {
         let pins = self.folders.pins.clone();
-        let pin = match self.may_be_pinned(&stem) {
-            true => self.open_best(&pins, &stem.to_string(), u64::MAX, false).await?,
+        let pin = match self.may_be_pinned(&version) {
+            true => self.open_best(&pins, &version.to_string(), u64::MAX, false).await?,
             false => None,
         };
         if pin.is_some() {
@@ -106,26 +106,26 @@ impl Inner {
         record: &Record,
         tree: Tree,
     ) -> Result<(), DiskError> {
-        let stem = record.stem();
+        let version = record.version();
         self.keep_name(&record.path).await?;
         self.list_pins().await?;
-        if record.owner == Ownership::Engine && !self.inventory.is_pinned(&stem) {
-            self.link_pin(stem, &record.path).await?;
+        if record.owner == Ownership::Engine && !self.inventory.is_pinned(&version) {
+            self.link_pin(version, &record.path).await?;
         }
         let chunks = ChunkList::from(tree).verify(record.root).expect("the tree has this root");
         if chunks.chunk_count() > 1 {
-            self.write_list(stem, &chunks).await?;
+            self.write_list(version, &chunks).await?;
         }
         self.inventory.append(vec![Change::Put(record.clone())]).await
     }
 
     /// Pins an engine's file if a link can be made.
-    async fn link_pin(&self, stem: SegmentVersion, path: &RelativePath) -> Result<(), DiskError> {
+    async fn link_pin(&self, version: SegmentVersion, path: &RelativePath) -> Result<(), DiskError> {
         let folder = self.folder_of(path).await.map_err(failed(Doing::Open, path))?;
         let pins = &self.folders.pins;
-        match folder.link(path.name(), pins, &stem.to_string()).await {
+        match folder.link(path.name(), pins, &version.to_string()).await {
             Ok(()) | Err(Errno::EXISTS) => {
-                self.inventory.set_pin(stem, true);
+                self.inventory.set_pin(version, true);
                 self.folders.pins_sync.sync().await.map_err(failed(Doing::SyncFolder, "pins"))
             }
             Err(_) => {
@@ -160,10 +160,10 @@ impl Inner {
         } else {
             tracing::warn!(%path, %why, "the content of an engine's file differs from the registered segment");
             if let (Some(record), Some(want)) = (record, want)
-                && record.stem() == want.stem()
+                && record.version() == want.version()
             {
                 // The record does not count any more, but lets `ringway verify` name the file.
-                return self.drop_private(record.stem()).await;
+                return self.drop_private(record.version()).await;
             }
         }
         match record {
@@ -176,7 +176,7 @@ impl Inner {
     pub(in crate::segment) async fn forget(&self, record: &Record) -> Result<(), DiskError> {
         self.inventory.forget(record.id);
         self.inventory.append(vec![Change::Drop(record.id)]).await?;
-        self.drop_private(record.stem()).await
+        self.drop_private(record.version()).await
     }
 
     /// Gives the private files of a version to another id of the same content.

@@ -50,9 +50,9 @@ impl Store {
             return Err(BeginError::TooMany { limit: LANDINGS_MAX });
         }
         let claim = self.0.claims.try_lock(&want.id).ok_or(BeginError::Busy)?;
-        let stem = want.stem();
-        self.discard_others(stem).await?;
-        let is_staged = self.0.staged.borrow().contains(&stem);
+        let version = want.version();
+        self.discard_others(version).await?;
+        let is_staged = self.0.staged.borrow().contains(&version);
         if !is_staged {
             self.0.hooks.reach(Step::Staged, Edge::Before).await;
         }
@@ -72,7 +72,7 @@ impl Store {
             self.0.hooks.reach(Step::Staged, Edge::After).await;
         }
         staging.progressed();
-        self.0.landings.borrow_mut().insert(stem.id, Rc::downgrade(&staging));
+        self.0.landings.borrow_mut().insert(version.id, Rc::downgrade(&staging));
         Ok(Landing(staging))
     }
 
@@ -87,7 +87,7 @@ impl Store {
         let created = Core::current().spawn(Priority::Bulk, async move {
             let created = inner.create_staged(&theirs).await;
             // The file may exist even if its creation has failed. The next attempt then removes it.
-            inner.staged.borrow_mut().insert(theirs.stem());
+            inner.staged.borrow_mut().insert(theirs.version());
             (created, claim)
         });
         let canceled = || failed(Doing::Create, &want.path)(Errno::CANCELED).into();
@@ -97,17 +97,17 @@ impl Store {
     /// Returns the chunk list that was kept with a staged version, so that a restart need not request it again. Returns
     /// `None` if there is no valid list.
     pub async fn staged_chunks(&self, want: &Want) -> Option<VerifiedChunks> {
-        self.0.read_list(want.stem()).await
+        self.0.read_list(want.version()).await
     }
 
     /// Removes the staged data of a segment that the manifest has dropped, after a landing in progress has ended. The
     /// segment cannot be begun again before the returned claim is dropped.
     pub(in crate::segment) async fn give_up(&self, id: SegmentId) -> Result<Locked<SegmentId>, DiskError> {
         let claim = self.0.claims.lock(id).await;
-        let stems: Vec<SegmentVersion> =
+        let versions: Vec<SegmentVersion> =
             self.0.staged.borrow().range(SegmentVersion::all_of(id)).copied().collect();
-        for stem in stems.into_iter().filter(|_| !broken::is(Broken::GoneStaysStaged)) {
-            self.0.unlink_staged(stem).await?;
+        for version in versions.into_iter().filter(|_| !broken::is(Broken::GoneStaysStaged)) {
+            self.0.unlink_staged(version).await?;
         }
         Ok(claim)
     }
@@ -118,30 +118,30 @@ impl Store {
     /// A disk operation fails.
     pub async fn discard_staged(&self, id: SegmentId) -> Result<(), DiskError> {
         let Some(_claim) = self.0.claims.try_lock(&id) else { return Ok(()) };
-        let stems: Vec<SegmentVersion> =
+        let versions: Vec<SegmentVersion> =
             self.0.staged.borrow().range(SegmentVersion::all_of(id)).copied().collect();
-        for stem in stems {
-            self.0.unlink_staged(stem).await?;
+        for version in versions {
+            self.0.unlink_staged(version).await?;
         }
         Ok(())
     }
 
     /// Removes staged data of segments that are held. A crash during a landing can leave such data.
     pub async fn discard_useless(&self) {
-        for stem in self.staged().into_iter().filter(|stem| self.is_held(stem.id, stem.root)) {
-            if let Err(error) = self.discard_staged(stem.id).await {
-                tracing::debug!(%error, segment = %stem.id, "staged data that is of no use stays for now");
+        for version in self.staged().into_iter().filter(|version| self.is_held(version.id, version.root)) {
+            if let Err(error) = self.discard_staged(version.id).await {
+                tracing::debug!(%error, segment = %version.id, "staged data that is of no use stays for now");
             }
         }
     }
 
     /// Removes staged data of the same segment that cannot be resumed. Such data has another root, had a failed fsync,
     /// or has a second name, which may be a final one.
-    async fn discard_others(&self, stem: SegmentVersion) -> Result<(), DiskError> {
+    async fn discard_others(&self, version: SegmentVersion) -> Result<(), DiskError> {
         let staged: Vec<SegmentVersion> =
-            self.0.staged.borrow().range(SegmentVersion::all_of(stem.id)).copied().collect();
+            self.0.staged.borrow().range(SegmentVersion::all_of(version.id)).copied().collect();
         for other in staged {
-            let mut is_useless = other != stem || self.0.distrusted.borrow().contains(&other);
+            let mut is_useless = other != version || self.0.distrusted.borrow().contains(&other);
             if !is_useless {
                 let stat = self.0.folders.staging.stat_name(&other.to_string()).await;
                 is_useless = stat.map_or(true, |stat| stat.links > 1);
@@ -170,7 +170,7 @@ impl Landing {
 
 impl Inner {
     async fn open_staged(&self, want: &Want) -> Result<(File, bool), DiskError> {
-        let name = want.stem().to_string();
+        let name = want.version().to_string();
         let options = OpenOptions { write: true, ..OpenOptions::default() };
         let mut opened = self.open_direct(&self.folders.staging, &name, want.len, options).await;
         // An earlier attempt may have given the file the mode of a segment that is read-only.
@@ -186,7 +186,7 @@ impl Inner {
     /// Creates a staging file, and returns whether it uses direct I/O. The space of a small file is allocated at once,
     /// because the file is written in one piece. Without the allocation, the workers of the ring would do that write.
     async fn create_staged(&self, want: &Want) -> Result<(File, bool), BeginError> {
-        let (name, folder, len) = (want.stem().to_string(), &self.folders.staging, want.len);
+        let (name, folder, len) = (want.version().to_string(), &self.folders.staging, want.len);
         let room = if len <= CHUNK_BYTES as u64 { len.next_multiple_of(IO_ALIGNMENT as u64) } else { 0 };
         let refused = |errno: Errno| match errno.is_disk_full() {
             true => self.refuse_for_space(len),
@@ -209,14 +209,14 @@ impl Inner {
     }
 
     /// Removes the data and the map of a staged version.
-    pub(in crate::segment) async fn unlink_staged(&self, stem: SegmentVersion) -> Result<(), DiskError> {
-        for name in [stem.map(), stem.to_string()] {
+    pub(in crate::segment) async fn unlink_staged(&self, version: SegmentVersion) -> Result<(), DiskError> {
+        for name in [version.map(), version.to_string()] {
             self.folders.staging.remove(&name).await.map_err(failed(Doing::Unlink, &name))?;
         }
-        self.staged.borrow_mut().remove(&stem);
-        self.distrusted.borrow_mut().remove(&stem);
-        if self.inventory.table().known(stem.id).is_none() {
-            self.unlink_list(stem).await?;
+        self.staged.borrow_mut().remove(&version);
+        self.distrusted.borrow_mut().remove(&version);
+        if self.inventory.table().known(version.id).is_none() {
+            self.unlink_list(version).await?;
         }
         Ok(())
     }
@@ -224,23 +224,23 @@ impl Inner {
     /// Makes the content of a chunk list durable, but not its name.
     pub(in crate::segment) async fn write_list(
         &self,
-        stem: SegmentVersion,
+        version: SegmentVersion,
         chunks: &VerifiedChunks,
     ) -> Result<(), DiskError> {
-        write_file(&self.folders.digests, &stem.to_string(), &sidecar_encode(chunks)).await.map(drop)
+        write_file(&self.folders.digests, &version.to_string(), &sidecar_encode(chunks)).await.map(drop)
     }
 
     /// Returns the chunk list of a version, if its sidecar exists and is valid.
-    pub(in crate::segment) async fn read_list(&self, stem: SegmentVersion) -> Option<VerifiedChunks> {
-        let name = stem.to_string();
+    pub(in crate::segment) async fn read_list(&self, version: SegmentVersion) -> Option<VerifiedChunks> {
+        let name = version.to_string();
         let file = self.folders.digests.open(&name, OpenOptions::default()).await.ok()?;
         let bytes = read_all(&file, &name).await.ok()?;
-        sidecar_decode(&bytes, stem.root).ok()
+        sidecar_decode(&bytes, version.root).ok()
     }
 
     /// Removes the chunk list of a version.
-    pub(in crate::segment) async fn unlink_list(&self, stem: SegmentVersion) -> Result<(), DiskError> {
-        self.folders.digests.remove(&stem.to_string()).await.map_err(failed(Doing::Unlink, stem))
+    pub(in crate::segment) async fn unlink_list(&self, version: SegmentVersion) -> Result<(), DiskError> {
+        self.folders.digests.remove(&version.to_string()).await.map_err(failed(Doing::Unlink, version))
     }
 }
 
@@ -306,7 +306,7 @@ impl Staging {
     }
 
     async fn read_map(&self, count: u32) -> Option<Bits> {
-        let name = self.want.stem().map();
+        let name = self.want.version().map();
         let options = OpenOptions { write: true, ..OpenOptions::default() };
         let file = self.store.folders.staging.open(&name, options).await.ok()?;
         let bytes = read_all(&file, &name).await.ok()?;

@@ -89,7 +89,7 @@ const _: () = assert!(HEADER_BYTES == 88 && INDEX_AT.is_multiple_of(8) && MOMENT
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(in crate::segment) struct MapHead {
     /// Segment and root.
-    pub(in crate::segment) stem: SegmentVersion,
+    pub(in crate::segment) version: SegmentVersion,
     /// Length in bytes.
     pub(in crate::segment) len: u64,
     /// Moment at which the map was written, as [`moment`] returns it.
@@ -114,11 +114,11 @@ pub(in crate::segment) fn map_encode(head: &MapHead, bits: &Bits) -> Vec<u8> {
     out.extend_from_slice(&MAGIC);
     out.extend_from_slice(&VERSION.to_le_bytes());
     out.extend_from_slice(&[0; 4]); // the checksum's place
-    out.extend_from_slice(&head.stem.id.index.0.to_le_bytes());
+    out.extend_from_slice(&head.version.id.index.0.to_le_bytes());
     out.extend_from_slice(&head.len.to_le_bytes());
-    out.extend_from_slice(&head.stem.id.ordinal.to_le_bytes());
+    out.extend_from_slice(&head.version.id.ordinal.to_le_bytes());
     out.extend_from_slice(&bits.count.to_le_bytes());
-    out.extend_from_slice(&head.stem.root.0);
+    out.extend_from_slice(&head.version.root.0);
     out.extend_from_slice(&head.moment);
     assert_eq!(out.len(), HEADER_BYTES, "the header has its exact size");
     bits.words.iter().for_each(|word| out.extend_from_slice(&word.to_le_bytes()));
@@ -132,7 +132,7 @@ pub(in crate::segment) fn map_encode(head: &MapHead, bits: &Bits) -> Vec<u8> {
 pub(in crate::segment) fn map_decode(bytes: &[u8], head: &MapHead, count: u32) -> Option<Bits> {
     let (header, words) = bytes.split_first_chunk::<HEADER_BYTES>()?;
     let found = MapHead {
-        stem: SegmentVersion {
+        version: SegmentVersion {
             id: SegmentId {
                 index: LogIndex(u64::from_le_bytes(field_at(header, INDEX_AT))),
                 ordinal: u32::from_le_bytes(field_at(header, ORDINAL_AT)),
@@ -174,7 +174,7 @@ mod tests {
 
     fn head() -> MapHead {
         let id = SegmentId { index: LogIndex(9), ordinal: 2 };
-        MapHead { stem: SegmentVersion { id, root: Digest([5; 32]) }, len: 100 << 20, moment: [3; 16] }
+        MapHead { version: SegmentVersion { id, root: Digest([5; 32]) }, len: 100 << 20, moment: [3; 16] }
     }
 
     fn some_bits() -> Bits {
@@ -223,7 +223,7 @@ mod tests {
     fn a_bitmap_of_another_segment_root_or_length_is_refused() {
         let bytes = map_encode(&head(), &some_bits());
         let mut other = head();
-        other.stem.root = Digest([6; 32]);
+        other.version.root = Digest([6; 32]);
         assert_eq!(map_decode(&bytes, &other, 100), None);
         assert_eq!(map_decode(&bytes, &MapHead { len: 1, ..head() }, 100), None);
         assert_eq!(map_decode(&bytes, &head(), 101), None);

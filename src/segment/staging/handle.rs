@@ -194,14 +194,14 @@ impl Landing {
 }
 
 impl Store {
-    /// Writes one verified chunk of each of several segments at once, as one write at the gate. The writes continue to
-    /// their end even if the caller drops the future. The results are in the order of `chunks`, each as
+    /// Writes one verified chunk of each of several segments at once, as one write at the scheduler. The writes
+    /// continue to their end even if the caller drops the future. The results are in the order of `chunks`, each as
     /// [`Landing::write`] returns it.
     pub async fn write_together(
         &self,
         chunks: Vec<(&Landing, VerifiedChunk)>,
     ) -> Vec<Result<(), WriteError>> {
-        let gate = self.0.options.gate.clone();
+        let scheduler = self.0.options.scheduler.clone();
         let count = chunks.len();
         let mark = |(landing, chunk): (&Landing, VerifiedChunk)| {
             let marked = landing.0.mark(&chunk);
@@ -212,7 +212,7 @@ impl Store {
             let is_new = |marked: &Result<bool, WriteError>| matches!(marked, Ok(true));
             let new = marked.iter().filter(|(_, _, marked)| is_new(marked));
             let bytes = new.map(|(staging, chunk, _)| staging.span(chunk.index)).sum();
-            let _permit = gate.bulk(bytes).await;
+            let _permit = scheduler.bulk(bytes).await;
             let write =
                 async |(staging, chunk, marked): (Rc<Staging>, VerifiedChunk, Result<bool, WriteError>)| {
                     match marked {

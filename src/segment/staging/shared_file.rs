@@ -23,7 +23,7 @@ use crate::segment::store::Want;
 #[derive(Clone, Debug)]
 pub struct Outline {
     private: String,
-    stem: SegmentVersion,
+    version: SegmentVersion,
     path: String,
     direct: bool,
     /// Whether zeros are left out when a chunk is written.
@@ -31,7 +31,7 @@ pub struct Outline {
     /// Device and inode of the owner's file.
     file: (u64, u64),
     kernel: Kernel,
-    gate: WriteScheduler,
+    scheduler: WriteScheduler,
     chunks: Arc<VerifiedChunks>,
 }
 
@@ -45,13 +45,13 @@ impl Landing {
         let stat = file.stat().await.map_err(failed(Doing::Stat, &want.path))?;
         Ok(Outline {
             private: store.options.private.clone(),
-            stem: want.stem(),
+            version: want.version(),
             path: want.path.as_str().to_owned(),
             direct: *direct,
             holes: self.0.leaves_holes(),
             file: (stat.device, stat.inode),
             kernel: store.options.kernel,
-            gate: store.options.gate.clone(),
+            scheduler: store.options.scheduler.clone(),
             chunks: Arc::new(chunks.clone()),
         })
     }
@@ -108,7 +108,7 @@ impl Outline {
     #[must_use]
     pub fn want(&self) -> Want {
         let path = RelativePath::parse(&self.path).expect("it was parsed before");
-        Want { id: self.stem.id, path, len: self.chunks.len(), root: self.stem.root }
+        Want { id: self.version.id, path, len: self.chunks.len(), root: self.version.root }
     }
 }
 
@@ -145,11 +145,11 @@ impl LentFile {
     /// # Panics
     /// If the chunk was verified for another segment.
     pub async fn write(&self, chunk: VerifiedChunk) -> WithBuffer<WriteError> {
-        let Outline { chunks, direct, holes, gate, path, .. } = &self.outline;
+        let Outline { chunks, direct, holes, scheduler, path, .. } = &self.outline;
         assert_eq!(chunk.root(), chunks.root(), "a chunk is written to the segment that it was verified for");
         let (index, buffer) = (chunk.index(), chunk.into_buffer());
         let spans = spans(chunks, *direct, index);
-        let _permit = gate.bulk(spans.1).await;
+        let _permit = scheduler.bulk(spans.1).await;
         let (result, buffer) = write_chunk(&self.file, (spans, *holes), (index, buffer)).await;
         let failed = |errno| failed_at(Doing::Write, path, chunk_offset(index))(errno).into();
         (result.map_err(failed), buffer)
@@ -159,7 +159,7 @@ impl LentFile {
 async fn open(outline: &Outline) -> Result<File, Errno> {
     let private = Dir::open_root(&outline.private).await?.open_dir(PRIVATE_FOLDER).await?;
     let options = OpenOptions { write: true, direct: outline.direct, ..OpenOptions::default() };
-    let file = private.open_dir("staging").await?.open(&outline.stem.to_string(), options).await?;
+    let file = private.open_dir("staging").await?.open(&outline.version.to_string(), options).await?;
     let stat = file.stat().await?;
     if (stat.device, stat.inode) == outline.file { Ok(file) } else { Err(Errno::NOT_FOUND) }
 }
@@ -172,6 +172,6 @@ const _: fn() = || {
 
 impl fmt::Display for Outline {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} as {:?}", self.stem.id, self.path)
+        write!(f, "{} as {:?}", self.version.id, self.path)
     }
 }

@@ -105,7 +105,7 @@ impl Staging {
     pub(in crate::segment) async fn map_head(&self) -> Result<MapHead, DiskError> {
         let stat = self.file.stat().await.map_err(failed(Doing::Stat, &self.want.path))?;
         let moment = moment(self.store.options.boot, &Identity::from(stat));
-        Ok(MapHead { stem: self.want.stem(), len: self.want.len, moment })
+        Ok(MapHead { version: self.want.version(), len: self.want.len, moment })
     }
 
     /// Returns the number of bytes of a chunk, and of the span that is read or written for it.
@@ -113,13 +113,13 @@ impl Staging {
         spans(&self.chunks, self.direct, index)
     }
 
-    /// Writes a verified chunk that is marked as being written, as soon as the gate admits it.
+    /// Writes a verified chunk that is marked as being written, as soon as the scheduler admits it.
     pub(in crate::segment) async fn put(
         self: Rc<Self>,
         index: u32,
         buffer: Buffer,
     ) -> WithBuffer<WriteError> {
-        let _permit = self.store.options.gate.bulk(self.span(index)).await;
+        let _permit = self.store.options.scheduler.bulk(self.span(index)).await;
         self.put_admitted(index, buffer).await
     }
 
@@ -128,7 +128,7 @@ impl Staging {
         self.spans(index).1
     }
 
-    /// Writes a verified chunk that is marked as being written, and that the gate has admitted.
+    /// Writes a verified chunk that is marked as being written, and that the scheduler has admitted.
     pub(in crate::segment) async fn put_admitted(
         &self,
         index: u32,
@@ -194,7 +194,7 @@ impl Staging {
         }
         self.write_list().await?;
         let bytes = map_encode(&self.map_head().await?, bits);
-        let name = self.want.stem().map();
+        let name = self.want.version().map();
         let map = self.map.borrow().clone();
         if let Some(map) = map {
             write_all(&map, &name, &bytes, 0).await?;
@@ -238,7 +238,7 @@ impl Staging {
         if self.list_durable.get() || self.chunks.chunk_count() <= 1 {
             return Ok(());
         }
-        self.store.write_list(self.want.stem(), &self.chunks).await?;
+        self.store.write_list(self.want.version(), &self.chunks).await?;
         self.list_durable.set(true);
         Ok(())
     }
@@ -248,11 +248,11 @@ impl Staging {
         self.is_ruined.set(true);
         self.more.notify();
         self.quiet().await;
-        let stem = self.want.stem();
+        let version = self.want.version();
         // The page cache may show content that the disk does not have, which not even a hash would notice. The file is
         // therefore removed before it is used again.
-        self.store.distrusted.borrow_mut().insert(stem);
-        if let Err(error) = self.store.unlink_staged(stem).await {
+        self.store.distrusted.borrow_mut().insert(version);
+        if let Err(error) = self.store.unlink_staged(version).await {
             tracing::warn!(%error, "an untrusted staging file could not be removed yet");
         }
     }
@@ -265,7 +265,7 @@ pub(in crate::segment) fn spans(chunks: &VerifiedChunks, direct: bool, index: u3
 }
 
 /// Writes a verified chunk to its place. With `holes`, the zeros at its ends are not written. The caller holds a permit
-/// of the gate.
+/// of the scheduler.
 pub(in crate::segment) async fn write_chunk(
     file: &File,
     ((bytes, span), holes): ((usize, usize), bool),

@@ -2,7 +2,7 @@
 //!
 //! A lane is a task that writes one chunk after the other, so that no chunk takes memory of its own. Chunks that were
 //! handed over are written to their end, even if their owner is dropped. So nothing writes to a file that has landed,
-//! and no task keeps a permit of the gate without making progress.
+//! and no task keeps a permit of the scheduler without making progress.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;

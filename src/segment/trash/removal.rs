@@ -96,14 +96,14 @@ impl Inner {
     pub(in crate::segment) fn expect_record(&self, record: &Record, cause: TrashCause) {
         let Some((trash, shard)) = &self.trash else { return };
         let mut table = trash.index().lock();
-        match table.item(*shard, record.stem()).filter(|(note, _)| !note.path.is_empty()).cloned() {
+        match table.item(*shard, record.version()).filter(|(note, _)| !note.path.is_empty()).cloned() {
             // An earlier process has written the note.
             Some((note, TrashState::Dropped)) => table.put(*shard, note, TrashState::Expected),
             Some((_, TrashState::Expected | TrashState::Kept)) => {}
             // The shard has told which segments of a cut are worth keeping.
             None if cause != TrashCause::GivenUp && is_cut_file(record.path.as_str()) => {}
             None => {
-                let note = TrashNote::unnamed(record.stem(), cause, Core::current().wall(), record.len);
+                let note = TrashNote::unnamed(record.version(), cause, Core::current().wall(), record.len);
                 table.expect(*shard, TrashNote { path: record.path.as_str().into(), ..note });
             }
         }
@@ -122,7 +122,7 @@ impl Inner {
 
     /// Moves a replaced version to the trash that has no pin, because the file system has refused one.
     pub(in crate::segment) async fn move_unpinned_to_trash(&self, path: &RelativePath, from: (&Dir, &str)) {
-        let version = self.inventory.table().at_path(path).map(|(record, _)| record.stem());
+        let version = self.inventory.table().at_path(path).map(|(record, _)| record.version());
         if let Some(version) = version.filter(|old| self.is_expected(*old) && !self.inventory.is_pinned(old))
         {
             self.move_to_trash(version, from).await;

@@ -130,7 +130,8 @@ impl Inner {
 
     fn is_busy(&self) -> bool {
         let driver = self.replication.driver.get();
-        self.desk.serving() > 0 || driver.is_some_and(|driver| driver.with_plan(|plan| plan.in_flight() > 0))
+        self.serve_limiter.serving() > 0
+            || driver.is_some_and(|driver| driver.with_plan(|plan| plan.in_flight() > 0))
     }
 
     /// Returns the time at which a segment was last verified: by a scrub, or when it landed.

@@ -154,7 +154,7 @@ impl Inner {
         Announce {
             incarnation: self.incarnation,
             shard: self.id,
-            load: self.desk.serving(),
+            load: self.serve_limiter.serving(),
             installed: installed.installed(),
             applied: self.watermarks().applied,
             held_to,

@@ -389,7 +389,7 @@ fn a_pin_that_cannot_be_read_at_a_start_does_not_count_and_is_kept() {
     sim.host(node).disk.remove(&made.file());
     sim.run_for(Nanos::from_secs(1));
     // The new mtime differs from the recorded one, so the store hashes the file.
-    sim.host(node).disk.overwrite(&format!("{PRIVATE}/pins/{}", made.stem()), &made.bytes);
+    sim.host(node).disk.overwrite(&format!("{PRIVATE}/pins/{}", made.version()), &made.bytes);
     let (core, store, recovery) = reopened(&mut sim, node, store);
     assert_eq!(recovery.suspects, [id(1)]);
     sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Read).path("pins/"));
@@ -421,7 +421,7 @@ fn however_often_a_registration_is_tried_one_draft_waits_for_it_and_none_outlast
     sim.block_on(&core, async move { ours.pin(&want).await.expect("it was kept") });
     assert_eq!(
         sim.host(node).disk.paths(&format!("{PRIVATE}/pins")),
-        [format!("{PRIVATE}/pins/{}", made.stem())]
+        [format!("{PRIVATE}/pins/{}", made.version())]
     );
     // A draft that is parked while its pin is being made is removed with the other drafts.
     let other = planted(&mut sim, node, 2, "b.seg");

@@ -92,7 +92,7 @@ fn cut_off(seed: u64, crash: Crash, nth: u64, comers: Comers, again: Option<u64>
     let (new, landing) = staged_over(&mut sim, &core, &store);
     sim.fault(node, Rule::new(Fault::Crash(crash)).on_durable_steps().skip(nth));
     let slow = Rule::new(Fault::Slow(Nanos::from_secs(1))).on(OpKind::Rename);
-    sim.fault(node, slow.path(&format!("staging/{} ", new.stem())));
+    sim.fault(node, slow.path(&format!("staging/{} ", new.version())));
     let theirs = Rc::new(std::cell::RefCell::new(Theirs::default()));
     let is_over = Rc::new(Cell::new(false));
     if comers.before {

@@ -48,7 +48,7 @@ fn a_staged_file_that_was_changed_since_its_checkpoint_is_hashed_again() {
             landing.write_chunk(1, wanted.chunk(1)).await.0.expect("written");
             landing.checkpoint().await.expect("the disk is sound");
         });
-        let file = format!("{PRIVATE}/staging/{}", segment.stem());
+        let file = format!("{PRIVATE}/staging/{}", segment.version());
         let (wanted_file, bytes) = (segment.file(), segment.bytes.clone());
         if is_changed {
             let mut bytes = sim.host(node).disk.file(&file).expect("staged");
@@ -171,10 +171,10 @@ fn reads_after_a_kill(checkpoint_at: u32) -> u64 {
         std::mem::forget(landing); // the process is about to be killed
     });
     let (core, store, recovery) = reopened(&mut sim, node, store);
-    assert_eq!(recovery.staged, [segment.stem()]);
+    assert_eq!(recovery.staged, [segment.version()]);
     let reads = sim.fault(
         node,
-        Rule::new(Fault::Slow(Nanos(1))).on(OpKind::Read).path(&segment.stem().to_string()).times(1000),
+        Rule::new(Fault::Slow(Nanos(1))).on(OpKind::Read).path(&segment.version().to_string()).times(1000),
     );
     sim.block_on(&core, async move {
         let kept = store.staged_chunks(&segment.want).await;

@@ -111,7 +111,7 @@ fn a_wrong_chunk_is_refused_and_the_right_one_taken_afterwards() {
 fn old_buffer_content_does_not_reach_the_disk_after_a_short_chunk() {
     let (mut sim, node, core, store) = replica(20);
     let segment = segment(1, "a.seg", 100_001);
-    let staged = format!("{PRIVATE}/staging/{}", segment.stem());
+    let staged = format!("{PRIVATE}/staging/{}", segment.version());
     sim.block_on(&core, async move {
         let landing = store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("new");
         let mut used = Buffer::heap(CHUNK_BYTES);
@@ -249,7 +249,7 @@ fn rot_is_found_by_reading_again_and_named_by_its_chunk() {
 fn a_lost_or_bad_chunk_list_is_computed_again_and_marks_no_segment_as_damaged() {
     let (mut sim, node, core, store) = replica(11);
     let segment = segment(1, "a.seg", 2 * CHUNK_BYTES + 3);
-    let sidecar = format!("{PRIVATE}/digests/{}", segment.stem());
+    let sidecar = format!("{PRIVATE}/digests/{}", segment.version());
     let (ours, landed) = (store.clone(), segment.clone());
     sim.block_on(&core, async move { land(&ours, &landed).await });
     for damage in ["lost", "rotten"] {
@@ -274,7 +274,7 @@ fn a_staged_file_that_is_longer_than_its_segment_does_not_land() {
     for len in [CHUNK_BYTES, CHUNK_BYTES + 4096] {
         let (mut sim, node, core, store) = replica(13);
         let segment = segment(1, "a.seg", len);
-        let staged = format!("{PRIVATE}/staging/{}", segment.stem());
+        let staged = format!("{PRIVATE}/staging/{}", segment.version());
         let (ours, theirs) = (store.clone(), segment.clone());
         let landing = sim.block_on(&core, async move {
             let landing = ours.begin(theirs.want.clone(), theirs.chunks.clone()).await.expect("not there");
@@ -296,7 +296,7 @@ fn the_chunk_list_of_a_segment_that_has_landed_survives_a_power_cut() {
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let segment = segment(1, "a.seg", 2 * CHUNK_BYTES + 3);
-        let sidecar = format!("{PRIVATE}/digests/{}", segment.stem());
+        let sidecar = format!("{PRIVATE}/digests/{}", segment.version());
         sim.block_on(&core, async move { land(&store, &segment).await });
         let written = sim.host(node).disk.file(&sidecar).expect("it is there");
         sim.power_cut_with(node, Loss::All);

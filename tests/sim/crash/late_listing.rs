@@ -132,7 +132,7 @@ fn a_listing_that_fails_is_repeated() {
 #[test]
 fn a_store_whose_sample_is_lost_lists_its_pins_before_it_opens() {
     let Killed { mut sim, node, recorded, .. } = killed();
-    sim.host(node).disk.remove(&format!("{PRIVATE}/pins/{}", recorded[0].stem()));
+    sim.host(node).disk.remove(&format!("{PRIVATE}/pins/{}", recorded[0].version()));
     let (_core, store, lists) = open(&mut sim, node, Fault::Slow(Nanos(1)), u64::MAX);
     assert_eq!((store.knows_pins(), sim.hits(node, lists)), (true, 1));
     assert_eq!(store.held().count() as u64, RECORDED - 1);

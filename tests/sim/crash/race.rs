@@ -179,7 +179,7 @@ fn leftovers_of_an_interrupted_exchange_are_set_aside_at_the_next_start() {
         sim.fault(node, slow);
         // The crash happens when the store checks that file. The folder was synced before, so the exchange is durable.
         let look = Rule::new(Fault::Crash(Crash { how, after: false })).on(OpKind::StatName);
-        sim.fault(node, look.path(&new.stem().to_string()));
+        sim.fault(node, look.path(&new.version().to_string()));
         let inode = std::rc::Rc::new(std::cell::Cell::new(0));
         let (made, file) = (std::rc::Rc::clone(&inode), new.file());
         sim.later(Nanos::from_millis(500), move |sim| {

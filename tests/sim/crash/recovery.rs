@@ -98,7 +98,7 @@ fn every_combination_of_name_staged_and_record_is_settled_as_the_table_says() {
         let halves = sim.host(node).disk.paths(&staging);
         halves.iter().for_each(|half| sim.host(node).disk.remove(half));
         if part != Part::None {
-            let data = format!("{PRIVATE}/staging/{}", staged.stem());
+            let data = format!("{PRIVATE}/staging/{}", staged.version());
             sim.host(node).disk.plant_file(&data, &staged.bytes[..CHUNK_BYTES]);
         }
         sim.restart(node);

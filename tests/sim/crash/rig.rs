@@ -78,7 +78,7 @@ impl Segment {
         format!("{ROOT}/{}", self.want.path)
     }
 
-    pub fn stem(&self) -> SegmentVersion {
+    pub fn version(&self) -> SegmentVersion {
         SegmentVersion { id: self.want.id, root: self.want.root }
     }
 }
@@ -121,7 +121,7 @@ pub fn options(ownership: Ownership, boot: u8) -> StoreOptions {
         ownership,
         direct: true,
         kernel: Kernel::Ring,
-        gate: WriteScheduler::new(),
+        scheduler: WriteScheduler::new(),
         boot: [boot; 16],
         removes_engine_files: false,
         is_owned: |_| false,
@@ -252,7 +252,7 @@ async fn long(store: &Store, segment: &Segment, first: [u32; 2], ledger: &Shared
         }
     }
     if landing.checkpoint().await.is_ok() {
-        ledger.borrow_mut().kept.insert(segment.stem(), written);
+        ledger.borrow_mut().kept.insert(segment.version(), written);
     }
     for index in landing.missing().flatten() {
         drop(landing.write_chunk(index, segment.chunk(index)).await);
@@ -280,7 +280,7 @@ pub async fn recover(options: StoreOptions, ledger: SharedLedger, sabotage: Sabo
         }
         let landing =
             store.begin(segment.want.clone(), segment.chunks.clone()).await.expect("it is not held");
-        recovered.missing.insert(segment.stem(), landing.missing().flatten().collect());
+        recovered.missing.insert(segment.version(), landing.missing().flatten().collect());
         fill(&landing, segment).await;
         landing.land().await.expect("the disk is sound");
     }

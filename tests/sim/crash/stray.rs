@@ -161,7 +161,7 @@ fn an_unfinished_intent_claims_no_foreign_file() {
         let (mut sim, node, core, store) = replica(seed);
         let segment = segment(1, "a.seg", 1000);
         land_to(&mut sim, &core, &store, &segment, (Step::Renamed, Edge::Before));
-        let staged = format!("{PRIVATE}/staging/{}", segment.stem());
+        let staged = format!("{PRIVATE}/staging/{}", segment.version());
         drop((core, store));
         sim.kill(node);
         sim.run_for(Nanos::from_secs(1));
@@ -172,7 +172,7 @@ fn an_unfinished_intent_claims_no_foreign_file() {
                 // The inode number of a removed file may be used again.
                 let folder = |path: &str| disk.absolute(path.as_bytes()).expect("it is there");
                 let (from, to) = (folder(&format!("{PRIVATE}/staging")), folder(ROOT));
-                let name = segment.stem().to_string();
+                let name = segment.version().to_string();
                 disk.overwrite(&staged, &work);
                 disk.link((from, name.as_bytes()), (to, b"a.seg"), &mut Rng::new(seed)).expect("free");
                 disk.remove(&staged);
@@ -318,7 +318,7 @@ fn a_landing_without_its_record_is_completed_without_a_fetch_when_the_disk_has_s
         });
         assert!(sim.host(node).disk.paths(&format!("{PRIVATE}/staging")).is_empty());
         let lists = sim.host(node).disk.paths(&format!("{PRIVATE}/digests"));
-        assert_eq!(lists, [format!("{PRIVATE}/digests/{}", new.stem())]);
+        assert_eq!(lists, [format!("{PRIVATE}/digests/{}", new.version())]);
         drop((core, store));
         sim.power_cut_with(node, Loss::All);
         sim.restart(node);

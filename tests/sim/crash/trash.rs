@@ -42,9 +42,13 @@ fn filled(sim: &mut Sim, core: &Core) -> (Store, Trash) {
 
 /// Notes the removals as a shard does when it applies them.
 fn expect(store: &Store, going: &[Segment]) {
-    for segment in going.iter().filter(|segment| store.has_file_of(segment.stem())) {
-        let note =
-            TrashNote::unnamed(segment.stem(), TrashCause::Deleted, Core::current().wall(), segment.want.len);
+    for segment in going.iter().filter(|segment| store.has_file_of(segment.version())) {
+        let note = TrashNote::unnamed(
+            segment.version(),
+            TrashCause::Deleted,
+            Core::current().wall(),
+            segment.want.len,
+        );
         let labels = [("of".to_owned(), segment.want.path.to_string())].into();
         store.expect_in_trash(TrashNote { path: segment.want.path.as_str().into(), labels, ..note });
     }

@@ -272,8 +272,8 @@ fn an_origin_without_its_pin_fetches_the_registered_version_beside_the_next_one(
 fn a_folder_under_the_name_of_a_private_file_keeps_no_shard_from_opening() {
     let (mut cluster, node) = (quiet(1), NodeId(2));
     cluster.power_cut(node, millis(50));
-    let stem = format!("0000000000000002-00000000-{}", "2d".repeat(32));
-    for name in [format!("digests/{stem}"), format!("staging/{stem}.map")] {
+    let version_name = format!("0000000000000002-00000000-{}", "2d".repeat(32));
+    for name in [format!("digests/{version_name}"), format!("staging/{version_name}.map")] {
         cluster.sim.host(node).disk.plant_dir(&format!("{ROOT}/shard-0000/.ringway/{name}"));
     }
     settles(1, &mut cluster);

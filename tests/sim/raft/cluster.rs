@@ -133,7 +133,7 @@ impl Cluster {
                 node,
                 root: Some(root),
                 dir,
-                gate: None,
+                scheduler: None,
                 transport: carrier.clone(),
                 resolve: None,
                 hook: Some(hook),

@@ -87,7 +87,7 @@ fn dest_options() -> StoreOptions {
         ownership: Ownership::Ours,
         direct: true,
         kernel: Kernel::Ring,
-        gate: WriteScheduler::new(),
+        scheduler: WriteScheduler::new(),
         boot: [1; 16],
         removes_engine_files: false,
         is_owned: |_| false,
@@ -194,7 +194,7 @@ impl Rig {
             }
             let holdings =
                 Holdings::Directory(Rc::new(Directory::new(root, true, files.into_iter().collect())));
-            let (mut incoming, desk) = (transport.incoming(), Rc::<ServeLimiter>::default());
+            let (mut incoming, serve_limiter) = (transport.incoming(), Rc::<ServeLimiter>::default());
             listening.listen(address).await.expect("free");
             let accept = async move {
                 // The transport's connections close when its last clone is dropped.
@@ -202,8 +202,8 @@ impl Rig {
                 while let Some(next) = incoming.receive().await {
                     let is_live = next.purpose == Purpose::Transfer;
                     let pace = pacer.of(if is_live { Work::Live } else { Work::CatchUp });
-                    let (holdings, desk) = (holdings.clone(), Rc::clone(&desk));
-                    let serving = serve(next.stream, holdings, None, desk, pace, Rc::default());
+                    let (holdings, serve_limiter) = (holdings.clone(), Rc::clone(&serve_limiter));
+                    let serving = serve(next.stream, holdings, None, serve_limiter, pace, Rc::default());
                     drop(Core::current().spawn(Priority::Bulk, serving));
                 }
             };

@@ -36,14 +36,14 @@ fn relay(rig: &mut Rig) -> (Peer, Core, Landing) {
         second.write_chunk(0, Buffer::from_bytes(&samples[1].1)).await.0.expect("room");
         second.land().await.expect("complete");
         let landing = begin(&samples[0]).await;
-        let (mut incoming, desk) = (transport.incoming(), Rc::<ServeLimiter>::default());
+        let (mut incoming, serve_limiter) = (transport.incoming(), Rc::<ServeLimiter>::default());
         transport.listen(address).await.expect("free");
         let accept = async move {
             let _transport = transport;
             while let Some(next) = incoming.receive().await {
                 let holdings = Holdings::Store(Rc::clone(&store));
                 let serving =
-                    serve(next.stream, holdings, None, Rc::clone(&desk), unlimited(), Rc::default());
+                    serve(next.stream, holdings, None, Rc::clone(&serve_limiter), unlimited(), Rc::default());
                 drop(Core::current().spawn(Priority::Bulk, serving));
             }
         };
