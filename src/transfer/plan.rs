@@ -14,7 +14,7 @@ use crate::digest::chunk_count;
 use crate::ids::{Digest, Nanos, NodeId, SegmentId};
 use crate::limits::{
     BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_BEHIND_MAX, FETCH_QUEUE_MAX, FETCHES_BEHIND_MAX,
-    FETCHES_MAX, NODES_MAX, ORIGIN_ASKS_MAX, ORIGIN_PAUSE, SPREAD_BYTES_MIN,
+    FETCHES_MAX, LEAF_BYTES, NODES_MAX, ORIGIN_ASKS_MAX, ORIGIN_PAUSE, SPREAD_BYTES_MIN,
 };
 
 use super::content_queue::LookupQueue;
@@ -136,7 +136,7 @@ impl Plan {
         self.spread = Some(me);
     }
 
-    /// Allows `more` fetches at a time than `FETCHES_MAX`.
+    /// Allows `more` fetches at a time than `FETCHES_MAX`, of at most one leaf each: their content waits in memory.
     pub fn widen(&mut self, more: usize) {
         self.more = more;
     }
@@ -235,6 +235,9 @@ impl Plan {
             after = Some(due);
             let (.., id) = due;
             let item = self.items.get_mut(&id).expect("what is ready is known");
+            if self.in_flight.len() >= fetches_max() && item.want.bytes > LEAF_BYTES as u64 {
+                return None;
+            }
             if item.tried.len() >= sources.count().min(NODES_MAX) {
                 item.tried.clear();
             }

@@ -227,3 +227,14 @@ fn a_live_retry_keeps_its_deadline_while_a_catch_up_segment_does_not_fit() {
     plan.failed(live.want.id, Failure::NotHere, 0, &mut from, now);
     assert_eq!(plan.next_deadline(&from, now), Some(now.plus(ORIGIN_PAUSE)));
 }
+
+#[test]
+fn only_segments_of_one_leaf_get_the_places_of_a_wider_plan() {
+    for (bytes, expected) in [(LEAF_BYTES as u64, FETCHES_MAX + 10), (LEAF_BYTES as u64 + 1, FETCHES_MAX)] {
+        let (mut plan, mut from) = (Plan::default(), sources(&[1]));
+        plan.widen(10);
+        (1..=2 * FETCHES_MAX as u64)
+            .for_each(|index| assert!(plan.want(Want { bytes, ..want(index) }, Nanos(1))));
+        assert_eq!(std::iter::from_fn(|| plan.next(&mut from, Nanos(1))).count(), expected);
+    }
+}
