@@ -33,6 +33,8 @@ pub struct Markers {
     pub(super) processes: BTreeMap<NodeId, Process>,
     /// Node of each engine so far, with its first state and the last one that is known.
     pub(super) engines: Vec<(NodeId, State, State)>,
+    /// Number of the last cut at the start of each engine.
+    first_cuts: Vec<Option<u64>>,
     /// States that no failover may lose, each with the position of its engine.
     pub(super) confirmed: Vec<(usize, State)>,
     pub(super) history: Rc<RefCell<History>>,
@@ -95,6 +97,7 @@ impl Markers {
                 .collect(),
             processes: BTreeMap::new(),
             engines: Vec::new(),
+            first_cuts: Vec::new(),
             confirmed: Vec::new(),
             history,
             power_cuts: BTreeMap::new(),
@@ -203,6 +206,7 @@ impl Markers {
             .is_some_and(|epoch| process.shard.writer() == Some(epoch))
         {
             self.confirmed.push((process.engine, self.engines[process.engine].2));
+            self.check_confirmed()?;
         }
         if site.engine.is_none() && permit.is_some() {
             let state = site.read()?;
@@ -210,6 +214,7 @@ impl Markers {
             (site.engine, site.role) = (Some(Engine::default()), Role::Written(self.last_cut(cluster, node)));
             (process.permit, process.engine, process.hands_over) = (permit, self.engines.len(), None);
             self.engines.push((node, state, state));
+            self.first_cuts.push(self.last_cut(cluster, node));
             self.check_confirmed()?;
         }
         site.engine.iter_mut().filter(|_| permit != process.permit).for_each(Engine::wake);
@@ -250,7 +255,12 @@ impl Markers {
         };
         tracing::info!(node = %site.files.node, state, ?cut, "a wait ends");
         // A wait outlasts the tenures of other nodes that make no cut. Their engines began before this confirmation.
-        let engine = if process.control.status().is_writer { self.engines.len() - 1 } else { engine };
+        let is_excused = |later: &usize| {
+            let (node, first, _) = self.engines[*later];
+            self.first_cuts[*later] < cut.map(|cut| cut.number)
+                && (node != site.files.node || self.history.borrow().includes(first, state))
+        };
+        let engine = (engine + 1..self.engines.len()).take_while(is_excused).last().unwrap_or(engine);
         self.confirmed.extend((state > 0).then_some((engine, state)));
         let (folder, present) = (site.files.path(At::Directory(CUTS_FOLDER)), needs(site));
         // The cut may be a later one, without the files that a compaction has replaced since.
