@@ -29,9 +29,18 @@ impl Inner {
             let began = Core::current().now();
             reporter.set(self.look_at_files().await);
             let took = Core::current().now().since(began);
-            let files = self.store.last_and_count().map_or(0, |(_, count)| count);
-            let pause = PAUSE_PER_FILE.0.saturating_mul(files).clamp(PAUSE.0, PAUSE_FOR_FILES_MAX.0);
-            sleep(Nanos(pause.max(took.0.saturating_mul(PAUSE_FACTOR)))).await;
+            // The pause counts the files of the next look, which may be many more than this one has seen.
+            let mut paused = 0;
+            loop {
+                let files = self.store.last_and_count().map_or(0, |(_, count)| count);
+                let pause = PAUSE_PER_FILE.0.saturating_mul(files).clamp(PAUSE.0, PAUSE_FOR_FILES_MAX.0);
+                let pause = pause.max(took.0.saturating_mul(PAUSE_FACTOR));
+                if pause <= paused {
+                    break;
+                }
+                sleep(Nanos(pause - paused)).await;
+                paused = pause;
+            }
         }
     }
 
