@@ -4,7 +4,13 @@
 
 use std::rc::Rc;
 
-use rkyv::{Archive, Deserialize, Serialize};
+use std::sync::Arc;
+
+use rkyv::rancor::{Fallible, Source};
+use rkyv::ser::Writer;
+use rkyv::string::{ArchivedString, StringResolver};
+use rkyv::with::{ArchiveWith, DeserializeWith, SerializeWith};
+use rkyv::{Archive, Deserialize, Place, Serialize};
 
 use super::entry::Entry;
 use super::fence::FenceRecord;
@@ -100,7 +106,8 @@ pub(super) struct LabelRecord {
 #[derive(Debug, Archive, Serialize, Deserialize)]
 pub(super) struct EntryRecord {
     pub(super) id: SegmentId,
-    pub(super) path: String,
+    #[rkyv(with = AsText)]
+    pub(super) path: Arc<str>,
     pub(super) bytes: u64,
     pub(super) root: Digest,
     pub(super) flat: Option<Digest>,
@@ -110,6 +117,30 @@ pub(super) struct EntryRecord {
     pub(super) sealed_at: UnixNanos,
     pub(super) proposed_at: UnixNanos,
     pub(super) labels: Vec<u32>,
+}
+
+/// Archives a shared text as a `String`, so that a snapshot allocates nothing for each path.
+pub(super) struct AsText;
+
+impl ArchiveWith<Arc<str>> for AsText {
+    type Archived = ArchivedString;
+    type Resolver = StringResolver;
+
+    fn resolve_with(text: &Arc<str>, resolver: StringResolver, out: Place<ArchivedString>) {
+        ArchivedString::resolve_from_str(text, resolver, out);
+    }
+}
+
+impl<S: Fallible<Error: Source> + Writer + ?Sized> SerializeWith<Arc<str>, S> for AsText {
+    fn serialize_with(text: &Arc<str>, serializer: &mut S) -> Result<StringResolver, S::Error> {
+        ArchivedString::serialize_from_str(text, serializer)
+    }
+}
+
+impl<D: Fallible + ?Sized> DeserializeWith<ArchivedString, Arc<str>, D> for AsText {
+    fn deserialize_with(text: &ArchivedString, _: &mut D) -> Result<Arc<str>, D::Error> {
+        Ok(text.as_str().into())
+    }
 }
 
 // Sizes that `SNAPSHOT_BYTES_MAX` is calculated from. A part has at least one record, so the part's own bytes are
@@ -152,7 +183,7 @@ impl EntryRecord {
     pub(super) fn new(entry: &Entry, labels: Vec<u32>) -> Self {
         Self {
             id: entry.id,
-            path: entry.path.to_string(),
+            path: entry.shared_path(),
             bytes: entry.bytes,
             root: entry.root,
             flat: entry.flat(),

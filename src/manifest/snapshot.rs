@@ -185,16 +185,14 @@ impl SnapshotWriter {
         };
         let mut budget = Budget::new(self.slice_bytes);
         let mut labels = LabelTable::default();
-        let mut records = Vec::new();
-        let mut last = None;
+        let mut records = Vec::<EntryRecord>::new();
         while let Some(entry) = view.peek() {
             if !budget.takes(EntryRecord::bytes(entry)) {
-                self.step = Step::Entries { after: last };
+                self.step = Step::Entries { after: records.last().map(|last| Arc::clone(&last.path)) };
                 break;
             }
             let places = entry.label_refs().iter().map(|label| labels.place(label)).collect();
             records.push(EntryRecord::new(entry, places));
-            last = Some(entry.shared_path());
             view.pass();
         }
         Part::Entries { labels: labels.records, entries: records }

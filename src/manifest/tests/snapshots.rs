@@ -137,7 +137,7 @@ fn seal(part: &Part, ordinal: u32, last: bool) -> Bytes {
 fn record(path: &str, index: u64) -> EntryRecord {
     EntryRecord {
         id: SegmentId { index: LogIndex(index), ordinal: 0 },
-        path: path.to_owned(),
+        path: path.into(),
         bytes: 10,
         root: Digest([1; 32]),
         flat: None,
@@ -183,9 +183,9 @@ fn a_forged_snapshot_with_right_checksums_breaks_no_rule_of_the_manifest() {
     let carry = |labels: Vec<u32>| {
         rule(&forged(&[("n", "v"), ("n", "w")], vec![EntryRecord { labels, ..record("a", 1) }]))
     };
-    assert!(with(|entry| entry.path = "a".to_owned()).contains("paths ascend"));
-    assert!(with(|entry| entry.path = "A".to_owned()).contains("paths ascend"));
-    assert!(with(|entry| entry.path = "a/b".to_owned()).contains("directory"));
+    assert!(with(|entry| entry.path = "a".into()).contains("paths ascend"));
+    assert!(with(|entry| entry.path = "A".into()).contains("paths ascend"));
+    assert!(with(|entry| entry.path = "a/b".into()).contains("directory"));
     assert!(with(|entry| entry.id.index = LogIndex(101)).contains("ids are"));
     assert!(with(|entry| entry.id.index = LogIndex(0)).contains("ids are"));
     assert!(with(|entry| entry.id.index = LogIndex(1)).contains("distinct"));

@@ -1,7 +1,7 @@
 //! Staging file of one segment. [`Staging`] writes the chunks, and knows which of them are written and durable, and
 //! whether a write is in progress.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, LazyCell, RefCell};
 use std::fmt;
 use std::pin::Pin;
 use std::rc::Rc;
@@ -43,7 +43,7 @@ pub struct Staging {
     map: RefCell<Option<File>>,
     /// Whether an earlier attempt has created the file. A map of that attempt may exist, whether it is trusted or not.
     pub(in crate::segment) is_resumed: Cell<bool>,
-    pub(in crate::segment) one_checkpoint: Locks<()>,
+    pub(in crate::segment) one_checkpoint: LazyCell<Locks<()>>,
     /// Number of other cores that may be writing.
     pub(in crate::segment) lent: Cell<u32>,
     /// Notified when a write has ended, on this core or another one.
@@ -92,7 +92,7 @@ impl Staging {
             names_durable: Cell::new(false),
             map: RefCell::new(None),
             is_resumed: Cell::new(false),
-            one_checkpoint: Locks::default(),
+            one_checkpoint: LazyCell::default(),
             lent: Cell::new(0),
             quiet: Notify::default(),
             progress: Cell::new(Core::current().now()),
