@@ -3,9 +3,10 @@
 use ringway::engine::{Change, ChangeOptions, Durability, NewSegment};
 use ringway::ids::{NodeId, ShardId};
 use ringway::limits::{INLINE_CHANGES_MAX, INLINE_UNSYNCED_MAX};
+use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::simulator::{Fault, Loss, OpKind, Rule};
+use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
 
 use super::checks::Found;
 use super::cluster::Cluster;
@@ -177,6 +178,45 @@ fn registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() {
             most = most.max(first.map_or(0, |first| index.0 + 1 - first.index.0));
         }
         assert!((allowed..=allowed + 2).contains(&most), "{most} entries waited for their flushes");
+        Ok(())
+    });
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_overlapping_rounds_of_a_replica_outlast_a_failing_disk_and_a_power_cut() {
+    seeds::campaign(Seeds::one_of(1..=6), |seed| {
+        let options = SimOptions { spare_descriptors: 2048, ..SimOptions::default() };
+        let cluster = &mut Cluster::new(seed, options, Shape { shards: 1, ..three() });
+        let (origin, replica) = (NodeId(1), NodeId(3));
+        cluster.working = false;
+        cluster.go_on(secs(3))?;
+        cluster.sim.fault(replica, Rule::new(Fault::Slow(secs(10))).path("staging"));
+        let shard = cluster.host(origin).engine().expect("it runs").shard(SHARD).expect("it exists");
+        let paths = Vec::from_iter((0..1200).map(|number| format!("small-{number}")));
+        for batch in paths.chunks(INLINE_CHANGES_MAX) {
+            for path in batch {
+                cluster.seal_bytes(origin, SHARD, path.clone(), path.as_bytes(), false);
+            }
+            let changes = batch.iter().map(Change::register).collect();
+            cluster.answer_of(shard.batch(changes, ChangeOptions::default()))?.expect("it is committed");
+        }
+        cluster
+            .sim
+            .fault(replica, Rule::new(Fault::Slow(millis(200))).on(OpKind::Sync).path("inventory").times(8));
+        let overlap = |cluster: &mut Cluster| {
+            cluster.shard(replica, SHARD).is_some_and(|shard| shard.store().staged().len() > 512)
+        };
+        assert!(cluster.until(secs(30), overlap)?, "no two rounds are staged together");
+        let errno = if seed % 2 == 0 { Errno::IO } else { Errno::NO_SPACE };
+        cluster.sim.fault(replica, Rule::new(Fault::Fail(errno)).path("staging").skip(seed * 90).times(20));
+        let pause = cluster.sim.draw(800);
+        cluster.go_on(millis(pause))?;
+        if seed % 3 != 0 {
+            cluster.power_cut(replica, millis(10));
+        }
+        cluster.settle()?;
+        paths.iter().for_each(|path| assert!(has(cluster, replica, path, path.as_bytes()), "{path}"));
         Ok(())
     });
 }

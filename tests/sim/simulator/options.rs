@@ -11,6 +11,8 @@ pub struct SimOptions {
     pub slab_buffers: u16,
     /// Size of each of these buffers in bytes.
     pub buffer_bytes: usize,
+    /// Number of files that each core may keep open for wide batches.
+    pub spare_descriptors: usize,
     /// Options of all disks.
     pub disk: DiskOptions,
     /// Options of the network.
@@ -101,6 +103,7 @@ impl Default for SimOptions {
         Self {
             slab_buffers: 8,
             buffer_bytes: ringway::limits::CHUNK_BYTES,
+            spare_descriptors: 4,
             disk: DiskOptions::default(),
             net: NetOptions::default(),
             linger: Nanos::from_millis(3),

@@ -82,7 +82,7 @@ impl Ring for SimRing {
     }
 
     fn spare_descriptors(&self) -> usize {
-        4
+        self.world.borrow().options.spare_descriptors
     }
 
     fn shares_flushes_from(&self) -> Option<usize> {
