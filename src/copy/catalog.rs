@@ -57,7 +57,7 @@ impl Catalog {
         &self.rows[self.rows.partition_point(|row| row.path() <= path)..]
     }
 
-    /// Returns a page of format 1. A file that is changing now is listed by its last digest. So a pull of release 0.1.0
+    /// Returns a page of format 1. A file that is changing now is listed by its last digest. So a pull of level 1
     /// keeps the copy that it has.
     fn files(&self, after: &[u8], limit: usize) -> Page {
         let mut rest = self.after(after).iter().filter(|row| is_in_format_1(row)).peekable();

@@ -38,7 +38,7 @@ impl<'a> Covered<'a> {
 pub(crate) struct Deletion {
     transport: Transport,
     peer: Peer,
-    /// Whether the source answers if a name exists. Release 0.1.0 does not.
+    /// Whether the source answers if a name exists. Level 1 does not.
     answers: bool,
     /// Paths of the listed links. The source has nothing below them, although it cannot tell so when it is asked.
     links: BTreeSet<String>,

@@ -22,7 +22,7 @@ use crate::wire::{CodecError, Reader, Writer};
 const MAGIC: &[u8; 8] = b"RWYDGST2";
 /// Magic for a directory on a stacked or unknown file system. Earlier builds kept digests there that may be stale.
 const MAGIC_STACKED: &[u8; 8] = b"RWYDGST3";
-/// Magic of release 0.1.0, whose key lacks the ctime.
+/// Magic of level 1, whose key lacks the ctime.
 const MAGIC_BEFORE: &[u8; 8] = b"RWYDGST1";
 
 /// Digests by path.

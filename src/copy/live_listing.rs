@@ -2,7 +2,7 @@
 //!
 //! The first page of a list is answered after a scan that began when the page was requested. The scan runs on a thread
 //! of its own, because it reads files. While the scan lasts, a pull that knows format 2 is told to ask again. A pull of
-//! release 0.1.0 waits for a limited time, and then gets the previous list.
+//! level 1 waits for a limited time, and then gets the previous list.
 
 use std::cell::{Cell, RefCell};
 use std::rc::Rc;
@@ -22,7 +22,7 @@ use crate::uring::{Dir, Errno, FileKind, MailReceiver, MailSender, Notify, block
 
 /// Time for which a pull waits for one answer while files are digested.
 const ROWS_WAIT: Nanos = Nanos::from_secs(2);
-/// Time for which a pull of release 0.1.0 waits. It cannot be told to ask again.
+/// Time for which a pull of level 1 waits. It cannot be told to ask again.
 const FILES_WAIT: Nanos = Nanos::from_secs(10);
 const _: () = assert!(ROWS_WAIT.0 < FILES_WAIT.0 && FILES_WAIT.0 < ANSWER_TIMEOUT.0);
 

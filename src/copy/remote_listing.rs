@@ -80,7 +80,7 @@ pub(crate) struct Listing {
     pub(crate) left_out: Vec<Omitted>,
     /// Number of those entries.
     pub(crate) skipped: u64,
-    /// Whether the source names these entries, and answers if a name exists. Release 0.1.0 only counts the entries.
+    /// Whether the source names these entries, and answers if a name exists. Level 1 only counts the entries.
     pub(crate) names_left_out: bool,
 }
 

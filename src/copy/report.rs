@@ -76,7 +76,7 @@ pub struct PullOutcome {
     #[cfg_attr(feature = "serde", serde(flatten))]
     pub report: PullReport,
     /// Entries that the source has and does not replicate, in the order of their paths. No copy of them was deleted.
-    /// Empty if the source runs release 0.1.0, which tells only how many there are.
+    /// Empty if the source runs level 1, which tells only how many there are.
     pub left_out: Vec<LeftOut>,
     /// Plan of a pull with `dry_run`; `None` for every other pull.
     #[cfg_attr(feature = "serde", serde(skip_serializing_if = "Option::is_none"))]

@@ -277,7 +277,7 @@ impl Pull {
 /// Returns the files that changed at the source meanwhile.
 ///
 /// # Errors
-/// Files are missing for another reason. A source of release 0.1.0 has to be restarted for a changed file.
+/// Files are missing for another reason. A source of level 1 has to be restarted for a changed file.
 fn only_changed(blocked: &[String], lost: Losses, is_live: bool) -> Result<Losses, PullError> {
     if let Some(path) = blocked.first() {
         return Err(PullError::Blocked { count: blocked.len() as u64, path: path.clone() });

@@ -224,7 +224,7 @@ fn asked_with_tls(address: SocketAddr, client: &Arc<ClientConfig>) -> String {
 }
 
 /// Regression test: every byte of a handshake renewed the time limit, also that of the refusal. Such clients kept all
-/// seats, and the server could not stop.
+/// permits, and the server could not stop.
 #[test]
 fn clients_that_drag_out_a_handshake_are_ended() {
     let (tls, client) = both_ends();
