@@ -228,7 +228,10 @@ impl Shard {
     /// Returns the engine's files on this node whose names have other content than was registered.
     #[must_use]
     pub fn changed_files(&self) -> Vec<String> {
-        self.0.health.changed.borrow().values().map(|(_, path)| path.clone()).collect()
+        let mut changed = self.0.health.changed.borrow_mut();
+        // An update may have come during the check of the file, or by a snapshot.
+        changed.retain(|id, _| self.0.group().machine().borrow().entry(id).is_some());
+        changed.values().map(|(_, path)| path.clone()).collect()
     }
 
     /// Returns the paths of the segments that the last scrub could not read, with the errors.
