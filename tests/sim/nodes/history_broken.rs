@@ -41,7 +41,7 @@ fn is_found_in(first: u64, broken: Broken, recorded: u64, scene: impl Fn(u64) ->
 /// In this product a log takes memberships that mean its predecessor for its own.
 #[test]
 fn the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor() {
-    is_found(Broken::PredecessorTaken, 14);
+    is_found(Broken::PredecessorTaken, 62);
 }
 
 #[test]
@@ -63,7 +63,7 @@ fn the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
 /// In this product a node founds a cluster without checking whether one exists.
 #[test]
 fn the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
-    is_found(Broken::FoundedUnheard, 9);
+    is_found(Broken::FoundedUnheard, 15);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
@@ -86,7 +86,7 @@ fn the_checkers_find_that_a_snapshot_outruns_the_log() {
 /// In this product a leader keeps asking its log for purged entries, and sends the member neither them nor a snapshot.
 #[test]
 fn the_checkers_find_that_a_follower_waits_for_purged_entries() {
-    is_found_in(1, Broken::PurgedAwaited, 17, purged);
+    is_found_in(1, Broken::PurgedAwaited, 20, purged);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has

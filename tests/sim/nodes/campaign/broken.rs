@@ -49,7 +49,7 @@ macro_rules! faults {
 
 faults! {
     a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 144, [Leave, LostFiles];
-    a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 1739, [Leave, LostFiles];
+    a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 144, [Leave, LostFiles];
     a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
     a_writer_that_waits_for_other_shards_is_found: "takes_writes", AllFencesAwaited, 1, [Copies, WriterLease, Outage];
@@ -58,7 +58,7 @@ faults! {
     a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 6, [SmallFiles, Blocked];
     a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 845, [Copies, Outage];
     a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 452, [Copies, ReaderPin, Drain];
-    a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 127, [LostDisk, LostFiles];
+    a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 244, [LostDisk, LostFiles];
     a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
     a_read_without_a_barrier_is_found: "linearizable", BarrierSkipped, 5, [Conditions, Partition];
     a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
@@ -68,12 +68,12 @@ faults! {
     a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
     old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 14172, [Growing, Cut, Race, Partition];
+        "acknowledged_records", TailCutUncounted, 12561, [Growing, Cut, Race, Partition];
     a_lost_folder_that_still_promises_is_found: "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
-    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 1504, [Growing, Kill, Race];
+    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
     an_acknowledgement_to_an_earlier_writer_is_found:
         "late_acknowledgement", TailAcknowledgedAlone, 816, [Growing, Partition, Race];
-    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 5413, [Growing, Seal, Race, Partition];
+    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 15899, [Growing, Seal, Race, Partition];
     voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     a_learner_that_leaves_with_a_growing_file_is_found:
@@ -89,7 +89,7 @@ faults! {
     a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
-    a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 85, [Markers, HandOver];
+    a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 34, [Markers, HandOver];
 }
 
 #[test]
