@@ -7,7 +7,7 @@ const EXAMPLES: &str = include_str!("examples.txt");
 const VARIABLES: &str =
     "Examples for a running node assume RINGWAY_ENDPOINT and RINGWAY_SECRET_FILE in the environment.";
 /// Subcommands that another one covers. They keep working, and keep their manual pages.
-const COVERED: [(&str, &str); 3] = [("members", "promote"), ("cluster", "leave"), ("cluster", "remove-dead")];
+const COVERED: [(&str, &str); 2] = [("members", "promote"), ("cluster", "remove-dead")];
 
 /// Returns the examples of the command with this path, such as `ringway backup`, and of its subcommands.
 pub(super) fn examples(path: &str) -> impl Iterator<Item = &'static str> {
