@@ -43,7 +43,14 @@ pub fn make_equal(driver: &mut impl Driver) -> Result<(), Found> {
         let (cluster, markers) = driver.parts();
         let holding = markers.processes.values().filter(|one| !one.control.status().held.is_empty());
         confirmations.extend(holding.map(|one| one.control.ask(CutRequest::Confirm)));
-        markers.difference(cluster).map(|what| found("same_directories", what))
+        // A former writer keeps the changes that are in no cut until another node has made one.
+        let is_ahead = |node: &NodeId| {
+            let status = markers.processes.get(node).map(|one| one.control.status());
+            status.is_some_and(|one| !one.is_writer && one.uncut_since.is_some() && one.landed == one.last)
+        };
+        let difference = markers.difference(cluster);
+        markers.is_urged = difference.is_some() && cluster.holders(markers.shard).iter().any(is_ahead);
+        difference.map(|what| found("same_directories", what))
     })
 }
 
