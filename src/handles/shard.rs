@@ -90,7 +90,7 @@ impl Shard {
     }
 
     /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
-    /// [recovery](Engine::recover_shard), after which the manifest may lack changes that were acknowledged.
+    /// [recovery](crate::engine::Engine::recover_shard), after which the manifest may lack acknowledged changes.
     #[must_use]
     pub fn generation(&self) -> LogIndex {
         self.presence.generation()
