@@ -187,10 +187,10 @@ fn registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() {
 fn slow_overlapping_rounds_of_a_replica_outlast_a_failing_disk_and_a_power_cut() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let options = SimOptions { spare_descriptors: 2048, ..SimOptions::default() };
-        let cluster = &mut Cluster::new(seed, options, Shape { shards: 1, ..three() });
+        let cluster = &mut Cluster::new(seed, options, Shape { has_placement: true, ..three() });
         let (origin, replica) = (NodeId(1), NodeId(3));
         cluster.working = false;
-        cluster.go_on(secs(3))?;
+        cluster.go_on(secs(10))?;
         cluster.sim.fault(replica, Rule::new(Fault::Slow(secs(10))).path("staging"));
         let shard = cluster.host(origin).engine().expect("it runs").shard(SHARD).expect("it exists");
         let paths = Vec::from_iter((0..1200).map(|number| format!("small-{number}")));
@@ -205,7 +205,7 @@ fn slow_overlapping_rounds_of_a_replica_outlast_a_failing_disk_and_a_power_cut()
             .sim
             .fault(replica, Rule::new(Fault::Slow(millis(200))).on(OpKind::Sync).path("inventory").times(8));
         let overlap = |cluster: &mut Cluster| {
-            cluster.shard(replica, SHARD).is_some_and(|shard| shard.store().staged().len() > 512)
+            cluster.sim.host(replica).disk.paths(&format!("{ROOT}/shard-0000/.ringway/staging")).len() > 600
         };
         assert!(cluster.until(secs(30), overlap)?, "no two rounds are staged together");
         let errno = if seed % 2 == 0 { Errno::IO } else { Errno::NO_SPACE };
