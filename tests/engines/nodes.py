@@ -1,6 +1,7 @@
 """Three nodes on loopback, their writers and readers, and their directories."""
 
 import hashlib
+import json
 import os
 import secrets
 import signal
@@ -81,6 +82,10 @@ class Cluster:
 
     def is_ready(self, nodes=NODES):
         return succeeds(lambda: [call(self.binary, "status", "--check", "--endpoint", self.admin[n]) for n in nodes])
+
+    def are_all_heard(self, node):
+        report = call(self.binary, "cluster", "-o", "json", "--endpoint", self.admin[node])
+        return all(member["state"] == "healthy" for member in json.loads(report)["members"])
 
     def save_status(self):
         with (self.work / "status.log").open("w") as log:
