@@ -176,17 +176,17 @@ fn a_busy_server_refuses_new_clients_and_a_stop_completes_its_answers() {
         if let Err((code, why)) = request {
             return Answer::json(code, why);
         }
-        *counted.lock().expect("nobody panics") += 1;
+        *counted.lock().expect("the lock is sound") += 1;
         drop(closed.lock());
         Answer::json(200, "late".to_owned())
     };
     let server =
         Server::start(([127, 0, 0, 1], 0).into(), Vec::new(), || None, serve).expect("a port is free");
     let address = server.address();
-    let held = barrier.lock().expect("nobody panics");
+    let held = barrier.lock().expect("the lock is sound");
     let one = move |_| thread::spawn(move || asked(address, &get("Host: localhost\r\n")));
     let askers: Vec<_> = (0..64).map(one).collect();
-    while *began.lock().expect("nobody panics") < 64 {
+    while *began.lock().expect("the lock is sound") < 64 {
         thread::sleep(Duration::from_millis(5));
     }
     let answer = asked(address, &get("Host: localhost\r\n"));

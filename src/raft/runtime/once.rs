@@ -22,7 +22,7 @@ pub struct OnceReceiver<T>(OneshotReceiver<T>);
 
 /// Error: the sender was dropped without sending a value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, thiserror::Error)]
-#[error("nobody will answer any more")]
+#[error("the sender has ended without an answer")]
 pub struct NoAnswer;
 
 impl Oneshot for CoreOnce {
