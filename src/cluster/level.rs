@@ -34,7 +34,7 @@ impl Level {
     /// Highest level of this build.
     pub const BUILD: Self = Self(12);
     /// Highest level whose formats this build reads. It is higher than `BUILD` while a level is being developed.
-    pub const READ: Self = Self(12);
+    pub const READ: Self = Self(13);
     /// Level from which on the members know duties and leases.
     pub const DUTIES: Self = Self(5);
     /// Level from which on the members replicate growing files.
