@@ -16,7 +16,9 @@ use crate::handles::engine::{Engine, Hosts};
 use crate::host::digests::kernel_of;
 use crate::host::file_owners::FileOwners;
 use crate::ids::{ClusterId, Nanos, NodeId, ShardId};
-use crate::limits::{CHUNK_BYTES, MAILBOX_MESSAGES_MAX, RING_ENTRIES, SCRUB_PERIOD, SLEEP_AFTER};
+use crate::limits::{
+    BOOTSTRAP_TIMEOUT, CHUNK_BYTES, MAILBOX_MESSAGES_MAX, RING_ENTRIES, SCRUB_PERIOD, SLEEP_AFTER,
+};
 use crate::node::open::{self, Opened};
 use crate::node::state::core_parts::{CoreParts, HOST_PINNED, shard_times};
 use crate::node::state::duty_board::DutyBoard;
@@ -307,8 +309,19 @@ impl Builder {
         self
     }
 
-    /// Opens the node: recovers its files and listens. The call blocks until that is done. The cluster may still have
-    /// no leader then.
+    /// Starts the node: [opens](Self::open) it, founds or finds its cluster, and blocks until it is
+    /// [ready](Engine::ready) for every call. Each node makes this call at each start.
+    ///
+    /// # Errors
+    /// Those of `open`, or [`OpenError::NotReady`] after a minute without the other members. Nothing runs then.
+    pub fn start(self) -> Result<Engine, OpenError> {
+        let engine = self.open()?;
+        engine.ready(BOOTSTRAP_TIMEOUT).wait()?;
+        Ok(engine)
+    }
+
+    /// Opens the node without waiting for other nodes: recovers its files and listens. The call blocks until that is
+    /// done. Use it for a node that has to work without a majority too, and call [`Engine::ready`] beside that work.
     ///
     /// # Errors
     /// The first problem that was found. Nothing runs in that case. A shard that cannot be opened is an error only if

@@ -16,6 +16,7 @@ use crate::node::control::membership::found::bootstrap;
 use crate::node::leader::choose_leader;
 use crate::node::observe::{heard, warnings};
 use crate::node::open::Opened;
+use crate::node::ready::{reach_cluster, reach_shards};
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::{Request, ask, ask_control, ask_core, read_control, read_core};
@@ -24,7 +25,7 @@ use crate::node::status_report;
 use crate::problems::{Problem, ProblemReporter, Problems};
 use crate::root::identity;
 use crate::root::running::Running;
-use crate::types::error::{BootstrapError, NoSuchShard, RatesError, TransferLeaderError};
+use crate::types::error::{BootstrapError, NoSuchShard, OpenError, RatesError, TransferLeaderError};
 use crate::types::members::{ClusterLevel, HeardStatus, LevelError, MemberError, MemberRole};
 use crate::types::presence::Presences;
 use crate::types::recovery::LeftBehind;
@@ -79,6 +80,37 @@ impl Engine {
             owners,
             hosts: Mutex::new(Some((hosts, running))),
         }))
+    }
+
+    /// Founds or finds the cluster, and waits until this node takes every call.
+    /// [`Builder::start`](crate::engine::Builder::start) makes this call by itself.
+    ///
+    /// - The first member with the lowest id founds the cluster, once all first members run. A program with several
+    ///   nodes therefore opens all of them, and calls that one first.
+    /// - A new cluster gets the highest level of its members' builds. An existing cluster keeps its level.
+    /// - The shards get ten seconds to elect their leaders. A shard that takes longer fails only its own calls.
+    ///
+    /// # Errors
+    /// [`OpenError::NotReady`] after the time-out. The node keeps running, and the call may be repeated.
+    pub fn ready(&self, timeout: impl Into<Nanos>) -> Reply<(), OpenError> {
+        let (timeout, cores) = (timeout.into(), self.0.cores.clone());
+        let cluster = ask_control(self.first_core(), async move |control| {
+            Box::pin(reach_cluster(control, timeout)).await
+        });
+        Reply::of(async move {
+            let (level, left) = cluster.await?;
+            let mut asked = Vec::<Reply<()>>::new();
+            for core in &cores {
+                asked.push(ask_core(core, async move |node| {
+                    Box::pin(reach_shards(node, level, left)).await;
+                    Ok(())
+                }));
+            }
+            for reply in asked {
+                reply.await?;
+            }
+            Ok(())
+        })
     }
 
     /// Returns the node's configuration.

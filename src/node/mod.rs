@@ -19,6 +19,7 @@ pub(crate) mod observe;
 mod one_way;
 pub(crate) mod open;
 mod own_problems;
+pub(crate) mod ready;
 mod shards;
 mod sleeping;
 pub(crate) mod state;

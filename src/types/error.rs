@@ -94,6 +94,12 @@ pub enum OpenError {
         /// Purpose of the space.
         why: String,
     },
+    /// The node was opened, but has not founded or found its cluster in time.
+    #[error("the node is not ready: {why}")]
+    NotReady {
+        /// Reason, with the remedy.
+        why: String,
+    },
 }
 
 impl OpenError {

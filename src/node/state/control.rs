@@ -24,6 +24,8 @@ pub(crate) struct Control {
     pub(crate) addresses: Addresses,
     pub(crate) admission: Rc<PeerAdmission>,
     pub(crate) group: Group<ClusterState>,
+    /// Whether the node had never been in a cluster when it was opened.
+    pub(crate) began_empty: bool,
     /// Level that this node has promised, and what it knows of the others'.
     pub(crate) levels: Rc<LevelKeeper>,
     /// Versions and disks of the other members.
