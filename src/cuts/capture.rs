@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 
-use super::files::{copy, empty_private, is_absent, present};
+use super::files::{clear_private, copy, is_absent, present};
 use super::format::{Content, Entry, Piece};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
@@ -169,12 +169,7 @@ impl<H: Host> Keeper<H> {
 
     /// Removes the pieces that no cut will take. A link among them keeps the space of a file that the engine deletes.
     pub(super) fn remove_captures(&mut self) -> Result<(), Trouble> {
-        let disk = self.host.disk();
-        if self.has_captures && present(disk.stat(At::Private(CAPTURED))).map_err(on(CAPTURED))?.is_some() {
-            empty_private(disk, CAPTURED).map_err(on(CAPTURED))?;
-        }
-        self.has_captures = false;
-        Ok(())
+        clear_private(self.host.disk(), CAPTURED, &mut self.has_captures).map_err(on(CAPTURED))
     }
 
     fn is_unreadable(&mut self, path: &str) -> bool {

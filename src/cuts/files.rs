@@ -66,3 +66,12 @@ pub(super) fn empty_private(disk: &mut impl Disk, folder: &str) -> io::Result<()
     let Some(names) = present(disk.list(At::Private(folder)))? else { return make_private(disk, folder) };
     names.iter().try_for_each(|name| remove_private(disk, &join(folder, &String::from_utf8_lossy(name))))
 }
+
+/// Empties a private folder if it exists and may have files.
+pub(super) fn clear_private(disk: &mut impl Disk, path: &str, may_have_files: &mut bool) -> io::Result<()> {
+    if *may_have_files && present(disk.stat(At::Private(path)))?.is_some() {
+        empty_private(disk, path)?;
+    }
+    *may_have_files = false;
+    Ok(())
+}

@@ -83,6 +83,8 @@ pub(super) struct Keeper<H> {
     pub(super) has_losses: bool,
     /// Whether the disk may have captured pieces. A power cut can bring removed ones back.
     pub(super) has_captures: bool,
+    /// Whether the staging folder may have files, which a power cut can bring back too.
+    pub(super) has_staged: bool,
     /// Whether segments were deleted since the last sweep, and the earliest time of the next one.
     pub(super) has_deletions: bool,
     pub(super) sweep_at: Nanos,
@@ -133,6 +135,7 @@ pub async fn keep(engine: Engine, control: CutControl, section: Option<Section>,
         has_plain: true,
         has_losses: false,
         has_captures: true,
+        has_staged: true,
         has_deletions: true,
         sweep_at: Nanos::default(),
         staged: BTreeMap::new(),
@@ -198,6 +201,7 @@ impl<H: Host> Keeper<H> {
         } else {
             Box::pin(self.land(head)).await?;
         }
+        self.remove_staged()?;
         (self.status.landed, self.status.has_caught_up) = (Some(head.summary), true);
         self.offered = OfferedDirectory::Replica;
         let _repeated_later = self.sweep_if_due().await;
@@ -208,6 +212,7 @@ impl<H: Host> Keeper<H> {
     }
 
     async fn round_without_cut(&mut self, epoch: Option<u64>) -> Result<(), Trouble> {
+        self.remove_staged()?;
         (self.status.landed, self.status.has_caught_up) = (None, true);
         if let Some((patterns, _)) = self.section.clone() {
             self.follow(&patterns)?;
@@ -226,6 +231,7 @@ impl<H: Host> Keeper<H> {
         match self.shard.check_open().await {
             Err(ShardError::Elsewhere(holders)) if holders.is_away() => {
                 (self.status.has_caught_up, self.starting) = (true, None);
+                self.remove_staged()?;
                 self.look()?;
                 let remedy = "let the readers use another node, and remove the files";
                 let why = format!("{holders}, so {} stays as it was", self.shard.directory().display());

@@ -6,7 +6,9 @@ use std::rc::Rc;
 use std::{io, mem};
 
 use super::control::CutRequest;
-use super::files::{STAGING, copy, empty_private, have_folder, make_private, present, remove_private};
+use super::files::{
+    STAGING, clear_private, copy, empty_private, have_folder, make_private, present, remove_private,
+};
 use super::format::{Content, Entry, Head};
 use super::host::{At, Disk, Host, Kind, Stat};
 use super::keeper::Keeper;
@@ -167,9 +169,16 @@ impl<H: Host> Keeper<H> {
         Ok(())
     }
 
+    /// Removes what an interrupted landing has left. A writer lands no further cut that would do so.
+    pub(super) fn remove_staged(&mut self) -> Result<(), Trouble> {
+        self.staged.clear();
+        clear_private(self.host.disk(), STAGING, &mut self.has_staged).map_err(on(STAGING))
+    }
+
     /// Prepares entries beside the directory. Markers come first, because the writer gives their pieces up first.
     async fn stage_all(&mut self, head: Head, mut paths: Vec<String>) -> Result<(), Trouble> {
         let mut all = mem::take(&mut self.staged);
+        self.has_staged = true;
         if all.is_empty() {
             empty_private(self.host.disk(), STAGING).map_err(on(STAGING))?;
         }
@@ -297,7 +306,7 @@ impl<H: Host> Keeper<H> {
         self.settle(touched)?;
         self.look()?;
         staged.into_keys().for_each(|path| self.compare(path));
-        empty_private(self.host.disk(), STAGING).map_err(on(STAGING))
+        self.remove_staged()
     }
 
     fn place(&mut self, path: &str, staged: &Staged) -> io::Result<()> {
