@@ -220,6 +220,8 @@ mod cuts;
 
 // Row 14: the embedding API.
 pub mod engine;
+pub use handles::listing::Listing;
+pub use handles::object::Object;
 
 // Row 15: the embedding API for C. Its exported symbols would make the unit tests compile code for the whole engine.
 #[cfg(all(feature = "capi", not(test)))]

@@ -141,6 +141,10 @@ pub(crate) const FOUNDED_WITHIN: Nanos = Nanos::from_secs(2);
 pub const PROPOSALS_IN_FLIGHT_MAX: usize = 1024;
 /// Default time limit for the outcome of a proposal.
 pub const PROPOSE_TIMEOUT: Nanos = Nanos::from_secs(5);
+/// Time-out of the calls about objects, unless `Shard::within` sets another one.
+pub const OBJECT_TIMEOUT: Nanos = Nanos::from_secs(30);
+/// Reads of one shard's objects that have a file and a buffer at a time. Further ones wait.
+pub const OBJECT_READS_MAX: usize = 32;
 
 /// Bytes that a checkpoint copies between two checks of its lease. Copying them takes about 10 ms.
 pub const CHECKPOINT_PIECE_BYTES: u64 = 16 * 1024 * 1024;

@@ -163,11 +163,14 @@ pub unsafe extern "C" fn ringway_view_open(
             let result = match &error {
                 LocateError::NotFound => RingwayResult::NotFound,
                 LocateError::Stopped => RingwayResult::Stopped,
-                LocateError::File { .. } | LocateError::Absent { .. } => RingwayResult::Failed,
-                LocateError::Elsewhere(_) => RingwayResult::Elsewhere,
-                LocateError::NotHere { .. } | LocateError::Behind { .. } | LocateError::Busy => {
-                    RingwayResult::Retry
+                LocateError::File { .. } | LocateError::Absent { .. } | LocateError::Gone => {
+                    RingwayResult::Failed
                 }
+                LocateError::Elsewhere(_) => RingwayResult::Elsewhere,
+                LocateError::NotHere { .. }
+                | LocateError::Behind { .. }
+                | LocateError::NoLeader
+                | LocateError::Busy => RingwayResult::Retry,
             };
             Fault::new(result, error)
         })?;

@@ -9,7 +9,7 @@ use crate::broken::{self, Broken};
 use crate::config::{NodeConfig, Rates};
 use crate::host::file_owners::FileOwners;
 use crate::ids::{ClusterId, GroupId, Nanos, NodeId, ShardId};
-use crate::limits::BOOTSTRAP_TIMEOUT;
+use crate::limits::{BOOTSTRAP_TIMEOUT, OBJECT_TIMEOUT};
 use crate::node::control::level::raise_level;
 use crate::node::control::membership::change_members::{MemberChange, change_members};
 use crate::node::control::membership::found::bootstrap;
@@ -143,7 +143,15 @@ impl Engine {
         let segments = self.0.config.segments_dir(id);
         let duties = Arc::clone(&self.0.duties);
         let presence = Arc::clone(self.0.presences.of(id));
-        Ok(Shard { id, core: self.core_of(id.group()).clone(), segments, duties, presence })
+        Ok(Shard {
+            id,
+            core: self.core_of(id.group()).clone(),
+            segments,
+            duties,
+            presence,
+            timeout: OBJECT_TIMEOUT,
+            is_stale: false,
+        })
     }
 
     /// Returns all shards of the node.
@@ -364,6 +372,12 @@ impl Engine {
     /// futures of its [`GuestCore`](crate::engine::GuestCore)s have ended.
     pub fn shut_down(self) {
         self.0.shut_down();
+    }
+
+    /// Ends the threads of the cores without asking the node to stop.
+    #[cfg(feature = "testing")]
+    pub(crate) fn end_cores(self) {
+        drop(self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner).take());
     }
 }
 

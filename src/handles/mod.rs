@@ -10,6 +10,8 @@ mod duties;
 pub(crate) mod engine;
 pub(crate) mod follower;
 mod health;
+pub(crate) mod listing;
+pub(crate) mod object;
 mod open_verified;
 mod placement;
 mod registrar;

@@ -34,6 +34,10 @@ pub struct Shard {
     pub(super) segments: PathBuf,
     pub(crate) duties: Arc<DutyBoard>,
     pub(crate) presence: Arc<ShardPresence>,
+    /// Time-out of the calls that take none.
+    pub(crate) timeout: Nanos,
+    /// Whether reads go without a read barrier.
+    pub(super) is_stale: bool,
 }
 
 /// Segment whose verified file is stored on this node.
@@ -87,6 +91,12 @@ impl Shard {
     #[must_use]
     pub fn directory(&self) -> &Path {
         &self.segments
+    }
+
+    /// Returns a handle with another time-out for its writes and reads of objects. The default is 30 seconds.
+    #[must_use]
+    pub fn within(&self, timeout: impl Into<Nanos>) -> Self {
+        Self { timeout: timeout.into(), ..self.clone() }
     }
 
     /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each

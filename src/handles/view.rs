@@ -5,9 +5,12 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, Stream};
 
+use super::listing::Listing;
+use super::object::Object;
 use super::shard::{Segment, Shard};
 use crate::ids::{LogIndex, Nanos};
 use crate::node::calls::find::{Wanted, find_in, find_replaced, hold, hold_with_ends, locate_in};
+use crate::node::calls::read::Scope;
 use crate::node::state::request::from_now;
 use crate::shard::{AbsentFile, GrowingEnd, HeldVersion};
 use crate::types::error::{LocateError, ViewError};
@@ -53,6 +56,12 @@ impl Shard {
     /// ```
     pub fn view(&self) -> Reply<View, ViewError> {
         self.view_from(LogIndex(0), VIEW_TIMEOUT)
+    }
+
+    /// Returns a view with every change that any node acknowledged before the call, as soon as this node has the files.
+    /// A [`stale`](Self::stale) handle returns the newest version of which this node has every file.
+    pub fn current_view(&self) -> Reply<View, ViewError> {
+        self.hold(if self.is_stale { Wanted::Complete(LogIndex(0)) } else { Wanted::Current }, self.timeout)
     }
 
     /// Returns a view whose log index is at least `index`, such as that of a change that the reader has to see. Waits
@@ -143,6 +152,19 @@ impl View {
     #[must_use]
     pub fn growing(&self) -> &[String] {
         &self.growing
+    }
+
+    /// Returns the object that has a path or an id in this version.
+    ///
+    /// # Errors
+    /// `NotFound` if the version has no such object. `Gone` if the view has ended.
+    pub fn get(&self, path: impl Into<SegmentRef>) -> Reply<Object, LocateError> {
+        self.shard.get_in(Scope::View(Arc::clone(&self.version)), path.into())
+    }
+
+    /// Lists the objects of this version, as [`Shard::list`] does with the current ones.
+    pub fn list(&self, prefix: impl Into<SegmentFilter>) -> Listing {
+        self.shard.list_in(Scope::View(Arc::clone(&self.version)), prefix.into())
     }
 
     /// Returns a page of the segments that a filter selects. Pass the cursor of a page to get the next one. All pages

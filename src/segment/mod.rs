@@ -53,6 +53,7 @@ pub use disk::identity::Identity;
 pub use disk_error::{DiskError, Doing};
 pub use file::chunked::{ChunkUnread, ChunkedFile, is_resident};
 pub use file::reader::{ReadError, Reader};
+pub use file::version::VersionFile;
 pub use grown::{FOLDER as TAILS_FOLDER, LandGrownError, copy_range, copy_start, quarantine_appends};
 pub use healing::engine_file::EngineName;
 pub use healing::missing_name::Named;

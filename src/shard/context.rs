@@ -22,6 +22,7 @@ use super::fencing::Fencing;
 use super::health::state::HealthState;
 use super::options::Addresses;
 use super::proposals::state::Proposals;
+use super::readers::state::Reads;
 use super::readers::versions::ReadableVersions;
 use super::registrar::state::ChangeQueue;
 use super::replication::state::Replication;
@@ -53,6 +54,7 @@ pub(super) struct Inner {
     pub(super) fencing: Fencing,
     pub(super) health: HealthState,
     pub(super) tails: Tails,
+    pub(super) reads: Reads,
     pub(super) readers: RefCell<ReadableVersions>,
     /// Whether an earlier start has recorded a readable version.
     pub(super) was_readable: bool,

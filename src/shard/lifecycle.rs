@@ -33,6 +33,7 @@ use super::options::{ShardParts, StartError};
 use super::proposals::session::load;
 use super::proposals::state::Proposals;
 use super::readers::record;
+use super::readers::state::Reads;
 use super::registrar::state::ChangeQueue;
 use super::replication::state::{Replication, ReplicationOptions};
 use super::tail::Tails;
@@ -79,6 +80,7 @@ impl Shard {
             fencing: Fencing::default(),
             health,
             tails: Tails::default(),
+            reads: Reads::default(),
             readers: RefCell::new(readers),
             was_readable,
             readers_stored: RefCell::default(),

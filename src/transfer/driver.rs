@@ -162,7 +162,7 @@ impl Driver {
     }
 
     /// Returns the address of a source. A source without an address counts as no source.
-    fn peer(&self, source: NodeId) -> Option<Peer> {
+    pub(super) fn peer(&self, source: NodeId) -> Option<Peer> {
         let peer = (self.peers)(source);
         if peer.is_none() {
             self.stats.no_source.count();

@@ -30,6 +30,8 @@ pub(super) enum Lane {
     Whole,
     /// Shares of segments.
     Share,
+    /// Single chunks for which readers wait.
+    Read,
 }
 
 /// Source, and the purpose of the stream to it. Live work has its own stream, and waits for no other work.

@@ -220,7 +220,7 @@ pub enum WaitError {
     Busy,
 }
 
-/// Error of opening or pinning a segment on this node.
+/// Error of finding, reading, opening or pinning a segment on this node.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]
 pub enum LocateError {
@@ -262,6 +262,12 @@ pub enum LocateError {
     /// The limit on waiting requests is reached. This request was not accepted.
     #[error("{}", NoAnswer::Busy)]
     Busy,
+    /// No leader has confirmed in time what is committed, or this node has not caught up with the leader.
+    #[error("this node cannot find out what is current; start the nodes that are down, or use a stale read")]
+    NoLeader,
+    /// The version of an object, a listing or a view is an old one, and can no longer be read on this node.
+    #[error("the version was overwritten or deleted, and can no longer be read; get the current one")]
+    Gone,
 }
 
 /// Error of founding the cluster.

@@ -34,6 +34,24 @@ impl SegmentFilter {
     }
 }
 
+impl From<&str> for SegmentFilter {
+    fn from(prefix: &str) -> Self {
+        Self::prefix(prefix)
+    }
+}
+
+impl From<&String> for SegmentFilter {
+    fn from(prefix: &String) -> Self {
+        Self::prefix(prefix)
+    }
+}
+
+impl From<String> for SegmentFilter {
+    fn from(prefix: String) -> Self {
+        Self::prefix(prefix)
+    }
+}
+
 /// Segment of the manifest.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]
@@ -107,6 +125,12 @@ pub enum SegmentRef {
 impl From<&str> for SegmentRef {
     fn from(path: &str) -> Self {
         Self::Path(path.to_owned())
+    }
+}
+
+impl From<&String> for SegmentRef {
+    fn from(path: &String) -> Self {
+        Self::Path(path.clone())
     }
 }
 

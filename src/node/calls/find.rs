@@ -36,6 +36,8 @@ pub(crate) struct Located {
 pub(crate) enum Wanted {
     /// A complete version from this log index on.
     Complete(LogIndex),
+    /// A complete version from the leader's commit index on.
+    Current,
     /// A version from this log index on, which may lack stuck files.
     Partial(LogIndex),
     /// A version from the leader's commit index on, which may lack stuck files.
@@ -75,7 +77,11 @@ pub(crate) fn find_in(
     };
     debug_assert!(entries.len() <= PAGE_ENTRIES_MAX);
     let next = entries.last().filter(|_| has_more).map(|last| FindCursor(after(last)));
-    let info = |entry: &Rc<Entry>| SegmentInfo {
+    FoundSegments { index, segments: entries.iter().map(|entry| info_of(shard, entry)).collect(), next }
+}
+
+pub(super) fn info_of(shard: &Shard, entry: &Entry) -> SegmentInfo {
+    SegmentInfo {
         id: entry.id,
         path: entry.path().as_str().to_owned(),
         bytes: entry.bytes,
@@ -88,8 +94,7 @@ pub(crate) fn find_in(
         sealed_at: entry.sealed_at,
         here: shard.is_here(entry) || shard.store().place_of_kept(entry.id, entry.root).is_some(),
         verified_at: shard.verified_at(entry.id),
-    };
-    FoundSegments { index, segments: entries.iter().map(info).collect(), next }
+    }
 }
 
 pub(crate) async fn hold_with_ends(
@@ -109,6 +114,11 @@ pub(crate) async fn hold_with_ends(
 pub(crate) async fn hold(shard: &Shard, wanted: Wanted, until: Nanos) -> Result<Arc<HeldVersion>, ViewError> {
     let held = match wanted {
         Wanted::Complete(index) => shard.hold_version(index, until).await,
+        Wanted::Current => match shard.become_current(until).await {
+            Some(index) => shard.hold_version(index, until).await,
+            None if shard.is_stopped() => return Err(ViewError::Stopped),
+            None => return Err(ViewError::NoLeader),
+        },
         Wanted::Partial(index) => shard.hold_partial_version(index, until).await,
         Wanted::CurrentPartial => match shard.due(until).await {
             Ok(index) => shard.hold_partial_version(index, until).await,

@@ -4,3 +4,4 @@ pub(super) mod chunked;
 pub(super) mod hash;
 pub(super) mod reader;
 pub(super) mod stat;
+pub(super) mod version;

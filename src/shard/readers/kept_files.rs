@@ -20,12 +20,14 @@ const LOOK_IDLE: Nanos = Nanos::from_millis(800);
 impl Inner {
     /// Notes that the manifest has removed a segment at log index `until`.
     pub(in crate::shard) fn keep_for_readers(self: &Rc<Self>, entry: &Rc<Entry>, until: LogIndex) {
+        self.keep_for_listings(entry);
         let is_here = self.store.is_held(entry.id, entry.root);
         self.readers.borrow_mut().removed(entry, until, is_here, Core::current().now());
     }
 
     /// Notes that a snapshot has replaced the manifest.
     pub(in crate::shard) fn retire_replaced(&self, previous: &State, state: &State) {
+        self.keep_replaced_for_listings(previous, state);
         let (mut readers, until, now) = (self.readers.borrow_mut(), state.applied(), Core::current().now());
         if readers.is_unread() {
             return readers.skip_to(until);

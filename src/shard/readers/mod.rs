@@ -7,9 +7,18 @@
 //! - `view` answers look-ups in one version.
 //! - `partial` holds versions that pass the files which are stuck.
 //! - `record` stores the readable version, so that it survives a restart while this node is behind.
+//!
+//! Readers of single objects need no complete version:
+//! - `barrier` makes their reads current, and `listings` keeps the version of a listing.
+//! - `object` reads the bytes, within the limit of `turns`. `state` has the values that these readers share.
 
+mod barrier;
 pub(super) mod kept_files;
+mod listings;
+pub(super) mod object;
 pub(super) mod partial;
 pub(super) mod record;
+pub(super) mod state;
+mod turns;
 pub(super) mod versions;
 pub(super) mod view;

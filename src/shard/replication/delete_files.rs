@@ -59,7 +59,11 @@ impl Shard {
         if let Some(pin) = pins.get(&id).and_then(Weak::upgrade) {
             return Pin { _held: pin };
         }
-        pins.retain(|_, pin| pin.strong_count() > 0);
+        if pins.len() >= self.0.reads.pins_cleared_at.get() {
+            pins.retain(|_, pin| pin.strong_count() > 0);
+            // A pin takes constant time on average.
+            self.0.reads.pins_cleared_at.set(2 * pins.len());
+        }
         let pin = Arc::new(());
         pins.insert(id, Arc::downgrade(&pin));
         Pin { _held: pin }

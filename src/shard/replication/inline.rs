@@ -45,6 +45,11 @@ impl Inner {
         files_in(&command).remove(&entry.id.ordinal)
     }
 
+    /// Returns the content of a segment from the log, also if the manifest has removed the segment.
+    pub(in crate::shard) async fn logged_content(&self, id: SegmentId) -> Option<Buffer> {
+        contents_in(&self.group().command_with_files(id.index).await?).remove(&id.ordinal)
+    }
+
     /// Lands a segment from the log a little later. Returns false if the log does not have its content.
     pub(in crate::shard) fn land_from_log(&self, entry: &Entry) -> bool {
         let is_inline = self.is_inline(entry);

@@ -1,0 +1,126 @@
+//! Listings: the objects of one version of the manifest as a stream, which asks the core page by page.
+
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
+use std::{mem, vec};
+
+use futures_util::stream::{Stream, TryStreamExt};
+
+use super::shard::Shard;
+use crate::ids::LogIndex;
+use crate::limits::PAGE_ENTRIES_MAX;
+use crate::node::calls::read::{Page, PageRequest, Scope, page, successor};
+use crate::types::error::LocateError;
+use crate::types::lookup::{SegmentFilter, SegmentInfo};
+use crate::types::reply::Reply;
+
+/// Entries of the first page, and of the page after a leap. Each further page has twice as many.
+const PAGE_ENTRIES_FIRST: usize = 32;
+
+/// Stream of the objects of one version of the manifest. The stream ends after an error.
+///
+/// The version is chosen at the first poll. A listing keeps no files: a listed object may be deleted by the time of its
+/// `get`. A [`View`](crate::engine::View) keeps them.
+#[derive(Debug)]
+#[must_use = "a listing does nothing until it is polled"]
+pub struct Listing {
+    shard: Shard,
+    /// Lowest path that the caller still wants.
+    from: String,
+    segments: vec::IntoIter<SegmentInfo>,
+    next: NextPage,
+    index: Option<LogIndex>,
+}
+
+#[derive(Debug)]
+enum NextPage {
+    Due(PageRequest),
+    Asked(Reply<Page, LocateError>),
+    None,
+}
+
+impl Shard {
+    /// Lists the objects whose paths begin with a prefix, sorted by the bytes of their paths. A filter for a label
+    /// lists its objects in the order of their ids.
+    ///
+    /// The listing covers every change that any node acknowledged before the call. It leaves out growing files and
+    /// Ringway's own: those of logs, of cuts, and of puts in progress.
+    pub fn list(&self, prefix: impl Into<SegmentFilter>) -> Listing {
+        self.list_in(self.scope(), prefix.into())
+    }
+
+    pub(super) fn list_in(&self, scope: Scope, filter: SegmentFilter) -> Listing {
+        let (from, after, listing) = Default::default();
+        let next =
+            NextPage::Due(PageRequest { scope, filter, from, after, listing, count: PAGE_ENTRIES_FIRST });
+        Listing {
+            shard: self.clone(),
+            from: String::new(),
+            segments: vec::IntoIter::default(),
+            next,
+            index: None,
+        }
+    }
+}
+
+impl Listing {
+    /// Leaves out a path and all paths before it.
+    pub fn after(mut self, path: impl AsRef<str>) -> Self {
+        self.skip_to(successor(path.as_ref()));
+        self
+    }
+
+    /// Leaves out the remaining paths that sort before this text, without a look at them. `skip_to("a0")` leaps over
+    /// the folder `a/`, because `0` follows `/`. The listing keeps its version, and never goes back.
+    pub fn skip_to(&mut self, path: impl AsRef<str>) {
+        if path.as_ref() > self.from.as_str() {
+            path.as_ref().clone_into(&mut self.from);
+        }
+    }
+
+    /// Returns all remaining objects at once, for a caller that uses no streams.
+    pub fn all(self) -> Reply<Vec<SegmentInfo>, LocateError> {
+        Reply::of(self.try_collect())
+    }
+
+    /// Returns the log index of the listing's version, once the stream has returned an object or its end.
+    #[must_use]
+    pub fn index(&self) -> Option<LogIndex> {
+        self.index
+    }
+
+    fn ask(&self, mut request: PageRequest) -> Reply<Page, LocateError> {
+        if self.from > request.from {
+            (request.from, request.count) = (self.from.clone(), PAGE_ENTRIES_FIRST);
+        }
+        self.shard.ask(async move |shard| page(shard, request).await)
+    }
+}
+
+impl Stream for Listing {
+    type Item = Result<SegmentInfo, LocateError>;
+
+    fn poll_next(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        let this = self.get_mut();
+        loop {
+            if let Some(segment) = this.segments.find(|segment| segment.path >= this.from) {
+                return Poll::Ready(Some(Ok(segment)));
+            }
+            if let NextPage::Asked(reply) = &mut this.next {
+                let answer = ready!(Pin::new(reply).poll(context));
+                this.next = NextPage::None;
+                let (index, segments, next) = answer?;
+                this.index = Some(index);
+                this.segments = segments.into_iter();
+                if let Some(next) = next {
+                    let count = PAGE_ENTRIES_MAX.min(2 * next.count);
+                    this.next = NextPage::Due(PageRequest { count, ..next });
+                }
+            } else if let NextPage::Due(request) = mem::replace(&mut this.next, NextPage::None) {
+                this.next = NextPage::Asked(this.ask(request));
+            } else {
+                return Poll::Ready(None);
+            }
+        }
+    }
+}

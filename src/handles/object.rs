@@ -1,0 +1,189 @@
+//! Objects: one version of a path, and the ways to read its bytes.
+
+use std::fs::File;
+use std::ops::{Bound, Range, RangeBounds};
+use std::sync::Arc;
+
+use super::checked_file::CheckedFile;
+use super::shard::{PinnedSegment, Segment, Shard};
+use crate::host::segment_chunks::SegmentChunks;
+use crate::node::calls::find::Located;
+use crate::node::calls::health::bring;
+use crate::node::calls::read::{Got, Scope, get, unread};
+use crate::node::state::request::{Need, from_now};
+use crate::shard;
+use crate::types::error::LocateError;
+use crate::types::lookup::{SegmentInfo, SegmentRef};
+use crate::types::reply::Reply;
+
+/// One version of a path. Every read returns the bytes of this version or fails, whatever happens to the path.
+///
+/// The node keeps its file of the version for as long as the object or a clone exists. That delays the removal of a
+/// deleted file, and of a shard that has moved away. A version that is overwritten or deleted before it has reached
+/// this node may be [`Gone`](LocateError::Gone): get the path again.
+#[derive(Clone, Debug)]
+pub struct Object {
+    shard: Shard,
+    got: Arc<Got>,
+}
+
+impl Shard {
+    /// Returns the object with a path or an id. The answer covers every change that any node acknowledged before the
+    /// call. The call waits for none of the object's bytes.
+    ///
+    /// ```no_run
+    /// # async fn footer(shard: &ringway::engine::Shard) -> Result<Vec<u8>, ringway::engine::LocateError> {
+    /// let table = shard.get("000017.sst").await?;
+    /// let footer = table.read(table.info().bytes.saturating_sub(48)..).await?;
+    /// # Ok(footer)
+    /// # }
+    /// ```
+    ///
+    /// # Errors
+    /// `NotFound` if there is no such object. `NoLeader` if the node cannot find out in time what is current.
+    pub fn get(&self, path: impl Into<SegmentRef>) -> Reply<Object, LocateError> {
+        self.get_in(self.scope(), path.into())
+    }
+
+    /// Returns a handle whose reads need no leader. They see the changes that this node has applied, which may be
+    /// arbitrarily old. Just after a start, they may see fewer changes than before it.
+    #[must_use]
+    pub fn stale(&self) -> Self {
+        Self { is_stale: true, ..self.clone() }
+    }
+
+    pub(super) fn scope(&self) -> Scope {
+        if self.is_stale { Scope::Stale } else { Scope::Current(self.timeout) }
+    }
+
+    pub(super) fn get_in(&self, scope: Scope, which: SegmentRef) -> Reply<Object, LocateError> {
+        let handle = self.clone();
+        self.ask_with(Need::Pin, async move |shard, replier| {
+            let got = get(shard, &scope, &which).await;
+            replier.answer(got.map(|got| Object { shard: handle, got: Arc::new(got) }));
+        })
+    }
+}
+
+impl Object {
+    /// Returns the id, the size, the labels and the other facts of this version.
+    #[must_use]
+    pub fn info(&self) -> &SegmentInfo {
+        &self.got.info
+    }
+
+    /// Returns a range of the bytes, without the part that lies beyond the end. Dropping the reply ends the read.
+    ///
+    /// The call does not wait for the whole file: it asks other nodes for the chunks that are not here yet. A file that
+    /// is here was verified on its arrival, and is not hashed again.
+    ///
+    /// # Errors
+    /// `NotHere` if no node has served the next chunk within the shard's time-out. `Gone`, as the type describes.
+    pub fn read(&self, range: impl RangeBounds<u64>) -> Reply<Vec<u8>, LocateError> {
+        self.read_within(cut(&range, self.info().bytes))
+    }
+
+    /// Waits until the whole file is on this node, and opens it. The file stays readable without the object.
+    ///
+    /// The work begins when the reply is awaited, and the waiting thread opens the file.
+    ///
+    /// # Errors
+    /// `NotHere` if the file has not come within the shard's time-out. `Gone`, as the type describes.
+    pub fn open(&self) -> Reply<File, LocateError> {
+        let opened = self.open_segment();
+        Reply::of(async move { Ok(opened.await?.file) })
+    }
+
+    /// Opens the file like [`open`](Self::open), for reads that compare every chunk with its digest.
+    pub fn open_checked(&self) -> Reply<CheckedFile, LocateError> {
+        let object = self.clone();
+        Reply::of(async move {
+            let segment = object.open_segment().await?;
+            Ok(CheckedFile::new(segment, object.chunks().await?, object.shard))
+        })
+    }
+
+    /// Waits until the file is on this node under its path, for a reader that opens files by their names. The name
+    /// outlasts a deletion for as long as the result exists. An overwrite of the path replaces the file all the same.
+    ///
+    /// # Errors
+    /// `NotHere` if the file has not come within the shard's time-out. `Gone` if the path has lost this version.
+    pub fn pin(&self) -> Reply<PinnedSegment, LocateError> {
+        let Self { shard: handle, got } = self.clone();
+        self.shard.ask_with(Need::Pin, async move |shard, replier| {
+            let mut located = Err(LocateError::Gone);
+            if shard.lists(&got.version) {
+                let brought = bring(shard, &got.info.id.into(), handle.timeout).await;
+                if shard.lists(&got.version) {
+                    located = brought;
+                }
+            }
+            replier
+                .answer(located.map(|at| PinnedSegment::new(at, handle.directory(), shard.pin(got.info.id))));
+        })
+    }
+
+    fn read_within(&self, range: Range<u64>) -> Reply<Vec<u8>, LocateError> {
+        let (got, within) = (Arc::clone(&self.got), self.shard.timeout);
+        self.ask(async move |shard, is_given_up| {
+            let (mut out, bytes) = (Vec::new(), range.end - range.start);
+            if out.try_reserve_exact(usize::try_from(bytes).unwrap_or(usize::MAX)).is_err() {
+                let why = format!("{bytes} bytes do not fit in memory; read a smaller range");
+                return Err(LocateError::File { why });
+            }
+            shard.read_object(&got.version, (range, &mut out), within, is_given_up).await.map_err(unread)?;
+            Ok(out)
+        })
+    }
+
+    fn open_segment(&self) -> Reply<Segment, LocateError> {
+        let object = self.clone();
+        self.shard.open_located(move || {
+            let (got, within) = (Arc::clone(&object.got), object.shard.timeout);
+            object.ask(async move |shard, _| {
+                let file = shard.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
+                let (info, places) = (&got.info, file.places.iter().map(Into::into).collect());
+                let (path, identity) = (info.path.clone(), Some(file.identity));
+                Ok(Located { id: info.id, path, bytes: info.bytes, places, identity })
+            })
+        })
+    }
+
+    fn chunks(&self) -> Reply<SegmentChunks, LocateError> {
+        let (got, within) = (Arc::clone(&self.got), self.shard.timeout);
+        self.ask(async move |shard, _| {
+            let file = shard.bring_object(&got.version, from_now(within)).await.map_err(unread)?;
+            let list = shard.object_chunks(&got.version, &file).await.map_err(unread)?;
+            Ok(SegmentChunks::new(got.info.id, list))
+        })
+    }
+
+    /// Runs work as a read of the shard. Its second argument tells whether the reply was dropped.
+    fn ask<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&shard::Shard, &dyn Fn() -> bool) -> Result<T, LocateError> + Send + 'static,
+    ) -> Reply<T, LocateError> {
+        self.shard.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
+            Ok(shard) => shard.clone().spawn_read(async move {
+                let done = work(&shard, &|| replier.is_abandoned()).await;
+                replier.answer(done);
+            }),
+            Err(holders) => replier.absent(holders),
+        })
+    }
+}
+
+/// Returns the part of a range that lies within a file.
+fn cut(range: &impl RangeBounds<u64>, bytes: u64) -> Range<u64> {
+    let end = match range.end_bound() {
+        Bound::Included(last) => last.saturating_add(1).min(bytes),
+        Bound::Excluded(end) => bytes.min(*end),
+        Bound::Unbounded => bytes,
+    };
+    let start = match range.start_bound() {
+        Bound::Included(start) => *start,
+        Bound::Excluded(before) => before.saturating_add(1),
+        Bound::Unbounded => 0,
+    };
+    start.min(end)..end
+}

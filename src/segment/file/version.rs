@@ -1,0 +1,138 @@
+//! Finds the content of one version of a segment on this disk, also after its path has got another file.
+
+use std::ops::Range;
+
+use crate::digest::{ChunkList, VerifiedChunks};
+use crate::limits::{CLOSE_ASIDE_BYTES_MIN, IO_ALIGNMENT};
+use crate::uring::{Buffer, File};
+
+use crate::segment::disk::identity::Identity;
+use crate::segment::disk_error::{Doing, failed_at};
+use crate::segment::file::hash::identity_of;
+use crate::segment::file::reader::ReadError;
+use crate::segment::inventory::record::Record;
+use crate::segment::path::{PRIVATE_FOLDER, RelativePath};
+use crate::segment::store::{Store, Want};
+
+/// Length with which a file is opened for the page cache. An engine reads the same blocks again and again.
+const NEVER_DIRECT: u64 = 0;
+
+/// Open file with the content of a version.
+#[derive(Debug)]
+pub struct VersionFile {
+    file: File,
+    path: RelativePath,
+    /// Identity of the file when it was verified.
+    pub identity: Identity,
+    /// Absolute paths at which the file may exist.
+    pub places: Vec<String>,
+}
+
+impl Store {
+    /// Opens the version's own file, or else that of another segment with the same content.
+    ///
+    /// `verified` is an identity with which the version's file was verified earlier. Without it, a file that has lost
+    /// its record is hashed, because an engine may have written its next content into that very file.
+    ///
+    /// # Errors
+    /// This disk does not have the content, or a disk operation fails.
+    pub async fn open_version(
+        &self,
+        want: &Want,
+        verified: Option<Identity>,
+    ) -> Result<VersionFile, ReadError> {
+        let own = self.record(want.id).filter(|record| record.root == want.root);
+        if let Some(own) = &own
+            && let Some(found) = self.open_recorded(own).await?
+        {
+            return Ok(found);
+        }
+        // A version gets its pin before it loses its name.
+        let verified = own.as_ref().map(|own| own.identity).or(verified);
+        if let Some(found) = Box::pin(self.open_pin(want, verified)).await? {
+            return Ok(found);
+        }
+        if let Some(own) = &own {
+            self.suspect(own);
+        }
+        let twin = self.0.inventory.table().with_root(want.root).next().cloned();
+        self.open_recorded(&twin.ok_or(ReadError::NotHeld)?).await?.ok_or(ReadError::NotHeld)
+    }
+
+    /// Returns the chunk list of an open version.
+    ///
+    /// # Errors
+    /// The file is damaged, or a disk operation fails.
+    pub async fn version_chunks(&self, want: &Want, open: &VersionFile) -> Result<VerifiedChunks, ReadError> {
+        if let Some(chunks) = self.0.read_list(want.version()).await {
+            return Ok(chunks);
+        }
+        self.hash_version(want, &open.file).await
+    }
+
+    async fn hash_version(&self, want: &Want, file: &File) -> Result<VerifiedChunks, ReadError> {
+        let tree = self.0.tree(&(file.clone(), file.is_direct()), want.path.as_str(), want.len).await?;
+        let (expected, found) = (want.root, tree.root);
+        ChunkList::from(tree).verify(expected).map_err(|_| ReadError::Damaged { expected, found })
+    }
+
+    async fn open_recorded(&self, record: &Record) -> Result<Option<VersionFile>, ReadError> {
+        let places = self.places_of(record.id, record.root).map(|(places, _)| places).unwrap_or_default();
+        let opened = self.0.open_record(&Record { len: NEVER_DIRECT, ..record.clone() }, false).await?;
+        let Some((file, _)) = opened else { return Ok(None) };
+        let found = VersionFile::new(file, &record.path, places).await?;
+        Ok(Some(found).filter(|found| found.identity == record.identity))
+    }
+
+    async fn open_pin(
+        &self,
+        want: &Want,
+        verified: Option<Identity>,
+    ) -> Result<Option<VersionFile>, ReadError> {
+        if !self.0.may_be_pinned(&want.version()) {
+            return Ok(None);
+        }
+        let name = want.version().to_string();
+        let opened = self.0.open_best(&self.0.folders.pins, &name, NEVER_DIRECT, false).await?;
+        let Some((file, _)) = opened else { return Ok(None) };
+        let place = format!("{}/{PRIVATE_FOLDER}/pins/{name}", self.0.options.private);
+        let found = VersionFile::new(file, &want.path, vec![place]).await?;
+        let is_known = self.0.inventory.table().known(want.id).is_some();
+        let is_sound = match verified {
+            // Rot does not change the identity.
+            _ if self.is_suspect(want.id) => false,
+            Some(identity) if identity == found.identity => true,
+            _ if is_known || found.identity.bytes != want.len => false,
+            _ => self.hash_version(want, &found.file).await.is_ok(),
+        };
+        Ok(is_sound.then_some(found))
+    }
+}
+
+impl VersionFile {
+    async fn new(file: File, path: &RelativePath, places: Vec<String>) -> Result<Self, ReadError> {
+        let identity = identity_of(&file, path.as_str()).await?;
+        if identity.bytes >= CLOSE_ASIDE_BYTES_MIN {
+            file.close_aside();
+        }
+        Ok(Self { file, path: path.clone(), identity, places })
+    }
+
+    /// Appends the bytes `part` of the chunk at `offset` to `out`. The bytes are not hashed.
+    ///
+    /// # Errors
+    /// The file has changed, or a disk operation fails. Nothing is appended then.
+    pub async fn read(&self, offset: u64, part: Range<usize>, out: &mut Vec<u8>) -> Result<(), ReadError> {
+        let unit = if self.file.is_direct() { IO_ALIGNMENT } else { 1 };
+        let first = part.start / unit * unit;
+        let (span, offset) = (part.end.next_multiple_of(unit) - first, offset + first as u64);
+        let (read, buffer) = self.file.read_at(Buffer::heap(span), 0..span, offset).await;
+        let count = read.map_err(failed_at(Doing::Read, &self.path, offset))?;
+        let found = identity_of(&self.file, self.path.as_str()).await?;
+        if found != self.identity || first + count < part.end {
+            return Err(ReadError::Changed { expected: self.identity, found: Some(found) });
+        }
+        out.extend_from_slice(&buffer.memory()[part.start - first..part.end - first]);
+        Ok(())
+    }
+}

@@ -1,0 +1,266 @@
+//! Reads one version of a segment, chunk by chunk. Each chunk comes from the first place that has it: a file on this
+//! disk, the log, the staging file, or a peer.
+
+use std::ops::Range;
+use std::pin::pin;
+use std::rc::Rc;
+
+use futures_util::future::{Either, select};
+
+use crate::digest::{VerifiedChunks, chunk_offset};
+use crate::ids::{Nanos, NodeId};
+use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
+use crate::manifest::Entry;
+use crate::segment::{Identity, ReadError, VersionFile, Want};
+use crate::transfer::SingleChunk;
+use crate::uring::{Buffer, Core, Priority, deadline, yield_now};
+
+use crate::shard::context::{Shard, segment_want};
+
+/// Time in which a peer has to serve a chunk before the next peer is asked. It doubles after each late answer.
+const PEER_TIME_FIRST: Nanos = Nanos::from_secs(1);
+/// Pause after no place has had the bytes.
+const PAUSE: Nanos = Nanos::from_millis(100);
+
+/// Version of a segment that a reader has chosen.
+#[derive(Debug)]
+pub struct ObjectVersion {
+    want: Want,
+    origin: NodeId,
+    /// Identity of the version's file, if that was here when the reader chose the version.
+    identity: Option<Identity>,
+}
+
+/// Reason why a version was not read.
+#[derive(Debug)]
+pub enum Unread {
+    /// The manifest has removed the version, and no place has served its bytes.
+    Gone,
+    /// No place has served the bytes in time.
+    Late,
+    /// The disk has failed, and no other place has served the bytes.
+    Disk(ReadError),
+    /// The shard has stopped, or the reader has given up.
+    Stopped,
+}
+
+/// Read in progress.
+struct Reading<'a> {
+    shard: &'a Shard,
+    version: &'a ObjectVersion,
+    out: &'a mut Vec<u8>,
+    /// Peers that have not served a chunk since the last pause.
+    tried: Vec<NodeId>,
+    peer_time: Nanos,
+    /// Chunk list, once a peer has sent it.
+    list: Option<Rc<VerifiedChunks>>,
+}
+
+impl Shard {
+    /// Runs a read until it ends or the shard is closed. Consensus and other calls go first.
+    pub fn spawn_read(&self, work: impl Future<Output = ()> + 'static) {
+        self.0.spawn(Priority::Bulk, work);
+    }
+
+    /// Returns the version of an entry, or `None` if its path cannot exist on a disk.
+    #[must_use]
+    pub fn object_version(&self, entry: &Entry) -> Option<ObjectVersion> {
+        let record = self.store().record(entry.id).filter(|record| record.root == entry.root);
+        let identity = record.map(|record| record.identity);
+        Some(ObjectVersion { want: segment_want(entry)?, origin: entry.origin, identity })
+    }
+
+    /// Returns whether the manifest has a version. After a recovery, other content may have its id.
+    #[must_use]
+    pub fn lists(&self, version: &ObjectVersion) -> bool {
+        let machine = self.group().machine();
+        machine.borrow().entry(&version.want.id).is_some_and(|entry| entry.root == version.want.root)
+    }
+
+    /// Appends a range that lies within the version to `out`. Each chunk has to come `within` this time.
+    ///
+    /// # Errors
+    /// `Unread`.
+    pub async fn read_object(
+        &self,
+        version: &ObjectVersion,
+        (mut range, out): (Range<u64>, &mut Vec<u8>),
+        within: Nanos,
+        is_given_up: &dyn Fn() -> bool,
+    ) -> Result<(), Unread> {
+        let mut reading =
+            Reading { shard: self, version, out, tried: Vec::new(), peer_time: PEER_TIME_FIRST, list: None };
+        let mut until = Core::current().now().plus(within);
+        while !range.is_empty() {
+            if is_given_up() {
+                return Err(Unread::Stopped);
+            }
+            let index = u32::try_from(range.start / CHUNK_BYTES as u64).expect("a segment has fewer chunks");
+            let inside = |at: u64| (at - chunk_offset(index)).min(CHUNK_BYTES as u64) as usize;
+            let part = inside(range.start)..inside(range.end);
+            if reading.attempt(index, part.clone(), until).await? {
+                range.start += part.len() as u64;
+                until = Core::current().now().plus(within);
+            }
+            if !range.is_empty() {
+                yield_now().await;
+            }
+        }
+        Ok(())
+    }
+
+    /// Waits until this disk has the whole version, and opens its file.
+    ///
+    /// # Errors
+    /// `Unread`.
+    pub async fn bring_object(&self, version: &ObjectVersion, until: Nanos) -> Result<VersionFile, Unread> {
+        let mut is_hurried = false;
+        loop {
+            let turn = self.0.reads.turns.take().await;
+            let was_held = self.holds(version);
+            let error = match self.open_here(version).await {
+                Ok(file) => return Ok(file),
+                Err(error) => error,
+            };
+            drop(turn);
+            if !std::mem::replace(&mut is_hurried, true) {
+                self.hurry(version.want.id);
+            }
+            self.pause(version, (error, was_held), until).await?;
+        }
+    }
+
+    /// Returns the chunk list of a version whose file is open.
+    ///
+    /// # Errors
+    /// The file is damaged, or the disk fails. A damaged file is then repaired.
+    pub async fn object_chunks(
+        &self,
+        version: &ObjectVersion,
+        file: &VersionFile,
+    ) -> Result<VerifiedChunks, Unread> {
+        let chunks = self.store().version_chunks(&version.want, file).await;
+        if chunks.is_err() {
+            self.0.is_suspected(version.want.id);
+        }
+        chunks.map_err(Unread::Disk)
+    }
+
+    fn holds(&self, version: &ObjectVersion) -> bool {
+        self.store().is_held(version.want.id, version.want.root)
+    }
+
+    async fn open_here(&self, version: &ObjectVersion) -> Result<VersionFile, ReadError> {
+        let (want, verified) = (&version.want, &self.0.reads.verified);
+        let identity = verified.borrow().get(&want.id).copied().or(version.identity);
+        let file = self.store().open_version(want, identity).await?;
+        if identity != Some(file.identity) && !self.holds(version) {
+            let mut verified = verified.borrow_mut();
+            if verified.len() >= PAGE_ENTRIES_MAX {
+                verified.pop_first(); // a forgotten file is only hashed once more
+            }
+            verified.insert(want.id, file.identity);
+        }
+        self.0.reads.last_chunk.borrow_mut().take_if(|last| last.list.root() == want.root);
+        Ok(file)
+    }
+
+    /// Waits until a version lands that was not held.
+    async fn until_landed(&self, version: &ObjectVersion, was_held: bool) {
+        self.0.changed.until(|| (!was_held && self.holds(version)).then_some(())).await;
+    }
+
+    /// Waits before the next attempt, or returns the reason for which there is none.
+    async fn pause(
+        &self,
+        version: &ObjectVersion,
+        (error, was_held): (ReadError, bool),
+        until: Nanos,
+    ) -> Result<(), Unread> {
+        let now = Core::current().now();
+        let why = if self.is_stopped() {
+            return Err(Unread::Stopped);
+        } else if !self.lists(version) {
+            Unread::Gone
+        } else if now >= until {
+            Unread::Late
+        } else {
+            let _either = deadline(now.plus(PAUSE).min(until), self.until_landed(version, was_held)).await;
+            return Ok(());
+        };
+        Err(if matches!(error, ReadError::Disk(_)) { Unread::Disk(error) } else { why })
+    }
+}
+
+impl Reading<'_> {
+    /// Looks for a part of a chunk on this node, and then at one peer. Returns whether the part was appended.
+    async fn attempt(&mut self, index: u32, part: Range<usize>, until: Nanos) -> Result<bool, Unread> {
+        let (shard, version) = (self.shard, self.version);
+        let was_held = shard.holds(version);
+        let Err(error) = self.read_here(index, part.clone()).await else { return Ok(true) };
+        let now = Core::current().now();
+        let driver = shard.0.replication.driver.get().filter(|_| now < until);
+        let source =
+            driver.and_then(|driver| driver.source_of_chunk(&version.want, version.origin, &self.tried));
+        let Some((driver, source)) = driver.zip(source) else {
+            self.tried.clear();
+            return shard.pause(version, (error, was_held), until).await.map(|()| false);
+        };
+        let list = self.list.clone().or_else(|| self.last_chunk().map(|last| Rc::clone(&last.list)));
+        let fetch = Box::pin(driver.fetch_chunk(source, (&version.want, index), list));
+        let landed = pin!(shard.until_landed(version, was_held));
+        match deadline(now.plus(self.peer_time).min(until), select(landed, fetch)).await {
+            Ok(Either::Left(_)) => return Ok(false),
+            Ok(Either::Right((Ok(chunk), _))) => {
+                self.out.extend_from_slice(&chunk.content[part]);
+                self.list = Some(Rc::clone(&chunk.list));
+                shard.0.reads.last_chunk.replace(Some(Rc::new(chunk)));
+                return Ok(true);
+            }
+            Ok(Either::Right((Err(failure), _))) => {
+                tracing::debug!(%source, segment = %version.want.id, ?failure, "a peer has not served a read");
+            }
+            Err(_) => self.peer_time = self.peer_time.plus(self.peer_time),
+        }
+        self.tried.push(source);
+        Ok(false)
+    }
+
+    /// Appends a part of a chunk that this node has. The error is that of the version's file.
+    async fn read_here(&mut self, index: u32, part: Range<usize>) -> Result<(), ReadError> {
+        let _turn = self.shard.0.reads.turns.take().await;
+        let read = match self.shard.open_here(self.version).await {
+            Ok(file) => file.read(chunk_offset(index), part.clone(), self.out).await,
+            Err(error) => Err(error),
+        };
+        let Err(error) = read else { return Ok(()) };
+        if let Some(last) = self.last_chunk().filter(|last| last.index == index) {
+            self.out.extend_from_slice(&last.content[part]);
+        } else {
+            let chunk = Box::pin(self.unlanded(index)).await.ok_or(error)?;
+            self.out.extend_from_slice(&chunk.filled()[part]);
+        }
+        Ok(())
+    }
+
+    /// Returns a chunk from the log or from the staging file.
+    async fn unlanded(&self, index: u32) -> Option<Buffer> {
+        let (store, want) = (self.shard.store(), &self.version.want);
+        if want.len <= INLINE_FILE_BYTES_MAX
+            && let Some(content) = self.shard.0.logged_content(want.id).await
+            && VerifiedChunks::of_content(store.kernel(), content.filled(), want.root).is_ok()
+        {
+            return Some(content);
+        }
+        let partial = store.partial(want.id, want.root).filter(|partial| partial.is_there(index))?;
+        let list = partial.chunks()?;
+        let (read, chunk) = partial.read_chunk(index, Buffer::heap(CHUNK_BYTES)).await;
+        // The staging file may have been given up and begun again during the read.
+        (read.is_ok() && list.check(store.kernel(), index, chunk.filled()).is_ok()).then_some(chunk)
+    }
+
+    fn last_chunk(&self) -> Option<Rc<SingleChunk>> {
+        let last = self.shard.0.reads.last_chunk.borrow().clone();
+        last.filter(|last| last.list.root() == self.version.want.root)
+    }
+}

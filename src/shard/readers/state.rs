@@ -1,0 +1,48 @@
+//! State that the readers of objects share.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeMap;
+use std::rc::Rc;
+use std::sync::{Arc, Weak};
+
+use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::manifest::Entry;
+use crate::segment::Identity;
+use crate::transfer::SingleChunk;
+use crate::uring::Notify;
+
+use super::turns::Turns;
+
+/// State of the reads of one shard.
+#[derive(Default)]
+pub(in crate::shard) struct Reads {
+    pub(super) barriers: Barriers,
+    /// Listings that have further pages. Some of them may have been dropped.
+    pub(super) listings: RefCell<Vec<OpenListing>>,
+    pub(super) turns: Rc<Turns>,
+    /// Last chunk from a peer. The next small read is likely to need the same chunk, or at least its list.
+    pub(super) last_chunk: RefCell<Option<Rc<SingleChunk>>>,
+    /// Identities with which the files of replaced versions were verified, so that each is hashed once.
+    pub(super) verified: RefCell<BTreeMap<SegmentId, Identity>>,
+    /// Size at which the table of pins is cleared of the released ones.
+    pub(in crate::shard) pins_cleared_at: Cell<usize>,
+}
+
+/// Read barriers of a shard. One runs at a time, and they count from 1.
+#[derive(Default)]
+pub(super) struct Barriers {
+    pub(super) begun: Cell<u64>,
+    /// Number of the last barrier that has succeeded, and its log index.
+    pub(super) passed: Cell<(u64, LogIndex)>,
+    /// Latest deadline of the readers that wait for a barrier to begin.
+    pub(super) wanted_until: Cell<Option<Nanos>>,
+    pub(super) has_task: Cell<bool>,
+    pub(super) news: Notify,
+}
+
+/// Version of a listing, with its entries that the manifest has removed since.
+pub(super) struct OpenListing {
+    pub(super) index: Weak<LogIndex>,
+    pub(super) by_path: BTreeMap<Arc<str>, Rc<Entry>>,
+    pub(super) by_id: BTreeMap<SegmentId, Rc<Entry>>,
+}

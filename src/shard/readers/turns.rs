@@ -1,0 +1,44 @@
+//! Limits the files and buffers that reads have at a time. A `Semaphore` would wake all waiting reads for each turn.
+
+use std::cell::{Cell, RefCell};
+use std::collections::VecDeque;
+use std::rc::Rc;
+
+use crate::limits::OBJECT_READS_MAX;
+use crate::uring::{OneshotSender, oneshot};
+
+/// Turns of a shard's reads, which are given in the order of the requests.
+#[derive(Default)]
+pub(super) struct Turns {
+    taken: Cell<usize>,
+    waiting: RefCell<VecDeque<OneshotSender<Turn>>>,
+}
+
+/// Right to read. Dropping the value passes the right on.
+pub(super) struct Turn(Option<Rc<Turns>>);
+
+impl Turns {
+    pub(super) async fn take(self: &Rc<Self>) -> Turn {
+        if self.taken.get() < OBJECT_READS_MAX {
+            self.taken.set(self.taken.get() + 1);
+            return Turn(Some(Rc::clone(self)));
+        }
+        let (sender, turn) = oneshot();
+        self.waiting.borrow_mut().push_back(sender);
+        turn.await.expect("a sender leaves the queue only to give a turn")
+    }
+}
+
+impl Drop for Turn {
+    fn drop(&mut self) {
+        let Some(turns) = self.0.take() else { return };
+        let next = || turns.waiting.borrow_mut().pop_front();
+        while let Some(sender) = next() {
+            match sender.give(Self(Some(Rc::clone(&turns)))) {
+                Ok(()) => return,
+                Err(mut refused) => drop(refused.0.take()),
+            }
+        }
+        turns.taken.set(turns.taken.get() - 1);
+    }
+}

@@ -1,0 +1,70 @@
+//! Fetches single chunks into memory, for readers that do not wait for the whole segment. Nothing is staged.
+
+use std::rc::Rc;
+
+use crate::config::Work;
+use crate::digest::VerifiedChunks;
+use crate::ids::NodeId;
+use crate::segment::Want;
+use crate::uring::Core;
+use crate::wire::Body;
+
+use super::driver::Driver;
+use super::failure::Failure;
+use super::session::{Lane, Request};
+
+/// Verified chunk in memory.
+#[derive(Debug)]
+pub struct SingleChunk {
+    /// Chunk list of the segment.
+    pub list: Rc<VerifiedChunks>,
+    /// Index of the chunk.
+    pub index: u32,
+    /// Content of the chunk.
+    pub content: Vec<u8>,
+}
+
+impl Driver {
+    /// Returns the best node to ask for a chunk, except for those that were tried.
+    pub fn source_of_chunk(&self, want: &Want, origin: NodeId, tried: &[NodeId]) -> Option<NodeId> {
+        let now = Core::current().now();
+        self.with_sources(|sources| {
+            let first = match sources.listed(origin, want.path.as_str(), now) {
+                Some(listed) if listed.is_empty() => return None,
+                listed => listed.and_then(|listed| sources.first_of(&listed, tried, now)),
+            };
+            first.or_else(|| sources.choose(want.id, origin, tried, now))
+        })
+    }
+
+    /// Fetches and verifies one chunk. `list` is the segment's chunk list, if the caller has it.
+    ///
+    /// # Errors
+    /// The reason why the source has not served the chunk.
+    pub async fn fetch_chunk(
+        &self,
+        source: NodeId,
+        (want, index): (&Want, u32),
+        list: Option<Rc<VerifiedChunks>>,
+    ) -> Result<SingleChunk, Failure> {
+        let (fetcher, peer) = (self.fetcher(), self.peer(source).ok_or(Failure::Unreachable)?);
+        let to = (source, Lane::Read, Work::Live);
+        let Request { asker, mut answers } = fetcher.sessions.request(to, peer).await?;
+        asker.ask(want, index..index + 1, list.is_none()).await?;
+        let list = match list {
+            Some(list) => list,
+            None => Rc::new(answers.chunk_list(want).await?),
+        };
+        let message = answers.receive().await?;
+        let (Ok(Body::Chunk(_)), Some(payload)) = (message.decode(), &message.payload) else {
+            return Err(Failure::Corrupt);
+        };
+        fetcher.count_bytes(source, payload.filled().len() as u64);
+        if let Err(error) = list.check(fetcher.store.kernel(), index, payload.filled()) {
+            fetcher.count_damaged((want.id, source), &error);
+            return Err(Failure::Corrupt);
+        }
+        // The payload's buffer belongs to the connections.
+        Ok(SingleChunk { list, index, content: payload.filled().to_vec() })
+    }
+}
