@@ -227,3 +227,7 @@ pub use handles::object::Object;
 #[cfg(all(feature = "capi", not(test)))]
 #[expect(unsafe_code, reason = "callers pass pointers")]
 pub mod capi;
+
+// Row 16: clusters for tests.
+#[cfg(feature = "testing")]
+pub mod testing;

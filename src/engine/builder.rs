@@ -34,8 +34,8 @@ use crate::types::error::OpenError;
 use crate::types::presence::Presences;
 use crate::types::reply::reply;
 use crate::uring::{
-    Core, KernelOptions, MailReceiver, MailSender, Pinned, Priority, RingError, WriteScheduler, mailbox,
-    open_ring, pinned,
+    Core, KernelOptions, MailReceiver, MailSender, Pinned, Priority, Ring, RingError, WriteScheduler,
+    mailbox, open_ring, pinned,
 };
 
 /// Description of a node, from which it is opened. Settings that are not given have the defaults of `NodeConfig`'s
@@ -327,17 +327,27 @@ impl Builder {
     /// The first problem that was found. Nothing runs in that case. A shard that cannot be opened is an error only if
     /// no shard can be. Otherwise it is the problem `shard_unopened`, and the node tries it again.
     pub fn open(self) -> Result<Engine, OpenError> {
+        self.open_wrapped(Arc::new(|ring| ring))
+    }
+
+    /// Opens the node like `open`, with each core's ring passed through a function.
+    pub(crate) fn open_wrapped(self, wrap: Arc<WrapRing>) -> Result<Engine, OpenError> {
         let Prepared { config, senders, duties, problems, cores } = self.prepare()?;
         let (mut threads, mut first) = (Vec::new(), None);
         for (parts, mail) in cores {
             // The cores start one after the other: the first one creates the root's identity, and the others read it.
-            let (thread, opened) =
-                start_core(parts, mail).map_err(|error| Running::explain(&config.root, error))?;
+            let (thread, opened) = start_core(parts, mail, Arc::clone(&wrap))
+                .map_err(|error| Running::explain(&config.root, error))?;
             threads.push(thread);
             first.get_or_insert(opened);
         }
         let first = first.expect("a node has at least one core");
         Ok(Engine::new(config, first, (senders, duties, problems), Hosts::Pinned(threads)))
+    }
+
+    #[cfg(feature = "testing")]
+    pub(crate) fn into_config(self) -> NodeConfig {
+        self.config
     }
 
     /// Checks the configuration and the secret, creates the directories, and returns the arguments of each core.
@@ -397,6 +407,9 @@ impl Builder {
     }
 }
 
+/// Function that may put another ring around the ring of a core.
+type WrapRing = dyn Fn(Box<dyn Ring>) -> Box<dyn Ring> + Send + Sync;
+
 /// Node whose cores are not started yet.
 pub(super) struct Prepared {
     pub(super) config: Arc<NodeConfig>,
@@ -408,18 +421,22 @@ pub(super) struct Prepared {
 }
 
 /// Creates the ring and the core of the calling thread. `hosted` means that another executor drives the core.
-pub(super) fn core_of(cores: CoreConfig, hosted: bool) -> Result<Core, RingError> {
+pub(super) fn core_of(cores: CoreConfig, hosted: bool, wrap: &WrapRing) -> Result<Core, RingError> {
     let ring = open_ring(KernelOptions { entries: RING_ENTRIES, hosted, ..KernelOptions::default() })?;
-    Ok(Core::new(ring, cores.slab_buffers, CHUNK_BYTES))
+    Ok(Core::new(wrap(ring), cores.slab_buffers, CHUNK_BYTES))
 }
 
 /// Starts a core's thread, and waits until the core has recovered its files.
-fn start_core(parts: CoreParts, mail: MailReceiver<Request>) -> Result<(Pinned, Opened), OpenError> {
+fn start_core(
+    parts: CoreParts,
+    mail: MailReceiver<Request>,
+    wrap: Arc<WrapRing>,
+) -> Result<(Pinned, Opened), OpenError> {
     let (replier, waiting) = reply();
     let (index, cores) = (parts.index, parts.config.cores);
     let cpu = cores.pin.then_some(usize::from(index));
     let make = move || {
-        let core = core_of(cores, false)?;
+        let core = core_of(cores, false, &*wrap)?;
         drop(core.spawn(Priority::Urgent, open::run(parts, mail, replier)));
         Ok(core)
     };

@@ -197,7 +197,7 @@ impl GuestCore {
         let index = parts.index;
         // The previous core did not open, and has reported the reason.
         let Ok(baton) = turn.await else { return Ok(()) };
-        let core = match core_of(parts.config.cores, true) {
+        let core = match core_of(parts.config.cores, true, &|ring| ring) {
             Ok(core) => core,
             Err(error) => {
                 baton.engine.answer(Err(OpenError::Core { why: error.to_string() }));

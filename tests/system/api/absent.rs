@@ -199,7 +199,7 @@ fn every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pin_delays_no_other_shard_and_not_the_return_of_its_own() {
-    let nodes = Nodes::with_shards(3, 3);
+    let nodes = Nodes::with(3, |builder| builder.shards(3));
     (0..3).for_each(|id| fill(&nodes, id));
     let mut pins: Vec<_> = (1..=3).map(|node| nodes.shard(node).pin_file("a").wait().ok()).collect();
     let events = |node| nodes.shard(node).events_now().wait().expect("it is open");
@@ -298,7 +298,7 @@ fn open_below(folder: &Path) -> BTreeSet<PathBuf> {
 /// One damaged shard kept the whole node from starting.
 #[test]
 fn a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a_stop() {
-    let mut nodes = Nodes::with_shards(3, 2);
+    let mut nodes = Nodes::with(3, |builder| builder.shards(2));
     (0..2).for_each(|id| fill(&nodes, id));
     let cursor = nodes.shard(3).events_now().wait().expect("it is open");
     nodes.stop(3);

@@ -29,7 +29,7 @@ fn rot(path: &Path) {
 /// Runs three nodes and reserves an address for a fourth. They have twenty segments of the first node, and one whose
 /// file its engine has removed again.
 fn written() -> Nodes {
-    let nodes = Nodes::with_more(3, 4, 2);
+    let nodes = Nodes::with(3, |builder| builder.shards(2)).and_spares(1);
     (0..20).for_each(|index| drop(register(&nodes.shard(1), &format!("before/{index}"), &[index; BYTES])));
     register(&nodes.shard(1), "deep/er/pinned", &[99; BYTES]);
     fs::remove_file(nodes.shard(1).directory().join("deep/er/pinned")).expect("it was there");

@@ -82,7 +82,7 @@ fn a_batch_is_one_entry_and_its_segments_are_reported_in_its_order() {
 
 #[test]
 fn every_node_may_propose_and_every_node_gets_every_file() {
-    let nodes = Nodes::with_shards(3, 2);
+    let nodes = Nodes::with(3, |builder| builder.shards(2));
     for node in 1..=3 {
         for shard in nodes.engine(node).shards() {
             let path = format!("from/{node}");

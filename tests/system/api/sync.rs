@@ -83,7 +83,7 @@ fn files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for_again() {
-    let mut nodes = Nodes::with_shards(3, 2);
+    let mut nodes = Nodes::with(3, |builder| builder.shards(2));
     let shard = |nodes: &Nodes, node: usize, id| nodes.engine(node).shard(ShardId(id)).expect("there is one");
     until("all are ready", || (1..=3).all(|node| nodes.engine(node).status().wait().expect("runs").ready));
     nodes.stop(3);

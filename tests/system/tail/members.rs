@@ -30,7 +30,7 @@ fn voting(nodes: &Nodes) -> Vec<u64> {
 
 #[test]
 fn a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
-    let mut nodes = Nodes::with_more(3, 4, 1);
+    let mut nodes = Nodes::new(3).and_spares(1);
     until("the founders vote", || voting(&nodes) == [1, 2, 3]);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(100);

@@ -65,7 +65,7 @@ fn a_lost_file_is_named_and_a_backup_that_has_it_brings_it_back() {
 
 #[test]
 fn the_founding_has_one_id_on_all_members_and_after_restarts() {
-    let mut nodes = Nodes::with_more(1, 2, 1);
+    let mut nodes = Nodes::new(1).and_spares(1);
     let id = founding(&nodes, 1);
     nodes.stop(1);
     nodes.open(1);

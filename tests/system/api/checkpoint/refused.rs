@@ -124,7 +124,7 @@ fn a_disk_that_takes_no_copy_is_an_error_of_its_own() {
 
 #[test]
 fn there_is_one_checkpoint_of_a_shard_at_a_time() {
-    let nodes = Nodes::with_shards(1, 2);
+    let nodes = Nodes::with(1, |builder| builder.shards(2));
     let (_memory, active) = endless();
     let first = Engine::of(vec![active]);
     let under_way = ask(&nodes.shard(1), &first);

@@ -1,0 +1,166 @@
+//! Tests the reads of objects: ranges from each place that has them, old versions, and listings.
+
+use std::fs;
+use std::io::Read;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use futures_util::StreamExt;
+use ringway::config::{Rates, TransferConfig};
+use ringway::engine::{Change, Durability, LocateError, NewSegment, SegmentFilter, Shard, block_on};
+use ringway::ids::Nanos;
+use ringway::limits::RATE_BYTES_MIN;
+use ringway::testing::TestCluster;
+use ringway::{Listing, Object};
+
+use crate::nodes::{FETCHED_BYTES, patient, register, seal};
+use support::wait::{PATIENCE, SetOnDrop, until};
+
+const MIB: usize = 1 << 20;
+
+fn content(bytes: usize) -> Vec<u8> {
+    Vec::from_iter(0..251).repeat(bytes / 251 + 1)[..bytes].to_vec()
+}
+
+#[track_caller]
+fn get(shard: &Shard, path: &str) -> Object {
+    shard.within(PATIENCE).get(path).wait().expect("the path is there")
+}
+
+fn change(shard: &Shard, changes: impl IntoIterator<Item = Change>) {
+    shard.apply(changes, patient(Durability::Committed)).wait().expect("committed");
+}
+
+fn all_of(mut file: impl Read) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    file.read_to_end(&mut bytes).expect("read");
+    bytes
+}
+
+fn paths(listing: Listing) -> Vec<String> {
+    listing.all().wait().expect("listed").into_iter().map(|info| info.path).collect()
+}
+
+#[test]
+fn ranges_come_from_the_file_from_a_peer_from_the_log_and_from_the_staging_file() {
+    let cluster = TestCluster::new(3);
+    let reader = cluster.leader() % 3 + 1;
+    let (origin, shard) = (cluster.shard(cluster.leader()), cluster.shard(reader));
+    let large = content(2 * MIB + 5);
+    for (path, bytes) in [("large", &large[..]), ("small", b"small")] {
+        seal(&shard, &format!("{path}/obstacle"), b"the file cannot land");
+        register(&origin, path, bytes);
+    }
+    for object in [get(&origin, "large"), get(&shard, "large")] {
+        let ranges = [0..0, 3..9, MIB - 1..MIB + 1, 1..large.len(), 2 * MIB..usize::MAX, 3 * MIB..4 * MIB];
+        for range in ranges {
+            let read = object.read(range.start as u64..range.end as u64).wait().expect("read");
+            assert!(read == large[range.start.min(large.len())..range.end.min(large.len())], "{range:?}");
+        }
+        // These are more reads than may run at a time.
+        for (at, read) in Vec::from_iter((0..100).map(|at| (at, object.read(at..=at)))) {
+            assert_eq!(read.wait().expect("read"), [at as u8]);
+        }
+    }
+
+    let slow = Rates { receive: Some(RATE_BYTES_MIN), ..Rates::default() };
+    cluster.engine(reader).set_rates(slow).wait().expect("valid");
+    change(&origin, [Change::delete("large", "test")]);
+    register(&origin, "staged", &content(8 * MIB));
+    let (small, staged) = (get(&shard, "small"), get(&shard, "staged"));
+    let only_here = shard.stale().within(Nanos(0)).get("staged").wait().expect("applied");
+    until("the first chunk is staged", || only_here.read(5..8).wait().is_ok());
+    cluster.cut_off(reader);
+    assert_eq!(staged.read(5..8).wait().expect("staged"), [5, 6, 7]);
+    assert_eq!(small.read(1..).wait().expect("in the log"), b"mall");
+    assert!(!get(&shard.stale(), "small").info().here);
+}
+
+#[test]
+fn an_object_keeps_its_bytes_after_an_overwrite_and_a_deletion_or_says_that_they_are_gone() {
+    let transfer = TransferConfig { delete_grace: Nanos(0), ..TransferConfig::default() };
+    let cluster = TestCluster::with(2, |builder| builder.transfer(transfer));
+    let (origin, replica) = (cluster.shard(1), cluster.shard(2));
+    let [old, new] = [1, 2].map(|byte| vec![byte; FETCHED_BYTES]);
+    register(&origin, "file", &old);
+    let objects = [get(&origin, "file"), get(&replica, "file")];
+    assert_eq!(fs::read(objects[1].pin().wait().expect("it lands").file).expect("named"), old);
+
+    seal(&origin, "file", &new);
+    change(&origin, [Change::Update(NewSegment::at("file"))]);
+    assert_eq!(all_of(get(&replica, "file").open().wait().expect("it lands")), new);
+    change(&origin, [Change::delete("file", "test")]);
+    until("the newer file is removed", || !replica.directory().join("file").exists());
+    for object in objects {
+        assert_eq!(object.read(..).wait().expect("kept"), old);
+        assert_eq!(all_of(object.open().wait().expect("kept")), old);
+        assert_eq!(all_of(object.open_checked().wait().expect("kept")), old);
+        assert_eq!(object.pin().wait().err(), Some(LocateError::Gone));
+    }
+
+    // An engine that writes into its registered file destroys the version that the node has kept.
+    register(&origin, "in-place", &old);
+    let destroyed = get(&origin, "in-place");
+    fs::write(origin.directory().join("in-place"), new.repeat(2)).expect("written");
+    change(&origin, [Change::Update(NewSegment::at("in-place"))]);
+    until("no node has the version", || match destroyed.read(..).wait() {
+        Ok(bytes) => {
+            assert_eq!(bytes, old);
+            false
+        }
+        Err(error) => error == LocateError::Gone,
+    });
+}
+
+#[test]
+fn a_listing_is_one_sorted_version_without_the_files_of_ringway() {
+    let cluster = TestCluster::new(1);
+    let shard = cluster.shard(1).within(PATIENCE);
+    let mut names = Vec::from_iter((0..70).map(|number| format!("a/{number:02}")));
+    names.extend(["a0", "b"].map(str::to_owned));
+    let file = |path: &str| {
+        seal(&shard, path, b"old");
+        NewSegment { labels: vec![("kind".to_owned(), "table".to_owned())], ..NewSegment::at(path) }
+    };
+    let of_log = ringway::tail::log_path("a", 1);
+    change(&shard, names.iter().chain([&of_log]).map(|path| Change::Register(file(path))));
+    let (view, label) =
+        (shard.current_view().wait().expect("complete"), SegmentFilter::label("kind", "table"));
+    let mut listings = [shard.list(""), shard.list(label.clone()), view.list(""), view.list(label)];
+    let mut leaping = shard.list("a");
+    for listing in listings.iter_mut().chain([&mut leaping]) {
+        assert_eq!(block_on(listing.next()).expect("one").expect("listed").path, "a/00");
+    }
+
+    seal(&shard, "a/50", b"newer");
+    let deletions = ["a/40", "a0"].map(|path| Change::delete(path, "test"));
+    let others = [Change::Update(NewSegment::at("a/50")), Change::Register(file("a/99"))];
+    change(&shard, deletions.into_iter().chain(others));
+    for listing in listings {
+        assert_eq!(paths(listing), names[1..]);
+    }
+    leaping.skip_to("a0");
+    leaping.skip_to("a/");
+    assert_eq!(paths(leaping), ["a0"]);
+    assert_eq!(paths(shard.list("a").after("a/68")), ["a/69", "a/99"]);
+    assert_eq!(paths(shard.list("b").after("a")), ["b"]);
+    assert_eq!(view.get("a/50").wait().expect("in the view").read(..).wait().expect("kept"), b"old");
+}
+
+#[test]
+fn a_read_sees_each_acknowledged_change_while_other_readers_keep_barriers_running() {
+    let cluster = TestCluster::new(3);
+    let (writer, reader) = (cluster.shard(cluster.leader()), cluster.shard(cluster.leader() % 3 + 1));
+    let is_over = AtomicBool::new(false);
+    std::thread::scope(|scope| {
+        let _ends = SetOnDrop(&is_over);
+        scope.spawn(|| {
+            while !is_over.load(Ordering::Relaxed) {
+                drop(reader.get("other").wait());
+            }
+        });
+        for path in (0..30).map(|number| number.to_string()) {
+            register(&writer, &path, path.as_bytes());
+            assert_eq!(get(&reader, &path).read(..).wait().expect("read"), path.as_bytes());
+        }
+    });
+}
