@@ -208,6 +208,8 @@ mod host;
 mod offline;
 mod root;
 mod types;
+pub use types::batch::Batch;
+pub use types::content::{Content, NewFile};
 
 // Rows 10 and 11: the running node, and its handles.
 mod handles;

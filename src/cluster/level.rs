@@ -65,6 +65,8 @@ impl Level {
     pub const SHARDS: Self = Self(11);
     /// Level from which on a shard can have cuts of a directory, and a file can have a mode and a time.
     pub const CUTS: Self = Self(12);
+    /// Level from which on a shard has puts, copies and renames.
+    pub const OBJECTS: Self = Self(13);
 }
 
 impl Default for Level {

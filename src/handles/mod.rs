@@ -20,3 +20,4 @@ pub(crate) mod shard;
 pub(crate) mod stop_signal;
 pub(crate) mod tail;
 pub(crate) mod view;
+mod write;

@@ -17,6 +17,7 @@ use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::DutyBoard;
 use crate::node::state::request::{Need, Request, ask, ask_shard};
 use crate::shard::{self, BatchRequest, Event, EventCursor, Pin};
+use crate::types::batch::EMPTY_TOKEN;
 use crate::types::change::{Change, ChangeError, ChangeOptions, Committed, Condition, NewSegment};
 use crate::types::error::{EventsError, LocateError, WaitError};
 use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentRef};
@@ -331,7 +332,7 @@ impl Shard {
         options: impl Into<ChangeOptions>,
     ) -> Reply<Committed, ChangeError> {
         if token.is_empty() {
-            let why = "the token is empty; give each batch a token of its own".to_owned();
+            let why = EMPTY_TOKEN.to_owned();
             return Reply::of(std::future::ready(Err(ChangeError::Refused { ordinal: None, why })));
         }
         let (conditions, changes) = (conditions.into_iter().collect(), changes.into_iter().collect());

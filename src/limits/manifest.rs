@@ -24,6 +24,10 @@ pub const INLINE_CHANGES_MAX: usize = 64;
 /// Files of a shard that are durable in its log only. Further registrations wait for their flushes, because the log
 /// cannot be cut before them.
 pub const INLINE_UNSYNCED_MAX: usize = 2048;
+/// Bytes of the small puts of one batch that travel in its log entry. Further ones go the way of large puts.
+pub const PUT_BYTES_INLINE_MAX: usize = 1024 * 1024;
+/// Bytes in memory of a shard's unanswered puts, from which on further ones are refused.
+pub const PUT_BYTES_WAITING_MAX: usize = 1024 * 1024 * 1024;
 /// Labels of one entry.
 pub const LABELS_MAX: usize = 32;
 /// Bytes of a label's name, and of its value.

@@ -13,7 +13,7 @@ use super::command::{
     self, ArchivedBatch, ArchivedCommand, ArchivedOperation, ArchivedRegistration, Command, Tier,
 };
 use super::conditional::ArchivedCondition;
-use super::entry::{Entry, Extras};
+use super::entry::{Entry, Extras, NO_ORIGIN};
 use super::growing::Ticket;
 use super::outcome::{Outcome, Reason, Refusal};
 use super::path::SafePath;
@@ -22,6 +22,14 @@ use super::state::State;
 use super::validate::sorted;
 use crate::ids::{LogIndex, SegmentId, UnixNanos};
 use crate::limits::ENTRIES_MAX;
+
+/// Rules for the operations of a batch, which depend on the format of its command.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rules {
+    First,
+    /// Rules of level 13, which `objects` lists.
+    Objects,
+}
 
 impl State {
     /// Applies the command that the log carries at `index`. If the bytes are not a command, only the index advances.
@@ -50,7 +58,7 @@ impl State {
         batch: &ArchivedBatch,
         conditions: &[ArchivedCondition],
     ) -> Effect {
-        self.admit_batch(index, batch, |state| state.perform_if(index, batch, conditions))
+        self.admit_batch(index, batch, |state| state.perform_if(index, batch, conditions, Rules::First))
     }
 
     /// Answers a batch from its session if that is possible. Otherwise calls `decide`, and keeps the outcome there.
@@ -89,11 +97,16 @@ impl State {
         index: LogIndex,
         batch: &ArchivedBatch,
         conditions: &[ArchivedCondition],
+        rules: Rules,
     ) -> Effect {
         let performed = batch.validate().and_then(|()| self.check(conditions));
-        match performed.and_then(|()| self.perform(index, batch)) {
+        match performed.and_then(|()| self.perform(index, batch, rules)) {
             Ok(changes) => {
-                if changes.changed() > 0 {
+                if changes
+                    .came()
+                    .chain(changes.went())
+                    .any(|entry| rules == Rules::First || !entry.is_hidden())
+                {
                     self.last_change.iter_mut().for_each(|last| *last = index);
                 }
                 Effect::applied(index, changes)
@@ -103,11 +116,11 @@ impl State {
     }
 
     /// Performs a batch whose form is valid.
-    fn perform(&mut self, index: LogIndex, batch: &ArchivedBatch) -> Result<Changes, Refusal> {
+    fn perform(&mut self, index: LogIndex, batch: &ArchivedBatch, rules: Rules) -> Result<Changes, Refusal> {
         let proposed_at = batch.proposed_at.native();
         let mut changes = Changes(Vec::with_capacity(batch.operations.len()));
         for (ordinal, operation) in (0..).zip(batch.operations.iter()) {
-            match self.operate(SegmentId { index, ordinal }, proposed_at, operation) {
+            match self.operate(SegmentId { index, ordinal }, proposed_at, operation, rules) {
                 Ok(change) => changes.0.push(change),
                 Err(reason) => {
                     self.take_back(changes);
@@ -126,11 +139,12 @@ impl State {
         id: SegmentId,
         proposed_at: UnixNanos,
         operation: &ArchivedOperation,
+        rules: Rules,
     ) -> Result<Change, Reason> {
         match operation {
             _ if self.growing.has(operation.path()) => Err(Reason::Growing),
             ArchivedOperation::Register(registration) => self.register(id, proposed_at, registration),
-            ArchivedOperation::Update(registration) => self.update(id, proposed_at, registration),
+            ArchivedOperation::Update(registration) => self.update(id, proposed_at, registration, rules),
             ArchivedOperation::Delete { path, reason } => {
                 let Some(entry) = self.by_path(path).map(Rc::clone) else {
                     return Ok(Change::Unchanged { ordinal: id.ordinal, id: None });
@@ -174,10 +188,16 @@ impl State {
         id: SegmentId,
         proposed_at: UnixNanos,
         registration: &ArchivedRegistration,
+        rules: Rules,
     ) -> Result<Change, Reason> {
-        let previous = self.by_path(&registration.path).map(Rc::clone).ok_or(Reason::NotFound)?;
+        let previous = match (self.by_path(&registration.path).map(Rc::clone), rules) {
+            (Some(previous), _) => previous,
+            (None, Rules::First) => return Err(Reason::NotFound),
+            (None, Rules::Objects) => return self.register(id, proposed_at, registration),
+        };
+        let is_object = rules == Rules::Objects && registration.origin.native() == NO_ORIGIN;
         let version = previous.version.saturating_add(1);
-        if previous.is_said_by(registration) {
+        if !is_object && previous.is_said_by(registration) {
             return Ok(Change::Unchanged { ordinal: id.ordinal, id: Some(previous.id) });
         }
         self.remove(&previous);
@@ -238,7 +258,7 @@ impl Effect {
         Self { outcome, repeated: false, changes: Changes::default() }
     }
 
-    fn applied(index: LogIndex, changes: Changes) -> Self {
+    pub(super) fn applied(index: LogIndex, changes: Changes) -> Self {
         let count = |count| u32::try_from(count).expect("BATCH_OPERATIONS_MAX fits");
         let changed = changes.changed();
         let unchanged = count(changes.0.len() - changed);

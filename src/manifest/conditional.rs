@@ -111,6 +111,16 @@ impl State {
         }
     }
 
+    /// Checks conditions before they are proposed.
+    ///
+    /// # Errors
+    /// The refusal that a batch with these conditions would get now.
+    pub fn check_now(&self, conditions: Vec<Condition>) -> Result<(), Refusal> {
+        let (bytes, mut scratch) = (encode_value(&conditions), ValueBytes::new());
+        let archived = access_value::<rkyv::Archived<Vec<Condition>>>(&bytes, &mut scratch);
+        self.check(archived.map_err(|error| command::refusal(&error))?)
+    }
+
     /// Checks the conditions of a batch.
     pub(super) fn check(&self, conditions: &[ArchivedCondition]) -> Result<(), Refusal> {
         for (condition, wanted) in (0..).zip(conditions) {

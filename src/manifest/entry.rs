@@ -4,9 +4,12 @@ use std::sync::Arc;
 
 use super::command::{ArchivedRegistration, Tier};
 use super::labels::LabelRef;
-use super::path::SafePath;
+use super::path::{SafePath, is_hidden};
 use super::validate::sorted;
 use crate::ids::{Digest, NodeId, SegmentId, UnixNanos};
+
+/// Origin of an object. No node has this id.
+pub const NO_ORIGIN: NodeId = NodeId(0);
 
 /// Segment in the manifest.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -22,7 +25,7 @@ pub struct Entry {
     pub tier: Tier,
     /// Version of the path's content: 1 at registration, one more with each update.
     pub version: u32,
-    /// Node that sealed the segment.
+    /// Node that sealed the segment, or `NO_ORIGIN`.
     pub origin: NodeId,
     /// Time of sealing by the origin's clock.
     pub sealed_at: UnixNanos,
@@ -48,6 +51,18 @@ impl Extras {
 }
 
 impl Entry {
+    /// Returns whether a put, a copy or a rename has made the segment. No engine owns its file then.
+    #[must_use]
+    pub fn is_object(&self) -> bool {
+        self.origin == NO_ORIGIN
+    }
+
+    /// Returns whether the segment has the content of a put that is not committed yet.
+    #[must_use]
+    pub fn is_hidden(&self) -> bool {
+        is_hidden(&self.path)
+    }
+
     /// Returns the SHA-256 of the whole file, if it is known.
     #[must_use]
     pub fn flat(&self) -> Option<Digest> {

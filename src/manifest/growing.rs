@@ -10,6 +10,7 @@ use std::rc::Rc;
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize, rancor};
 
+use super::apply::Rules;
 use super::changes::Effect;
 use super::command::{self, ArchivedBatch, ArchivedOperation, Batch};
 use super::outcome::{Outcome, Reason, Refusal};
@@ -359,7 +360,7 @@ impl State {
             return effect(index, Err(Refusal::Outdated));
         };
         self.growing.files.remove(&file.path);
-        let sealed = self.perform_if(index, batch, &[]);
+        let sealed = self.perform_if(index, batch, &[], Rules::First);
         self.growing.files.insert(file.path.clone(), file);
         if matches!(sealed.outcome, Outcome::Applied { .. }) {
             self.growing.end(&new.path, index);

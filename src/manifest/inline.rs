@@ -42,8 +42,12 @@ impl CommandV7 {
     /// Returns the bytes to propose.
     #[must_use]
     pub fn encode(&self) -> ValueBytes {
-        // A registration takes less than 512 bytes as a rule.
-        encode_value_in(self, self.files.iter().map(|file| file.content.len() + 512).sum())
+        encode_value_in(self, self.usual_bytes())
+    }
+
+    /// Returns an estimate of the encoded size. A registration takes less than 512 bytes as a rule.
+    pub(super) fn usual_bytes(&self) -> usize {
+        self.files.iter().map(|file| file.content.len() + 512).sum()
     }
 
     /// Returns the node on whose behalf a command changes the manifest, as `Command::proposer` does.

@@ -13,6 +13,9 @@ use crate::limits::{PATH_BYTES_MAX, PATH_COMPONENT_BYTES_MAX};
 /// Path component that is reserved for Ringway at every depth.
 pub const RESERVED_COMPONENT: &str = ".ringway";
 
+/// Folder of the hidden paths, which have the content of large puts until a majority has it.
+pub const PUTS_FOLDER: &str = ".ringway-puts";
+
 /// Parsed path. Its type proves that the path may be joined to a directory.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug)]
 pub struct SafePath<'a>(&'a str);
@@ -150,6 +153,19 @@ impl fmt::Display for SafePath<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.0)
     }
+}
+
+/// Returns the hidden path for these random bytes.
+#[must_use]
+pub fn hidden_path(random: [u8; 16]) -> String {
+    format!("{PUTS_FOLDER}/{:032x}", u128::from_le_bytes(random))
+}
+
+/// Returns whether a path is one of `hidden_path`. Readers do not see such a segment.
+#[must_use]
+pub fn is_hidden(path: &str) -> bool {
+    let name = path.strip_prefix(PUTS_FOLDER).and_then(|rest| rest.strip_prefix('/'));
+    name.is_some_and(|name| name.len() == 32 && name.bytes().all(|byte| byte.is_ascii_hexdigit()))
 }
 
 /// Converts an offset in a path of at most `PATH_BYTES_MAX` bytes.

@@ -12,10 +12,11 @@ use ring::digest::{Context, SHA256};
 use rkyv::util::AlignedVec;
 use rkyv::{Archive, Deserialize, Serialize};
 
+use super::apply::Rules;
 use super::changes::Effect;
 use super::command::{self, Operation};
 use super::conditional::Condition;
-use super::inline::{CommandV7, InlineFile};
+use super::inline::{ArchivedCommandV7, CommandV7, InlineFile};
 use super::outcome::{Outcome, Refusal};
 use super::state::State;
 use crate::broken::{self, Broken};
@@ -167,23 +168,28 @@ impl State {
         // The conditions need the index of the last change, as in `apply_v3`.
         self.last_change.get_or_insert(index);
         self.admit_batch(index, &command.batch, |state| {
-            let earlier = state.receipts.get(&name.key).filter(|_| !broken::is(Broken::ReceiptIgnored));
-            if let Some(earlier) = earlier.filter(|_| name.is_token) {
-                return earlier.answer(name);
-            }
-            let effect = state.perform_if(index, &command.batch, &command.conditions);
-            let Outcome::Applied { changed, unchanged, .. } = effect.outcome else {
-                return earlier.map_or(effect, |earlier| earlier.answer(name));
-            };
-            state.receipts.keep(Receipt {
-                key: name.key,
-                operations: name.operations,
-                index,
-                changed,
-                unchanged,
-            });
-            effect
+            state.perform_named(index, name, command, Rules::First)
         })
+    }
+
+    /// Performs a batch that its session has admitted, unless a receipt answers it.
+    pub(super) fn perform_named(
+        &mut self,
+        index: LogIndex,
+        name: &ArchivedBatchName,
+        command: &ArchivedCommandV7,
+        rules: Rules,
+    ) -> Effect {
+        let earlier = self.receipts.get(&name.key).filter(|_| !broken::is(Broken::ReceiptIgnored));
+        if let Some(earlier) = earlier.filter(|_| name.is_token) {
+            return earlier.answer(name);
+        }
+        let effect = self.perform_if(index, &command.batch, &command.conditions, rules);
+        let Outcome::Applied { changed, unchanged, .. } = effect.outcome else {
+            return earlier.map_or(effect, |earlier| earlier.answer(name));
+        };
+        self.receipts.keep(Receipt { key: name.key, operations: name.operations, index, changed, unchanged });
+        effect
     }
 
     /// Returns the outcome of the batch that was applied with this token and these paths, if the manifest still has its

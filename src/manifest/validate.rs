@@ -69,17 +69,25 @@ fn check_registration(registration: &ArchivedRegistration) -> Result<(), Reason>
     if registration.sealed_at.native().0 == 0 {
         return Err(Reason::SealedAtZero);
     }
-    let labels = u32::try_from(registration.labels.len()).unwrap_or(u32::MAX);
-    if registration.labels.len() > LABELS_MAX {
-        return Err(Reason::TooManyLabels { labels });
+    check_labels(registration.labels.iter().map(|label| (label.name.as_str(), label.value.as_str())))
+}
+
+/// Checks the names and values of one segment's labels.
+///
+/// # Errors
+/// The first rule that the labels break.
+pub fn check_labels<'a>(labels: impl ExactSizeIterator<Item = (&'a str, &'a str)>) -> Result<(), Reason> {
+    if labels.len() > LABELS_MAX {
+        return Err(Reason::TooManyLabels { labels: u32::try_from(labels.len()).unwrap_or(u32::MAX) });
     }
-    for (label, pair) in (0..labels).zip(registration.labels.iter()) {
-        if !label_is_valid(&pair.name, &pair.value) {
+    let mut labels = Vec::from_iter(labels);
+    for (label, (name, value)) in (0..).zip(&labels) {
+        if !label_is_valid(name, value) {
             return Err(Reason::LabelInvalid { label });
         }
     }
-    let sorted = sorted(&registration.labels);
-    for (label, pair) in (1..).zip(sorted.windows(2)) {
+    labels.sort_unstable();
+    for (label, pair) in (1..).zip(labels.windows(2)) {
         if pair[0] == pair[1] {
             return Err(Reason::LabelRepeated { label });
         }

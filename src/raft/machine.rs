@@ -121,6 +121,7 @@ impl Machine for State {
             CommandFormat::V7 => self.apply_v7(index, command),
             CommandFormat::V9 | CommandFormat::V9Inline => self.apply_v9(index, command),
             CommandFormat::V10 => self.apply_v10(index, command),
+            CommandFormat::V13 | CommandFormat::V13Inline => self.apply_v13(index, command),
         }
     }
 
@@ -194,10 +195,13 @@ impl Machine for ClusterState {
         match command.format() {
             CommandFormat::V1 => Self::apply(self, index, command),
             CommandFormat::V2 => self.apply_v2(index, command),
-            // Levels 3, 7 and 10 have no command for the cluster. No bytes are no command, which is refused.
-            CommandFormat::V3 | CommandFormat::V7 | CommandFormat::V9Inline | CommandFormat::V10 => {
-                self.apply_v2(index, &[])
-            }
+            // Levels 3, 7, 10 and 13 have no command for the cluster. No bytes are no command, which is refused.
+            CommandFormat::V3
+            | CommandFormat::V7
+            | CommandFormat::V9Inline
+            | CommandFormat::V10
+            | CommandFormat::V13
+            | CommandFormat::V13Inline => self.apply_v2(index, &[]),
             CommandFormat::V5 => self.apply_v5(index, command),
             CommandFormat::V6 => self.apply_v6(index, command),
             CommandFormat::V9 => self.apply_v9(index, command),

@@ -41,6 +41,18 @@ pub enum CommandFormat {
     V10,
     /// Command that exists from level 11 of the cluster on.
     V11,
+    /// Command that exists from level 13 of the cluster on.
+    V13,
+    /// Command of level 13 with the content of small files.
+    V13Inline,
+}
+
+impl CommandFormat {
+    /// Returns whether a command of this format has the content of small files.
+    #[must_use]
+    pub fn has_files(self) -> bool {
+        matches!(self, Self::V7 | Self::V9Inline | Self::V13Inline)
+    }
 }
 
 #[derive(Clone)]

@@ -20,6 +20,7 @@ use super::copies::state::Copies;
 use super::events::ShardEvents;
 use super::fencing::Fencing;
 use super::health::state::HealthState;
+use super::objects::state::Puts;
 use super::options::Addresses;
 use super::proposals::state::Proposals;
 use super::readers::state::Reads;
@@ -47,6 +48,7 @@ pub(super) struct Inner {
     pub(super) scheduler: WriteScheduler,
     pub(super) problems: Problems,
     pub(super) proposals: Proposals,
+    pub(super) puts: Puts,
     pub(super) replication: Replication,
     pub(super) queue: ChangeQueue,
     pub(super) events: ShardEvents,

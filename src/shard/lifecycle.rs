@@ -29,6 +29,7 @@ use super::events::ShardEvents;
 use super::fencing::Fencing;
 use super::health::scrub::load_times;
 use super::health::state::HealthState;
+use super::objects::state::Puts;
 use super::options::{ShardParts, StartError};
 use super::proposals::session::load;
 use super::proposals::state::Proposals;
@@ -73,6 +74,7 @@ impl Shard {
             scheduler,
             problems,
             proposals: Proposals::new(),
+            puts: Puts::default(),
             replication,
             queue: ChangeQueue::default(),
             events,
@@ -103,6 +105,7 @@ impl Shard {
                 Applied::Command { index, effect, state } => {
                     inner.applied(index, &effect);
                     inner.fence_applied(state, false);
+                    inner.watch_hidden(effect.changes.came());
                     if state.has_changed_growing() {
                         inner.compare_tails(state);
                     }

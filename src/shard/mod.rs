@@ -6,6 +6,7 @@
 //!   an applied log entry or a landed file.
 //! - `options` has the values that a shard is built from, and `status` reports its state.
 //! - `proposals` turns batches of changes into log entries, here or on the leader's node.
+//! - `objects` commits puts, copies and renames through `proposals`, once a majority has their bytes.
 //! - `registrar` is a durable queue of changes, for engines that cannot wait for a commit.
 //! - `replication` compares the manifest with the files, fetches what is missing, and removes what is deleted.
 //! - `readers` keeps the newest complete version of the manifest readable while later segments are on their way.
@@ -23,6 +24,7 @@ mod events;
 mod fencing;
 mod health;
 mod lifecycle;
+mod objects;
 mod options;
 mod proposals;
 mod reactions;
@@ -42,6 +44,7 @@ pub use events::{
 pub use fencing::OnFence;
 pub use health::missing_files::MissingFiles;
 pub use health::state::{Finding, HealthFigures, HealthOptions, OwnData, OwnDataHook};
+pub(crate) use objects::request::{CommitError, CommitRequest, PrivateFile, PutContent, Step};
 pub use options::{Addresses, ShardBehind, ShardParts, StartError, Transfers};
 pub use proposals::attempt::Attempt;
 pub use proposals::condition::Condition;

@@ -504,6 +504,7 @@ pub(super) fn is_message(kind: Kind) -> bool {
         | Kind::ProposeV7
         | Kind::ProposeV9
         | Kind::ProposeV10
+        | Kind::ProposeV13
         | Kind::ListPage
         | Kind::ListReply
         | Kind::Fetch

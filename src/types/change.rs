@@ -170,7 +170,7 @@ pub enum ChangeError {
     /// The limit on waiting changes is reached. This change was not accepted.
     #[error("as many changes are waiting as may; try again")]
     TooMany,
-    /// The disk of this node refuses the record of its proposals. Nothing was sent.
+    /// The disk of this node refuses the record of its proposals, or the file of a put. Nothing was sent.
     #[error("{why}")]
     Disk {
         /// Reason.
@@ -179,6 +179,26 @@ pub enum ChangeError {
     /// The node has stopped, or the shard has after a disk error. A change that was in progress may have happened.
     #[error("the shard has stopped")]
     Stopped,
+    /// The source of a copy or a rename does not exist. None of the batch's changes happened.
+    #[error("{path} does not exist")]
+    NotFound {
+        /// Path of the source.
+        path: String,
+    },
+    /// The content of a put, a copy or a rename did not reach a majority. None of the batch's changes happened.
+    #[error("no majority of the nodes has got the content of {path}; nothing was changed, try again")]
+    NoMajority {
+        /// Path that was to get the content.
+        path: String,
+    },
+    /// The batch writes files, which needs a higher level of the cluster. Nothing was sent.
+    #[error(
+        "a commit of files needs level {level} of the cluster; upgrade all members, then raise the level"
+    )]
+    NeedsLevel {
+        /// Level that the batch needs.
+        level: u32,
+    },
 }
 
 impl From<NoAnswer> for ChangeError {
@@ -194,7 +214,7 @@ impl ChangeError {
     /// Returns whether the same change may succeed later without any action by a person.
     #[must_use]
     pub fn is_retryable(&self) -> bool {
-        matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::TooMany)
+        matches!(self, Self::NoLeader { .. } | Self::OutcomeUnknown | Self::TooMany | Self::NoMajority { .. })
             || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
     }
 }

@@ -113,6 +113,9 @@ impl From<ChangeError> for CheckpointError {
             | ChangeError::Refused { .. }
             | ChangeError::ConditionFailed { .. }
             | ChangeError::LevelTooLow
+            | ChangeError::NotFound { .. }
+            | ChangeError::NoMajority { .. }
+            | ChangeError::NeedsLevel { .. }
             | ChangeError::Elsewhere(_)
             | ChangeError::NotHolder { .. }
             | ChangeError::NoLeader { .. }

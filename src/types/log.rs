@@ -229,6 +229,9 @@ impl From<ChangeError> for LogError {
             | ChangeError::Refused { .. }
             | ChangeError::ConditionFailed { .. }
             | ChangeError::LevelTooLow
+            | ChangeError::NotFound { .. }
+            | ChangeError::NoMajority { .. }
+            | ChangeError::NeedsLevel { .. }
             | ChangeError::Disk { .. } => Self::Refused { why: error.to_string() },
         }
     }

@@ -1,8 +1,10 @@
 //! Options, results and errors of the public API. A `reply` carries a result from a core to any thread.
 
 pub(crate) mod access;
+pub(crate) mod batch;
 pub(crate) mod change;
 pub(crate) mod checkpoint;
+pub(crate) mod content;
 pub(crate) mod copies;
 pub(crate) mod duties;
 pub(crate) mod error;

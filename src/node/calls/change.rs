@@ -3,13 +3,14 @@
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
+use crate::cluster::Level;
 use crate::ids::ShardId;
 use crate::manifest::Refusal;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::duty_board::Tenure;
 use crate::node::state::request::Need;
 use crate::segment::DigestError;
-use crate::shard::{BatchRequest, Condition, ProposalError, Recognition, Shard};
+use crate::shard::{BatchRequest, CommitError, Condition, ProposalError, Recognition, Shard};
 use crate::types::change::{ChangeError, Committed};
 use crate::types::checkpoint::CheckpointError;
 use crate::types::presence::ShardFailure;
@@ -127,6 +128,16 @@ pub(crate) fn change_error(error: ProposalError) -> ChangeError {
             ChangeError::Refused { ordinal: None, why }
         }
         ProposalError::Stopped => ChangeError::Stopped,
+    }
+}
+
+pub(crate) fn commit_error(error: CommitError) -> ChangeError {
+    match error {
+        CommitError::Proposal(error) => change_error(error),
+        CommitError::Refused { step, why } => ChangeError::Refused { ordinal: Some(step), why },
+        CommitError::NotFound { path } => ChangeError::NotFound { path },
+        CommitError::NoMajority { path } => ChangeError::NoMajority { path },
+        CommitError::Level => ChangeError::NeedsLevel { level: Level::OBJECTS.0 },
     }
 }
 

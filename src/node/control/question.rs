@@ -218,7 +218,9 @@ async fn ask_leader(
         | CommandFormat::V7
         | CommandFormat::V9
         | CommandFormat::V9Inline
-        | CommandFormat::V10 => Question::Propose(command.to_vec()),
+        | CommandFormat::V10
+        | CommandFormat::V13
+        | CommandFormat::V13Inline => Question::Propose(command.to_vec()),
     };
     let question = question.encode();
     match group.ask((leader, &member), question, ANSWER_TIMEOUT).await {

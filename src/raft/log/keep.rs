@@ -4,7 +4,7 @@
 use openraft::EntryPayload;
 
 use crate::ids::LogIndex;
-use crate::raft::payload::{CommandBytes, CommandFormat};
+use crate::raft::payload::CommandBytes;
 use crate::raft::types::{Entry, LogPosition};
 
 use super::index::Spot;
@@ -16,7 +16,7 @@ pub type KeepFrom = Box<dyn Fn() -> Option<LogIndex>>;
 /// Returns whether an entry has the content of small files.
 pub(super) fn has_files(entry: &Entry) -> bool {
     let EntryPayload::Normal(command) = &entry.payload else { return false };
-    matches!(command.format(), CommandFormat::V7 | CommandFormat::V9Inline)
+    command.format().has_files()
 }
 
 impl Log {

@@ -84,10 +84,14 @@ pub(in crate::raft) enum Kind {
     CommandV10,
     /// Entry with a command that exists from level 11 of the cluster on.
     CommandV11,
+    /// Entry with a command that exists from level 13 of the cluster on.
+    CommandV13,
+    /// Entry with a command of level 13 and small files.
+    CommandV13Inline,
 }
 
 impl Kind {
-    const ALL: [Self; 21] = [
+    const ALL: [Self; 23] = [
         Self::Head,
         Self::Batch,
         Self::Blank,
@@ -109,6 +113,8 @@ impl Kind {
         Self::CommandV9Inline,
         Self::CommandV10,
         Self::CommandV11,
+        Self::CommandV13,
+        Self::CommandV13Inline,
     ];
 
     fn number(self) -> u8 {
@@ -134,7 +140,14 @@ impl Kind {
             Self::CommandV9Inline => 19,
             Self::CommandV10 => 20,
             Self::CommandV11 => 21,
+            Self::CommandV13 => 22,
+            Self::CommandV13Inline => 23,
         }
+    }
+
+    /// Returns whether an entry of this kind has the content of small files.
+    pub(super) fn has_files(self) -> bool {
+        matches!(self, Self::CommandV7 | Self::CommandV9Inline | Self::CommandV13Inline)
     }
 
     fn of_number(number: u8) -> Option<Self> {

@@ -145,6 +145,8 @@ impl Replay {
             | Kind::CommandV9Inline
             | Kind::CommandV10
             | Kind::CommandV11
+            | Kind::CommandV13
+            | Kind::CommandV13Inline
             | Kind::Members => self.entry(file, offset, record, point)?,
             Kind::Vote => {
                 let granted = match record.payload {
@@ -197,7 +199,7 @@ impl Replay {
         let bytes = number(record_bytes(record.payload.len()));
         let at = Written { file: file.number, offset: number(offset), bytes };
         self.index.push(point, Spot::Written(at));
-        if matches!(record.kind, Kind::CommandV7 | Kind::CommandV9Inline) {
+        if record.kind.has_files() {
             self.index.last_has_files();
         }
         Ok(())

@@ -39,6 +39,8 @@ impl Shape {
                     CommandFormat::V9Inline => Kind::CommandV9Inline,
                     CommandFormat::V10 => Kind::CommandV10,
                     CommandFormat::V11 => Kind::CommandV11,
+                    CommandFormat::V13 => Kind::CommandV13,
+                    CommandFormat::V13Inline => Kind::CommandV13Inline,
                 };
                 Self { kind, content: Content::Command(bytes.clone()) }
             }
@@ -81,6 +83,10 @@ pub(in crate::raft) fn entry_of(
         }
         Kind::CommandV10 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V10)),
         Kind::CommandV11 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V11)),
+        Kind::CommandV13 => EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V13)),
+        Kind::CommandV13Inline => {
+            EntryPayload::Normal(command(record.payload.len()).in_format(CommandFormat::V13Inline))
+        }
         Kind::Members => {
             let members = read_members_payload(record.payload, own, record.index);
             EntryPayload::Membership(members.map_err(|_| Fault::Content)?)

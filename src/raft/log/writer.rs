@@ -306,7 +306,7 @@ impl Writer {
             if let Some(ticket) = line.ticket {
                 let offset = u32::try_from(base).expect("a file is shorter than 4 GiB") + offset;
                 state.wrote(line.point.index.0, ticket, Written { file: active.number, offset, bytes });
-                if matches!(line.kind, Kind::CommandV7 | Kind::CommandV9Inline) {
+                if line.kind.has_files() {
                     state.figures.bytes_with_files += u64::from(bytes);
                 }
             }

@@ -4,6 +4,7 @@ pub(super) mod checkpoint_files;
 mod full;
 pub(super) mod inline;
 pub(super) mod listing;
+mod private_files;
 pub(super) mod replaced;
 pub(super) mod table;
 pub(super) mod unregistered;

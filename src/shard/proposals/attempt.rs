@@ -1,7 +1,7 @@
 //! Result of one attempt at a proposal, and its bytes in the leader's reply.
 
 use crate::ids::{LogIndex, NodeId};
-use crate::manifest::CommandV9;
+use crate::manifest::{CommandV9, CommandV13};
 use crate::raft::{CommandBytes, CommandFormat, ProposeError};
 use crate::wire::ProposeReply;
 
@@ -39,6 +39,12 @@ impl<'a> Encoded<'a> {
     /// Returns the bytes of a `CommandV10`.
     pub(in crate::shard) fn v10(bytes: &'a [u8]) -> Self {
         Self { bytes, format: CommandFormat::V10 }
+    }
+
+    /// Returns the bytes of a `CommandV13`.
+    pub(in crate::shard) fn v13(bytes: &'a [u8]) -> Self {
+        let format = if CommandV13::has_files(bytes) { CommandFormat::V13Inline } else { CommandFormat::V13 };
+        Self { bytes, format }
     }
 
     /// Copies the bytes into a buffer with the alignment that the log needs.

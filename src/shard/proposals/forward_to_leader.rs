@@ -6,7 +6,7 @@ use std::rc::{Rc, Weak};
 
 use crate::ids::NodeId;
 use crate::limits::{PROPOSALS_IN_FLIGHT_MAX, PROPOSE_TIMEOUT};
-use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, State};
+use crate::manifest::{Command, CommandV3, CommandV7, CommandV9, CommandV10, CommandV13, State};
 use crate::raft::{CommandBytes, CommandFormat, Group, GroupRole};
 use crate::transport::{Peer, Stream, StreamReceiver};
 use crate::uring::{Core, Priority, Semaphore};
@@ -120,6 +120,7 @@ impl Shard {
                 Ok(Body::ProposeV7(propose)) => (propose.id, Encoded::v7(propose.bytes)),
                 Ok(Body::ProposeV9(propose)) => (propose.id, Encoded::v9(propose.bytes)),
                 Ok(Body::ProposeV10(propose)) => (propose.id, Encoded::v10(propose.bytes)),
+                Ok(Body::ProposeV13(propose)) => (propose.id, Encoded::v13(propose.bytes)),
                 Ok(_) | Err(_) => return,
             };
             let (shard, sender, command) = (self.clone(), Rc::clone(&sender), command.to_command());
@@ -158,6 +159,7 @@ impl Inner {
             CommandFormat::V7 => CommandV7::proposer(&command),
             CommandFormat::V9 | CommandFormat::V9Inline => CommandV9::proposer(&command),
             CommandFormat::V10 => CommandV10::proposer(&command, peer),
+            CommandFormat::V13 | CommandFormat::V13Inline => CommandV13::proposer(&command, peer),
             CommandFormat::V1
             | CommandFormat::V2
             | CommandFormat::V5

@@ -10,7 +10,7 @@ use crate::ids::NodeId;
 use crate::raft::CommandFormat;
 use crate::transport::{StreamError, StreamSender};
 use crate::uring::{Notify, OneshotSender, oneshot};
-use crate::wire::{Propose, ProposeV3, ProposeV7, ProposeV9, ProposeV10};
+use crate::wire::{Propose, ProposeV3, ProposeV7, ProposeV9, ProposeV10, ProposeV13};
 
 use crate::shard::proposals::attempt::{Attempt, Encoded};
 
@@ -62,6 +62,7 @@ impl Forwarder {
             CommandFormat::V7 => self.sender.send(ProposeV7 { id, bytes }).await,
             CommandFormat::V9 | CommandFormat::V9Inline => self.sender.send(ProposeV9 { id, bytes }).await,
             CommandFormat::V10 => self.sender.send(ProposeV10 { id, bytes }).await,
+            CommandFormat::V13 | CommandFormat::V13Inline => self.sender.send(ProposeV13 { id, bytes }).await,
             CommandFormat::V1
             | CommandFormat::V2
             | CommandFormat::V5

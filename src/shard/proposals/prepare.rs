@@ -1,14 +1,17 @@
 //! Turns changes into the operations of a batch. Their files are digested and kept as drafts.
 
 use std::fmt;
+use std::rc::Rc;
 
 use futures_util::future::join_all;
 
 use crate::cluster::Level;
-use crate::ids::{Digest, UnixNanos};
+use crate::ids::{Digest, NodeId, UnixNanos};
 use crate::journal::{Change, NewSegment};
 use crate::limits::{INLINE_CHANGES_MAX, REGISTRAR_DIGESTS_MAX};
-use crate::manifest::{InlineFile, Label, Operation, Reason, Refusal, Registration, SafePath, Tier};
+use crate::manifest::{
+    InlineFile, Label, NO_ORIGIN, Operation, Reason, Refusal, Registration, SafePath, Tier,
+};
 use crate::segment::{Digested, Identity, Keeping, RelativePath, SmallFile};
 use crate::uring::Core;
 
@@ -29,6 +32,20 @@ pub(in crate::shard) enum Content<'a> {
     Captured(&'a str),
 }
 
+/// Content of an object, for which no file is read.
+#[derive(Clone)]
+pub(in crate::shard) struct ObjectContent {
+    pub(in crate::shard) bytes: u64,
+    pub(in crate::shard) root: Digest,
+    /// Bytes that travel in the entry.
+    pub(in crate::shard) inline: Option<Rc<Vec<u8>>>,
+    /// Path of the source, if the object is a copy.
+    pub(in crate::shard) copy_of: Option<String>,
+}
+
+/// Contents of the changes that make objects, by their positions. `None` for a batch under the rules before level 13.
+pub(in crate::shard) type Objects<'a> = Option<&'a [Option<ObjectContent>]>;
+
 /// Operations of a batch, and the small files that travel with them.
 #[derive(Default)]
 pub(super) struct Prepared {
@@ -38,6 +55,10 @@ pub(super) struct Prepared {
     pub(super) identities: Vec<FileIdentity>,
     /// Epoch of the writer, if the batch seals a growing file of the manifest.
     pub(super) seal: Option<u64>,
+    /// Whether the batch follows the rules of objects.
+    pub(super) is_v13: bool,
+    /// Position and source of each copy.
+    pub(super) copies: Vec<(usize, String)>,
 }
 
 /// Inode of a file, and the time of its last change.
@@ -50,6 +71,49 @@ impl Inner {
 
     /// Digests and pins the files, and returns the operations of the batch.
     pub(super) async fn prepare(
+        &self,
+        asked: &[Change],
+        (captured, objects): (&[String], Objects<'_>),
+        drafts: &mut Vec<(RelativePath, Digest)>,
+        keeping: &mut Vec<Keeping>,
+    ) -> Result<Prepared, ProposalError> {
+        let Some(objects) = objects else {
+            return self.prepare_files(asked, captured, drafts, keeping).await;
+        };
+        let object_at = |at: usize| objects.get(at).and_then(Option::as_ref);
+        let others = asked.iter().enumerate().filter(|(at, _)| object_at(*at).is_none());
+        let others = Vec::from_iter(others.map(|(_, change)| change.clone()));
+        let read = self.prepare_files(&others, captured, drafts, keeping).await?;
+        let (mut operations, mut files) = ((0..).zip(read.operations), read.files.into_iter().peekable());
+        let mut all = Prepared { identities: read.identities, is_v13: true, ..Prepared::default() };
+        for (ordinal, (at, change)) in (0..).zip(asked.iter().enumerate()) {
+            if let (Change::Update(new), Some(object)) = (change, object_at(at)) {
+                all.operations.push(Operation::Update(registration(
+                    new,
+                    object.bytes,
+                    object.root,
+                    NO_ORIGIN,
+                )));
+                let content = object.inline.as_deref().cloned();
+                all.files.extend(content.map(|content| InlineFile {
+                    ordinal,
+                    inode: 0,
+                    modified: UnixNanos(0),
+                    content,
+                }));
+                all.copies.extend(object.copy_of.clone().map(|source| (at, source)));
+            } else {
+                let (read_at, operation) = operations.next().expect("only updates make objects");
+                all.operations.push(operation);
+                let file = files.next_if(|file| file.ordinal == read_at);
+                all.files.extend(file.map(|file| InlineFile { ordinal, ..file }));
+            }
+        }
+        Ok(all)
+    }
+
+    /// Prepares changes of which none makes an object.
+    async fn prepare_files(
         &self,
         asked: &[Change],
         captured: &[String],
@@ -75,7 +139,7 @@ impl Inner {
             operations.push(operation);
             identities.extend(identity);
         }
-        Ok(Prepared { operations, files, identities, seal })
+        Ok(Prepared { operations, files, identities, seal, ..Prepared::default() })
     }
 
     /// Digests many files at the same time, so that they share the flushes of the disk. Each digest runs to its end,
@@ -98,7 +162,7 @@ impl Inner {
                 identities.extend(identity);
             }
         }
-        Ok(Prepared { operations, files: Vec::new(), identities, seal: None })
+        Ok(Prepared { operations, identities, ..Prepared::default() })
     }
 
     /// Digests and pins the file of one change, if it has one, and returns the change's operation with that file.
@@ -108,7 +172,7 @@ impl Inner {
         content: Content<'_>,
         drafts: &mut Vec<(RelativePath, Digest)>,
     ) -> Result<(Operation, Option<FileIdentity>), ProposalError> {
-        let (update, NewSegment { path, flat, tier, labels, facts }) = match asked {
+        let (update, new @ NewSegment { path, flat, facts, .. }) = match asked {
             Change::Delete { path, reason } => {
                 check_path(path)?;
                 return Ok((Operation::Delete { path: path.clone(), reason: reason.clone() }, None));
@@ -126,17 +190,7 @@ impl Inner {
         {
             return Err(ProposalError::FlatDiffers { path: path.clone(), expected, found });
         }
-        let labels = labels.iter().map(|(name, value)| Label { name: name.clone(), value: value.clone() });
-        let registration = Registration {
-            path: path.clone(),
-            bytes: digested.len,
-            root: digested.root,
-            flat: *flat,
-            origin: self.node,
-            sealed_at: Core::current().wall(),
-            tier: Tier(*tier),
-            labels: labels.collect(),
-        };
+        let registration = registration(new, digested.len, digested.root, self.node);
         let operation =
             if update { Operation::Update(registration) } else { Operation::Register(registration) };
         Ok((operation, Some((inode, modified))))
@@ -185,6 +239,20 @@ impl Inner {
         let digested = digested.map_err(refused)?;
         drafts.push((relative, digested.root));
         Ok(digested)
+    }
+}
+
+fn registration(new: &NewSegment, bytes: u64, root: Digest, origin: NodeId) -> Registration {
+    let labels = new.labels.iter().map(|(name, value)| Label { name: name.clone(), value: value.clone() });
+    Registration {
+        path: new.path.clone(),
+        bytes,
+        root,
+        flat: new.flat,
+        origin,
+        sealed_at: Core::current().wall(),
+        tier: Tier(new.tier),
+        labels: labels.collect(),
     }
 }
 

@@ -19,7 +19,7 @@ use crate::cluster::Level;
 use crate::ids::{Digest, LogIndex, Nanos, NodeId, SegmentId};
 use crate::journal::Change;
 use crate::limits::ENTRY_BYTES_MAX;
-use crate::manifest::{Batch, CommandV10, Outcome, Refusal, Ticket};
+use crate::manifest::{Batch, CommandV10, Outcome, Refusal, Ticket, is_hidden};
 use crate::segment::{Keeping, RelativePath};
 use crate::uring::{Core, deadline, sleep};
 
@@ -29,7 +29,7 @@ use crate::shard::proposals::condition::{CONDITIONS_LEVEL, Condition};
 use crate::shard::proposals::durability::{Committed, Durability};
 use crate::shard::proposals::encoding::encode;
 use crate::shard::proposals::error::ProposalError;
-use crate::shard::proposals::prepare::Prepared;
+use crate::shard::proposals::prepare::{Objects, Prepared};
 use crate::shard::proposals::repetition::Recognition;
 use crate::shard::proposals::session_numbers::ProposalId;
 use crate::shard::proposals::shared_entry::Shared;
@@ -69,10 +69,20 @@ impl Shard {
     ///
     /// # Errors
     /// The batch was not applied, or is not known to be applied.
-    pub async fn perform_once(
+    pub fn perform_once(
         &self,
         request: BatchRequest,
         recognition: Recognition,
+    ) -> impl Future<Output = Result<Committed, ProposalError>> {
+        self.perform_with(request, recognition, None)
+    }
+
+    /// Applies a batch as `perform_once` does. Some of its changes may make objects.
+    pub(in crate::shard) async fn perform_with(
+        &self,
+        request: BatchRequest,
+        recognition: Recognition,
+        objects: Objects<'_>,
     ) -> Result<Committed, ProposalError> {
         let BatchRequest { conditions, changes: asked, captured, durability, timeout, compacts } = request;
         let inner = &self.0;
@@ -88,7 +98,7 @@ impl Shard {
         let (mut drafts, lost_before) = (Vec::new(), inner.rights_lost());
         let (mut keeping, mut preparing) = (Vec::new(), Some(Preparing::begin(inner).await));
         let proposed = async {
-            let prepared = inner.prepare(&asked, &captured, &mut drafts, &mut keeping).await;
+            let prepared = inner.prepare(&asked, (&captured, objects), &mut drafts, &mut keeping).await;
             let prepared = prepared.map_err(|error| inner.blame_growing(&asked, error))?;
             preparing.take_if(|_| keeping.is_empty());
             inner.confirm_seals(&asked, timeout).await?;
@@ -130,12 +140,16 @@ impl Shard {
                 return Err(error);
             }
         };
-        let segments = inner.applied_segments((&asked, &drafts), performed, until).await;
+        let segments = inner.applied_segments((&asked, &drafts), objects, performed, until).await;
         if !drafts.is_empty() {
             Box::pin(inner.drop_unclaimed(&drafts)).await;
         }
         Ok(inner.wait_landed(performed.index, segments, durability, until).await)
     }
+}
+
+fn count(nodes: &[NodeId]) -> u32 {
+    u32::try_from(nodes.len()).unwrap_or(u32::MAX)
 }
 
 fn has_unlinked(keeping: &[Keeping]) -> bool {
@@ -222,7 +236,7 @@ impl Inner {
             let batch =
                 Batch { session, number, low_water, proposed_at, operations: take(&mut prepared.operations) };
             let (bytes, format, batch, kept) =
-                encode(batch, conditions, take(&mut prepared.files), name, prepared.seal);
+                encode(batch, conditions, take(&mut prepared.files), name, prepared.seal, prepared.is_v13);
             (prepared.operations, prepared.files) = (batch.operations, kept);
             let is_taken = |index| match recognition {
                 Recognition::Files(caller) => !self.proposals.winners.claim(index, caller),
@@ -336,6 +350,7 @@ impl Inner {
     async fn applied_segments(
         &self,
         (asked, drafts): (&[Change], &[(RelativePath, Digest)]),
+        objects: Objects<'_>,
         Performed { index, unchanged, first }: Performed,
         until: Nanos,
     ) -> Vec<SegmentId> {
@@ -348,7 +363,8 @@ impl Inner {
         });
         let roots = LazyCell::new(|| BTreeSet::from_iter(drafts.iter().map(|(_, root)| *root)));
         let known = |(id, path): (SegmentId, &String)| {
-            if unchanged == 0 || state.entry(&id).is_some() {
+            let object = objects.and_then(|objects| objects.get((id.ordinal - first) as usize)?.as_ref());
+            if unchanged == 0 || object.is_some() || state.entry(&id).is_some() {
                 return id;
             }
             // The unchanged operation may be another call's, and a later entry may have replaced this segment.
@@ -359,10 +375,10 @@ impl Inner {
     }
 
     /// Releases the digested files of a batch that failed. If the outcome is unknown, the files stay: the manifest
-    /// decides whether they are registered.
+    /// decides whether they are registered. A hidden file is given up in any case.
     async fn withdraw(&self, drafts: &[(RelativePath, Digest)], error: &ProposalError) {
         for (path, root) in drafts {
-            if *error == ProposalError::OutcomeUnknown {
+            if *error == ProposalError::OutcomeUnknown && !is_hidden(path.as_str()) {
                 self.store.park_draft(path, *root).await;
             } else {
                 self.store.drop_draft(path, *root).await;
@@ -395,21 +411,7 @@ impl Inner {
         durability: Durability,
         until: Nanos,
     ) -> Committed {
-        let count = |nodes: &[NodeId]| u32::try_from(nodes.len()).unwrap_or(u32::MAX);
-        // The shard may move during the wait, and a node that has left it lands nothing.
-        let is_reached = || match durability {
-            Durability::Committed => true,
-            Durability::Landed(wanted) => {
-                let members = self.members();
-                self.landed_on(&members, &segments) >= wanted.min(count(&members).max(1))
-            }
-            Durability::LandedQuorum => {
-                let (sets, has_most) = (self.group().voter_sets(), |set: Vec<_>| {
-                    self.landed_on(&set, &segments) > count(&set) / 2
-                });
-                !sets.is_empty() && sets.into_iter().map(Vec::from_iter).all(has_most)
-            }
-        };
+        let is_reached = || self.has_reached(durability, &segments);
         let reached = deadline(until, self.changed.until(|| is_reached().then_some(()))).await.is_ok();
         let members = self.members();
         // The files exist on this node, although a moment may pass until they count as landed.
@@ -417,8 +419,26 @@ impl Inner {
         Committed { index, landed, replicas: count(&members), reached, segments }
     }
 
+    /// Returns whether the segments have this durability now. The shard may move during a wait, and a node that has
+    /// left it lands nothing.
+    pub(in crate::shard) fn has_reached(&self, durability: Durability, segments: &[SegmentId]) -> bool {
+        match durability {
+            Durability::Committed => true,
+            Durability::Landed(wanted) => {
+                let members = self.members();
+                self.landed_on(&members, segments) >= wanted.min(count(&members).max(1))
+            }
+            Durability::LandedQuorum => {
+                let (sets, has_most) = (self.group().voter_sets(), |set: Vec<_>| {
+                    self.landed_on(&set, segments) > count(&set) / 2
+                });
+                !sets.is_empty() && sets.into_iter().map(Vec::from_iter).all(has_most)
+            }
+        }
+    }
+
     /// Returns the number of these members on which all of the segments have landed.
-    fn landed_on(&self, members: &[NodeId], segments: &[SegmentId]) -> u32 {
+    pub(in crate::shard) fn landed_on(&self, members: &[NodeId], segments: &[SegmentId]) -> u32 {
         let Some(driver) = self.replication.driver.get() else { return 0 };
         let holds = |node: &&NodeId| {
             if **node == self.node {

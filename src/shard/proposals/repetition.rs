@@ -10,10 +10,10 @@ use std::fmt;
 use std::rc::Rc;
 
 use crate::cluster::Level;
-use crate::ids::{LogIndex, Nanos};
+use crate::ids::{Digest, LogIndex, Nanos};
 use crate::journal::Change;
 use crate::limits::RECEIPTS_MAX;
-use crate::manifest::{self, BatchName, Outcome};
+use crate::manifest::{self, BatchName, Label, Operation, Outcome, Tier, is_hidden};
 use crate::uring::{Core, deadline};
 
 use crate::shard::context::{Inner, Shard};
@@ -60,13 +60,16 @@ impl Inner {
         &self,
         recognition: &Recognition,
         conditions: &[Condition],
-        Prepared { operations, identities, .. }: &Prepared,
+        Prepared { operations, identities, is_v13, copies, .. }: &Prepared,
     ) -> Option<BatchName> {
         // After a start, the manifest may show the level before the cluster group does.
         let has_level = || {
             self.proposals.level.get() >= Level::RECEIPTS || self.group().machine().borrow().has_receipts()
         };
         match recognition {
+            Recognition::Token(token) if *is_v13 => {
+                Some(BatchName::of_token(token, &as_asked(operations, copies)))
+            }
             Recognition::Token(token) => Some(BatchName::of_token(token, operations)),
             Recognition::Files(_) if !identities.is_empty() && has_level() => {
                 let conditions: Vec<manifest::Condition> =
@@ -93,7 +96,7 @@ impl Shard {
         let is_applied = || (self.group().watermarks().applied >= due).then_some(());
         let applied = deadline(until, self.0.changed.until(is_applied)).await;
         applied.map_err(|_| ProposalError::OutcomeUnknown)?;
-        let paths = changes.iter().map(|change| match change {
+        let paths = changes.iter().filter(|change| !is_hidden(change.path())).map(|change| match change {
             Change::Register(new) | Change::Update(new) => (new.path.as_str(), true),
             Change::Delete { path, .. } => (path.as_str(), false),
         });
@@ -101,6 +104,20 @@ impl Shard {
         let Some(Outcome::Applied { index, unchanged, .. }) = outcome else { return Ok(None) };
         Ok(Some((Performed { index, unchanged, first: 0 }, until)))
     }
+}
+
+/// Returns the operations without the parts in which a repetition differs: hidden paths, and what a copy finds at its
+/// source.
+fn as_asked(operations: &[Operation], copies: &[(usize, String)]) -> Vec<Operation> {
+    let mut asked = operations.to_vec();
+    for (at, source) in copies {
+        if let Operation::Update(new) = &mut asked[*at] {
+            (new.bytes, new.root, new.tier) = (0, Digest([0; 32]), Tier(0));
+            new.labels = vec![Label { name: String::new(), value: source.clone() }];
+        }
+    }
+    asked.retain(|operation| !matches!(operation, Operation::Delete { path, .. } if is_hidden(path)));
+    asked
 }
 
 impl fmt::Debug for Recognition {

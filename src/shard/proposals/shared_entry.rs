@@ -1,4 +1,4 @@
-//! Registrations of small files that are ready at the same moment share one entry of the log. No call waits for others
+//! Small registrations and puts that are ready at the same moment share one entry of the log. No call waits for others
 //! to come. The entry is an ordinary batch: if the manifest refuses one of its files, each call is proposed alone.
 
 use std::cell::RefCell;
@@ -43,6 +43,7 @@ impl Prepared {
     fn small_path(&self) -> Option<&str> {
         match (&self.operations[..], &self.files[..]) {
             ([Operation::Register(new)], [_]) => Some(&new.path),
+            ([Operation::Update(new)], [_]) if self.is_v13 => Some(&new.path),
             _ => None,
         }
     }
@@ -51,7 +52,9 @@ impl Prepared {
 impl Inner {
     /// Proposes a batch without conditions together with others, if there are any.
     pub(super) async fn share_entry(self: &Rc<Self>, prepared: Prepared, until: Nanos) -> Shared {
-        if prepared.small_path().is_none() || !self.has_many_batches() {
+        // A put reads no file, so it does not count among the batches in progress.
+        let is_put = prepared.identities.is_empty();
+        if prepared.small_path().is_none() || !(is_put || self.has_many_batches()) {
             return Shared::Alone(prepared);
         }
         if self.proposals.sharing.0.borrow().is_empty() {
@@ -102,6 +105,7 @@ impl Inner {
         let (mut all, begun) = (Prepared::default(), Core::current().now());
         for (ordinal, Call { prepared, .. }) in (0..).zip(&mut *calls) {
             prepared.files[0].ordinal = ordinal;
+            all.is_v13 |= prepared.is_v13;
             all.operations.append(&mut prepared.operations);
             all.files.append(&mut prepared.files);
         }

@@ -10,7 +10,7 @@ use crate::cluster::Level;
 use crate::config::Work;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
-use crate::manifest::{CommandV7, CommandV9, Entry, InlineFile};
+use crate::manifest::{CommandV7, CommandV9, CommandV13, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
 use crate::segment::Want;
 use crate::transfer::{Failure, Fetched};
@@ -245,8 +245,13 @@ impl Inner {
 
 /// Returns the contents of a command's small files, by the positions of their registrations.
 fn contents_in(command: &CommandBytes) -> BTreeMap<u32, Buffer> {
-    let visit =
-        if command.format() == CommandFormat::V7 { CommandV7::visit_files } else { CommandV9::visit_files };
+    let visit = if command.format() == CommandFormat::V7 {
+        CommandV7::visit_files
+    } else if command.format() == CommandFormat::V9Inline {
+        CommandV9::visit_files
+    } else {
+        CommandV13::visit_files
+    };
     let mut contents = BTreeMap::new();
     visit(command, &mut |ordinal, content| drop(contents.insert(ordinal, Buffer::from_bytes(content))));
     contents
@@ -254,6 +259,12 @@ fn contents_in(command: &CommandBytes) -> BTreeMap<u32, Buffer> {
 
 /// Returns the small files of a command, by the positions of their registrations.
 pub(super) fn files_in(command: &CommandBytes) -> BTreeMap<u32, InlineFile> {
-    let files = if command.format() == CommandFormat::V7 { CommandV7::files } else { CommandV9::files };
+    let files = if command.format() == CommandFormat::V7 {
+        CommandV7::files
+    } else if command.format() == CommandFormat::V9Inline {
+        CommandV9::files
+    } else {
+        CommandV13::files
+    };
     files(command).into_iter().map(|file| (file.ordinal, file)).collect()
 }

@@ -142,6 +142,7 @@ impl Inner {
             .map_or_else(Vec::new, |driver| driver.with_plan(|plan| plan.ids().collect()));
         let gone: Vec<SegmentId> = planned.into_iter().filter(is_gone).collect();
         let applied = State::applied(&state);
+        self.watch_hidden(state.hidden());
         drop(state);
         for id in &gone {
             self.replication.driver.get().expect("it has planned").forget(*id);

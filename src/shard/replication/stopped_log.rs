@@ -7,7 +7,7 @@ use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, NodeId, ShardId};
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::State;
-use crate::raft::{CommandBytes, CommandFormat, LogPosition, commands_after};
+use crate::raft::{CommandBytes, LogPosition, commands_after};
 use crate::segment::{Store, Want};
 use crate::transfer::{Failure, Fetcher};
 use crate::transport::Transport;
@@ -33,7 +33,7 @@ pub(crate) async fn land_logged_files(
         }
     }
     let read = |index, command: &CommandBytes| {
-        let has_files = matches!(command.format(), CommandFormat::V7 | CommandFormat::V9Inline);
+        let has_files = command.format().has_files();
         let mut contents = files_in(command);
         let file = |want: &Want| Some((want.clone(), contents.remove(&want.id.ordinal)?.content));
         Some(wanted.get(&index).filter(|_| has_files)?.iter().filter_map(file).collect::<Vec<_>>())

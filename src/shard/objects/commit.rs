@@ -1,0 +1,257 @@
+//! Commits a batch of objects. Its entry is proposed only when a majority has every byte that the entry does not carry.
+
+use std::mem::take;
+
+use crate::cluster::Level;
+use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::limits::INLINE_CHANGES_MAX;
+use crate::manifest::{self, Outcome, Reason, Refusal};
+use crate::uring::{self, Core};
+
+use crate::shard::context::Shard;
+use crate::shard::objects::plan::{Plan, Uploaded};
+use crate::shard::objects::request::{CommitError, CommitRequest, PutContent, Step};
+use crate::shard::objects::state::Claim;
+use crate::shard::proposals::durability::{Committed, Durability};
+use crate::shard::proposals::error::ProposalError;
+use crate::shard::proposals::propose::BatchRequest;
+use crate::shard::proposals::repetition::Recognition;
+
+impl Shard {
+    /// Commits a batch. The time-out limits each wait for a leader, and each wait in which no bytes move.
+    pub(crate) async fn commit(
+        &self,
+        mut request: CommitRequest,
+        timeout: Nanos,
+    ) -> Result<Committed, CommitError> {
+        let committed = self.upload_and_propose(&mut request, timeout).await;
+        self.remove_private(take(&mut request.contents)).await;
+        self.wait_durable(&request, committed?, timeout).await
+    }
+
+    async fn upload_and_propose(
+        &self,
+        request: &mut CommitRequest,
+        timeout: Nanos,
+    ) -> Result<Committed, CommitError> {
+        request.check()?;
+        self.check_private(request)?;
+        let bytes = request.contents.iter().map(PutContent::memory_bytes).sum();
+        let mut claim = Claim::new(&self.0.puts, bytes).ok_or(ProposalError::TooMany)?;
+        let lost_before = self.0.rights_lost();
+        // The rare steps are boxed, to keep the future of a small put small.
+        if request.has_files() && self.0.proposals.level.get() < Level::OBJECTS {
+            Box::pin(self.wait_for_level(timeout)).await?;
+        }
+        let mut uploaded = self.take_small(&mut request.contents).await;
+        let large = uploaded.iter().filter(|one| one.is_none()).count();
+        if large > 0 {
+            request.check_length(large)?;
+            if self.check_conditions(request).is_err() {
+                Box::pin(self.apply_committed(timeout)).await?;
+                self.check_conditions(request)?;
+            }
+            Box::pin(self.upload_large(request, &mut uploaded, &mut claim, timeout)).await?;
+        }
+        let uploaded = Vec::from_iter(uploaded.into_iter().flatten());
+        self.propose_steps(request, &uploaded, lost_before, timeout).await
+    }
+
+    /// Plans and proposes a batch. The plan is made again if a source changes before the commit.
+    async fn propose_steps(
+        &self,
+        request: &CommitRequest,
+        uploaded: &[Uploaded],
+        lost_before: u64,
+        timeout: Nanos,
+    ) -> Result<Committed, CommitError> {
+        // The first plan needs no current manifest, because its conditions name its sources.
+        let mut until = None;
+        loop {
+            let planned = Plan::new(&request.steps, uploaded, &self.group().machine().borrow());
+            match planned {
+                Ok(plan) => {
+                    if let Some(committed) = self.propose_plan(request, plan, lost_before, timeout).await? {
+                        return Ok(committed);
+                    }
+                }
+                Err(error) if until.is_some() => {
+                    self.check_conditions(request)?;
+                    return self.earlier_commit(request).ok_or(error);
+                }
+                Err(_) => {}
+            }
+            let now = Core::current().now();
+            if now > *until.get_or_insert(now.plus(timeout)) {
+                return Err(ProposalError::TooMany.into());
+            }
+            Box::pin(self.apply_committed(timeout)).await?;
+        }
+    }
+
+    /// Returns `None` if the plan was not applied because a source has changed.
+    async fn propose_plan(
+        &self,
+        request: &CommitRequest,
+        mut plan: Plan,
+        lost_before: u64,
+        timeout: Nanos,
+    ) -> Result<Option<Committed>, CommitError> {
+        if !plan.sources.is_empty() {
+            Box::pin(self.secure_sources(&mut plan, timeout)).await?;
+        }
+        self.0.check_right(lost_before)?;
+        let batch = BatchRequest {
+            conditions: request.conditions.iter().cloned().chain(plan.conditions()).collect(),
+            changes: plan.changes,
+            captured: Vec::new(),
+            durability: Durability::Committed,
+            timeout,
+            compacts: request.compacts,
+        };
+        let recognition = request.token.clone().map_or(Recognition::Results, Recognition::Token);
+        let objects = request.has_files().then_some(&plan.objects[..]);
+        match self.perform_with(batch, recognition, objects).await {
+            Err(ProposalError::Refused(
+                Refusal::OtherSegment { condition, .. } | Refusal::NotThere { condition },
+            )) if condition as usize >= request.conditions.len() => Ok(None),
+            Err(ProposalError::Refused(Refusal::Operation { ordinal, reason })) => {
+                let step = plan.steps.get(ordinal as usize).copied().unwrap_or_default();
+                let why = Box::pin(self.explain(&request.steps[..=step as usize], reason, timeout)).await;
+                Err(CommitError::Refused { step, why })
+            }
+            done => Ok(Some(done?)),
+        }
+    }
+
+    /// Waits until a majority has the sources. A small one that has not landed yet travels in the entry again.
+    async fn secure_sources(&self, plan: &mut Plan, timeout: Nanos) -> Result<(), CommitError> {
+        let has_landed = |id| self.0.has_reached(Durability::LandedQuorum, &[id]);
+        let logged =
+            plan.sources.iter().filter(|(_, source)| self.0.is_inline(source) && !has_landed(source.id));
+        for (at, source) in logged.take(INLINE_CHANGES_MAX) {
+            let found = self.0.inline_file(source).await.map(|file| self.digest_inline(file.content));
+            if let Some((object, found)) = plan.objects[*at].as_mut().zip(found) {
+                object.inline = found.inline.filter(|_| found.root == source.root);
+            }
+        }
+        let (ids, paths): (Vec<_>, Vec<_>) = plan.awaited().unzip();
+        let landed = self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await;
+        landed.map_err(|at| CommitError::NoMajority { path: paths[at].to_owned() })
+    }
+
+    /// Waits for the durability of a batch that is committed. Its objects are on a majority already.
+    async fn wait_durable(
+        &self,
+        request: &CommitRequest,
+        committed: Committed,
+        timeout: Nanos,
+    ) -> Result<Committed, CommitError> {
+        let files = request.steps.iter().filter(|step| step.target().is_some()).zip(&committed.segments);
+        let awaited =
+            files.filter(|(step, _)| request.durability.is_some() || matches!(step, Step::Register(_)));
+        let ids = Vec::from_iter(awaited.map(|(_, id)| *id));
+        if ids.is_empty() {
+            let voters = self.group().voter_sets().into_iter().map(|set| set.len()).min().unwrap_or_default();
+            let majority = u32::try_from(voters / 2 + 1).unwrap_or(u32::MAX);
+            return Ok(Committed { landed: committed.landed.max(majority), ..committed });
+        }
+        let durability = request.durability.unwrap_or(Durability::LandedQuorum);
+        let reached = Box::pin(self.wait_while_bytes_move(&ids, durability, timeout)).await;
+        reached.map_err(|_| ProposalError::OutcomeUnknown)?;
+        Ok(Committed { landed: self.0.landed_on(&self.0.members(), &ids).max(1), ..committed })
+    }
+
+    /// Waits until each segment has this durability. Returns the position of the first one without it, after a whole
+    /// time-out without progress.
+    async fn wait_while_bytes_move(
+        &self,
+        ids: &[SegmentId],
+        durability: Durability,
+        timeout: Nanos,
+    ) -> Result<(), usize> {
+        let (inner, stats) = (&self.0, &self.0.replication.stats);
+        let moved = || stats.bytes_served.get() + stats.bytes_fetched.get();
+        let (mut done, mut most, first) = (0, None, moved());
+        loop {
+            let before = (done, moved());
+            let all = inner.changed.until(|| {
+                done += ids[done..].iter().take_while(|id| inner.has_reached(durability, &[**id])).count();
+                (done == ids.len()).then_some(())
+            });
+            if uring::timeout(timeout, all).await.is_ok() {
+                return Ok(());
+            }
+            // The counters include other files, whose traffic must not prolong the wait for ever.
+            let most = *most.get_or_insert_with(|| moved() - first + self.bytes_to_move(ids));
+            if done == before.0 && (moved() == before.1 || moved() - first > most) {
+                return Err(done);
+            }
+        }
+    }
+
+    /// Returns the bytes that bring these segments, and the hidden ones beside them, to all members.
+    fn bytes_to_move(&self, ids: &[SegmentId]) -> u64 {
+        let machine = self.group().machine();
+        let state = machine.borrow();
+        let entries = ids.iter().filter_map(|id| state.entry(id)).chain(state.hidden());
+        entries.map(|entry| entry.bytes).sum::<u64>() * self.0.members().len() as u64
+    }
+
+    /// Checks the conditions on this node's manifest, unless the batch was committed before.
+    fn check_conditions(&self, request: &CommitRequest) -> Result<(), ProposalError> {
+        if self.earlier_commit(request).is_some() {
+            return Ok(());
+        }
+        let conditions = request.conditions.iter().cloned().map(manifest::Condition::from).collect();
+        self.group().machine().borrow().check_now(conditions).map_err(ProposalError::Refused)
+    }
+
+    /// Returns the commit that has the token and the paths of this request. The sources of a repeated rename are gone.
+    fn earlier_commit(&self, request: &CommitRequest) -> Option<Committed> {
+        let (token, paths) = (request.token.as_ref()?, Vec::from_iter(request.paths()));
+        let machine = self.group().machine();
+        let state = machine.borrow();
+        let Outcome::Applied { index, .. } = state.outcome_of_token(token, &paths)? else { return None };
+        let files = (0..).zip(paths).filter(|(_, (_, has_file))| *has_file);
+        // A registration that changed nothing has kept an older segment.
+        let older =
+            |path, than: LogIndex| state.by_path(path).map(|entry| entry.id).filter(|id| id.index < than);
+        let segments =
+            files.map(|(ordinal, (path, _))| older(path, index).unwrap_or(SegmentId { index, ordinal }));
+        let replicas = u32::try_from(self.0.members().len()).unwrap_or(u32::MAX);
+        Some(Committed { index, segments: segments.collect(), landed: 0, replicas, reached: true })
+    }
+
+    /// Returns the reason why the last of these steps was refused, with the paths that the reason concerns.
+    async fn explain(&self, steps: &[Step], reason: Reason, timeout: Nanos) -> String {
+        let path = steps.last().map_or("", Step::path);
+        let Reason::Obstructed { by } = reason else { return format!("{path}: {reason}") };
+        let _at_best = self.apply_committed(timeout).await;
+        let listed = self.group().machine().borrow().entry(&by).map(|entry| entry.shared_path());
+        let is_below =
+            |inner: &str, outer: &str| inner.strip_prefix(outer).is_some_and(|rest| rest.starts_with('/'));
+        let mut own = steps.iter().rev().filter_map(|step| Some(step.target()?.path.as_str()));
+        match listed.as_deref().or_else(|| own.find(|other| is_below(other, path) || is_below(path, other))) {
+            Some(other) => {
+                format!("{path:?} cannot exist beside {other:?}: a name is either a file or a folder")
+            }
+            None => format!("{path}: {reason}"),
+        }
+    }
+
+    /// Waits for level 13. A node that has just started may know an earlier level until it has a leader.
+    async fn wait_for_level(&self, timeout: Nanos) -> Result<(), CommitError> {
+        self.apply_committed(timeout).await?;
+        if self.0.reaches_level(Level::OBJECTS).await { Ok(()) } else { Err(CommitError::Level) }
+    }
+
+    /// Waits until this node has applied all entries that are committed now.
+    async fn apply_committed(&self, timeout: Nanos) -> Result<(), ProposalError> {
+        match self.due(Core::current().now().plus(timeout)).await {
+            Ok(_) => Ok(()),
+            Err(_) if self.is_stopped() => Err(ProposalError::Stopped),
+            Err(_) => Err(ProposalError::NoLeader { last: self.group().leader() }),
+        }
+    }
+}

@@ -1,0 +1,57 @@
+//! State of the puts that are under way on this node.
+
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+
+use crate::limits::PUT_BYTES_WAITING_MAX;
+use crate::manifest::hidden_path;
+use crate::uring::{Core, Notify};
+
+/// Owner of the state of a shard's puts.
+#[derive(Default)]
+pub(in crate::shard) struct Puts {
+    /// Hidden paths that a call may still rename.
+    pub(super) claimed: RefCell<BTreeSet<String>>,
+    /// Notified when a call gives up its hidden paths.
+    pub(super) released: Notify,
+    pub(super) is_sweeping: Cell<bool>,
+    /// Bytes that the calls have brought in memory.
+    waiting_bytes: Cell<usize>,
+}
+
+/// Guard of one call, with its share of the memory and its hidden paths.
+pub(super) struct Claim<'a> {
+    puts: &'a Puts,
+    bytes: usize,
+    paths: Vec<String>,
+}
+
+impl<'a> Claim<'a> {
+    /// Returns the guard of a call with this many bytes in memory, or `None` if the earlier calls are at the limit.
+    pub(super) fn new(puts: &'a Puts, bytes: usize) -> Option<Self> {
+        let before = puts.waiting_bytes.get();
+        if bytes > 0 && before >= PUT_BYTES_WAITING_MAX {
+            return None;
+        }
+        puts.waiting_bytes.set(before + bytes);
+        Some(Self { puts, bytes, paths: Vec::new() })
+    }
+
+    /// Returns a new hidden path, which this node does not sweep while the guard exists.
+    pub(super) fn hide(&mut self) -> String {
+        let path = hidden_path(Core::current().random());
+        self.puts.claimed.borrow_mut().insert(path.clone());
+        self.paths.push(path.clone());
+        path
+    }
+}
+
+impl Drop for Claim<'_> {
+    fn drop(&mut self) {
+        self.puts.waiting_bytes.set(self.puts.waiting_bytes.get() - self.bytes);
+        for path in &self.paths {
+            self.puts.claimed.borrow_mut().remove(path);
+            self.puts.released.notify();
+        }
+    }
+}

@@ -1,0 +1,73 @@
+//! Deletes the hidden segments that no call will rename. Until then, other nodes count them as missing.
+//!
+//! The origin knows its calls. The leader acts for an origin that has left or is silent. A wrong guess loses no data:
+//! the put has no answer yet, and fails.
+
+use std::rc::Rc;
+
+use crate::cluster::Level;
+use crate::ids::{Nanos, SegmentId};
+use crate::limits::{BATCH_OPERATIONS_MAX, PROPOSE_TIMEOUT};
+use crate::manifest::{CommandV13, Entry};
+use crate::uring::{Core, Priority, timeout};
+
+use crate::shard::context::Inner;
+use crate::shard::proposals::attempt::Encoded;
+
+/// Longest pause between two looks at the hidden segments.
+const INTERVAL: Nanos = Nanos::from_millis(500);
+/// Time without an answer of a node after which the leader ends the large puts of that node.
+const SILENCE_MAX: Nanos = Nanos::from_secs(5);
+
+impl Inner {
+    /// Begins to watch the hidden segments, if any of these entries is one.
+    pub(in crate::shard) fn watch_hidden<'a>(
+        self: &Rc<Self>,
+        mut entries: impl Iterator<Item = &'a Rc<Entry>>,
+    ) {
+        let is_due = self.group.get().is_some() && entries.any(|entry| entry.is_hidden());
+        if is_due && !self.puts.is_sweeping.replace(true) {
+            self.spawn(Priority::Urgent, Rc::clone(self).sweep_hidden());
+        }
+    }
+
+    async fn sweep_hidden(self: Rc<Self>) {
+        let mut listens_since = None;
+        while !self.stopped.get() && self.group().machine().borrow().hidden().next().is_some() {
+            let released = self.puts.released.notified();
+            let ids = self.abandoned(&mut listens_since);
+            // A node that replays its log sees segments that are long gone.
+            let is_current =
+                self.replication.due.get().is_some() && self.proposals.level.get() >= Level::OBJECTS;
+            if is_current && !ids.is_empty() {
+                let (count, bytes) = (ids.len(), CommandV13::Discard(ids).encode());
+                let until = Core::current().now().plus(PROPOSE_TIMEOUT);
+                let error = self.propose_until_answered(Encoded::v13(&bytes), until).await.err();
+                tracing::debug!(shard = %self.id, count, ?error, "proposed to delete the files of failed puts");
+            }
+            let _either = timeout(INTERVAL, released).await;
+        }
+        self.puts.is_sweeping.set(false);
+    }
+
+    /// Returns the hidden segments that this node should delete. `listens_since` is the time since which it leads a
+    /// group that is awake, and so would hear each member.
+    fn abandoned(&self, listens_since: &mut Option<Nanos>) -> Vec<SegmentId> {
+        let (now, members) = (Core::current().now(), self.members());
+        let answered = self.group().answered();
+        let listens = answered.is_some() && !self.group().is_asleep();
+        *listens_since = listens.then(|| listens_since.unwrap_or(now));
+        let is_abandoned = |entry: &&Rc<Entry>| {
+            if entry.origin == self.node {
+                return !self.puts.claimed.borrow().contains(entry.path().as_str());
+            }
+            let Some(answered) = &answered else { return false };
+            let heard = answered.get(&entry.origin).copied().flatten().unwrap_or(Nanos(0));
+            let is_silent = listens_since.is_some_and(|since| now > since.max(heard).plus(SILENCE_MAX));
+            is_silent || !members.contains(&entry.origin)
+        };
+        let machine = self.group().machine();
+        let state = machine.borrow();
+        state.hidden().filter(is_abandoned).map(|entry| entry.id).take(BATCH_OPERATIONS_MAX).collect()
+    }
+}

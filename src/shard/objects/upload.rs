@@ -1,0 +1,148 @@
+//! Prepares the contents of puts. A small one is digested in memory, and a large one becomes a hidden segment.
+
+use std::mem::{replace, take};
+use std::rc::Rc;
+
+use futures_util::future::join_all;
+
+use crate::digest::TreeHasher;
+use crate::ids::Nanos;
+use crate::journal::Change;
+use crate::limits::{INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX};
+use crate::manifest::Entry;
+
+use crate::shard::context::Shard;
+use crate::shard::objects::plan::Uploaded;
+use crate::shard::objects::request::{CommitError, CommitRequest, PrivateFile, PutContent, Step};
+use crate::shard::objects::state::Claim;
+use crate::shard::proposals::durability::Durability;
+use crate::shard::proposals::error::ProposalError;
+use crate::shard::proposals::prepare::ObjectContent;
+use crate::shard::proposals::propose::BatchRequest;
+use crate::shard::proposals::repetition::Recognition;
+
+/// Files of one batch that are written and registered at a time.
+const UPLOADS_MAX: usize = 16;
+
+impl Shard {
+    /// Creates an empty private file.
+    pub(crate) async fn create_private(&self) -> Result<PrivateFile, ProposalError> {
+        let name = self.write_private(&[]).await?;
+        Ok(PrivateFile { folder: self.0.store.checkpoints_folder(), name })
+    }
+
+    /// Removes the private files among these contents.
+    pub(super) async fn remove_private(&self, contents: Vec<PutContent>) {
+        for content in contents {
+            if let PutContent::File(file) = content
+                && self.owns(&file)
+            {
+                Box::pin(self.0.store.remove_private(&file.into_name())).await;
+            }
+        }
+    }
+
+    /// Takes the contents that travel in the entry, and digests them. The others are `None`.
+    pub(super) async fn take_small(&self, contents: &mut [PutContent]) -> Vec<Option<Uploaded>> {
+        let (mut small, mut room) = (Vec::with_capacity(contents.len()), PUT_BYTES_INLINE_MAX);
+        for content in contents {
+            let fits = |bytes: &[u8]| bytes.len() <= room && bytes.len() as u64 <= INLINE_FILE_BYTES_MAX;
+            let bytes = match content {
+                PutContent::Bytes(bytes) => fits(bytes).then(|| take(bytes)),
+                PutContent::File(file) => {
+                    Box::pin(self.0.store.read_private(&file.name)).await.filter(|bytes| fits(bytes))
+                }
+            };
+            room -= bytes.as_ref().map_or(0, Vec::len);
+            small.push(bytes.map(|bytes| Uploaded::Inline(self.digest_inline(bytes))));
+        }
+        small
+    }
+
+    pub(super) fn digest_inline(&self, content: Vec<u8>) -> ObjectContent {
+        let mut hasher = TreeHasher::with_chunks(self.0.store.kernel(), 1);
+        hasher.update(&content);
+        let (bytes, root) = (content.len() as u64, hasher.finish().root);
+        ObjectContent { bytes, root, inline: (bytes > 0).then(|| Rc::new(content)), copy_of: None }
+    }
+
+    /// Registers the contents that `take_small` has left, each under a hidden path.
+    pub(super) async fn upload_large(
+        &self,
+        request: &mut CommitRequest,
+        uploaded: &mut [Option<Uploaded>],
+        claim: &mut Claim<'_>,
+        timeout: Nanos,
+    ) -> Result<(), CommitError> {
+        let (puts, terms) =
+            (request.steps.iter().filter(|step| matches!(step, Step::Put(_))), (request.compacts, timeout));
+        let all = puts.zip(&mut request.contents).zip(uploaded);
+        let mut large = Vec::from_iter(all.filter(|(_, uploaded)| uploaded.is_none()));
+        for some in large.chunks_mut(UPLOADS_MAX) {
+            let uploads = some.iter_mut().map(|((step, content), _)| {
+                let content = replace(&mut **content, PutContent::Bytes(Vec::new()));
+                self.upload(content, step.path(), claim.hide(), terms)
+            });
+            let entries = join_all(uploads).await;
+            for ((_, uploaded), entry) in some.iter_mut().zip(entries) {
+                **uploaded = Some(Uploaded::Hidden(entry?));
+            }
+        }
+        Ok(())
+    }
+
+    /// Registers the content for `path` under a hidden path.
+    async fn upload(
+        &self,
+        content: PutContent,
+        path: &str,
+        hidden: String,
+        (compacts, timeout): (bool, Nanos),
+    ) -> Result<Rc<Entry>, CommitError> {
+        let path = path.to_owned();
+        let name = match content {
+            PutContent::Bytes(bytes) => self.write_private(&bytes).await?,
+            PutContent::File(file) => file.into_name(),
+        };
+        let request = BatchRequest {
+            conditions: Vec::new(),
+            changes: vec![Change::register(&hidden)],
+            captured: vec![name.clone()],
+            durability: Durability::Committed,
+            timeout,
+            compacts,
+        };
+        let registered = self.perform_with(request, Recognition::Results, Some(&[])).await;
+        self.0.store.remove_private(&name).await;
+        let entry = self.group().machine().borrow().by_path(&hidden).cloned();
+        match registered {
+            // The caller's batch was not sent, so its outcome is not in doubt.
+            Ok(_) | Err(ProposalError::OutcomeUnknown) => {
+                entry.filter(|_| registered.is_ok()).ok_or(CommitError::NoMajority { path })
+            }
+            Err(ProposalError::Digest { error, .. }) => Err(ProposalError::Digest { path, error }.into()),
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    /// Refuses a private file that another shard or node has created.
+    pub(super) fn check_private(&self, request: &CommitRequest) -> Result<(), CommitError> {
+        let puts = (0..).zip(&request.steps).filter(|(_, step)| matches!(step, Step::Put(_)));
+        for ((step, _), content) in puts.zip(&request.contents) {
+            if matches!(content, PutContent::File(file) if !self.owns(file)) {
+                let why = "another shard or node has created the file; put it there".to_owned();
+                return Err(CommitError::Refused { step, why });
+            }
+        }
+        Ok(())
+    }
+
+    fn owns(&self, file: &PrivateFile) -> bool {
+        file.folder == self.0.store.checkpoints_folder()
+    }
+
+    async fn write_private(&self, content: &[u8]) -> Result<String, ProposalError> {
+        let created = self.0.store.create_private(content).await;
+        created.map_err(|error| ProposalError::Disk { why: error.to_string() })
+    }
+}

@@ -1,0 +1,123 @@
+//! Builder of the changes that a shard commits together.
+
+use super::change::{ChangeError, Condition, Durability, NewSegment};
+use super::content::Content;
+use crate::shard::{CommitRequest, Step};
+
+/// Reason why an empty token is refused.
+pub(crate) const EMPTY_TOKEN: &str = "the token is empty; give each batch a token of its own";
+
+/// Changes that [`Shard::commit`](crate::engine::Shard::commit) performs together or not at all. Each one sees the
+/// results of those before it.
+///
+/// A batch has at most 10,000 changes. A rename counts twice, and so does a put that does not travel in the log: one
+/// of more than 16 KiB, or one after the first MiB of small contents.
+#[derive(Debug, Default)]
+#[must_use = "a batch does nothing until it is committed"]
+pub struct Batch {
+    request: CommitRequest,
+    /// First wrong use of the builder, which the commit reports.
+    mistake: Option<&'static str>,
+}
+
+impl Batch {
+    /// Returns a batch without changes.
+    pub fn new() -> Self {
+        Self::default()
+    }
+
+    /// Gives a path this content, whether the path exists or not. The segment gets a new id, also for equal bytes.
+    pub fn put(mut self, path: impl Into<String>, content: impl Into<Content>) -> Self {
+        self.request.contents.push(content.into().0);
+        self.step(Step::Put(NewSegment::at(path)))
+    }
+
+    /// Registers a sealed file that the engine has written in the shard's directory, whether its path is registered or
+    /// not. A path that has this content and these labels keeps its id.
+    ///
+    /// The path is listed before other nodes have the bytes. Callers that race for a path need [`put`](Self::put).
+    pub fn register(self, file: impl Into<NewSegment>) -> Self {
+        self.step(Step::Register(file.into()))
+    }
+
+    /// Gives `to` the content and the labels of `from`, under a new id. The nodes use the bytes that they have.
+    pub fn copy(self, from: impl Into<String>, to: impl Into<String>) -> Self {
+        self.step(Step::Copy { from: from.into(), to: NewSegment::at(to) })
+    }
+
+    /// Copies as [`copy`](Self::copy) does, and deletes `from` unless it is `to`.
+    pub fn rename(self, from: impl Into<String>, to: impl Into<String>) -> Self {
+        self.step(Step::Rename { from: from.into(), to: NewSegment::at(to) })
+    }
+
+    /// Deletes a path if it exists.
+    pub fn delete(self, path: impl Into<String>) -> Self {
+        self.step(Step::Delete { path: path.into(), reason: String::new() })
+    }
+
+    /// Adds a label to the file of the last change. A copy or a rename loses other labels of that name.
+    pub fn label(mut self, name: impl Into<String>, value: impl Into<String>) -> Self {
+        match self.request.steps.last_mut() {
+            Some(Step::Put(to) | Step::Register(to) | Step::Copy { to, .. } | Step::Rename { to, .. }) => {
+                to.labels.push((name.into(), value.into()));
+                self
+            }
+            Some(Step::Delete { .. }) | None => {
+                self.wrong("a label must follow the change that makes its file")
+            }
+        }
+    }
+
+    /// Sets the reason of the last change, which is a deletion. Events and the trash report it.
+    pub fn reason(mut self, text: impl Into<String>) -> Self {
+        let Some(Step::Delete { reason, .. }) = self.request.steps.last_mut() else {
+            return self.wrong("a reason must follow its deletion");
+        };
+        *reason = text.into();
+        self
+    }
+
+    /// Adds a condition on the manifest before the batch. If it does not hold, the commit fails with
+    /// [`ChangeError::ConditionFailed`].
+    pub fn require(mut self, condition: Condition) -> Self {
+        self.request.conditions.push(condition);
+        self
+    }
+
+    /// Performs the batch at most once for this token. A repetition, on any node, changes nothing and returns the first
+    /// commit. Callers that race need different tokens. A shard remembers its latest 16,384 tokens.
+    pub fn once(mut self, token: impl Into<String>) -> Self {
+        let is_empty = self.request.token.insert(token.into()).is_empty();
+        if is_empty { self.wrong(EMPTY_TOKEN) } else { self }
+    }
+
+    /// Marks the batch as a compaction. While the compactor lease is on, the batch needs that lease and no other.
+    pub fn compaction(mut self) -> Self {
+        self.request.compacts = true;
+        self
+    }
+
+    /// Sets the durability that the commit waits for, instead of a majority. Only registered files can have less than
+    /// a majority.
+    pub fn durability(mut self, durability: Durability) -> Self {
+        self.request.durability = Some(durability);
+        self
+    }
+
+    pub(crate) fn into_request(self) -> Result<CommitRequest, ChangeError> {
+        match self.mistake {
+            Some(why) => Err(ChangeError::Refused { ordinal: None, why: why.to_owned() }),
+            None => Ok(self.request),
+        }
+    }
+
+    fn step(mut self, step: Step) -> Self {
+        self.request.steps.push(step);
+        self
+    }
+
+    fn wrong(mut self, why: &'static str) -> Self {
+        self.mistake.get_or_insert(why);
+        self
+    }
+}
