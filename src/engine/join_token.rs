@@ -17,7 +17,7 @@ use ring::rand::{SecureRandom, SystemRandom};
 use zeroize::Zeroize;
 
 use crate::auth::Secret;
-use crate::handles::engine::Engine;
+use crate::handles::admin::EngineAdmin;
 use crate::ids::{ClusterId, NodeId};
 use crate::types::error::OpenError;
 
@@ -270,14 +270,14 @@ impl Invitation {
     }
 }
 
-impl Engine {
+impl EngineAdmin<'_> {
     /// Answers a new node that has a join token: with the cluster's id, secret and members, encrypted for that node.
     ///
     /// # Errors
     /// `JoinRefused`.
-    pub async fn invite(&self, request: &str) -> Result<String, JoinRefused> {
+    pub async fn invite(self, request: &str) -> Result<String, JoinRefused> {
         let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        let secrets = self.duties().secrets();
+        let secrets = self.engine.duties().secrets();
         let (secret, previous) = (secrets.first().ok_or(JoinRefused::NotReady)?, secrets.get(1));
         let accept = |secret: &str| JoinRequest::accept(request, secret, since.as_secs());
         // The previous secret may have leaked, so its tokens never yield the current one.
@@ -291,7 +291,7 @@ impl Engine {
             .filter_map(|member| Some((NodeId(member.node), member.address.parse().ok()?)))
             .collect();
         let last = *members.last_key_value().ok_or(JoinRefused::NotReady)?.0;
-        let config = self.config();
+        let config = self.engine.config();
         let invitation = Invitation {
             cluster: config.cluster,
             shards: config.shards,

@@ -27,6 +27,7 @@ mod adapter;
 mod builder;
 mod checkpoint;
 mod commands;
+mod former;
 mod guest;
 mod hooks;
 mod join_token;
@@ -58,6 +59,7 @@ pub use crate::copy::report::{
     PullRequest,
 };
 pub use crate::copy::serve::ServeError;
+pub use crate::handles::admin::{EngineAdmin, ShardAdmin};
 pub use crate::handles::checked_file::CheckedFile;
 pub use crate::handles::engine::Engine;
 pub use crate::handles::follower::Follower;
@@ -185,44 +187,6 @@ pub mod cuts {
     pub use crate::cuts::*;
 }
 
-/// Former names of types. Programs that use them keep compiling.
-mod former_names {
-    use super::{
-        CaptureMode, ChangeOptions, CheckStatus, DirectoryDiff, DirectoryScanError, EventKind, FileFailure,
-        HostCheck, NewSegment, SegmentRef,
-    };
-
-    /// Former name of [`ChangeOptions`].
-    #[deprecated = "renamed to `ChangeOptions`"]
-    pub type Ask = ChangeOptions;
-    /// Former name of [`NewSegment`].
-    #[deprecated = "renamed to `NewSegment`"]
-    pub type Sealed = NewSegment;
-    /// Former name of [`EventKind`].
-    #[deprecated = "renamed to `EventKind`"]
-    pub type What = EventKind;
-    /// Former name of [`SegmentRef`].
-    #[deprecated = "renamed to `SegmentRef`"]
-    pub type Locator = SegmentRef;
-    /// Former name of [`DirectoryDiff`].
-    #[deprecated = "renamed to `DirectoryDiff`"]
-    pub type Cut = DirectoryDiff;
-    /// Former name of [`DirectoryScanError`].
-    #[deprecated = "renamed to `DirectoryScanError`"]
-    pub type CutError = DirectoryScanError;
-    /// Former name of [`CaptureMode`].
-    #[deprecated = "renamed to `CaptureMode`"]
-    pub type How = CaptureMode;
-    /// Former name of [`HostCheck`].
-    #[deprecated = "renamed to `HostCheck`"]
-    pub type Check = HostCheck;
-    /// Former name of [`CheckStatus`].
-    #[deprecated = "renamed to `CheckStatus`"]
-    pub type Standing = CheckStatus;
-    /// Former name of [`FileFailure`].
-    #[deprecated = "renamed to `FileFailure`"]
-    pub type Lost = FileFailure;
-}
 #[doc(hidden)]
 #[expect(deprecated, reason = "former names are exported as such")]
-pub use former_names::{Ask, Check, Cut, CutError, How, Locator, Lost, Sealed, Standing, What};
+pub use former::{Ask, Check, Cut, CutError, How, Locator, Lost, Sealed, Standing, What};

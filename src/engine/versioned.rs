@@ -4,6 +4,7 @@
 //! The manifest keeps the version as a label of the segment. Each update has the condition that the segment is still
 //! the one that it was compared with. So every order of the same updates leads to the same content.
 
+use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::{Segment, Shard};
 use crate::limits::OPEN_ATTEMPTS_MAX;
 use crate::repair::{VersionOrder, VersionVector};
@@ -85,29 +86,6 @@ impl Shard {
         Err(last.unwrap_or(ChangeError::TooMany))
     }
 
-    /// Does the same as [`update_version`](Self::update_version). If each version has changes that the other one lacks,
-    /// `merge` is called. It writes a file with both contents and returns it, and that file gets the version that has
-    /// the changes of both. With `None`, the result stays as it is.
-    ///
-    /// # Errors
-    /// `ChangeError`.
-    pub async fn update_merged(
-        &self,
-        new: NewSegment,
-        version: &VersionVector,
-        options: ChangeOptions,
-        mut merge: impl FnMut(&VersionedUpdate) -> Option<NewSegment> + Send,
-    ) -> Result<VersionedUpdate, ChangeError> {
-        let mut version = version.clone();
-        let mut done = self.update_version(new, &version, options).await?;
-        while done.order == VersionOrder::Concurrent {
-            let Some(merged) = merge(&done) else { break };
-            version = version.merged(&done.other);
-            done = self.update_version(merged, &version, options).await?;
-        }
-        Ok(done)
-    }
-
     /// Returns the segment of a path. The answer covers every change that was acknowledged before the call.
     async fn registered(
         &self,
@@ -127,6 +105,31 @@ impl Shard {
             }
         }
         None
+    }
+}
+
+impl ShardAdmin<'_> {
+    /// Does the same as [`update_version`](Self::update_version). If each version has changes that the other one lacks,
+    /// `merge` is called. It writes a file with both contents and returns it, and that file gets the version that has
+    /// the changes of both. With `None`, the result stays as it is.
+    ///
+    /// # Errors
+    /// `ChangeError`.
+    pub async fn update_merged(
+        self,
+        new: NewSegment,
+        version: &VersionVector,
+        options: ChangeOptions,
+        mut merge: impl FnMut(&VersionedUpdate) -> Option<NewSegment> + Send,
+    ) -> Result<VersionedUpdate, ChangeError> {
+        let mut version = version.clone();
+        let mut done = self.shard.update_version(new, &version, options).await?;
+        while done.order == VersionOrder::Concurrent {
+            let Some(merged) = merge(&done) else { break };
+            version = version.merged(&done.other);
+            done = self.shard.update_version(merged, &version, options).await?;
+        }
+        Ok(done)
     }
 }
 

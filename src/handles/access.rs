@@ -1,12 +1,12 @@
 //! Calls that change the secrets, certificates and time limits of a running node.
 
-use super::engine::Engine;
+use super::admin::EngineAdmin;
 use crate::config::ConnectionTimeouts;
 use crate::node::access::{access_status, set_secrets};
 use crate::types::access::{Access, AccessStatus};
 use crate::types::reply::NoAnswer;
 
-impl Engine {
+impl EngineAdmin<'_> {
     /// Replaces the node's secrets and certificates. Connections that rely on a removed secret or authority end, and so
     /// do plain connections if TLS is required from now on. They are dialled again at once.
     ///
@@ -14,10 +14,10 @@ impl Engine {
     ///
     /// # Errors
     /// The node has stopped, or is busy. A part of its cores may have the new access then.
-    pub async fn set_access(&self, access: Access) -> Result<(), NoAnswer> {
+    pub async fn set_access(self, access: Access) -> Result<(), NoAnswer> {
         let secrets = access.secrets();
-        self.duties().set_secrets(&secrets);
-        self.read_cores(move |node| set_secrets(node, &secrets)).await.map(drop)
+        self.engine.duties().set_secrets(&secrets);
+        self.engine.read_cores(move |node| set_secrets(node, &secrets)).await.map(drop)
     }
 
     /// Replaces the time limits of the node's connections. Values that are out of their range are refused by
@@ -25,17 +25,17 @@ impl Engine {
     ///
     /// # Errors
     /// The node has stopped, or is busy.
-    pub async fn set_connection_timeouts(&self, timeouts: ConnectionTimeouts) -> Result<(), NoAnswer> {
-        self.read_cores(move |node| node.transport.set_timeouts(&timeouts)).await.map(drop)
+    pub async fn set_connection_timeouts(self, timeouts: ConnectionTimeouts) -> Result<(), NoAnswer> {
+        self.engine.read_cores(move |node| node.transport.set_timeouts(&timeouts)).await.map(drop)
     }
 
     /// Returns whether the node requires TLS, when its certificate ends, and which connections are plain.
     ///
     /// # Errors
     /// The node has stopped, or is busy.
-    pub async fn access_status(&self) -> Result<AccessStatus, NoAnswer> {
+    pub async fn access_status(self) -> Result<AccessStatus, NoAnswer> {
         let mut all = AccessStatus::default();
-        for AccessStatus { tls, certificate_ends, plain } in self.read_cores(access_status).await? {
+        for AccessStatus { tls, certificate_ends, plain } in self.engine.read_cores(access_status).await? {
             (all.tls, all.certificate_ends) = (tls, certificate_ends);
             all.plain.extend(plain);
         }

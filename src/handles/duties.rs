@@ -1,5 +1,6 @@
 //! Calls of the engine about duties, leases and the cluster as a whole.
 
+use super::admin::{EngineAdmin, ShardAdmin};
 use super::engine::Engine;
 use super::router::RouteError;
 use super::shard::Shard;
@@ -55,27 +56,43 @@ impl Engine {
         self.duties().tell_stats(stats);
     }
 
-    /// Gathers a report on the whole cluster: members, health, duties and leases. The node asks every member; those
-    /// that do not answer within a moment are in the report too.
-    pub fn cluster(&self) -> Reply<ClusterReport> {
-        ask_control(self.first_core(), async move |control| Ok(Box::pin(report_cluster(control)).await))
-    }
-
-    /// Returns whether a member answers within this time.
-    pub fn check_member(&self, member: NodeId, timeout: impl Into<Nanos>) -> Reply<bool> {
-        let timeout = timeout.into();
-        ask_control(self.first_core(), async move |control| Ok(check_member(control, member, timeout).await))
-    }
-
     /// Returns the first event after number `after`, with its own number, and waits until there is one. Begin with 0.
     /// The node keeps the last 1024 events since its start, and eight more for each shard.
     pub fn cluster_event(&self, after: u64) -> Reply<(u64, ClusterEvent)> {
         ask_control(self.first_core(), async move |control| Ok(control.duties.event_after(after).await))
     }
 
+    /// Returns the next request that a [`Router`](crate::engine::Router) on another node has sent to this node's
+    /// engine, and waits until there is one. A dropped reply takes no further request. If it has one already, the
+    /// sender of that request is told that the engine has refused it.
+    pub fn next_request(&self) -> Reply<EngineRequest> {
+        ask(self.first_core(), |replier| {
+            Request::control_task(async move |control| control.duties.requests.take(replier))
+        })
+    }
+}
+
+impl EngineAdmin<'_> {
+    /// Gathers a report on the whole cluster: members, health, duties and leases. The node asks every member; those
+    /// that do not answer within a moment are in the report too.
+    pub fn cluster(self) -> Reply<ClusterReport> {
+        ask_control(
+            self.engine.first_core(),
+            async move |control| Ok(Box::pin(report_cluster(control)).await),
+        )
+    }
+
+    /// Returns whether a member answers within this time.
+    pub fn check_member(self, member: NodeId, timeout: impl Into<Nanos>) -> Reply<bool> {
+        let timeout = timeout.into();
+        ask_control(self.engine.first_core(), async move |control| {
+            Ok(check_member(control, member, timeout).await)
+        })
+    }
+
     /// Changes the plan for a member: its duty, its priority, whether it is drained, or its zone.
     pub fn plan_member(
-        &self,
+        self,
         member: NodeId,
         change: PlanChange,
         timeout: impl Into<Nanos>,
@@ -88,7 +105,7 @@ impl Engine {
     /// With a writer lease, only the primary writer may change the manifests. If it falls silent, an automatic lease
     /// gets another holder; its silence, and the election of new leaders, take less than three seconds together.
     pub fn set_lease(
-        &self,
+        self,
         lease: LeaseKind,
         rule: LeaseRule,
         timeout: impl Into<Nanos>,
@@ -99,7 +116,7 @@ impl Engine {
     /// Hands a lease over to a member, or to the best one. The present holder first completes the changes that it has
     /// begun. The call answers when the next holder has the lease, also in the shards that it holds.
     pub fn hand_lease_over(
-        &self,
+        self,
         lease: LeaseKind,
         to: Option<NodeId>,
         timeout: impl Into<Nanos>,
@@ -110,7 +127,7 @@ impl Engine {
     /// Gives the lease of one shard a rule of its own, whether the cluster's lease is on or off. With the mode `Off`,
     /// the shard has the cluster's rule again. Needs level 11 of the cluster.
     pub fn set_shard_lease(
-        &self,
+        self,
         shard: ShardId,
         lease: LeaseKind,
         rule: LeaseRule,
@@ -122,7 +139,7 @@ impl Engine {
     /// Hands the lease of one shard over to another of its holders, or to the best one. The lease stays there, even if
     /// the primary holds the shard too. The shard must be placed, or have a rule of its own. Needs level 11.
     pub fn hand_shard_lease_over(
-        &self,
+        self,
         shard: ShardId,
         lease: LeaseKind,
         to: Option<NodeId>,
@@ -131,25 +148,16 @@ impl Engine {
         self.change_duties(DutyChange::HandOver(LeaseId::of_shard(lease, shard), to), timeout.into())
     }
 
-    /// Returns the next request that a [`Router`](crate::engine::Router) on another node has sent to this node's
-    /// engine, and waits until there is one. A dropped reply takes no further request. If it has one already, the
-    /// sender of that request is told that the engine has refused it.
-    pub fn next_request(&self) -> Reply<EngineRequest> {
-        ask(self.first_core(), |replier| {
-            Request::control_task(async move |control| control.duties.requests.take(replier))
-        })
-    }
-
     /// Sends a request to the program that runs another member, which gets it from [`next_read`](Self::next_read). The
     /// request may only read. `ringway node` reads the shards of other nodes this way. Needs level 6 of the cluster.
     pub fn read_at(
-        &self,
+        self,
         member: NodeId,
         request: Vec<u8>,
         timeout: impl Into<Nanos>,
     ) -> Reply<Vec<u8>, RouteError> {
         let timeout = timeout.into();
-        let sent = ask_control(self.first_core(), async move |control| {
+        let sent = ask_control(self.engine.first_core(), async move |control| {
             Box::pin(read_at(control, member, request, timeout)).await
         });
         Reply::of(async move { sent.await.map_err(RouteError::from) })
@@ -157,14 +165,14 @@ impl Engine {
 
     /// Returns the next request that another node has sent by [`read_at`](Self::read_at), and waits until there is one.
     /// Dropping the reply has the same effect as for [`next_request`](Self::next_request).
-    pub fn next_read(&self) -> Reply<EngineRequest> {
-        ask(self.first_core(), |replier| {
+    pub fn next_read(self) -> Reply<EngineRequest> {
+        ask(self.engine.first_core(), |replier| {
             Request::control_task(async move |control| control.duties.reads.take(replier))
         })
     }
 
-    fn change_duties(&self, change: DutyChange, timeout: Nanos) -> Reply<(), DutyError> {
-        ask_control(self.first_core(), async move |control| {
+    fn change_duties(self, change: DutyChange, timeout: Nanos) -> Reply<(), DutyError> {
+        ask_control(self.engine.first_core(), async move |control| {
             Box::pin(change_duties(control, change, timeout)).await
         })
     }
@@ -179,12 +187,6 @@ impl Shard {
     #[must_use]
     pub fn writer(&self) -> Option<u64> {
         self.duties.held(LeaseId::of_shard(LeaseKind::Writer, self.id()))
-    }
-
-    /// Returns the epoch under which this node holds the compactor lease in this shard, or `None` if it does not.
-    #[must_use]
-    pub fn compactor(&self) -> Option<u64> {
-        self.duties.held(LeaseId::of_shard(LeaseKind::Compactor, self.id()))
     }
 
     /// Replaces segments by their compaction: registers the new files and deletes the sources, as one log entry. The
@@ -220,5 +222,13 @@ impl Shard {
     #[must_use]
     pub fn delay_hand_over(&self) -> HandOverDelay {
         HandOverDelay::new(&self.duties, self.id())
+    }
+}
+
+impl ShardAdmin<'_> {
+    /// Returns the epoch under which this node holds the compactor lease in this shard, or `None` if it does not.
+    #[must_use]
+    pub fn compactor(self) -> Option<u64> {
+        self.shard.duties.held(LeaseId::of_shard(LeaseKind::Compactor, self.shard.id()))
     }
 }

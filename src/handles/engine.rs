@@ -3,6 +3,7 @@
 
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::admin::EngineAdmin;
 use super::shard::Shard;
 use super::stop_signal::StopOnDrop;
 use crate::broken::{self, Broken};
@@ -119,12 +120,6 @@ impl Engine {
         &self.0.config
     }
 
-    /// Returns the user id and group id that [`Builder::file_owner`](crate::engine::Builder::file_owner) has set.
-    #[must_use]
-    pub fn file_owner(&self, shard: ShardId) -> (Option<u32>, Option<u32>) {
-        self.0.owners.of(shard)
-    }
-
     /// Returns the address on which the node listens. If port 0 is configured, this has the port that the system chose.
     #[must_use]
     pub fn address(&self) -> std::net::SocketAddr {
@@ -157,22 +152,6 @@ impl Engine {
     /// Returns all shards of the node.
     pub fn shards(&self) -> impl Iterator<Item = Shard> {
         (0..self.0.config.shards).filter_map(|id| self.shard(ShardId(id)).ok())
-    }
-
-    /// Brings all shards of this node up to date, concurrently. A shard that fails does not delay the others.
-    pub async fn sync_all(&self, timeout: impl Into<Nanos>) -> AllSynced {
-        let timeout = timeout.into();
-        let asked: Vec<_> = self.shards().map(|shard| (shard.id(), shard.sync(timeout))).collect();
-        let mut all = AllSynced::default();
-        for (id, reply) in asked {
-            match reply.await {
-                Ok(done) => all.synced.push((id, done)),
-                Err(SyncError::NotAMember { .. }) => {}
-                Err(SyncError::Elsewhere(holders)) if holders.is_away() => {}
-                Err(error) => all.failed.push((id, error)),
-            }
-        }
-        all
     }
 
     /// Calls a function on every core, and returns its results.
@@ -221,25 +200,6 @@ impl Engine {
         waiting
     }
 
-    /// Returns the cluster's members, as this node knows them.
-    pub fn members(&self) -> Reply<Vec<MemberStatus>> {
-        self.gather(|status| status.members)
-    }
-
-    /// Returns for each other member whether this node has a connection with it, and since when.
-    pub fn heard(&self) -> Reply<Vec<HeardStatus>> {
-        read_control(self.first_core(), heard)
-    }
-
-    /// Returns warnings for the operator: members that are lost for a group without a leader, and members of another
-    /// generation of the cluster. The node may be ready all the same.
-    ///
-    /// # Errors
-    /// The node has stopped, or is busy.
-    pub async fn warnings(&self) -> Result<Vec<String>, NoAnswer> {
-        Ok(self.read_cores(warnings).await?.concat())
-    }
-
     /// Returns everything that waits, is skipped or was given up on this node. The node may be ready all the same.
     #[must_use]
     pub fn problems(&self) -> Vec<Problem> {
@@ -252,115 +212,16 @@ impl Engine {
         self.0.problems.reporter()
     }
 
-    /// Suggests another address of a member, such as one that its host name has now. The node tries it if the member
-    /// does not answer at the address that the cluster has agreed on. The handshake proves that the right node answers.
-    pub fn suggest_address(&self, member: NodeId, address: std::net::SocketAddr) {
-        let suggestion =
-            Request::control(move |control| _ = control.told.borrow_mut().insert(member, address));
-        // A busy node gets the suggestion again later, and a stopped node has no use for it.
-        let _not_taken = self.0.cores[0].try_send(suggestion);
-    }
-
     /// Waits until the node learns that the cluster was recovered without it (`ringway recover`). The node has stopped
     /// serving by then. Shut it down and open it again: it joins the cluster with its segments.
     pub fn left_behind(&self) -> Reply<LeftBehind> {
         ask(self.first_core(), |replier| Request::call(|node| node.generation.wait(replier)))
     }
 
-    /// Returns the random id of the cluster's founding. It outlasts every change of members and every recovery. A
-    /// cluster that is founded again from the same configuration has another one. Returns `None` below level 9, and
-    /// until this node has learnt the id.
-    pub fn founding(&self) -> Reply<Option<ClusterId>> {
-        read_control(self.first_core(), |control| control.group.machine().borrow().founding())
-    }
-
-    /// Returns the level of the cluster, and the members that hold it back.
-    pub fn level(&self) -> Reply<ClusterLevel> {
-        read_control(self.first_core(), |control| control.levels.report(&control.group))
-    }
-
-    /// Raises the level of the cluster to the highest one that every member's build supports, and returns it. From the
-    /// first member's promise on, the data roots refuse older builds. Without this call, the leader raises the level
-    /// once every member has run a newer build for a day.
-    pub fn raise_level(&self, timeout: impl Into<Nanos>) -> Reply<u32, LevelError> {
-        let timeout = timeout.into();
-        ask_control(self.first_core(), async move |control| raise_level(control, timeout).await)
-    }
-
     /// Founds the cluster with the first members of the configuration, all of which have to be up. Call it once, on one
     /// node. Every later call answers `AlreadyFounded`.
     pub fn bootstrap(&self) -> Reply<(), BootstrapError> {
         self.bootstrap_within(BOOTSTRAP_TIMEOUT)
-    }
-
-    /// Founds the cluster like `bootstrap`, and waits at most for this time for members that do not answer yet.
-    pub fn bootstrap_within(&self, timeout: impl Into<Nanos>) -> Reply<(), BootstrapError> {
-        let timeout = timeout.into();
-        ask_control(self.first_core(), async move |control| bootstrap(control, timeout).await)
-    }
-
-    /// Adds the node that runs at this address. Its configuration must list the current members. The node starts as a
-    /// learner and fetches all segments. A voter gets its vote as soon as it has installed them.
-    ///
-    /// The call answers when the change is committed; `members` reports the progress. A member that has this role
-    /// already is left unchanged. A member with another role gets this one.
-    pub fn add_member(
-        &self,
-        node: NodeId,
-        address: std::net::SocketAddr,
-        role: MemberRole,
-        timeout: impl Into<Nanos>,
-    ) -> Reply<(), MemberError> {
-        self.change_members(MemberChange::Add(node, address, role), timeout.into())
-    }
-
-    /// Gives a member another role. The call answers when the change is committed; the groups apply it afterwards.
-    pub fn set_member_role(
-        &self,
-        node: NodeId,
-        role: MemberRole,
-        timeout: impl Into<Nanos>,
-    ) -> Reply<(), MemberError> {
-        self.change_members(MemberChange::Role(node, role), timeout.into())
-    }
-
-    /// Removes a node from the cluster. Nothing happens if the node is not a member. The node first hands over the
-    /// leadership of every group that it leads. The call answers when the change is committed; the groups apply it
-    /// afterwards. The node's disk is left unchanged, and the node may be added again.
-    ///
-    /// A node that runs stops taking changes, and the call waits until the other holders have its files. If that takes
-    /// longer than the time-out, repeat the call, or cancel the removal with `PlanChange::Drained(false)`.
-    /// [`remove_member_with`](Self::remove_member_with) also names the files that are lost with a dead node.
-    pub fn remove_member(&self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<(), MemberError> {
-        self.change_members(MemberChange::Remove(node), timeout.into())
-    }
-
-    fn change_members(&self, change: MemberChange, timeout: Nanos) -> Reply<(), MemberError> {
-        ask_control(self.first_core(), async move |control| change_members(control, change, timeout).await)
-    }
-
-    /// Makes another member the leader of a group. This node passes the request on to the group's current leader.
-    pub fn transfer_leader(&self, group: GroupId, to: NodeId) -> Reply<(), TransferLeaderError> {
-        ask_core(self.core_of(group), async move |node| choose_leader(node, group, to).await)
-    }
-
-    /// Replaces the limits in bytes per second that the node was opened with. Transfers that already wait for a limit
-    /// use the new one. The new limits are lost when the node restarts.
-    ///
-    /// # Errors
-    /// The limits are invalid, or the node did not answer. The previous limits stay in force.
-    pub fn set_rates(&self, rates: Rates) -> Reply<(), RatesError> {
-        if let Err(error) = rates.check() {
-            let (replier, refused) = reply();
-            replier.answer(Err(RatesError::Config(error)));
-            return refused;
-        }
-        ask(&self.0.cores[0], |replier| {
-            Request::call(move |node| {
-                node.parts.limits.set(&rates);
-                replier.answer(Ok(()));
-            })
-        })
     }
 
     /// Stops the node. The node refuses new requests, completes the operations in flight, and closes its files and
@@ -378,6 +239,150 @@ impl Engine {
     #[cfg(feature = "testing")]
     pub(crate) fn end_cores(self) {
         drop(self.0.hosts.lock().unwrap_or_else(PoisonError::into_inner).take());
+    }
+}
+
+impl EngineAdmin<'_> {
+    /// Returns the user id and group id that [`Builder::file_owner`](crate::engine::Builder::file_owner) has set.
+    #[must_use]
+    pub fn file_owner(self, shard: ShardId) -> (Option<u32>, Option<u32>) {
+        self.engine.0.owners.of(shard)
+    }
+
+    /// Brings all shards of this node up to date, concurrently. A shard that fails does not delay the others.
+    pub async fn sync_all(self, timeout: impl Into<Nanos>) -> AllSynced {
+        let timeout = timeout.into();
+        let asked: Vec<_> = self.engine.shards().map(|shard| (shard.id(), shard.sync(timeout))).collect();
+        let mut all = AllSynced::default();
+        for (id, reply) in asked {
+            match reply.await {
+                Ok(done) => all.synced.push((id, done)),
+                Err(SyncError::NotAMember { .. }) => {}
+                Err(SyncError::Elsewhere(holders)) if holders.is_away() => {}
+                Err(error) => all.failed.push((id, error)),
+            }
+        }
+        all
+    }
+
+    /// Returns the cluster's members, as this node knows them.
+    pub fn members(self) -> Reply<Vec<MemberStatus>> {
+        self.engine.gather(|status| status.members)
+    }
+
+    /// Returns for each other member whether this node has a connection with it, and since when.
+    pub fn heard(self) -> Reply<Vec<HeardStatus>> {
+        read_control(self.engine.first_core(), heard)
+    }
+
+    /// Returns warnings for the operator: members that are lost for a group without a leader, and members of another
+    /// generation of the cluster. The node may be ready all the same.
+    ///
+    /// # Errors
+    /// The node has stopped, or is busy.
+    pub async fn warnings(self) -> Result<Vec<String>, NoAnswer> {
+        Ok(self.engine.read_cores(warnings).await?.concat())
+    }
+
+    /// Suggests another address of a member, such as one that its host name has now. The node tries it if the member
+    /// does not answer at the address that the cluster has agreed on. The handshake proves that the right node answers.
+    pub fn suggest_address(self, member: NodeId, address: std::net::SocketAddr) {
+        let suggestion =
+            Request::control(move |control| _ = control.told.borrow_mut().insert(member, address));
+        // A busy node gets the suggestion again later, and a stopped node has no use for it.
+        let _not_taken = self.engine.0.cores[0].try_send(suggestion);
+    }
+
+    /// Returns the random id of the cluster's founding. It outlasts every change of members and every recovery. A
+    /// cluster that is founded again from the same configuration has another one. Returns `None` below level 9, and
+    /// until this node has learnt the id.
+    pub fn founding(self) -> Reply<Option<ClusterId>> {
+        read_control(self.engine.first_core(), |control| control.group.machine().borrow().founding())
+    }
+
+    /// Returns the level of the cluster, and the members that hold it back.
+    pub fn level(self) -> Reply<ClusterLevel> {
+        read_control(self.engine.first_core(), |control| control.levels.report(&control.group))
+    }
+
+    /// Raises the level of the cluster to the highest one that every member's build supports, and returns it. From the
+    /// first member's promise on, the data roots refuse older builds. Without this call, the leader raises the level
+    /// once every member has run a newer build for a day.
+    pub fn raise_level(self, timeout: impl Into<Nanos>) -> Reply<u32, LevelError> {
+        let timeout = timeout.into();
+        ask_control(self.engine.first_core(), async move |control| raise_level(control, timeout).await)
+    }
+
+    /// Founds the cluster like `bootstrap`, and waits at most for this time for members that do not answer yet.
+    pub fn bootstrap_within(self, timeout: impl Into<Nanos>) -> Reply<(), BootstrapError> {
+        let timeout = timeout.into();
+        ask_control(self.engine.first_core(), async move |control| bootstrap(control, timeout).await)
+    }
+
+    /// Adds the node that runs at this address. Its configuration must list the current members. The node starts as a
+    /// learner and fetches all segments. A voter gets its vote as soon as it has installed them.
+    ///
+    /// The call answers when the change is committed; `members` reports the progress. A member that has this role
+    /// already is left unchanged. A member with another role gets this one.
+    pub fn add_member(
+        self,
+        node: NodeId,
+        address: std::net::SocketAddr,
+        role: MemberRole,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), MemberError> {
+        self.change_members(MemberChange::Add(node, address, role), timeout.into())
+    }
+
+    /// Gives a member another role. The call answers when the change is committed; the groups apply it afterwards.
+    pub fn set_member_role(
+        self,
+        node: NodeId,
+        role: MemberRole,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<(), MemberError> {
+        self.change_members(MemberChange::Role(node, role), timeout.into())
+    }
+
+    /// Removes a node from the cluster. Nothing happens if the node is not a member. The node first hands over the
+    /// leadership of every group that it leads. The call answers when the change is committed; the groups apply it
+    /// afterwards. The node's disk is left unchanged, and the node may be added again.
+    ///
+    /// A node that runs stops taking changes, and the call waits until the other holders have its files. If that takes
+    /// longer than the time-out, repeat the call, or cancel the removal with `PlanChange::Drained(false)`.
+    /// [`remove_member_with`](Self::remove_member_with) also names the files that are lost with a dead node.
+    pub fn remove_member(self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<(), MemberError> {
+        self.change_members(MemberChange::Remove(node), timeout.into())
+    }
+
+    fn change_members(self, change: MemberChange, timeout: Nanos) -> Reply<(), MemberError> {
+        ask_control(self.engine.first_core(), async move |control| {
+            change_members(control, change, timeout).await
+        })
+    }
+
+    /// Makes another member the leader of a group. This node passes the request on to the group's current leader.
+    pub fn transfer_leader(self, group: GroupId, to: NodeId) -> Reply<(), TransferLeaderError> {
+        ask_core(self.engine.core_of(group), async move |node| choose_leader(node, group, to).await)
+    }
+
+    /// Replaces the limits in bytes per second that the node was opened with. Transfers that already wait for a limit
+    /// use the new one. The new limits are lost when the node restarts.
+    ///
+    /// # Errors
+    /// The limits are invalid, or the node did not answer. The previous limits stay in force.
+    pub fn set_rates(self, rates: Rates) -> Reply<(), RatesError> {
+        if let Err(error) = rates.check() {
+            let (replier, refused) = reply();
+            replier.answer(Err(RatesError::Config(error)));
+            return refused;
+        }
+        ask(&self.engine.0.cores[0], |replier| {
+            Request::call(move |node| {
+                node.parts.limits.set(&rates);
+                replier.answer(Ok(()));
+            })
+        })
     }
 }
 

@@ -2,6 +2,7 @@
 
 use std::time::{Duration, Instant};
 
+use super::admin::ShardAdmin;
 use super::checked_file::CheckedFile;
 use super::open_verified::open_verified;
 use super::shard::{Segment, Shard};
@@ -18,11 +19,6 @@ use crate::types::lookup::SegmentRef;
 use crate::types::reply::Reply;
 
 impl Shard {
-    /// Returns the health of the shard's segments on this node.
-    pub fn health(&self) -> Reply<ShardHealth> {
-        self.ask(async move |shard| Ok(figures(shard)))
-    }
-
     /// Returns the time in seconds since 1970 at which this node last verified each path's segment, or `None` for a
     /// path whose segment is not here.
     pub fn verified_at(&self, paths: Vec<String>) -> Reply<Vec<Option<u64>>> {
@@ -49,63 +45,8 @@ impl Shard {
         })
     }
 
-    /// Reads every segment on this node again, from the disk, and repairs those that are damaged. Answers when all of
-    /// them are read and repaired, or after the time limit. The scrub goes on in that case.
-    ///
-    /// ```no_run
-    /// # use std::time::Duration;
-    /// # use ringway::engine::{LocateError, Shard};
-    /// # fn scrub(shard: &Shard) -> Result<(), LocateError> {
-    /// let report = shard.scrub(Duration::from_secs(3600)).wait()?;
-    /// report.damaged.iter().for_each(|found| println!("{} had {} damaged chunks", found.path, found.chunks));
-    /// # Ok(())
-    /// # }
-    /// ```
-    pub fn scrub(&self, timeout: impl Into<Nanos>) -> Reply<ScrubReport, LocateError> {
-        let timeout = timeout.into();
-        self.ask(async move |shard| scrub(shard, None, timeout).await)
-    }
-
-    /// Reads the segments at these paths again, as [`scrub`](Self::scrub) does with all.
-    pub fn scrub_paths(
-        &self,
-        paths: impl IntoIterator<Item = String>,
-        timeout: impl Into<Nanos>,
-    ) -> Reply<ScrubReport, LocateError> {
-        let (which, timeout): (Vec<_>, _) =
-            (paths.into_iter().map(SegmentRef::Path).collect(), timeout.into());
-        self.ask(async move |shard| scrub(shard, Some(&which), timeout).await)
-    }
-
     pub(crate) fn scrub_segment(&self, id: SegmentId) -> Reply<ScrubReport, LocateError> {
         self.ask(async move |shard| scrub(shard, Some(&[SegmentRef::Id(id)]), Nanos::default()).await)
-    }
-
-    /// Gives a file of this node's engine the content that was registered under its path. What has the name now is
-    /// moved to the folder `.ringway/quarantine`. Returns false if the file has that content already.
-    pub fn restore_file(&self, path: impl Into<String>) -> Reply<bool, LocateError> {
-        let which = SegmentRef::Path(path.into());
-        self.ask(async move |shard| {
-            let id = locate(shard, &which)?.id;
-            shard.restore_file(id).await.map_err(|why| LocateError::File { why })
-        })
-    }
-
-    /// Brings back files that somebody has removed from the shard's directory, and that the manifest still has. They
-    /// come from this node's own second names of them, or from other nodes. A file that exists is never replaced.
-    ///
-    /// If the directory itself was removed, the call makes it again. If somebody else has made it again, the node uses
-    /// the new one from this call on, even without any path.
-    pub fn restore_missing_files(
-        &self,
-        paths: Vec<String>,
-        timeout: impl Into<Nanos>,
-    ) -> Reply<MissingFiles, LocateError> {
-        let timeout = timeout.into();
-        self.ask(async move |shard| {
-            let done = Box::pin(shard.restore_missing(paths, from_now(timeout))).await;
-            done.map_err(|error| LocateError::File { why: error.to_string() })
-        })
     }
 
     /// Opens the verified file of a segment, by its path or its id. A segment that is not here yet, or that is damaged,
@@ -161,6 +102,68 @@ impl Shard {
         self.ask(async move |shard| {
             shard.look_again(id).await;
             Ok(())
+        })
+    }
+}
+
+impl ShardAdmin<'_> {
+    /// Returns the health of the shard's segments on this node.
+    pub fn health(self) -> Reply<ShardHealth> {
+        self.shard.ask(async move |shard| Ok(figures(shard)))
+    }
+
+    /// Reads every segment on this node again, from the disk, and repairs those that are damaged. Answers when all of
+    /// them are read and repaired, or after the time limit. The scrub goes on in that case.
+    ///
+    /// ```no_run
+    /// # use std::time::Duration;
+    /// # use ringway::engine::{LocateError, Shard};
+    /// # fn scrub(shard: &Shard) -> Result<(), LocateError> {
+    /// let report = shard.scrub(Duration::from_secs(3600)).wait()?;
+    /// report.damaged.iter().for_each(|found| println!("{} had {} damaged chunks", found.path, found.chunks));
+    /// # Ok(())
+    /// # }
+    /// ```
+    pub fn scrub(self, timeout: impl Into<Nanos>) -> Reply<ScrubReport, LocateError> {
+        let timeout = timeout.into();
+        self.shard.ask(async move |shard| scrub(shard, None, timeout).await)
+    }
+
+    /// Reads the segments at these paths again, as [`scrub`](Self::scrub) does with all.
+    pub fn scrub_paths(
+        self,
+        paths: impl IntoIterator<Item = String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<ScrubReport, LocateError> {
+        let (which, timeout): (Vec<_>, _) =
+            (paths.into_iter().map(SegmentRef::Path).collect(), timeout.into());
+        self.shard.ask(async move |shard| scrub(shard, Some(&which), timeout).await)
+    }
+
+    /// Gives a file of this node's engine the content that was registered under its path. What has the name now is
+    /// moved to the folder `.ringway/quarantine`. Returns false if the file has that content already.
+    pub fn restore_file(self, path: impl Into<String>) -> Reply<bool, LocateError> {
+        let which = SegmentRef::Path(path.into());
+        self.shard.ask(async move |shard| {
+            let id = locate(shard, &which)?.id;
+            shard.restore_file(id).await.map_err(|why| LocateError::File { why })
+        })
+    }
+
+    /// Brings back files that somebody has removed from the shard's directory, and that the manifest still has. They
+    /// come from this node's own second names of them, or from other nodes. A file that exists is never replaced.
+    ///
+    /// If the directory itself was removed, the call makes it again. If somebody else has made it again, the node uses
+    /// the new one from this call on, even without any path.
+    pub fn restore_missing_files(
+        self,
+        paths: Vec<String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<MissingFiles, LocateError> {
+        let timeout = timeout.into();
+        self.shard.ask(async move |shard| {
+            let done = Box::pin(shard.restore_missing(paths, from_now(timeout))).await;
+            done.map_err(|error| LocateError::File { why: error.to_string() })
         })
     }
 }

@@ -3,12 +3,16 @@
 //! `engine` has the handle of a node and `shard` that of a shard. The other files add the calls of one topic each.
 //! A call is one method, which sends a closure to a core: `Shard::ask` for a shard, `ask_control` for the control
 //! plane, and `ask_core` for the core itself.
+//!
+//! A call that operates the cluster is a method of a handle in `admin`. `former` keeps the earlier names of such calls.
 
 mod access;
+pub(crate) mod admin;
 pub(crate) mod checked_file;
 mod duties;
 pub(crate) mod engine;
 pub(crate) mod follower;
+pub(crate) mod former;
 mod health;
 pub(crate) mod listing;
 pub(crate) mod object;

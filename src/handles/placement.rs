@@ -1,6 +1,6 @@
 //! Calls of the engine about the placement of the shards.
 
-use super::engine::Engine;
+use super::admin::EngineAdmin;
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::node::control::membership::change_members::remove_member;
 use crate::node::control::placing::change::set_rules;
@@ -16,36 +16,36 @@ use crate::types::placement::{PlacementChange, PlacementReport};
 use crate::types::recovery::{ShardRecovery, ShardRecoveryError, ShardRecoveryOptions};
 use crate::types::reply::Reply;
 
-impl Engine {
+impl EngineAdmin<'_> {
     /// Returns the rules of placement, the replicas of every shard, and the moves that are due, as this node knows
     /// them.
-    pub fn placement(&self) -> Reply<PlacementReport> {
+    pub fn placement(self) -> Reply<PlacementReport> {
         self.ask_placement(None)
     }
 
     /// Returns the same with the moves that a change of the rules would cause. Nothing is changed.
-    pub fn try_placement(&self, change: PlacementChange) -> Reply<PlacementReport> {
+    pub fn try_placement(self, change: PlacementChange) -> Reply<PlacementReport> {
         self.ask_placement(Some(change))
     }
 
     /// Changes the rules of placement. The call answers when the change is committed; the shards move afterwards. Needs
     /// level 6 of the cluster.
-    pub fn set_placement(&self, change: PlacementChange, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
+    pub fn set_placement(self, change: PlacementChange, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
         let timeout = timeout.into();
-        ask_control(self.first_core(), async move |control| {
+        ask_control(self.engine.first_core(), async move |control| {
             Box::pin(set_rules(control, change, from_now(timeout))).await
         })
     }
 
     /// Keeps a shard on a node. The call answers when the pin is committed; the shard moves afterwards.
     /// [`placement`](Self::placement) shows the pins, and why one is not obeyed. Needs level 11 of the cluster.
-    pub fn pin_shard(&self, shard: ShardId, node: NodeId, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
+    pub fn pin_shard(self, shard: ShardId, node: NodeId, timeout: impl Into<Nanos>) -> Reply<(), DutyError> {
         self.set_pin((shard, node), true, timeout.into())
     }
 
     /// Removes a pin of [`pin_shard`](Self::pin_shard). A pin that the node itself has requested stays.
     pub fn unpin_shard(
-        &self,
+        self,
         shard: ShardId,
         node: NodeId,
         timeout: impl Into<Nanos>,
@@ -56,13 +56,13 @@ impl Engine {
     /// Removes a node as [`remove_member`](Self::remove_member) does. The report names the files that no remaining node
     /// has. With `accept_loss` it also names those that the removal has left with too few good copies.
     pub fn remove_member_with(
-        &self,
+        self,
         node: NodeId,
         options: RemovalOptions,
         timeout: impl Into<Nanos>,
     ) -> Reply<CopyReport, MemberError> {
         let timeout = timeout.into();
-        ask_control(self.first_core(), async move |control| {
+        ask_control(self.engine.first_core(), async move |control| {
             Box::pin(remove_member(control, (node, options), timeout)).await
         })
     }
@@ -70,21 +70,21 @@ impl Engine {
     /// Waits until every file of this node has a good copy on another node that is not drained, so that this one can be
     /// stopped. After the time-out the report is not [safe](CopyReport::is_safe), and names what is missing. A question
     /// that has begun is completed, so the answer may take some seconds longer.
-    pub fn wait_for_copies(&self, timeout: impl Into<Nanos>) -> Reply<CopyReport, MemberError> {
+    pub fn wait_for_copies(self, timeout: impl Into<Nanos>) -> Reply<CopyReport, MemberError> {
         let timeout = timeout.into();
-        ask_control(self.first_core(), async move |control| {
+        ask_control(self.engine.first_core(), async move |control| {
             Box::pin(wait_for_copies(control, from_now(timeout))).await
         })
     }
 
-    fn set_pin(&self, pin: (ShardId, NodeId), is_pinned: bool, timeout: Nanos) -> Reply<(), DutyError> {
-        ask_control(self.first_core(), async move |control| {
+    fn set_pin(self, pin: (ShardId, NodeId), is_pinned: bool, timeout: Nanos) -> Reply<(), DutyError> {
+        ask_control(self.engine.first_core(), async move |control| {
             Box::pin(set_pin(control, pin, is_pinned, from_now(timeout))).await
         })
     }
 
-    fn ask_placement(&self, change: Option<PlacementChange>) -> Reply<PlacementReport> {
-        ask_control(self.first_core(), async move |control| Ok(placement_report(control, change)))
+    fn ask_placement(self, change: Option<PlacementChange>) -> Reply<PlacementReport> {
+        ask_control(self.engine.first_core(), async move |control| Ok(placement_report(control, change)))
     }
 
     /// Continues a shard that has lost its majority for good, while the other shards run. The shard goes on from the
@@ -94,13 +94,13 @@ impl Engine {
     /// Without [`confirmed`](ShardRecoveryOptions::confirmed) the call only reports. Otherwise it answers when the
     /// shard has a leader again. Needs level 11 of the cluster, and a majority of the cluster group.
     pub fn recover_shard(
-        &self,
+        self,
         shard: ShardId,
         options: ShardRecoveryOptions,
         timeout: impl Into<Nanos>,
     ) -> Reply<ShardRecovery, ShardRecoveryError> {
         let timeout = timeout.into();
-        ask_control(self.first_core(), async move |control| {
+        ask_control(self.engine.first_core(), async move |control| {
             Box::pin(recover(control, shard, options, from_now(timeout))).await
         })
     }

@@ -1,6 +1,7 @@
 //! The registrar's interface for embedders. It queues changes durably on this node and registers them later, for
 //! storage engines that cannot wait for a quorum.
 
+use super::admin::ShardAdmin;
 use super::shard::Shard;
 use crate::ids::Nanos;
 use crate::node::calls::change::{admit_queued, spawn_change};
@@ -31,24 +32,34 @@ impl Shard {
         self.enqueue_within(change, None)
     }
 
+    fn enqueue_within(&self, change: Change, within: Option<Nanos>) -> Reply<Ticket, EnqueueError> {
+        self.on_core(move |node, id, replier| {
+            spawn_change(admit_queued(node, id), replier, async move |shard| {
+                shard.enqueue(&change, within.map(from_now)).await.map(Ticket)
+            });
+        })
+    }
+}
+
+impl ShardAdmin<'_> {
     /// Queues a change like `enqueue`, and waits for space in the queue for this time. Callers get space in the order
     /// in which they came.
     ///
     /// # Errors
     /// As `enqueue`. `Full` also means that the time has run out, or that 1024 callers wait already.
-    pub fn enqueue_waiting(&self, change: Change, within: impl Into<Nanos>) -> Reply<Ticket, EnqueueError> {
-        self.enqueue_within(change, Some(within.into()))
+    pub fn enqueue_waiting(self, change: Change, within: impl Into<Nanos>) -> Reply<Ticket, EnqueueError> {
+        self.shard.enqueue_within(change, Some(within.into()))
     }
 
     /// Returns the state of the registrar on this node.
-    pub fn registrar(&self) -> Reply<RegistrarStatus> {
-        self.ask(async move |shard| Ok(shard.registrar(Core::current().wall())))
+    pub fn registrar(self) -> Reply<RegistrarStatus> {
+        self.shard.ask(async move |shard| Ok(shard.registrar(Core::current().wall())))
     }
 
     /// Returns the refused changes after a ticket, in order. Only the latest 1024 are kept, also over restarts.
     /// `Ticket(0)` is before the first.
-    pub fn refused(&self, after: Ticket) -> Reply<Vec<RefusedChange>> {
-        self.ask(async move |shard| {
+    pub fn refused(self, after: Ticket) -> Reply<Vec<RefusedChange>> {
+        self.shard.ask(async move |shard| {
             let refused = shard.refused_after(after.0).into_iter().map(|refused| RefusedChange {
                 ticket: Ticket(refused.number),
                 path: refused.path,
@@ -64,16 +75,8 @@ impl Shard {
     ///
     /// Within the same time, the call also waits until this node's manifest shows the changes that this process has
     /// settled. Only [`sync`](Self::sync) tells whether a node has caught up.
-    pub fn drain(&self, within: impl Into<Nanos>) -> Reply<u64> {
+    pub fn drain(self, within: impl Into<Nanos>) -> Reply<u64> {
         let within = within.into();
-        self.ask(async move |shard| Ok(shard.drain(from_now(within)).await))
-    }
-
-    fn enqueue_within(&self, change: Change, within: Option<Nanos>) -> Reply<Ticket, EnqueueError> {
-        self.on_core(move |node, id, replier| {
-            spawn_change(admit_queued(node, id), replier, async move |shard| {
-                shard.enqueue(&change, within.map(from_now)).await.map(Ticket)
-            });
-        })
+        self.shard.ask(async move |shard| Ok(shard.drain(from_now(within)).await))
     }
 }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, Stream, StreamExt};
 
+use super::admin::ShardAdmin;
 use super::open_verified::open_verified;
 use crate::host::segment_chunks::SegmentChunks;
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId, ShardId};
@@ -100,19 +101,6 @@ impl Shard {
         Self { timeout: timeout.into(), ..self.clone() }
     }
 
-    /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
-    /// [recovery](crate::engine::Engine::recover_shard), after which the manifest may lack acknowledged changes.
-    #[must_use]
-    pub fn generation(&self) -> LogIndex {
-        self.presence.generation()
-    }
-
-    /// Checks that the shard is open on this node. If it is not, the error says why, and names the holders.
-    pub fn check_open(&self) -> Reply<(), ShardError> {
-        let asked = self.registrar().or_elsewhere();
-        Reply::of(async move { asked.await.map(drop) })
-    }
-
     /// Registers a sealed file that is in the shard's directory on this node.
     pub fn register(&self, sealed: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
         self.batch(vec![Change::Register(sealed)], options)
@@ -163,21 +151,6 @@ impl Shard {
         self.ask(async move |shard| wait_installed(shard, index, timeout).await)
     }
 
-    /// Waits until this node stores everything that any node had committed when the call began. The node first compares
-    /// the manifest with its inventory again, and fetches missing segments at once. Writes continue meanwhile. If the
-    /// call fails, the verified data stays and the next call continues from there.
-    pub fn sync(&self, timeout: impl Into<Nanos>) -> Reply<Synced, SyncError> {
-        let timeout = timeout.into();
-        self.ask_sync(async move |shard| Box::pin(shard.sync(timeout)).await)
-    }
-
-    /// Waits until another member of the shard's group reports that it stores everything that any node had committed
-    /// when the call began. Returns the log index up to which that is.
-    pub fn sync_member(&self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<LogIndex, SyncError> {
-        let timeout = timeout.into();
-        self.ask_sync(async move |shard| Box::pin(shard.sync_member(node, timeout)).await)
-    }
-
     /// Returns a page of the manifest as this node has applied it: at most 1000 segments after the path `after`, sorted
     /// by path.
     pub fn segments(&self, after: Option<String>, limit: usize) -> Reply<SegmentPage> {
@@ -198,14 +171,6 @@ impl Shard {
     pub fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
         self.ask_with(Need::Read, async move |shard, replier| {
             answer_events(shard, after, None, replier).await
-        })
-    }
-
-    /// Returns the events after a cursor as [`events`](Self::events) does, but waits at most `within` for the first
-    /// one. The list is empty if none has come. Events that exist already are returned also with a time of zero.
-    pub fn events_within(&self, after: EventCursor, within: Nanos) -> Reply<Vec<Event>, EventsError> {
-        self.ask_with(Need::Read, async move |shard, replier| {
-            answer_events(shard, after, Some(within), replier).await
         })
     }
 
@@ -368,12 +333,6 @@ impl Shard {
         })
     }
 
-    /// Returns the digests of the chunks of a segment whose file is on this node.
-    pub fn chunks(&self, which: impl Into<SegmentRef>) -> Reply<SegmentChunks, LocateError> {
-        let which = which.into();
-        self.ask(async move |shard| Box::pin(chunks(shard, &which)).await)
-    }
-
     /// Returns a page of the segments that a filter selects, as this node has applied the manifest. Pass the cursor of
     /// a page to get the next one.
     ///
@@ -416,6 +375,50 @@ impl Shard {
             }
         });
         Box::pin(pages.flat_map(stream::iter))
+    }
+}
+
+impl ShardAdmin<'_> {
+    /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
+    /// [recovery](crate::engine::Engine::recover_shard), after which the manifest may lack acknowledged changes.
+    #[must_use]
+    pub fn generation(self) -> LogIndex {
+        self.shard.presence.generation()
+    }
+
+    /// Checks that the shard is open on this node. If it is not, the error says why, and names the holders.
+    pub fn check_open(self) -> Reply<(), ShardError> {
+        let asked = self.registrar().or_elsewhere();
+        Reply::of(async move { asked.await.map(drop) })
+    }
+
+    /// Waits until this node stores everything that any node had committed when the call began. The node first compares
+    /// the manifest with its inventory again, and fetches missing segments at once. Writes continue meanwhile. If the
+    /// call fails, the verified data stays and the next call continues from there.
+    pub fn sync(self, timeout: impl Into<Nanos>) -> Reply<Synced, SyncError> {
+        let timeout = timeout.into();
+        self.shard.ask_sync(async move |shard| Box::pin(shard.sync(timeout)).await)
+    }
+
+    /// Waits until another member of the shard's group reports that it stores everything that any node had committed
+    /// when the call began. Returns the log index up to which that is.
+    pub fn sync_member(self, node: NodeId, timeout: impl Into<Nanos>) -> Reply<LogIndex, SyncError> {
+        let timeout = timeout.into();
+        self.shard.ask_sync(async move |shard| Box::pin(shard.sync_member(node, timeout)).await)
+    }
+
+    /// Returns the events after a cursor as [`events`](Self::events) does, but waits at most `within` for the first
+    /// one. The list is empty if none has come. Events that exist already are returned also with a time of zero.
+    pub fn events_within(self, after: EventCursor, within: Nanos) -> Reply<Vec<Event>, EventsError> {
+        self.shard.ask_with(Need::Read, async move |shard, replier| {
+            answer_events(shard, after, Some(within), replier).await
+        })
+    }
+
+    /// Returns the digests of the chunks of a segment whose file is on this node.
+    pub fn chunks(self, which: impl Into<SegmentRef>) -> Reply<SegmentChunks, LocateError> {
+        let which = which.into();
+        self.shard.ask(async move |shard| Box::pin(chunks(shard, &which)).await)
     }
 }
 

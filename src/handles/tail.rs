@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::future::try_join;
 
+use super::admin::ShardAdmin;
 use super::shard::Shard;
 use crate::ids::Nanos;
 use crate::node::calls::tail::{may_write, seal};
@@ -62,56 +63,11 @@ impl Shard {
         })
     }
 
-    /// Ends a growing file without a segment, with or without a writer. Every node gives its copy up. If this node's
-    /// engine has the file, it deletes that by itself. Returns false if the shard has no such file. Needs level 10.
-    pub fn remove_tail(&self, path: impl Into<String>, timeout: impl Into<Nanos>) -> Reply<bool, TailError> {
-        self.end_tail(path.into(), true, timeout.into())
-    }
-
     /// Ends a growing file as [`remove_tail`](Self::remove_tail) does, for an operator. No engine deletes the file of
     /// a former writer on this node then, so it goes to the quarantine.
     #[doc(hidden)]
     pub fn discard_tail(&self, path: &str, timeout: Nanos) -> Reply<bool, TailError> {
         self.end_tail(path.to_owned(), false, timeout)
-    }
-
-    /// Returns the paths of the shard's growing files, as the leader knows them. Needs level 10.
-    pub fn growing_files(&self, timeout: impl Into<Nanos>) -> Reply<Vec<String>, TailError> {
-        let timeout = timeout.into();
-        self.ask(async move |shard| Box::pin(shard.growing_files(timeout)).await)
-    }
-
-    /// Waits until this node's copy of a growing file has every append that was acknowledged before the call. Returns
-    /// the end of the copy, up to which a follower then reads without waiting. Needs level 10.
-    pub fn catch_up_tail(
-        &self,
-        path: impl Into<String>,
-        timeout: impl Into<Nanos>,
-    ) -> Reply<TailPlace, TailError> {
-        let (path, timeout) = (path.into(), timeout.into());
-        self.ask(async move |shard| Box::pin(shard.catch_up_tail(&path, timeout)).await)
-    }
-
-    /// Lets a growing file go on with the copies that answer, although too many voters are gone. Its acknowledged
-    /// appends may then be lost. This ends the problem `growing_file_behind`. Below level 10, it lets the voters change
-    /// although the new ones lack a file that has no writer.
-    ///
-    /// The acceptance counts for ten minutes, or until the file is opened again. It removes no copy. Returns false if
-    /// no member that answers has such a file.
-    pub fn accept_tail_loss(&self, path: impl Into<String>) -> Reply<bool> {
-        let paths = [path.into()];
-        self.ask(async move |shard| Ok(!Box::pin(shard.accept_tail_loss(&paths)).await.is_empty()))
-    }
-
-    /// Returns the shard's growing files as this node knows them, and their readers. A node without the shard names the
-    /// holders in [`ShardTails::elsewhere`].
-    pub fn tails(&self) -> Reply<ShardTails> {
-        self.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
-            Ok(shard) => shard.clone().spawn_call(async move { replier.answer(Ok(shard.tails())) }),
-            Err(holders) => {
-                replier.answer(Ok(ShardTails { elsewhere: Some(holders), ..ShardTails::default() }))
-            }
-        })
     }
 
     /// Ends a file without a segment. `by_engine` says that the engine asks, and deletes its own file.
@@ -120,6 +76,53 @@ impl Shard {
         self.ask_with(Need::Change, async move |shard, replier| match may_write(duties, shard)() {
             Ok(()) => replier.answer(Box::pin(shard.remove_tail(&path, by_engine, timeout)).await),
             Err(refusal) => replier.answer(Err(refusal)),
+        })
+    }
+}
+
+impl ShardAdmin<'_> {
+    /// Ends a growing file without a segment, with or without a writer. Every node gives its copy up. If this node's
+    /// engine has the file, it deletes that by itself. Returns false if the shard has no such file. Needs level 10.
+    pub fn remove_tail(self, path: impl Into<String>, timeout: impl Into<Nanos>) -> Reply<bool, TailError> {
+        self.shard.end_tail(path.into(), true, timeout.into())
+    }
+
+    /// Returns the paths of the shard's growing files, as the leader knows them. Needs level 10.
+    pub fn growing_files(self, timeout: impl Into<Nanos>) -> Reply<Vec<String>, TailError> {
+        let timeout = timeout.into();
+        self.shard.ask(async move |shard| Box::pin(shard.growing_files(timeout)).await)
+    }
+
+    /// Waits until this node's copy of a growing file has every append that was acknowledged before the call. Returns
+    /// the end of the copy, up to which a follower then reads without waiting. Needs level 10.
+    pub fn catch_up_tail(
+        self,
+        path: impl Into<String>,
+        timeout: impl Into<Nanos>,
+    ) -> Reply<TailPlace, TailError> {
+        let (path, timeout) = (path.into(), timeout.into());
+        self.shard.ask(async move |shard| Box::pin(shard.catch_up_tail(&path, timeout)).await)
+    }
+
+    /// Lets a growing file go on with the copies that answer, although too many voters are gone. Its acknowledged
+    /// appends may then be lost. This ends the problem `growing_file_behind`. Below level 10, it lets the voters change
+    /// although the new ones lack a file that has no writer.
+    ///
+    /// The acceptance counts for ten minutes, or until the file is opened again. It removes no copy. Returns false if
+    /// no member that answers has such a file.
+    pub fn accept_tail_loss(self, path: impl Into<String>) -> Reply<bool> {
+        let paths = [path.into()];
+        self.shard.ask(async move |shard| Ok(!Box::pin(shard.accept_tail_loss(&paths)).await.is_empty()))
+    }
+
+    /// Returns the shard's growing files as this node knows them, and their readers. A node without the shard names the
+    /// holders in [`ShardTails::elsewhere`].
+    pub fn tails(self) -> Reply<ShardTails> {
+        self.shard.on_core(|node, id, replier| match node.shard_for(id, Need::Read) {
+            Ok(shard) => shard.clone().spawn_call(async move { replier.answer(Ok(shard.tails())) }),
+            Err(holders) => {
+                replier.answer(Ok(ShardTails { elsewhere: Some(holders), ..ShardTails::default() }))
+            }
         })
     }
 }

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use futures_util::stream::{self, Stream};
 
+use super::admin::ShardAdmin;
 use super::listing::Listing;
 use super::object::Object;
 use super::shard::{Segment, Shard};
@@ -70,21 +71,6 @@ impl Shard {
         self.hold(Wanted::Complete(index), timeout.into())
     }
 
-    /// Returns a view whose log index is at least `index`, and that may lack files. The call waits for the files that
-    /// are on their way, but not for those that are lost, blocked or unavailable. [`View::absent`] names these.
-    ///
-    /// Use it for a reader that can do without single files and says so, such as a backup. A query over the other files
-    /// may give a wrong result: an absent file may have had the latest value of a key, or its deletion.
-    pub fn partial_view_from(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
-        self.hold(Wanted::Partial(index), timeout.into())
-    }
-
-    /// Returns a view like [`partial_view_from`](Self::partial_view_from), with every change that any node has
-    /// acknowledged before the call. The shard needs a leader.
-    pub fn current_partial_view(&self, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
-        self.hold(Wanted::CurrentPartial, timeout.into())
-    }
-
     /// Returns the view that a backup reads, and the ends of its growing files. The call blocks.
     ///
     /// # Errors
@@ -130,6 +116,23 @@ impl Shard {
             }
         });
         Box::pin(next)
+    }
+}
+
+impl ShardAdmin<'_> {
+    /// Returns a view whose log index is at least `index`, and that may lack files. The call waits for the files that
+    /// are on their way, but not for those that are lost, blocked or unavailable. [`View::absent`] names these.
+    ///
+    /// Use it for a reader that can do without single files and says so, such as a backup. A query over the other files
+    /// may give a wrong result: an absent file may have had the latest value of a key, or its deletion.
+    pub fn partial_view_from(self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
+        self.shard.hold(Wanted::Partial(index), timeout.into())
+    }
+
+    /// Returns a view like [`partial_view_from`](Self::partial_view_from), with every change that any node has
+    /// acknowledged before the call. The shard needs a leader.
+    pub fn current_partial_view(self, timeout: impl Into<Nanos>) -> Reply<View, ViewError> {
+        self.shard.hold(Wanted::CurrentPartial, timeout.into())
     }
 }
 

@@ -11,6 +11,7 @@ use std::time::Duration;
 use super::active::ActiveFiles;
 use super::capture::Capture;
 use super::lease::{Lease, Over};
+use crate::handles::admin::ShardAdmin;
 use crate::handles::shard::Shard;
 use crate::ids::Nanos;
 use crate::node::calls::change::{admit_capture, admit_change, change_error, spawn_change};
@@ -74,7 +75,7 @@ impl std::fmt::Debug for Checkpointing {
     }
 }
 
-impl Shard {
+impl ShardAdmin<'_> {
     /// Makes a checkpoint of an engine's active files. The call freezes the engine, links and copies the files, and
     /// thaws the engine. It then registers all files as one batch, or updates those whose path is registered. So the
     /// replicas have the whole checkpoint or nothing of it.
@@ -88,14 +89,14 @@ impl Shard {
     /// Once a checkpoint's file is installed, it is stored under its path in the shard's directory, on this node too.
     /// Such a file belongs to Ringway, which removes it when the path is deleted.
     pub fn checkpoint(
-        &self,
+        self,
         hooks: Arc<dyn ActiveFiles>,
         lease: impl Into<Nanos>,
         options: ChangeOptions,
     ) -> Checkpointing {
         let (replier, waiting) = reply();
         let lease = Lease::new(hooks, Duration::from_nanos(lease.into().0), replier);
-        let (held, shard) = (Arc::clone(&lease), self.clone());
+        let (held, shard) = (Arc::clone(&lease), self.shard.clone());
         let holder = thread::Builder::new().name("ringway-checkpoint".to_owned());
         let spawned = holder.spawn(move || {
             let holder = Holder(held);

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 
 use super::source::TrashSource;
 use crate::cuts::saved::real_path;
+use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
 use crate::ids::{Digest, Nanos, NodeId, SegmentId, ShardId};
 use crate::node::calls::trash::answer_question;
@@ -15,21 +16,6 @@ use crate::types::reply::Reply;
 use crate::types::trash::{TrashError, TrashListing, TrashedFile, UnaskedNode};
 
 impl Engine {
-    /// Returns the size of this node's trash. [`Builder::trash`](crate::engine::Builder::trash) switches it on.
-    pub fn trash_status(&self) -> Reply<TrashStatus> {
-        ask_core(self.first_core(), async |node| {
-            Ok(node.trash.as_ref().map(|trash| trash.index().status()).unwrap_or_default())
-        })
-    }
-
-    /// Removes the files in this node's trash for good: those of one shard, or all. Returns their number and size.
-    pub fn empty_trash(&self, shard: Option<ShardId>) -> Reply<TrashStatus, TrashError> {
-        ask_core(self.first_core(), async move |node| match &node.trash {
-            Some(trash) => trash.empty(shard).await.map_err(TrashError::failed),
-            None => Ok(TrashStatus::default()),
-        })
-    }
-
     fn ask_trash(&self, node: u64, question: TrashQuestion) -> Reply<Vec<u8>, TrashError> {
         let (member, question) = (NodeId(node), question.encode());
         if member == self.config().node {
@@ -37,6 +23,23 @@ impl Engine {
         }
         ask_control(self.first_core(), async move |control| {
             Box::pin(ask_about_trash(control, member, question)).await.map_err(TrashError::failed)
+        })
+    }
+}
+
+impl EngineAdmin<'_> {
+    /// Returns the size of this node's trash. [`Builder::trash`](crate::engine::Builder::trash) switches it on.
+    pub fn trash_status(self) -> Reply<TrashStatus> {
+        ask_core(self.engine.first_core(), async |node| {
+            Ok(node.trash.as_ref().map(|trash| trash.index().status()).unwrap_or_default())
+        })
+    }
+
+    /// Removes the files in this node's trash for good: those of one shard, or all. Returns their number and size.
+    pub fn empty_trash(self, shard: Option<ShardId>) -> Reply<TrashStatus, TrashError> {
+        ask_core(self.engine.first_core(), async move |node| match &node.trash {
+            Some(trash) => trash.empty(shard).await.map_err(TrashError::failed),
+            None => Ok(TrashStatus::default()),
         })
     }
 }

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use super::selection::TrashSelection;
 use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place};
 use crate::cuts::has_cuts;
+use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
 use crate::handles::shard::Shard;
 use crate::host::placer::{FilePlacer, Placed};
@@ -47,7 +48,7 @@ struct Restore<'a> {
     done: TrashRestored,
 }
 
-impl Engine {
+impl EngineAdmin<'_> {
     /// Brings the selected files back into a shard, from the trash of any member, with their labels. Each file is
     /// verified before it gets its name, and is then registered by this node. A file that is registered and that this
     /// node lacks gets its content, so that a lost file returns.
@@ -58,15 +59,15 @@ impl Engine {
     /// This node does not hold the shard or the writer lease, the shard has no leader, or another node's engine owns
     /// the directory. Files that were restored before stay.
     pub fn restore_trashed(
-        &self,
+        self,
         id: ShardId,
         selection: &TrashSelection,
     ) -> Result<TrashRestored, TrashError> {
-        let shard = self.shard(id).map_err(TrashError::failed)?;
+        let shard = self.engine.shard(id).map_err(TrashError::failed)?;
         // Deletions that were acknowledged before the call are in the listing after this.
         let is_writable = shard.are_registered(Vec::new(), WITHIN).wait();
-        let TrashListing { files, unasked, mut watched_by, .. } = chosen(self, id, selection)?;
-        if watched_by.contains(&self.config().node.0) || shard.writer().is_some() {
+        let TrashListing { files, unasked, mut watched_by, .. } = chosen(self.engine, id, selection)?;
+        if watched_by.contains(&self.engine.config().node.0) || shard.writer().is_some() {
             watched_by.clear();
         }
         let unmatched = selection.unmatched(&files);
@@ -91,7 +92,7 @@ impl Engine {
         shard.restore_missing_files(Vec::new(), WITHIN).wait().map_err(TrashError::failed)?;
         let placer = FilePlacer::open(shard.directory()).map_err(TrashError::failed)?;
         let has_cuts = has_cuts(&shard)?;
-        let mut restore = Restore { engine: self, has_cuts, shard: &shard, selection, placer, done };
+        let mut restore = Restore { engine: self.engine, has_cuts, shard: &shard, selection, placer, done };
         files.chunks(BATCH).try_for_each(|batch| restore.batch(batch))?;
         Ok(restore.done)
     }
