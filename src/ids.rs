@@ -305,6 +305,26 @@ impl SessionId {
     }
 }
 
+/// Last entry of one group's log.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub struct LogEnd {
+    /// Id of the group.
+    pub group: GroupId,
+    /// Term of the entry.
+    pub term: Term,
+    /// Index of the entry.
+    pub index: LogIndex,
+}
+
+stored!(
+    LogEnd,
+    log_end::{ArchivedLogEnd, LogEndResolver},
+    [{ pub group: crate::ids::GroupId, pub term: crate::ids::Term, pub index: crate::ids::LogIndex }],
+    group,
+    term,
+    index
+);
+
 /// Id of a segment: the log index of the entry that registered it, and its position in that entry's batch.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Debug, Default)]
 pub struct SegmentId {

@@ -98,14 +98,28 @@
 #[doc = include_str!("../docs/embedding.md")]
 pub struct EmbeddingPage;
 
+// The names of an embedder. tests/tidy/public_api limits their number.
+#[doc(inline)]
+pub use engine::{
+    Builder, Change, ChangeError, ChangeOptions, CheckedFile, Committed, Condition, Durability, Engine,
+    EnqueueError, Event, EventCursor, EventKind, EventSegment, EventsError, FollowError, Follower,
+    LocateError, Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, NewSegment, NoAnswer,
+    NoSuchShard, OpenError, PinnedSegment, Reply, Segment, SegmentFilter, SegmentInfo, SegmentRef, Shard,
+    Tail, TailBytes, TailError, TailOptions, TailPlace, Ticket, View, ViewError, block_on,
+};
+#[doc(inline)]
+pub use ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
+
 // Row 0: plain values, in use everywhere.
 #[cfg(not(feature = "sim"))]
 mod broken;
 #[cfg(feature = "sim")]
 #[doc(hidden)]
 pub mod broken;
+#[doc(hidden)]
 pub mod config;
 mod heap;
+#[doc(hidden)]
 pub mod ids;
 // Public in the first release, and not meant to be: programs that use them keep compiling.
 #[doc(hidden)]
@@ -221,9 +235,14 @@ mod backup;
 mod cuts;
 
 // Row 14: the embedding API.
+#[doc(hidden)]
 pub mod engine;
 pub use handles::listing::Listing;
 pub use handles::object::Object;
+
+// Row 15: the documented paths of all other names.
+pub mod admin;
+pub mod status;
 
 // Row 15: the embedding API for C. Its exported symbols would make the unit tests compile code for the whole engine.
 #[cfg(all(feature = "capi", not(test)))]

@@ -3,20 +3,9 @@
 
 use rkyv::{Archive, Deserialize, Serialize};
 
-use crate::ids::{ClusterId, GroupId, LogIndex, NodeId, Term};
+use crate::ids::{ClusterId, LogEnd, NodeId};
 use crate::limits::{GENERATIONS_MAX, SHARDS_MAX};
 use crate::wire::{DecodeError, ValueBytes, decode_value, encode_value};
-
-/// Last entry of one group's log.
-#[derive(Clone, Copy, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
-pub struct LogEnd {
-    /// Id of the group.
-    pub group: GroupId,
-    /// Term of the entry.
-    pub term: Term,
-    /// Index of the entry.
-    pub index: LogIndex,
-}
 
 /// Start of a generation.
 #[derive(Clone, PartialEq, Eq, Debug, Archive, Serialize, Deserialize)]
@@ -150,6 +139,7 @@ fn check_ends(ends: &[LogEnd]) -> Result<(), DecodeError> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::ids::{GroupId, LogIndex, Term};
 
     const CLUSTER: ClusterId = ClusterId([1; 16]);
 

@@ -62,7 +62,7 @@ pub use duties::{CommandV5, Duties};
 pub use duty::{Capability, Duty, NodePlan, PRIORITY_DEFAULT, Unfit};
 pub use failover::{Candidate, LeaseSigns, Step, choose, due};
 pub use founding::CommandV9;
-pub use generation::{Generation, Lineage, LogEnd, Relation, Standing};
+pub use generation::{Generation, Lineage, Relation, Standing};
 pub use grants::{LeaseChange, LeaseCommand, Way};
 pub use health::{Health, HealthChange, HealthMonitor, HealthRules, MemberHealth};
 pub use holders::Holders;

@@ -50,11 +50,11 @@ pub struct ServeOptions {
     pub cache: Option<PathBuf>,
 }
 
-/// Digests a directory, then serves it until `stop` is set. `ready` is called with the address, which has the actual
-/// port.
+/// Serves a directory as [`serve_renewing`] does, with a secret that stays.
 ///
 /// # Errors
 /// Reason why nothing is served.
+#[doc(hidden)]
 pub fn serve(
     options: &ServeOptions,
     secret: &str,
@@ -70,6 +70,7 @@ pub fn serve(
 ///
 /// # Errors
 /// Reason why nothing is served.
+#[doc(hidden)]
 pub fn serve_secured(
     options: &ServeOptions,
     access: Access,
@@ -80,8 +81,11 @@ pub fn serve_secured(
     serve_renewing(options, access, mpsc::channel().1, stop, tell, ready)
 }
 
-/// Serves a directory as [`serve_secured`] does. Each access from `renewals` replaces the earlier one within a second.
-/// Connections that rely on a removed secret or authority end.
+/// Digests a directory, then serves it until `stop` is set, with TLS if `access` has certificates. `ready` is called
+/// with the address, which has the actual port.
+///
+/// Each access from `renewals` replaces the earlier one within a second. Connections that rely on a removed secret or
+/// authority end.
 ///
 /// # Errors
 /// Reason why nothing is served.
@@ -129,6 +133,7 @@ fn serve_boxed(
 ///
 /// # Errors
 /// Reason why the pull failed. The received chunks are kept for the next pull.
+#[doc(hidden)]
 pub fn pull(
     options: PullOptions,
     secret: &str,
@@ -142,6 +147,7 @@ pub fn pull(
 ///
 /// # Errors
 /// The reason why the pull failed. The next pull goes on from the chunks that this one verified.
+#[doc(hidden)]
 pub fn pull_with(
     request: PullRequest,
     secret: &str,
@@ -151,7 +157,7 @@ pub fn pull_with(
     pull_secured(request, access(secret).map_err(|why| PullError::Secret { why })?, stop, tell)
 }
 
-/// Pulls a served directory as [`pull_with`] does, with TLS if `access` has certificates.
+/// Pulls a served directory, with TLS if `access` has certificates.
 ///
 /// # Errors
 /// The reason why the pull failed. The next pull goes on from the chunks that this one verified.
@@ -233,22 +239,20 @@ pub fn take(config: NodeConfig, undo: bool) -> Result<Incarnation, SealError> {
     offline(async move { take_seal(&config, undo).await })
 }
 
-/// Recovers a cluster that has lost a majority, on the root of a stopped node that has the cluster's logs. The cluster
-/// continues with this node alone. The other nodes join it with their segments when they start.
-///
-/// Unless the request is `confirmed`, the call only reports what it would do. `secret` is the cluster's secret, with
-/// which the call asks members that still run.
-///
-/// # Errors
-/// `RecoverError`. After an error of the disk, the node does not start on the root until the call is repeated.
+/// Recovers a cluster as [`recover_secured`] does, without TLS.
+#[doc(hidden)]
 pub fn recover(request: RecoverRequest, secret: &str) -> Result<Recovery, RecoverError> {
     recover_secured(request, access(secret).map_err(|why| RecoverError::Secret { why })?)
 }
 
-/// Recovers a cluster as [`recover`] does, and asks the other members with TLS if `access` has certificates.
+/// Recovers a cluster that has lost a majority, on the root of a stopped node that has the cluster's logs. The cluster
+/// continues with this node alone. The other nodes join it with their segments when they start.
+///
+/// Unless the request is `confirmed`, the call only reports what it would do. The call uses `access` to ask the
+/// members that still run.
 ///
 /// # Errors
-/// `RecoverError`, as in `recover`.
+/// `RecoverError`. After an error of the disk, the node does not start on the root until the call is repeated.
 pub fn recover_secured(request: RecoverRequest, access: Access) -> Result<Recovery, RecoverError> {
     offline(async move { recover_root(request, access.secrets()).await })
 }

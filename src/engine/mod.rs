@@ -1,27 +1,8 @@
-//! Embedding API: a storage engine opens a Ringway node in its own process, and the node replicates the engine's files.
+//! Embedding API: the builder, guests, logs, checkpoints, the adapter, and the operations of the command line.
 //!
-//! - [`Engine::builder`] describes a node and opens it. [`Engine`] is its handle, for members, status and control.
-//! - [`Engine::shard`] returns a [`Shard`], the handle for files. [`Shard::register`] replicates a sealed file;
-//!   [`Shard::batch`] changes several paths together.
-//! - [`Shard::events`] reports every change of a shard on this node. [`Shard::open_segment`] and [`Shard::pin_segment`]
-//!   read its files.
-//! - [`Shard::open_log`] returns a [`Log`], a replicated write-ahead log. [`Shard::follow_log`] reads it on any node.
-//! - [`Shard::checkpoint`] replicates files that the engine still writes to.
-//! - `Backups` makes and restores backups, with the feature `backup`.
-//! - [`DirectoryAdapter`] registers the files of an engine that cannot be changed.
-//!
-//! docs/embedding.md shows the engine's side of each task. The module also has the operations of the command line, such
-//! as `serve`, `pull` and `doctor`.
-//!
-//! # Threads
-//!
-//! A node's cores run on threads of their own. With [`Builder::open_guest`] they run as guests in the embedder's
-//! executors instead. The handles can be used from any thread. Their requests return a [`Reply`], which is a future and
-//! can also be waited for.
-//!
-//! If the node has its own threads, three operations block: [`Builder::open`], [`Engine::shut_down`], and dropping the
-//! last [`Engine`]. In an asynchronous runtime, call them on a thread that may block (`spawn_blocking` in tokio). The
-//! other calls of the handles do not block.
+//! The module exports every public name, for the program `ringway` and for programs that use these paths. The
+//! documentation shows each name at the crate root, in `admin` or in `status`. A name with `doc(hidden)` here has no
+//! page: it is a second way to do a task, or is not meant for embedders.
 
 mod adapter;
 mod builder;
@@ -59,6 +40,7 @@ pub use crate::copy::report::{
     PullRequest,
 };
 pub use crate::copy::serve::ServeError;
+pub use crate::copy::walk::{Facts, SkipReason, Skipped};
 pub use crate::handles::admin::{EngineAdmin, ShardAdmin};
 pub use crate::handles::checked_file::CheckedFile;
 pub use crate::handles::engine::Engine;
@@ -120,14 +102,16 @@ pub use crate::types::duties::{
     NotAllowed, PlanChange,
 };
 pub use crate::types::error::ViewError;
+#[doc(hidden)]
+pub use crate::types::error::WaitError;
 pub use crate::types::error::{
     BootstrapError, EventsError, LocateError, NoSuchShard, OpenError, RatesError, TransferLeaderError,
-    WaitError,
 };
 pub use crate::types::health::{DamagedSegment, ScrubReport, ShardHealth};
 pub use crate::types::log::{LogError, LogOptions, LogPosition, LogRecord, ParsePositionError};
-pub use crate::types::lookup::SegmentRef;
-pub use crate::types::lookup::{FindCursor, FoundSegments, SegmentFilter, SegmentInfo};
+#[doc(hidden)]
+pub use crate::types::lookup::{FindCursor, FoundSegments};
+pub use crate::types::lookup::{SegmentFilter, SegmentInfo, SegmentRef};
 pub use crate::types::members::{ClusterLevel, HeardStatus, LevelError, LowMember, MemberError, MemberRole};
 pub use crate::types::placement::{
     Holders, PlacedPin, PlacedReplica, PlacedShard, PlacementChange, PlacementReport, PlannedMove,
@@ -153,7 +137,7 @@ pub use crate::types::trash::{
 };
 #[doc(hidden)]
 pub use crate::uring::ProcessGroup;
-pub use crate::uring::block_on;
+pub use crate::uring::{Errno, block_on};
 #[doc(hidden)]
 pub use crate::uring::{ignore_terminal_stops, raise_open_files, sync_together};
 pub use adapter::{CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule};
@@ -176,7 +160,7 @@ pub use trash::{TrashSelection, TrashSource};
 pub use versioned::{VERSION_LABEL, VersionedUpdate};
 // Public in the first release without being meant for embedders.
 #[doc(hidden)]
-pub use crate::copy::walk::{Facts, Found, SkipReason, Skipped, Walk, walk, walk_folders, walk_readable};
+pub use crate::copy::walk::{Found, Walk, walk, walk_folders, walk_readable};
 pub use crate::offline::verify::{
     Damage, Damaged, Verified, is_root, segment_bytes, shards_of, verify_segments,
 };

@@ -8,8 +8,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
-use crate::cluster::{Generation, Lineage, LogEnd, Relation, Standing};
-use crate::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId, Term};
+use crate::cluster::{Generation, Lineage, Relation, Standing};
+use crate::ids::{GroupId, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::limits::CHUNK_BYTES;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::request::{Request, read_core};

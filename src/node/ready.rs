@@ -69,7 +69,7 @@ pub(crate) async fn reach_shards(node: &CoreNode, level: Level, within: Nanos) {
 /// Waits until all first members answer. Returns false as soon as a cluster turns out to exist.
 async fn needs_founding(control: &Control, until: Nanos) -> Result<bool, OpenError> {
     let config = &control.parts.config;
-    while control.group.members().is_empty() && !control.group.is_log_lost() {
+    while control.began_empty && control.group.members().is_empty() {
         let mut silent = None;
         for (node, address) in config.members.iter().filter(|(node, _)| **node != config.node) {
             let asked = control.transport.identify(Peer { node: Some(*node), address: *address });

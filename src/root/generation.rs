@@ -125,8 +125,8 @@ fn checksum(bytes: &[u8]) -> u32 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cluster::{Generation, LogEnd};
-    use crate::ids::{GroupId, LogIndex, NodeId, Term};
+    use crate::cluster::Generation;
+    use crate::ids::{GroupId, LogEnd, LogIndex, NodeId, Term};
     use crate::wire::page::{hex, vector};
 
     fn generation() -> RootGeneration {

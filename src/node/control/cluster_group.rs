@@ -71,7 +71,7 @@ pub(crate) async fn open_control(node: &CoreNode) -> Result<Control, OpenError> 
         transport: transport.clone(),
         addresses: Rc::clone(addresses),
         admission: Rc::clone(admission),
-        began_empty: group.members().is_empty() && !group.is_log_lost(),
+        began_empty: group.figures().last.index.0 == 0 && !group.is_log_lost(),
         group,
         levels,
         facts,

@@ -17,9 +17,9 @@ use super::rewrite::{
 };
 use super::taken::{Extent, Taken};
 use crate::auth::SecretSet;
-use crate::cluster::{ClusterState, Generation, Level, Lineage, LogEnd, ReplicaState, Standing};
+use crate::cluster::{ClusterState, Generation, Level, Lineage, ReplicaState, Standing};
 use crate::config::NodeConfig;
-use crate::ids::{ClusterId, GroupId, Incarnation, LogIndex, Nanos, NodeId, ShardId, Term};
+use crate::ids::{ClusterId, GroupId, Incarnation, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::journal::LogMark;
 use crate::manifest::State;
 use crate::offline::stopped_root::{RootError, disk, lock_all, open, open_if_there};

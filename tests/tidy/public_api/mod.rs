@@ -8,41 +8,103 @@
 //! Compatible additions pass. Items that only the feature `sim` makes public are not part of the API.
 //!
 //! For a new release, `scripts/public-api.sh --write` writes the list again.
+//!
+//! The other tests keep the documented part of the API small and complete.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
+mod documented;
 mod listing;
 mod types;
 
+use documented::Documented;
 use listing::Listing;
 use types::Document;
 
 const RELEASED: &str = "tests/tidy/public_api/released.txt";
+const NAMES_MAX: usize = 60;
+const SHARD_METHODS_MAX: usize = 20;
 const JSON: [&str; 5] = ["-Z", "unstable-options", "--output-format", "json", "--document-hidden-items"];
 
 fn rustdoc() -> PathBuf {
     fs::canonicalize("tests/tidy/public_api/rustdoc.sh").expect("the script is beside this test")
 }
 
-fn listed(json: &Path) -> Listing {
-    Listing::new(&Document::new(&fs::read_to_string(json).expect("rustdoc wrote it")))
+fn parsed(json: &Path) -> Document {
+    Document::new(&fs::read_to_string(json).expect("rustdoc wrote it"))
 }
 
-fn today() -> Listing {
-    listed(Path::new(&std::env::var_os("RINGWAY_API").expect("scripts/public-api.sh names the JSON")))
+fn today() -> Document {
+    parsed(Path::new(&std::env::var_os("RINGWAY_API").expect("scripts/public-api.sh names the JSON")))
 }
 
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn a_program_of_the_last_release_still_compiles() {
-    let today = today();
+    let today = Listing::new(&today());
     let released = fs::read_to_string(RELEASED).expect("readable");
     assert!(released.lines().count() > 1000, "the whole API is listed");
     let broken = today.lacks(&released);
     assert!(broken.is_empty(), "released, and gone or changed since:\n{}", broken.join("\n"));
+}
+
+#[test]
+#[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
+fn the_documented_api_is_small_and_has_no_gaps() {
+    let today = today();
+    let documented = Documented::new(&today);
+    let (names, methods) = (documented.embedders_names(), documented.methods("Shard", false));
+    println!("{} names, {} methods of Shard", names.len(), methods.len());
+    crate::none(documented.gaps());
+    assert!(names.contains(&"testing::TestCluster") && names.len() <= NAMES_MAX, "{names:?}");
+    assert!(methods.contains("commit") && methods.len() <= SHARD_METHODS_MAX, "{methods:?}");
+}
+
+#[test]
+#[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
+fn examples_and_manuals_use_the_documented_way_only() {
+    let today = today();
+    let documented = Documented::new(&today);
+    let examples = crate::tree().into_iter().filter(|source| source.path.starts_with("examples/"));
+    let manuals = ["", "docs", "docs/reference"].into_iter().flat_map(crate::pages);
+    crate::none(examples.map(|source| (source.path, source.text)).chain(manuals).flat_map(|(path, text)| {
+        documented.doubles_in(&text).into_iter().map(move |double| format!("{path}: {double}"))
+    }));
+}
+
+#[test]
+fn names_are_counted_and_gaps_and_doubles_are_found() {
+    let document = document_of(
+        "#[doc(hidden)] pub mod engine {
+            pub struct Shard; pub struct Forgotten; pub struct Twice; #[doc(hidden)] pub struct Page;
+            impl Shard {
+                /// [`Self::apply`], [`String`]
+                pub fn list(&self) -> Option<Page> { None }
+                #[doc(hidden)] pub fn apply(&self, _: Page) {}
+                #[doc(hidden)] pub fn find(&self) {}
+            }
+        }
+        pub use engine::{Shard, Twice};
+        pub mod admin { pub use crate::engine::Twice; }
+        pub mod testing { pub enum Fault { Lost { page: crate::engine::Page } } }",
+    );
+    let documented = Documented::new(&document);
+    assert_eq!(documented.embedders_names().len(), 5);
+    assert_eq!(Vec::from_iter(documented.methods("Shard", false)), ["list"]);
+    let gaps = [
+        "Forgotten has no page",
+        "Shard::list links to `Self::apply`",
+        "Shard::list names Page",
+        "admin::Twice has two pages",
+        "testing::Fault::Lost::page names crate::engine::Page",
+    ];
+    assert_eq!(Vec::from_iter(documented.gaps()), gaps);
+    let doubles = documented.doubles_in("use ringway::engine::Shard; one.apply(page); shard\n  .find()");
+    assert_eq!(doubles, ["ringway::engine::", ".apply(", "shard.find("]);
+    assert!(documented.doubles_in("shard.admin().apply(page); shard.list(); text.find('a')").is_empty());
 }
 
 const BEFORE: &str = "
@@ -59,6 +121,10 @@ static FACTS_BEFORE: LazyLock<String> =
     LazyLock::new(|| of_source(BEFORE).facts.iter().map(|fact| format!("{fact}\n")).collect());
 
 fn of_source(source: &str) -> Listing {
+    Listing::new(&document_of(source))
+}
+
+fn document_of(source: &str) -> Document {
     let dir = tempfile::tempdir().expect("a directory");
     let path = dir.path().join("small.rs");
     fs::write(&path, source).expect("written");
@@ -66,7 +132,7 @@ fn of_source(source: &str) -> Listing {
     command.args(["--crate-type=lib", "--edition=2024"]).args(JSON).arg(&path).arg("-o").arg(dir.path());
     let output = command.output().expect("it runs");
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
-    listed(&dir.path().join("small.json"))
+    parsed(&dir.path().join("small.json"))
 }
 
 /// Applies one replacement to the source of a small crate. Returns the facts of its API that no longer hold.
@@ -104,6 +170,6 @@ fn compatible_changes_pass() {
 #[test]
 #[ignore = "writes the listing of a release: scripts/public-api.sh --write"]
 fn write_listing() {
-    let facts = today().facts;
+    let facts = Listing::new(&today()).facts;
     fs::write(RELEASED, facts.into_iter().map(|fact| fact + "\n").collect::<String>()).expect("written");
 }

@@ -28,6 +28,11 @@ impl Document {
         self.0["index"].get(id.to_string())
     }
 
+    /// Returns whether the item with this id belongs to another crate.
+    pub fn is_foreign(&self, id: &Value) -> bool {
+        self.0["paths"].get(id.to_string()).is_some_and(|summary| summary["crate_id"] != 0)
+    }
+
     /// Returns the items with these ids.
     pub fn items<'a>(&'a self, ids: &'a Value) -> impl Iterator<Item = &'a Value> {
         list(ids).iter().filter_map(|id| self.item(id))
