@@ -17,7 +17,7 @@ use super::other_file_systems::PART;
 use super::walk::Facts;
 use crate::copy::archive::entry::{Entries, ROOT, attributes_of};
 use crate::manifest::{RESERVED_COMPONENT, SafePath};
-use crate::segment::{Attributes, CUTS_FOLDER};
+use crate::segment::{Attributes, CUTS_FOLDER, is_put_file};
 use crate::transfer::Stamp;
 
 /// Depth at which a folder is left out. It is deeper than any path that a manifest takes (4096 bytes, two a level).
@@ -150,6 +150,7 @@ impl Surveyor<'_> {
             match facts {
                 Ok(_) if name == RESERVED_COMPONENT && (depth == 0 || self.rules == Rules::Served) => {}
                 Ok(_) if name == CUTS_FOLDER && depth == 0 && self.rules == Rules::Served => {}
+                Ok(_) if depth == 0 && name.to_str().is_some_and(is_put_file) => {}
                 Ok(facts) => self.visit(folder, (&dir.join(&name), raw), (&name, &facts), depth),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {}
                 Err(error) => self.fail(&dir.join(&name), raw, &error),

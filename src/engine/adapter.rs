@@ -6,7 +6,7 @@
 //! successive scans agree.
 //!
 //! The paths of the shard's growing files are left out whatever the seal rule says. Only their writers register them.
-//! So are the files of a `Log`, also when they are sealed.
+//! So are the files of a `Log`, also when they are sealed, and the paths of objects.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -198,6 +198,7 @@ impl DirectoryAdapter {
         };
         self.growing = growing_paths(shard).await?;
         self.leave_growing(cut);
+        leave_objects(shard, cut).await?;
         if paths.is_empty() {
             self.spared.clear();
             return Ok(());
@@ -311,6 +312,17 @@ async fn known_paths(shard: &Shard) -> Result<BTreeMap<String, Known>, NoAnswer>
 /// Returns the paths of the growing files. A former writer's file counts until the sealed segment has replaced it.
 async fn growing_paths(shard: &Shard) -> Result<BTreeSet<String>, NoAnswer> {
     Ok(shard.tails().await?.tails.into_iter().map(|tail| tail.path).collect())
+}
+
+/// Takes the paths of objects out of a cut. A scan may show an older version, which must not replace the object.
+async fn leave_objects(shard: &Shard, cut: &mut DirectoryDiff) -> Result<(), ChangeError> {
+    if cut.changes.is_empty() {
+        return Ok(());
+    }
+    let paths = cut.changes.iter().map(|change| change.path().to_owned()).collect();
+    let objects = shard.objects_among(paths).or_elsewhere().await?;
+    cut.changes.retain(|change| !objects.contains(change.path()));
+    Ok(())
 }
 
 impl fmt::Debug for DirectoryAdapter {

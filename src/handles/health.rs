@@ -1,5 +1,6 @@
 //! Calls about the health of a shard's segments on this node, and calls that bring a segment before they open it.
 
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
 use super::admin::ShardAdmin;
@@ -27,6 +28,12 @@ impl Shard {
             let state = machine.borrow();
             Ok(paths.iter().map(|path| shard.verified_at(state.by_path(path)?.id)).collect())
         })
+    }
+
+    /// Returns those of the paths that have an object, or a file that a change of objects is about to remove.
+    #[doc(hidden)]
+    pub fn objects_among(&self, paths: Vec<String>) -> Reply<BTreeSet<String>> {
+        self.ask(async move |shard| Ok(paths.into_iter().filter(|path| shard.is_object_path(path)).collect()))
     }
 
     /// Returns for each path whether the metadata is that of the file which this node has verified, or `None` for a

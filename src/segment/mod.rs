@@ -9,7 +9,7 @@
 //! 3. A checkpoint of an engine links or copies it. [`Store::digest_taken`] hashes it, and [`Store::pin`] gives it its
 //!    final name.
 //! 4. This node already holds the same content. [`Store::link_existing`] and [`Store::link_spare`] share that content
-//!    instead of fetching it.
+//!    instead of fetching it. [`Store::stage_from_content`] does so after a copy or a rename in the manifest.
 //!
 //! [`Store::open_segment`] reads a held segment, and [`Store::partial`] one that is still being staged.
 //! [`Store::remove`] and [`Store::quarantine`] end a segment. A store with a [`Trash`] moves removed files there.
@@ -30,6 +30,7 @@ mod disk;
 mod disk_error;
 mod file;
 mod grown;
+mod handover;
 mod healing;
 mod holes;
 mod hooks;
@@ -66,6 +67,7 @@ pub use landing::error::LandError;
 pub use landing::land::Landed;
 pub use path::{
     CUT_OUTDATED, CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, is_cut_file, is_inside_link,
+    is_put_file,
 };
 pub use pins::inline::{Keeping, SmallFile};
 pub use pins::table::{DigestError, Digested, PinError};

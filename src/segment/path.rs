@@ -23,6 +23,12 @@ pub fn is_cut_file(path: &str) -> bool {
     path.strip_prefix(CUTS_FOLDER).is_some_and(|rest| rest.starts_with('/'))
 }
 
+/// Returns whether a path is the folder of the hidden names of large puts, or is in it.
+#[must_use]
+pub fn is_put_file(path: &str) -> bool {
+    path.strip_prefix(".ringway-puts").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
+}
+
 /// Returns whether a link at `path` stays inside of its tree, whatever the tree's other such links are. The target may
 /// lead upwards only at its beginning: after a name, which may be a link, `..` can be any folder.
 #[must_use]

@@ -15,7 +15,7 @@ use super::file::reader::ReadError;
 use super::file::stat::{absent, look_at};
 use super::inventory::record::{Ownership, Record};
 use super::inventory::table::RecordState;
-use super::path::RelativePath;
+use super::path::{RelativePath, is_put_file};
 use super::private_names::{GoneName, SegmentVersion};
 use super::store::{Inner, Store};
 use super::trash::TrashCause;
@@ -86,6 +86,11 @@ impl Store {
         let was_open = self.0.held_open.borrow().contains_key(&id);
         let gone = self.take_out(id, None, keeps_name).await?;
         self.0.end_expecting(id, was_open);
+        // A record that was replaced meanwhile has left a pin, for a later call.
+        if self.root_of(id).is_none() {
+            self.skip_trash(id, false);
+        }
+        self.0.handover.disowned.borrow_mut().remove(&id);
         Ok(gone)
     }
 
@@ -142,9 +147,12 @@ impl Store {
             self.0.expect_record(&record, TrashCause::Deleted);
         }
         self.0.inventory.set_standing(id, RecordState::Suspect);
-        let removes = self.0.options.removes_engine_files || (self.0.options.is_owned)(record.path.as_str());
+        let is_owned = (self.0.options.is_owned)(record.path.as_str()) || is_put_file(record.path.as_str());
+        let removes = self.0.options.removes_engine_files
+            || is_owned
+            || self.0.handover.disowned.borrow().contains(&id);
         let gone = match record.owner {
-            _ if keeps_name && !(self.0.options.is_owned)(record.path.as_str()) => Gone::Record,
+            _ if keeps_name && !is_owned => Gone::Record,
             Ownership::Engine if removes && why.is_none() => self.0.take_engine_file(&record).await?,
             Ownership::Engine => Gone::Record,
             Ownership::Ours if why.is_none() && self.0.is_registered_again(&record) => Gone::Record,
@@ -164,7 +172,11 @@ impl Store {
         }
         self.0.forget(&record).await?;
         drop(name);
-        if why.is_none() && gone == Gone::File && record.owner == Ownership::Ours {
+        if why.is_none()
+            && gone == Gone::File
+            && record.owner == Ownership::Ours
+            && !is_put_file(record.path.as_str())
+        {
             self.0.remove_empty_folders(&record.path).await;
         }
         Ok(gone)
@@ -219,7 +231,7 @@ impl Inner {
     }
 
     /// Unlinks an engine's own file, if it is still the one that was registered. Any other file stays.
-    async fn take_engine_file(&self, record: &Record) -> Result<Gone, DiskError> {
+    pub(super) async fn take_engine_file(&self, record: &Record) -> Result<Gone, DiskError> {
         let path = record.path.as_str();
         let Ok(folder) = self.folder_of(&record.path).await else { return Ok(Gone::Record) };
         let found = look_at(&folder, record.path.name(), path).await?;

@@ -58,18 +58,20 @@ pub struct Spare {
 }
 
 /// Open file whose content is shared.
-struct Source {
-    root: Dir,
-    path: RelativePath,
-    identity: Identity,
-    file: File,
-    direct: bool,
-    has_attributes: bool,
+pub(super) struct Source {
+    pub(super) root: Dir,
+    pub(super) path: RelativePath,
+    pub(super) identity: Identity,
+    pub(super) file: File,
+    pub(super) direct: bool,
+    pub(super) has_attributes: bool,
+    /// Whether the file may get another name. An engine may write to its own file.
+    pub(super) may_link: bool,
 }
 
 impl Source {
     /// Opens the file again so that reads bypass the page cache, unless the file system does not allow that.
-    async fn uncached(self) -> Result<Self, ReadError> {
+    pub(super) async fn uncached(self) -> Result<Self, ReadError> {
         if self.direct {
             return Ok(self);
         }
@@ -114,7 +116,8 @@ impl Store {
         let (file, direct) = self.open_checked(&record, false).await?;
         let Record { path, identity, .. } = record.clone();
         let has_attributes = self.0.attributes_of(record.id).is_some();
-        let source = Source { root: self.0.segments(), path, identity, file, direct, has_attributes };
+        let source =
+            Source { root: self.0.segments(), path, identity, file, direct, has_attributes, may_link: true };
         let source = source.uncached().await?;
         let chunks = self.0.digested(want, &source).await;
         let is_unreadable = matches!(&chunks, Err(ReadError::Disk(error)) if error.errno.is_unreadable());
@@ -125,7 +128,8 @@ impl Store {
         if record.path == want.path && self.0.may_be_one_file(want, &source).await {
             return Ok(self.take_over(want, record).await?.map(Sharing::Renamed));
         }
-        self.share(want, chunks, source).await.map(Some)
+        let (landing, shared) = self.stage_source(want, chunks, source).await?;
+        Ok(Some(Sharing::Staged(landing, shared)))
     }
 
     /// Stages a segment whose content another shard of this node holds.
@@ -144,9 +148,11 @@ impl Store {
         if found != identity {
             return Err(ReadError::Changed { expected: identity, found: Some(found) }.into());
         }
-        let source = Source { root, path, identity, file, direct, has_attributes }.uncached().await?;
+        let source =
+            Source { root, path, identity, file, direct, has_attributes, may_link: true }.uncached().await?;
         let chunks = self.0.digested(want, &source).await?;
-        self.share(want, chunks, source).await
+        let (landing, shared) = self.stage_source(want, chunks, source).await?;
+        Ok(Sharing::Staged(landing, shared))
     }
 
     /// Returns the file to share. A file under the segment's own name comes first, because a link could not replace it.
@@ -176,7 +182,12 @@ impl Store {
 
     /// Shares a file in a separate task, which continues to its end even if the caller drops the future. A removal of
     /// staged data waits for that task and finds its file.
-    async fn share(&self, want: &Want, chunks: VerifiedChunks, source: Source) -> Result<Sharing, LinkError> {
+    pub(super) async fn stage_source(
+        &self,
+        want: &Want,
+        chunks: VerifiedChunks,
+        source: Source,
+    ) -> Result<(Landing, Shared), LinkError> {
         let (inner, theirs, list) = (Rc::clone(&self.0), want.clone(), chunks.clone());
         let staging = Core::current().spawn(Priority::Bulk, async move {
             let staged = inner.stage_shared(&theirs, &list, &source).await;
@@ -184,12 +195,12 @@ impl Store {
         });
         let canceled = || failed(Doing::Link, &want.path)(Errno::CANCELED);
         let (staged, source) = staging.await.ok_or_else(canceled)?;
-        if let Some((landing, shared)) = staged? {
-            return Ok(Sharing::Staged(landing, shared));
+        if let Some(staged) = staged? {
+            return Ok(staged);
         }
         let landing = self.begin(want.clone(), chunks).await?;
         copy(&landing, source).await?;
-        Ok(Sharing::Staged(landing, Shared::Copied))
+        Ok((landing, Shared::Copied))
     }
 }
 
@@ -203,7 +214,7 @@ impl Inner {
     }
 
     /// Returns the chunk list of a file, if the file has the wanted content.
-    async fn digested(&self, want: &Want, source: &Source) -> Result<VerifiedChunks, ReadError> {
+    pub(super) async fn digested(&self, want: &Want, source: &Source) -> Result<VerifiedChunks, ReadError> {
         let file = (source.file.clone(), source.direct);
         let tree = self.tree(&file, source.path.as_str(), want.len).await?;
         let found = tree.root;
@@ -254,7 +265,7 @@ impl Inner {
         }
         drop(file);
         self.unlink_staged(version).await?;
-        if !self.may_be_one_file(want, source).await {
+        if !source.may_link || !self.may_be_one_file(want, source).await {
             return Ok(None);
         }
         let folder = source.folder().await.map_err(failed(Doing::Open, &source.path))?;

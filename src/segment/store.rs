@@ -21,6 +21,7 @@ use super::disk::identity::Identity;
 use super::disk_error::{DiskError, Doing, failed};
 use super::file::chunked::is_resident;
 use super::file::stat::absent;
+use super::handover::Handover;
 use super::hooks::Hooks;
 #[cfg(feature = "sim")]
 use super::hooks::{Edge, Sabotage, Verdict};
@@ -158,6 +159,7 @@ pub(super) struct Inner {
     /// Wanted segments whose paths had a file, from which they take their permissions.
     pub(super) occupied: RefCell<BTreeSet<SegmentId>>,
     pub(super) attributes: AttributeSource,
+    pub(super) handover: Handover,
     /// Trash for removed files, and the shard as which the store uses it.
     pub(super) trash: Option<(Trash, ShardId)>,
     pub(super) hooks: Hooks,

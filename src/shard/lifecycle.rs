@@ -14,9 +14,9 @@ use std::collections::BTreeSet;
 use std::rc::Rc;
 use std::sync::Arc;
 
-use crate::ids::{NodeId, SegmentId};
+use crate::ids::{LogIndex, NodeId, SegmentId};
 use crate::journal::Queue;
-use crate::manifest::State;
+use crate::manifest::{Entry, State};
 use crate::raft::{Applied, Group, Hook};
 use crate::segment::{ATTRIBUTES_LABEL, Attributes, Store, Want as SegmentWant};
 use crate::transfer::{Driver, Failure, Fetcher};
@@ -61,6 +61,8 @@ impl Shard {
         }
         let readers = readable.map(|readable| record::restore(readable, &store)).unwrap_or_default();
         let replication = Replication::new(derive_page, options, problems.reporter());
+        let awaited = Rc::clone(&replication.awaited);
+        store.find_awaited_by(move |root| awaited.borrow().has(root));
         Ok(Self(Rc::new(Inner {
             id,
             node,
@@ -103,6 +105,7 @@ impl Shard {
             let Some(inner) = shard.upgrade() else { return };
             match applied {
                 Applied::Command { index, effect, state } => {
+                    inner.await_listed(state);
                     inner.applied(index, &effect);
                     inner.fence_applied(state, false);
                     inner.watch_hidden(effect.changes.came());
@@ -118,6 +121,7 @@ impl Shard {
                     inner.tails.wake();
                 }
                 Applied::Installed { state, previous } => {
+                    inner.await_installed(previous, state);
                     inner.note_snapshot_for_trash(previous, state);
                     inner.retire_replaced(previous, state);
                     inner.replication.installed_snapshot.set(Some(state.applied()));
@@ -149,19 +153,7 @@ impl Shard {
         let queue = Queue::open(inner.journal.clone(), Some(inner.scheduler.clone())).await;
         inner.take_registrar(queue.map_err(StartError::Queue)?);
         share_attributes(&group, &inner.store);
-        let (wanted, applied) = {
-            let (machine, store) = (group.machine(), &inner.store);
-            let state = machine.borrow();
-            let open = store
-                .unsettled_among(state.entries(None), |entry| (entry.id, entry.root, entry.path().as_str()));
-            let wants = open.into_iter().filter_map(|entry| Some((entry.origin, segment_want(entry)?)));
-            // At its origin, a file without a record belongs to the storage engine. The shard pins this file and never
-            // sets it aside.
-            let ours = |(origin, want): &(NodeId, SegmentWant)| {
-                *origin != inner.node || store.id_at(&want.path).is_some()
-            };
-            (wants.filter(ours).map(|(_, want)| want).collect::<Vec<_>>(), state.applied())
-        };
+        let (wanted, applied) = inner.unsettled(&group);
         let (manifest, listed) = (group.machine(), group.machine());
         let kept: BTreeSet<SegmentId> = inner.readers.borrow().ids().collect();
         let is_listed = move |id| kept.contains(&id) || listed.borrow().entry(&id).is_some();
@@ -219,6 +211,7 @@ impl Shard {
         self.0.changed.notify();
         self.0.replication.inline_due.notify();
         self.0.replication.problems.clear();
+        self.0.wake_donors();
         self.0.tails.wake();
         self.0.health.wake.notify();
         self.0.health.times_changed.notify();
@@ -246,7 +239,30 @@ fn share_attributes(group: &Group<State>, store: &Store) {
 }
 
 impl Inner {
+    /// Returns the segments that the start has to settle, and the index of the manifest.
+    fn unsettled(&self, group: &Group<State>) -> (Vec<SegmentWant>, LogIndex) {
+        let (machine, store) = (group.machine(), &self.store);
+        let state = machine.borrow();
+        self.await_listed(&state);
+        let open =
+            store.unsettled_among(state.entries(None), |entry| (entry.id, entry.root, entry.path().as_str()));
+        // An object never takes the record of another version over, which may be that of an engine's file.
+        let is_taken = |entry: &Entry| {
+            let record = segment_want(entry).and_then(|want| store.record(store.id_at(&want.path)?));
+            record.is_some_and(|record| record.id != entry.id && record.root == entry.root)
+        };
+        let open = open.into_iter().filter(|entry| !(entry.is_object() && is_taken(entry)));
+        let wants = open.filter_map(|entry| Some((entry.origin, segment_want(entry)?)));
+        // At its origin, a file without a record belongs to the storage engine. The shard pins this file and never
+        // sets it aside.
+        let ours = |(origin, want): &(NodeId, SegmentWant)| {
+            *origin != self.node || store.id_at(&want.path).is_some()
+        };
+        (wants.filter(ours).map(|(_, want)| want).collect::<Vec<_>>(), state.applied())
+    }
+
     fn begin_tasks(self: &Rc<Self>, driver: Rc<Driver>) {
+        self.allow_objects(Rc::clone(&driver));
         self.spawn(Priority::Urgent, Rc::clone(self).announce_forever());
         self.spawn(Priority::Urgent, Rc::clone(self).catch_up());
         drop(Core::current().spawn(Priority::Bulk, driver.run()));

@@ -21,6 +21,7 @@ impl Inner {
         // A batch may remove a segment that it has added.
         let own = effect.changes.went().map(|entry| entry.id).filter(|id| id.index == index);
         let gone: BTreeSet<SegmentId> = own.collect();
+        self.await_changed(&effect.changes);
         for change in &effect.changes.0 {
             self.note_change_for_trash(change);
             match change {
@@ -69,7 +70,9 @@ impl Inner {
 
     /// Reacts to a segment that the manifest no longer has.
     fn segment_removed(self: &Rc<Self>, entry: &Rc<Entry>, index: LogIndex) {
-        self.keep_for_readers(entry, index);
+        if !entry.is_hidden() {
+            self.keep_for_readers(entry, index);
+        }
         if let Some(driver) = self.replication.driver.get().filter(|_| !broken::is(Broken::GoneStillWanted)) {
             driver.forget(entry.id);
         }
@@ -97,6 +100,7 @@ impl Inner {
             if let Some(entry) = state.entry(&id) {
                 self.events.log.borrow_mut().change_here(entry, Local::Landed);
                 self.tail_landed(entry);
+                self.content_landed(entry);
             }
         }
         self.advance_readable();

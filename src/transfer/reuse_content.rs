@@ -6,10 +6,10 @@ use std::fmt;
 
 use crate::ids::{Digest, GroupId};
 use crate::limits::LOOK_TIMEOUT;
-use crate::segment::{self, LinkError, Sharing, Spare, Store};
+use crate::segment::{self, LinkError, Sharing, Spare, Store, WriteError};
 use crate::uring::{MailSender, mailbox, timeout};
 
-use super::failure::Fetched;
+use super::failure::{Failure, Fetched};
 use super::fetch::Fetcher;
 use super::plan::Want;
 
@@ -146,6 +146,32 @@ impl Fetcher {
             }
         };
         Some(landed)
+    }
+
+    /// Lands an object from any file of the shard with its content. Returns `None` if there is none.
+    ///
+    /// # Errors
+    /// The disk is full or refuses an operation, or a fetch is staging the object.
+    pub async fn land_from_content(&self, want: &segment::Want) -> Result<Option<Fetched>, Failure> {
+        if self.stands(want).await? {
+            return Ok(Some(Fetched::Held));
+        }
+        let staged = async {
+            self.store.clear_way(want).await?;
+            self.store.stage_from_content(want).await
+        };
+        match staged.await {
+            Ok(Some(landing)) => self.lander.land(vec![landing]).await.pop().transpose(),
+            Ok(None) => Ok(None),
+            Err(LinkError::Write(WriteError::DiskFull(_))) => Err(Failure::DiskFull),
+            Err(LinkError::Begin(error)) if error.is_disk_full() => Err(Failure::DiskFull),
+            Err(LinkError::Disk(error)) if error.is_disk_full() => Err(Failure::DiskFull),
+            Err(error) => {
+                tracing::debug!(%error, segment = %want.id, "an object has not got its local content yet");
+                self.lander.refusals.borrow_mut().insert(want.id, error.to_string());
+                Err(Failure::Disk)
+            }
+        }
     }
 
     fn tell_unlinked(&self, want: &segment::Want, error: &LinkError) {

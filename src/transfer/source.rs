@@ -104,7 +104,11 @@ impl Sources {
     /// Returns the replicas that the embedder names for a segment. `None` if there is no resolver, or if it panicked.
     pub(super) fn listed(&self, origin: NodeId, path: &str, now: Nanos) -> Option<Vec<NodeId>> {
         match self.resolver.as_ref()?.ask(origin, path) {
-            Ok(nodes) => Some(nodes.into_iter().filter(|node| self.nodes.contains_key(node)).collect()),
+            Ok(mut nodes) => {
+                nodes.retain(|node| self.nodes.contains_key(node));
+                // An object has no origin, so a resolver that goes by the origin never learns a source.
+                (origin != NodeId(0) || !nodes.is_empty()).then_some(nodes)
+            }
             Err(Panicked) => {
                 if self.panic_told.is_due(now) {
                     tracing::error!(

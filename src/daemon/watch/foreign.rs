@@ -90,7 +90,10 @@ impl ForeignFiles {
         let Some(segment) = page.segments.into_iter().next().filter(|one| one.path == path) else {
             return Ok(None);
         };
-        let why = format!("node {} has registered other content under the path", segment.origin.0);
+        let why = match segment.origin.0 {
+            0 => "an object with other content has the path".to_owned(),
+            node => format!("node {node} has registered other content under the path"),
+        };
         if segment.bytes != found.bytes {
             return Ok(Some(why));
         }

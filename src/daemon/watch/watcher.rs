@@ -469,6 +469,8 @@ impl Watcher {
         manifest: &Manifest,
     ) -> Result<Vec<Planned>, ChangeError> {
         let (mut puts, mut foreign) = (Vec::new(), Vec::new());
+        let objects =
+            self.shard.objects_among(sealed.iter().map(|(path, _)| (*path).clone()).collect()).wait()?;
         for (path, found) in sealed.iter().map(|(path, found)| ((*path).clone(), **found)) {
             let mut file = NewSegment { facts: Some(found), ..NewSegment::at(&path) };
             if let Some(mode) = modes.get(&facts(found)).filter(|_| self.scanner.has_outlines) {
@@ -478,7 +480,7 @@ impl Watcher {
                 Some(one) if one.is_own => puts.push((path, Some(found), Change::Update(file))),
                 Some(_) => foreign.push((path, found)),
                 // A file lands with an old time, also from the own log after a start, and may have been deleted since.
-                None if self.has_just_come(&path) => {}
+                None if objects.contains(&path) || self.has_just_come(&path) => {}
                 None => puts.push((path, Some(found), Change::Register(file))),
             }
         }

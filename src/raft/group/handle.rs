@@ -172,6 +172,11 @@ impl<M: Machine> Group<M> {
         self.0.log.has_files(index)
     }
 
+    /// Returns the first entry from an index on that has the content of small files.
+    pub(crate) fn next_with_files(&self, from: LogIndex) -> Option<LogIndex> {
+        self.0.log.next_with_files(from)
+    }
+
     /// Returns the command at `index` if it has the content of small files.
     pub async fn command_with_files(&self, index: LogIndex) -> Option<CommandBytes> {
         self.0.log.command_with_files(index).await

@@ -30,6 +30,11 @@ impl Log {
         self.0.state.borrow().index.has_files(index.0)
     }
 
+    /// Returns the first entry from an index on that has the content of small files.
+    pub(in crate::raft) fn next_with_files(&self, from: LogIndex) -> Option<LogIndex> {
+        self.0.state.borrow().index.next_with_files(from)
+    }
+
     /// Returns the command at `index` if it has the content of small files.
     pub(in crate::raft) async fn command_with_files(&self, index: LogIndex) -> Option<CommandBytes> {
         if !self.has_files(index) {

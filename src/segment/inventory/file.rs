@@ -8,7 +8,7 @@ use std::cell::{Ref, RefCell};
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::ids::{Nanos, SegmentId};
+use crate::ids::{Digest, Nanos, SegmentId};
 use crate::limits::{INVENTORY_PAGE_RECORDS, INVENTORY_SLACK_RECORDS};
 use crate::uring::{
     Core, Dir, Errno, File, Mapping, OneshotSender, OpenOptions, Priority, beside, oneshot, sleep, yield_now,
@@ -203,6 +203,15 @@ impl Inventory {
     /// Notes that a pin was created or removed.
     pub(in crate::segment) fn set_pin(&self, version: SegmentVersion, stands: bool) {
         self.0.table.borrow_mut().set_pin(version, stands);
+    }
+
+    /// Returns the last segment before an id that has a record or a pin with this root.
+    pub(in crate::segment) fn last_with_content(
+        &self,
+        root: Digest,
+        before: Option<SegmentId>,
+    ) -> Option<SegmentId> {
+        self.0.table.borrow_mut().last_with_content(root, before)
     }
 
     /// Returns whether a version has a pin.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use crate::heap::grow_ahead;
-use crate::ids::{Digest, SegmentId};
+use crate::ids::{Digest, LogIndex, SegmentId};
 
 use crate::segment::inventory::record::{Change, InventoryCut, Ownership, Record, decode_all};
 use crate::segment::path::RelativePath;
@@ -29,6 +29,8 @@ pub(in crate::segment) struct Table {
     intents: Intents,
     /// Pins in `pins/` that have a segment's name, but no record of that version.
     loose_pins: BTreeSet<SegmentVersion>,
+    /// Files of the engine and loose pins by their roots. The first search builds it, so only objects pay for it.
+    others_by_root: Option<BTreeSet<(Beginning, SegmentId)>>,
 }
 
 /// Record of one segment. The tree holds it in a box, because a tree that grows at its end is half empty.
@@ -83,8 +85,10 @@ impl Table {
                     self.remove(older);
                 }
                 self.by_root.extend(root_key(&record));
-                let is_pinned = self.loose_pins.remove(&record.version());
+                let version = record.version();
+                let is_pinned = self.loose_pins.remove(&version);
                 self.by_id.insert(record.id, Box::new(Row { record, standing, is_pinned }));
+                self.index_other(version);
             }
         }
     }
@@ -99,6 +103,35 @@ impl Table {
         if row.is_pinned {
             self.loose_pins.insert(record.version());
         }
+        self.index_other(record.version());
+    }
+
+    /// Brings `others_by_root` up to date for one version.
+    fn index_other(&mut self, version: SegmentVersion) {
+        let Some(others) = &mut self.others_by_root else { return };
+        let record =
+            self.by_id.get(&version.id).map(|row| &row.record).filter(|one| one.root == version.root);
+        let key = (beginning(version.root), version.id);
+        let is_other =
+            record.is_some_and(|one| one.owner == Ownership::Engine) || self.loose_pins.contains(&version);
+        let _has_changed = if is_other { others.insert(key) } else { others.remove(&key) };
+    }
+
+    /// Returns the last segment before an id that has a record or a pin with this root.
+    pub(super) fn last_with_content(&mut self, root: Digest, before: Option<SegmentId>) -> Option<SegmentId> {
+        let others = self.others_by_root.get_or_insert_with(|| {
+            let records = self.by_id.values().map(|row| &row.record);
+            let engines = records.filter(|record| record.owner == Ownership::Engine).map(Record::version);
+            engines.chain(self.loose_pins.iter().copied()).map(|one| (beginning(one.root), one.id)).collect()
+        });
+        let end = before.unwrap_or(SegmentId { index: LogIndex(u64::MAX), ordinal: u32::MAX });
+        let range = (beginning(root), SegmentId::default())..(beginning(root), end);
+        let has_root = |id: &SegmentId| {
+            self.by_id.get(id).is_some_and(|row| row.record.root == root)
+                || self.loose_pins.contains(&SegmentVersion { id: *id, root })
+        };
+        let sets = [&self.by_root, &*others].into_iter();
+        sets.filter_map(|set| set.range(range.clone()).map(|(_, id)| *id).rfind(has_root)).max()
     }
 
     /// Changes the state of a record.
@@ -119,6 +152,7 @@ impl Table {
                 _ => drop(self.loose_pins.insert(version)),
             }
         }
+        versions.iter().for_each(|version| self.index_other(*version));
     }
 
     /// Notes that a pin was created or removed.
@@ -128,6 +162,7 @@ impl Table {
             None if stands => drop(self.loose_pins.insert(version)),
             None => drop(self.loose_pins.remove(&version)),
         }
+        self.index_other(version);
     }
 
     /// Returns whether a version has a pin.
@@ -184,9 +219,20 @@ impl Table {
 
     /// Returns whether any record has a path below this folder.
     pub(in crate::segment) fn has_below(&self, folder: &str) -> bool {
+        self.below(folder).next().is_some()
+    }
+
+    /// Returns the records that have a folder of a path as their name, or the path as a folder.
+    pub(in crate::segment) fn in_the_way(&self, path: &RelativePath) -> impl Iterator<Item = &Record> {
+        let path = path.as_str();
+        let above = path.match_indices('/').filter_map(|(end, _)| self.by_path.get(&path[..end]).copied());
+        above.chain(self.below(path)).filter_map(|id| Some(self.known(id)?.0))
+    }
+
+    fn below(&self, folder: &str) -> impl Iterator<Item = SegmentId> {
         let below = format!("{folder}/");
-        let mut paths = self.by_path.range::<str, _>((Bound::Included(below.as_str()), Bound::Unbounded));
-        paths.next().is_some_and(|(path, _)| path.as_str().starts_with(&below))
+        let paths = self.by_path.range::<str, _>((Bound::Included(below.as_str()), Bound::Unbounded));
+        paths.take_while(move |(path, _)| path.as_str().starts_with(&below)).map(|(_, id)| *id)
     }
 
     /// Returns the held segments with this root whose files Ringway owns.
@@ -283,7 +329,7 @@ impl Replay {
         });
         let by_root = by_id.iter().filter_map(|(.., row)| root_key(&row.as_ref()?.record)).collect();
         let by_id = by_id.into_iter().filter_map(|(id, _, row)| Some((id, row?))).collect();
-        Table { by_id, by_path, by_root, intents, loose_pins: BTreeSet::new() }
+        Table { by_id, by_path, by_root, intents, loose_pins: BTreeSet::new(), others_by_root: None }
     }
 }
 
@@ -313,7 +359,7 @@ fn beginning(root: Digest) -> Beginning {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::{LogIndex, UnixNanos};
+    use crate::ids::UnixNanos;
     use crate::segment::disk::identity::Identity;
     use crate::segment::inventory::record::header;
 
@@ -414,6 +460,7 @@ mod tests {
         let length = 5;
         for case in 0..all.pow(length) {
             let (mut table, mut pins) = (Table::default(), BTreeSet::new());
+            table.last_with_content(Digest::default(), None);
             for place in 0..length {
                 match case / all.pow(place) % all {
                     put if put < puts.len() => table.apply(Change::Put(puts[put].clone()), RecordState::Held),
@@ -444,6 +491,9 @@ mod tests {
                 pins.range(SegmentVersion::all_of(versions[0].id)).copied().collect(),
                 "case {case}"
             );
+            let kept = table.others_by_root.take();
+            table.last_with_content(Digest::default(), None);
+            assert_eq!(kept, table.others_by_root, "case {case}");
             // A table that gets all pins at once knows the same.
             let rows = table.by_id.iter();
             let rows = rows.map(|(id, row)| {

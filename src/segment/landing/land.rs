@@ -248,6 +248,9 @@ impl Inner {
                     && let Some(old) = flight.replaced.filter(|old| *old != want.version())
                 {
                     Box::pin(self.pin_replaced(old, folder, &want.path)).await;
+                    if old.root != want.root {
+                        Box::pin(self.pin_awaited(old, folder)).await?;
+                    }
                 }
                 if flight.attributes.is_none() {
                     self.set_mode((&flight.staging.file, flight.mode), folder, want).await;

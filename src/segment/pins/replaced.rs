@@ -64,6 +64,7 @@ impl Store {
         if !self.0.pin_version(&record, &folder).await? {
             return Err(failed(Doing::Link, &record.path)(Errno::NOT_FOUND));
         }
+        self.0.pin_awaited(record.version(), &folder).await?;
         self.0.take_file(&record, None).await?;
         self.0.inventory.append(vec![Change::Drop(id)]).await?;
         self.0.unlink_list(record.version()).await

@@ -316,6 +316,7 @@ impl Inner {
         self.inventory.append(vec![Change::Intend(record.clone())]).await?;
         if let Some(older) = older.filter(|_| self.options.keeps_replaced) {
             self.pin_replaced(older.version(), &folder, &want.path).await;
+            self.pin_awaited(older.version(), &folder).await?;
         }
         self.give_name((version, &draft.identity), &folder, &want.path).await?;
         self.sync_folder(want.path.folder()).await?;

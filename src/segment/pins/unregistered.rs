@@ -173,6 +173,14 @@ impl Inner {
         self.find_among(names, want).await
     }
 
+    /// Finds a segment's content among the drafts for which no caller answers, whatever their paths were.
+    pub(in crate::segment) async fn find_unclaimed(
+        &self,
+        want: &Want,
+    ) -> Result<Option<UnregisteredFile>, DiskError> {
+        self.find_among(self.unclaimed(), want).await
+    }
+
     async fn find_among(
         &self,
         names: Vec<String>,

@@ -15,6 +15,7 @@ use crate::segment::attributes::AttributeSource;
 use crate::segment::disk::folder_sync::FolderSync;
 use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
 use crate::segment::file::stat::Folders;
+use crate::segment::handover::Handover;
 use crate::segment::hooks::{Hooks, Sabotage};
 use crate::segment::inventory::file::Inventory;
 use crate::segment::inventory::record::{InventoryCut, Ownership, Record};
@@ -127,6 +128,7 @@ impl LockedStore {
             landings: RefCell::new(BTreeMap::new()),
             names: Locks::default(),
             engine_files: RefCell::default(),
+            handover: Handover::default(),
             found_damaged: RefCell::default(),
             damage_found: Notify::default(),
             repairs_ended: Cell::new(false),

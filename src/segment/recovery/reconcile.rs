@@ -206,7 +206,13 @@ impl Store {
                 tracing::warn!(%error, segment = %case.id, "the record of a lost file could not be removed yet");
                 return Ok(());
             }
-            self.0.forget(&record).await?;
+            if record.owner == Ownership::Ours && self.0.may_be_pinned(&record.version()) {
+                // The pin may keep the content for a rename that the log has not reached again. `sweep` decides.
+                self.0.inventory.forget(record.id);
+                self.0.inventory.append(vec![Change::Drop(record.id)]).await?;
+            } else {
+                self.0.forget(&record).await?;
+            }
         }
         self.discard_staged(case.id).await?;
         done.discarded.push(case.id);
@@ -290,7 +296,10 @@ impl Store {
         }
         let loose: Vec<SegmentVersion> = self.0.inventory.table().loose_pins().copied().collect();
         let is_settled = |version: &SegmentVersion| {
-            version.id.index <= known_to && !is_listed(version.id) && !is_of_use(version)
+            version.id.index <= known_to
+                && !is_listed(version.id)
+                && !is_of_use(version)
+                && !self.0.is_awaited(version.root)
         };
         for version in loose.into_iter().filter(is_settled) {
             self.0.move_pins_to_trash(version.id).await?;

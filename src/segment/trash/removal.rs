@@ -12,7 +12,7 @@ use super::index::{Loss, TrashState};
 use super::note::{TrashCause, TrashNote};
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::inventory::record::Record;
-use crate::segment::path::{RelativePath, is_cut_file};
+use crate::segment::path::{RelativePath, is_cut_file, is_put_file};
 use crate::segment::private_names::SegmentVersion;
 use crate::segment::store::{Inner, Store};
 
@@ -95,6 +95,10 @@ impl Inner {
     /// Makes a note from a record, unless the shard has told the trash more about this removal.
     pub(in crate::segment) fn expect_record(&self, record: &Record, cause: TrashCause) {
         let Some((trash, shard)) = &self.trash else { return };
+        if is_put_file(record.path.as_str()) {
+            self.handover.untrashed.borrow_mut().insert(record.id);
+            return;
+        }
         let mut table = trash.index().lock();
         match table.item(*shard, record.version()).filter(|(note, _)| !note.path.is_empty()).cloned() {
             // An earlier process has written the note.
@@ -132,7 +136,9 @@ impl Inner {
     /// Moves a file to the trash, if there is one. The caller removes the name afterwards in any case: a rename between
     /// two names of one file does nothing.
     pub(in crate::segment) async fn move_to_trash(&self, version: SegmentVersion, from: (&Dir, &str)) {
-        if let Some((trash, shard)) = &self.trash {
+        if let Some((trash, shard)) = &self.trash
+            && !self.handover.untrashed.borrow().contains(&version.id)
+        {
             // Boxed, to keep the futures of all callers small.
             Box::pin(keep(trash, *shard, version, from)).await;
         }
@@ -171,7 +177,7 @@ impl Inner {
             table.bins.get(shard).into_iter().flat_map(|bin| bin.items.range(SegmentVersion::all_of(id)));
         let expected = items.filter(|(_, (_, state))| *state == TrashState::Expected);
         for version in expected.map(|(version, _)| *version).collect::<Vec<_>>() {
-            if was_open {
+            if was_open && !self.handover.untrashed.borrow().contains(&id) {
                 let loss = Loss::Failure("the node may not link its engine's files".to_owned());
                 table.lose(*shard, version, loss, Core::current().wall());
             } else {

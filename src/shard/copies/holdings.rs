@@ -108,7 +108,8 @@ impl Shard {
             Some(index) => index,
             None => self.group().read_barrier(ROUND_TRIP).await.ok()?,
         };
-        let has_arrived = || (inner.watermarks().installed >= index).then_some(());
+        let has_arrived =
+            || (inner.watermarks().installed >= index && !inner.lacks_renamed(index)).then_some(());
         let _either = timeout(ARRIVAL, inner.changed.until(has_arrived)).await;
         if question.looks {
             inner.look_at_all().await?;
@@ -119,6 +120,9 @@ impl Shard {
         let index = index.min(self.group().machine().borrow().applied());
         let mut builder = HoldingBuilder::default();
         inner.each_entry(index, &mut |entry| builder.note(entry.id, self.has(entry))).await;
+        if inner.lacks_renamed(index) {
+            return None; // the answer would leave the file out; the next question has its new name
+        }
         let remaining: BTreeSet<NodeId> = question.remaining.iter().copied().collect();
         let growing = match question.index {
             None => self.group().machine().borrow().all_growing().map(|file| file.path.clone()).collect(),
@@ -136,7 +140,8 @@ impl Shard {
         }
         // The content may be here although the inventory has no record of it yet.
         let is_pinning = replication.pinning.borrow().contains(&id) && !self.0.has_other_content(id);
-        let is_near = is_pinning || replication.inline.borrow().contains(&id);
+        let is_near =
+            is_pinning || replication.inline.borrow().contains(&id) || self.0.may_have_source(entry);
         if is_near || (self.is_here(entry) && !self.0.health.is_repairing(id)) {
             Has::Unsure
         } else {

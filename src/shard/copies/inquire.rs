@@ -124,6 +124,13 @@ impl Shard {
         };
         let mut verdict = CopyVerdict::default();
         for (count, held) in self.0.store.held_after(None).enumerate() {
+            // The file of a renamed segment stands for the objects that have not landed from it yet.
+            if let Some(id) = self.0.object_awaiting(held.root)
+                && let Fate::Short { good } = evidence.fate(id)
+                && let Some(entry) = self.group().machine().borrow().entry(&id)
+            {
+                verdict.short.add(entry.path().as_str(), good);
+            }
             // A deleted segment may stay for readers. Between two files that a holder lacks, it seems lacked too.
             if let Fate::Short { good } = evidence.fate(held.id)
                 && !self.group().machine().borrow().has_removed(&held.id)

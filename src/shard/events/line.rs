@@ -311,6 +311,9 @@ impl EventLog {
     }
 
     fn push(&mut self, entry: Option<&Entry>, what: EventKind) {
+        if entry.is_some_and(Entry::is_hidden) {
+            return;
+        }
         self.last += 1;
         self.last_life = self.life;
         let cursor = EventCursor { life: self.life, number: self.last };

@@ -94,6 +94,7 @@ impl Shard {
 impl Inner {
     /// Removes a segment from this node, as soon as no reader of an earlier version needs it.
     pub(in crate::shard) fn remove(self: &Rc<Self>, id: SegmentId) {
+        self.offer_content(id);
         if self.readers.borrow_mut().leaves(id) {
             self.remove_file(id);
         }
@@ -132,7 +133,7 @@ impl Inner {
     }
 
     async fn remove_one(&self, id: SegmentId) {
-        if self.wait_until_free(id).await {
+        if self.wait_until_free(id).await && self.wait_until_handed_over(id).await {
             let mut rest = BACKOFF_FIRST;
             while let Err(error) = self.store.remove_or_release(id, self.has_cuts()).await {
                 tracing::warn!(%error, shard = %self.id, segment = %id, "a deleted segment could not be removed yet");

@@ -9,10 +9,13 @@ use crate::transfer::{Failure, Want};
 use crate::shard::context::Inner;
 
 impl Inner {
-    /// Lands a segment from the log, or fetches it as soon as the fetch plan has space for it.
+    /// Lands a segment from the log or from local content, or fetches it as soon as the fetch plan has space for it.
     pub(in crate::shard) fn fetch(&self, entry: &Entry, work: Work) {
         // A snapshot may have replaced the entry of a file that is landing from the log just now.
-        if !self.land_from_log(entry) && !self.replication.inline.borrow().contains(&entry.id) {
+        if !self.land_from_log(entry)
+            && !self.replication.inline.borrow().contains(&entry.id)
+            && !self.land_object(entry)
+        {
             self.fetch_from_others(entry, work);
         }
     }

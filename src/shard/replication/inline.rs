@@ -8,7 +8,8 @@ use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use crate::cluster::Level;
 use crate::config::Work;
-use crate::ids::{LogIndex, Nanos, SegmentId};
+use crate::digest::{Kernel, TreeHasher};
+use crate::ids::{Digest, LogIndex, Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::{CommandV7, CommandV9, CommandV13, Entry, InlineFile};
 use crate::raft::{CommandBytes, CommandFormat};
@@ -154,10 +155,23 @@ impl Inner {
             }
             let file = last.as_mut().and_then(|(_, files)| files.remove(&id.ordinal));
             match file {
-                Some(content) => found.push((entry, want, content)),
+                Some(content) => {
+                    if entry.is_object() && self.lacks(*id) {
+                        // This entry keeps the content now. Equal puts would otherwise keep each other's for ever.
+                        self.replication.awaited.borrow_mut().keep_in_log(*id, entry.root);
+                    }
+                    found.push((entry, want, content));
+                }
+                // The entry of a put may have the only content, and may be readable the next time.
+                None if entry.is_object() && last.is_none() && self.is_inline(&entry) => {
+                    self.replication.inline.borrow_mut().fail(*id, Core::current().now());
+                    self.fetch_from_others(&entry, Work::CatchUp);
+                }
                 None => {
                     self.replication.inline.borrow_mut().remove(*id);
-                    self.fetch_from_others(&entry, Work::CatchUp);
+                    if !self.land_object(&entry) {
+                        self.fetch_from_others(&entry, Work::CatchUp);
+                    }
                 }
             }
         }
@@ -173,7 +187,7 @@ impl Inner {
     }
 
     /// Returns whether another node holds a refused segment, and only this disk has made the latest fetch fail.
-    fn is_served_by_others(&self, id: SegmentId) -> bool {
+    pub(super) fn is_served_by_others(&self, id: SegmentId) -> bool {
         self.replication.driver.get().is_some_and(|driver| driver.with_plan(|plan| plan.is_blocked(id)))
             && self.is_offered(id)
     }
@@ -186,6 +200,11 @@ impl Inner {
         for (entry, want, content) in found {
             if entry.origin == self.node {
                 self.store.expect_engine_file(entry.id);
+            }
+            if entry.is_object()
+                && let Err(error) = Box::pin(self.store.clear_way(&want)).await
+            {
+                tracing::debug!(%error, segment = %entry.id, "a renamed file stays in the way");
             }
             entries.insert(entry.id, entry);
             files.push((want, content));
@@ -236,11 +255,25 @@ impl Inner {
             (1..=INLINE_FILE_BYTES_MAX).contains(bytes)
                 && has_files(id.index)
                 && !self.is_served_by_others(*id)
+                && !self.is_known_absent_from_log(*id)
         };
         let missing = self.replication.installed.borrow().missing().find(is_kept).map(|(id, _)| id.index);
         let unsynced = self.store.first_unsynced().map(|id| id.index);
-        missing.into_iter().chain(unsynced).min()
+        missing.into_iter().chain(unsynced).chain(self.first_logged_for_objects()).min()
     }
+
+    /// Returns whether a missing object has no content in its entry, although other files of that entry have.
+    fn is_known_absent_from_log(&self, id: SegmentId) -> bool {
+        let root = self.group().machine().borrow().entry(&id).map(|entry| entry.root);
+        root.is_some_and(|root| self.replication.awaited.borrow().is_sourceless(id, root))
+    }
+}
+
+/// Returns the root of a small file's content.
+pub(super) fn root_of(kernel: Kernel, content: &[u8]) -> Digest {
+    let mut hasher = TreeHasher::with_chunks(kernel, 1);
+    hasher.update(content);
+    hasher.finish().root
 }
 
 /// Returns the contents of a command's small files, by the positions of their registrations.

@@ -2,16 +2,20 @@
 //! `fetch_backlog` refills the fetch plan, `inline` lands files from the log, and `delete_files` removes surplus files.
 //! `watermark`, `readiness`, `sync` and `announce` track how far this node and the others are. `stuck` finds
 //! and reports the segments that do not come, and `returned` takes their files when somebody puts them back.
-//! `promotion` compares a learner with the voters.
+//! `promotion` compares a learner with the voters. `awaited` lists the missing objects, `donors` keeps their content
+//! under its former names, and `objects` lands them from there.
 
 pub(super) mod absence;
 pub(super) mod acquire;
 pub(super) mod announce;
+mod awaited;
 pub(super) mod delete_files;
+mod donors;
 pub(super) mod fetch_backlog;
 pub(super) mod inline;
 mod inline_memory;
 pub(super) mod inline_queue;
+mod objects;
 pub(super) mod promotion;
 pub(super) mod readiness;
 pub(super) mod reconcile;

@@ -71,6 +71,12 @@ impl Inner {
         }
     }
 
+    /// Returns whether an object may still find its content in a draft, whose registration was renamed.
+    fn may_need_drafts(&self) -> bool {
+        let awaited = self.replication.awaited.borrow();
+        awaited.contents.values().any(|content| content.sourceless.is_empty())
+    }
+
     /// Releases the files that an earlier process has digested and not registered. By now, all committed proposals of
     /// that process are applied, and their files are pinned. Waits for a moment without a registration first.
     async fn sweep_drafts(&self) {
@@ -78,8 +84,10 @@ impl Inner {
             return;
         }
         let is_quiet = || {
-            (self.proposals.preparing.get() == 0 && self.replication.pinning.borrow().is_empty())
-                .then_some(())
+            (self.proposals.preparing.get() == 0
+                && self.replication.pinning.borrow().is_empty()
+                && !self.may_need_drafts())
+            .then_some(())
         };
         self.changed.until(is_quiet).await;
         self.proposals.sweeping.set(true);

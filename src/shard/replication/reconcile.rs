@@ -64,6 +64,9 @@ impl Inner {
         walk.walks.count();
         walk.ended.set(Core::current().wall());
         self.changed.notify();
+        if self.replication.awaited.borrow().is_log_unsearched {
+            Box::pin(self.search_log()).await;
+        }
         self.sum_manifest().await;
     }
 
@@ -141,6 +144,7 @@ impl Inner {
             .get()
             .map_or_else(Vec::new, |driver| driver.with_plan(|plan| plan.ids().collect()));
         let gone: Vec<SegmentId> = planned.into_iter().filter(is_gone).collect();
+        self.forget_settled_objects(&state);
         let applied = State::applied(&state);
         self.watch_hidden(state.hidden());
         drop(state);

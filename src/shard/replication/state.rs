@@ -14,6 +14,7 @@ use crate::transfer::{Driver, Helpers, LocalShards, Pacer, Resolver};
 use crate::uring::Notify;
 
 use crate::shard::replication::absence::Absence;
+use crate::shard::replication::awaited::Awaited;
 use crate::shard::replication::inline_memory::InlineMemory;
 use crate::shard::replication::inline_queue::InlineQueue;
 use crate::shard::replication::watermark::Installed;
@@ -36,6 +37,10 @@ pub(in crate::shard) struct Replication {
     pub(in crate::shard) inline: RefCell<InlineQueue>,
     pub(in crate::shard) inline_due: Notify,
     pub(in crate::shard) inline_memory: RefCell<InlineMemory>,
+    /// Missing objects. The store asks this table too.
+    pub(in crate::shard) awaited: Rc<RefCell<Awaited>>,
+    /// Starts one more task that lands objects. The start sets it, for callers that only borrow the shard.
+    pub(super) spawn_worker: OnceCell<Box<dyn Fn()>>,
     /// Segments that are being removed.
     pub(in crate::shard) removing: RefCell<BTreeSet<SegmentId>>,
     /// Segments that readers have pinned, now or earlier.
@@ -114,6 +119,8 @@ impl Replication {
             inline: RefCell::default(),
             inline_due: Notify::default(),
             inline_memory: RefCell::default(),
+            awaited: Rc::default(),
+            spawn_worker: OnceCell::new(),
             removing: RefCell::default(),
             pins: RefCell::default(),
             installed_snapshot: Cell::default(),

@@ -1,10 +1,11 @@
 //! Lands the small files of a log that a recovery is about to set aside. The log may have their only copies.
 
+use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::broken::{self, Broken};
-use crate::ids::{LogIndex, NodeId, ShardId};
+use crate::ids::{Digest, LogIndex, NodeId, ShardId};
 use crate::limits::{INLINE_CHANGES_MAX, INLINE_FILE_BYTES_MAX};
 use crate::manifest::State;
 use crate::raft::{CommandBytes, LogPosition, commands_after};
@@ -13,7 +14,7 @@ use crate::transfer::{Failure, Fetcher};
 use crate::transport::Transport;
 use crate::uring::{Buffer, Dir};
 
-use super::inline::files_in;
+use super::inline::{files_in, root_of};
 use crate::shard::context::{Shard, segment_want};
 
 /// Lands the files that a manifest lists and the store lacks, from the entries after `after` of a stopped log.
@@ -26,17 +27,36 @@ pub(crate) async fn land_logged_files(
     (log, after): (&Dir, LogPosition),
     state: &State,
 ) -> Result<(), String> {
+    let mut objects: BTreeMap<Digest, Vec<Want>> = BTreeMap::new();
+    for entry in state.entries(None).filter(|entry| entry.is_object() && !store.is_held(entry.id, entry.root))
+    {
+        objects.entry(entry.root).or_default().extend(segment_want(entry));
+    }
+    // Content under a former name stays for the next start.
+    let awaited = BTreeSet::from_iter(objects.keys().copied());
+    store.find_awaited_by(move |root| awaited.contains(&root));
+    let objects = RefCell::new(objects);
     let mut wanted: BTreeMap<LogIndex, Vec<Want>> = BTreeMap::new();
     for entry in state.entries(None).filter(|entry| (1..=INLINE_FILE_BYTES_MAX).contains(&entry.bytes)) {
-        if !store.is_held(entry.id, entry.root) && !broken::is(Broken::LoggedFilesDropped) {
+        if !entry.is_object()
+            && !store.is_held(entry.id, entry.root)
+            && !broken::is(Broken::LoggedFilesDropped)
+        {
             wanted.entry(entry.id.index).or_default().extend(segment_want(entry));
         }
     }
     let read = |index, command: &CommandBytes| {
         let has_files = command.format().has_files();
         let mut contents = files_in(command);
+        // The content of a copy or a rename is in the entry of its source.
+        let mut found = Vec::new();
+        for file in contents.values().take_while(|_| !objects.borrow().is_empty()) {
+            let wants = objects.borrow_mut().remove(&root_of(store.kernel(), &file.content));
+            found.extend(wants.into_iter().flatten().map(|want| (want, file.content.clone())));
+        }
         let file = |want: &Want| Some((want.clone(), contents.remove(&want.id.ordinal)?.content));
-        Some(wanted.get(&index).filter(|_| has_files)?.iter().filter_map(file).collect::<Vec<_>>())
+        found.extend(wanted.get(&index).into_iter().flatten().filter_map(file));
+        Some(found).filter(|found| has_files && !found.is_empty())
     };
     let (found, _) =
         commands_after(log, shard.group(), after, &read).await.map_err(|error| error.to_string())?;
@@ -67,6 +87,9 @@ pub(crate) async fn land_logged_files(
 
 /// Removes the deleted segments that have the name of a folder of one of these files, or lie in a folder of its name.
 async fn clear_the_way(store: &Store, state: &State, files: &[(Want, Vec<u8>)]) -> Result<(), String> {
+    for (want, _) in files {
+        store.clear_way(want).await.map_err(|error| error.to_string())?;
+    }
     let folders =
         |path: &str| path.match_indices('/').map(|(at, _)| path[..at].to_owned()).collect::<Vec<_>>();
     let names: BTreeSet<&str> = files.iter().map(|(want, _)| want.path.as_str()).collect();
@@ -87,7 +110,9 @@ impl Shard {
         let (machine, installed) = (self.group().machine(), self.0.replication.installed.borrow());
         let state = machine.borrow();
         let lacking = || {
-            installed.missing().filter_map(|(id, _)| state.entry(&id)).filter(|one| !self.0.is_inline(one))
+            installed.missing().filter_map(|(id, _)| state.entry(&id)).filter(|one| {
+                if one.is_object() { !self.0.may_have_source(one) } else { !self.0.is_inline(one) }
+            })
         };
         (
             lacking().count() as u64,

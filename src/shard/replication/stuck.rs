@@ -53,6 +53,7 @@ impl Inner {
         }
         self.replication.inline.borrow_mut().retain(|id| self.lacks(id));
         driver.fetcher().retain_refusals(&|id| self.lacks(id));
+        self.retry_objects();
         self.judge(driver, now);
         self.make_space(driver, now);
         self.look_for_returned();
@@ -94,6 +95,11 @@ impl Inner {
             }
         });
         stuck.written = written;
+        for id in self.replication.awaited.borrow().resting.refused() {
+            // The content is here, whatever the other nodes answer.
+            let why = if self.replication.is_full.get() { Absence::DiskFull } else { Absence::Blocked };
+            stuck.reasons.entry(id).and_modify(|before| *before = why);
+        }
         for id in self.replication.inline.borrow().refused() {
             stuck.reasons.insert(id, Absence::Blocked);
         }

@@ -61,7 +61,7 @@ impl Inner {
         let is_useless = cause != TrashCause::GivenUp
             && is_cut_file(entry.path().as_str())
             && entry.label(ATTRIBUTES_LABEL).is_none();
-        if self.store.has_trash() && !is_useless && is_here() {
+        if self.store.has_trash() && !is_useless && !entry.is_hidden() && is_here() {
             self.store.expect_in_trash(TrashNote {
                 tier: entry.tier.0,
                 path: entry.path().as_str().into(),
