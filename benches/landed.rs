@@ -1,12 +1,14 @@
 //! Measures a whole cluster: from the engine's first call until every node has every file on its disk.
 //!
 //! `cargo bench -p ringway-benches --bench landed [-- --nodes 3] [--files 20000] [--kib 4] [--seconds 60]
-//! [--in-flight 256] [--batch 1] [--wave 20000] [--dir DIR]`
+//! [--in-flight 256] [--batch 1] [--wave 20000] [--dir DIR] [--put]`
 //!
 //! The files come in waves. The clock stands while the files of a wave are written and flushed. It then runs until all
 //! nodes have them and a syncfs(2) has returned, so that work counts which a node delays. The calls end with the files
 //! or after `--seconds` on that clock. The files of a large wave may have left the page cache before their calls.
 //! The limit is `cp -r` with one syncfs(2), for the first 20,000 files.
+//!
+//! With `--put`, the calls put the same contents from memory. The first node then writes its files on the clock too.
 
 use std::cell::Cell;
 use std::error::Error;
@@ -16,7 +18,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{Change, ChangeOptions, Engine, block_on};
+use ringway::Batch;
+use ringway::engine::{Change, ChangeOptions, Engine, Shard, block_on};
 use ringway::ids::{Nanos, ShardId};
 
 mod cluster;
@@ -27,6 +30,7 @@ mod taken;
 
 type Failure = Box<dyn Error + Send + Sync>;
 
+const TIMEOUT: Nanos = Nanos::from_secs(120);
 const FOLDER_FILES: usize = 1000;
 /// Files that `cp` copies.
 const COPIED: usize = 20_000;
@@ -37,7 +41,7 @@ fn main() -> Result<(), Failure> {
     let temporary = tempfile::tempdir()?;
     let mut dir = temporary.path().to_owned();
     let (mut nodes, mut files, mut kib, mut seconds, mut in_flight, mut batch) = (3, COPIED, 4, 60, 256, 1);
-    let mut wave = COPIED;
+    let (mut wave, mut puts) = (COPIED, false);
     let mut arguments = std::env::args().skip(1);
     while let Some(argument) = arguments.next() {
         let mut value = || arguments.next().ok_or(format!("{argument} wants a value"));
@@ -50,15 +54,18 @@ fn main() -> Result<(), Failure> {
             "--in-flight" => in_flight = value()?.parse()?,
             "--batch" => batch = value()?.parse()?,
             "--wave" => wave = value()?.parse()?,
+            "--put" => puts = true,
             "--bench" => {}
             other => return Err(format!("unknown argument {other}").into()),
         }
     }
     machine::print();
     let engines = led::open(&dir, nodes)?;
-    let origin = engines[0].shard(ShardId(0))?;
-    write(origin.directory(), 0..files.min(wave), kib << 10)?;
-    let limit = copy(&origin.directory().join("0"), &dir)? / files.min(wave).min(COPIED) as f64;
+    let origin = engines[0].shard(ShardId(0))?.within(TIMEOUT);
+    let sealed = if puts { dir.join("sealed") } else { origin.directory().to_owned() };
+    let content = puts.then(|| cluster::noise(1, kib << 10));
+    write(&sealed, 0..files.min(wave), kib << 10)?;
+    let limit = copy(&sealed.join("0"), &dir)? / files.min(wave).min(COPIED) as f64;
     origin.delete("wakes the shard", "", ChangeOptions::default()).wait()?;
 
     let (mut meter, mut each) = (taken::Meter::begin(&dir)?, Vec::new());
@@ -67,8 +74,7 @@ fn main() -> Result<(), Failure> {
         let end = files.min(done.get() + wave);
         let register = async |first: usize| {
             let numbers = first..end.min(first + batch);
-            let changes = numbers.clone().map(|number| Change::register(path(number))).collect();
-            origin.batch(changes, ChangeOptions::default().within(Nanos::from_secs(120))).await?;
+            commit(&origin, numbers.clone(), content.as_deref()).await?;
             if done.replace(done.get() + numbers.len()) / STEP < done.get() / STEP {
                 let rate =
                     STEP as f64 / meter.time().saturating_sub(step.replace(meter.time())).as_secs_f64();
@@ -83,7 +89,7 @@ fn main() -> Result<(), Failure> {
         if end == files || meter.time() >= time {
             break;
         }
-        meter.without(|| write(origin.directory(), end..files.min(end + wave), kib << 10))?;
+        meter.without(|| write(&sealed, end..files.min(end + wave), kib << 10))?;
     }
     let (landed, done) = (meter.time().as_secs_f64(), done.get());
     println!("# calls, calls a second, p50 ms, p99 ms, CPU s for 10,000 calls, flushes for 100 calls");
@@ -93,6 +99,24 @@ fn main() -> Result<(), Failure> {
     println!("for each node {times:.2} times the time of cp ({rate:.0} files a second)");
     engines.into_iter().for_each(Engine::shut_down);
     Ok(())
+}
+
+/// Puts files with this content. Without one, registers the files that `write` has made.
+async fn commit(shard: &Shard, numbers: Range<usize>, content: Option<&[u8]>) -> Result<(), Failure> {
+    if let Some(content) = content {
+        let put = |batch: Batch, number| batch.put(path(number), numbered(content.to_vec(), number));
+        shard.commit(numbers.fold(Batch::new(), put)).await?;
+    } else {
+        let changes = numbers.map(|number| Change::register(path(number))).collect();
+        shard.batch(changes, ChangeOptions::default().within(TIMEOUT)).await?;
+    }
+    Ok(())
+}
+
+/// Returns the content with a file's number in each KiB.
+fn numbered(mut content: Vec<u8>, number: usize) -> Vec<u8> {
+    content.chunks_mut(1024).for_each(|part| part[..8].copy_from_slice(&(number as u64).to_le_bytes()));
+    content
 }
 
 fn path(number: usize) -> String {
@@ -107,7 +131,7 @@ fn write(dir: &Path, numbers: Range<usize>, bytes: usize) -> Result<(), Failure>
         if let Some(folder) = file.parent().filter(|_| number.is_multiple_of(FOLDER_FILES)) {
             fs::create_dir_all(folder)?;
         }
-        content.chunks_mut(1024).for_each(|part| part[..8].copy_from_slice(&(number as u64).to_le_bytes()));
+        content = numbered(content, number);
         fs::write(file, &content)?;
     }
     flush(dir)
