@@ -72,7 +72,7 @@ pub struct SegmentInfo {
     pub labels: Vec<(String, String)>,
     /// Number of contents that the path has had, this one included.
     pub version: u32,
-    /// Node that registered the segment.
+    /// Node that registered the segment. It is node 0 after a put, a copy or a rename.
     pub origin: NodeId,
     /// Time at which the origin digested the file, by its clock.
     pub sealed_at: UnixNanos,
