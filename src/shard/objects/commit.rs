@@ -248,10 +248,10 @@ impl Shard {
 
     /// Waits until this node has applied all entries that are committed now.
     async fn apply_committed(&self, timeout: Nanos) -> Result<(), ProposalError> {
-        match self.due(Core::current().now().plus(timeout)).await {
-            Ok(_) => Ok(()),
-            Err(_) if self.is_stopped() => Err(ProposalError::Stopped),
-            Err(_) => Err(ProposalError::NoLeader { last: self.group().leader() }),
+        match self.become_current(Core::current().now().plus(timeout)).await {
+            Some(_) => Ok(()),
+            None if self.is_stopped() => Err(ProposalError::Stopped),
+            None => Err(ProposalError::NoLeader { last: self.group().leader() }),
         }
     }
 }
