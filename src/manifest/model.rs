@@ -98,6 +98,8 @@ pub(super) struct Note {
 #[derive(Clone, Default)]
 pub(super) struct Model {
     pub(super) notes: BTreeMap<String, Note>,
+    /// Whether the next batch follows the rules of objects.
+    pub(super) is_v13: bool,
     open: BTreeMap<SessionId, (u64, BTreeMap<u64, Outcome>)>,
     retired: BTreeSet<SessionId>,
 }
@@ -188,7 +190,7 @@ impl Model {
         said.labels.sort();
         let there = self.notes.get(&said.path);
         let version = match there {
-            None if update => return Err(Reason::NotFound),
+            None if update && !self.is_v13 => return Err(Reason::NotFound),
             None => {
                 let inside = |a: &str, b: &str| a.starts_with(&format!("{b}/"));
                 let meets = |path: &&String| inside(path, &said.path) || inside(&said.path, path);
@@ -197,6 +199,7 @@ impl Model {
                 }
                 1
             }
+            Some(there) if update && self.is_v13 && said.origin == NodeId(0) => there.version + 1,
             Some(there) if update && says_nothing_new(&there.said, &said) => return Ok(false),
             Some(there) if update => there.version + 1,
             Some(there) => {

@@ -5,13 +5,14 @@ mod conditions;
 mod differences;
 mod fences;
 mod growing;
+mod objects;
 mod properties;
 mod receipts;
 mod snapshots;
 
 use super::format::{HeadWithChange, HeadWithFence, HeadWithGrowing, HeadWithReceipts, Part};
 use super::receipt::Receipt;
-use super::{Command, CommandV3, CommandV5, CommandV9, CommandV10, GrowingFile, Outcome};
+use super::{Command, CommandV3, CommandV5, CommandV9, CommandV10, CommandV13, GrowingFile, Outcome};
 
 /// The sizes are part of the format: an archived value is found from the end of its bytes by the size of its type.
 #[test]
@@ -30,6 +31,7 @@ fn the_archived_types_keep_their_sizes() {
         size_of::<rkyv::Archived<CommandV10>>(),
         size_of::<rkyv::Archived<HeadWithGrowing>>(),
         size_of::<rkyv::Archived<GrowingFile>>(),
+        size_of::<rkyv::Archived<CommandV13>>(),
     ];
-    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 112, 128, 72]);
+    assert_eq!(sizes, [56, 40, 40, 64, 40, 40, 88, 104, 104, 48, 112, 128, 72, 104]);
 }
