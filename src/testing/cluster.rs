@@ -17,7 +17,7 @@ use crate::handles::shard::Shard;
 use crate::ids::{ClusterId, NodeId, ShardId};
 use crate::limits::NODES_MAX;
 use crate::types::error::BootstrapError;
-use crate::types::status::NodeStatus;
+use crate::types::status::{MemberStatus, NodeStatus};
 
 /// Time after which a wait counts as a hang.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -291,8 +291,11 @@ fn crash(engine: Engine, faults: &Faults) {
 
 fn is_settled(status: &NodeStatus) -> bool {
     let own = status.members.iter().find(|member| member.incarnation == status.incarnation);
-    let votes = status.groups.iter().all(|of| of.group == 0 || of.role != "learner");
-    status.ready && own.is_some_and(|own| own.role == "non_voter" || (own.role == "voter" && votes))
+    // A group's role changes earlier than the seat: while decisions still need a majority of the old voters.
+    let votes = |own: &MemberStatus| {
+        status.groups.iter().all(|of| own.seats.iter().any(|seat| seat.group == of.group && seat.voter))
+    };
+    status.ready && own.is_some_and(|own| own.role == "non_voter" || votes(own))
 }
 
 impl Drop for TestCluster {

@@ -245,3 +245,26 @@ impl Ring for FaultyRing {
         self.real.run_beside(work);
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::host::run_core::drive;
+    use crate::limits::CHUNK_BYTES;
+    use crate::uring::{Core, Dir, KernelOptions, open_ring, timeout};
+
+    #[test]
+    fn a_crashed_core_changes_nothing_and_sees_no_error() {
+        let (dir, faults) = (tempfile::tempdir().unwrap(), Arc::<Faults>::default());
+        let core = Core::new(faults.wrap(open_ring(KernelOptions::default()).unwrap()), 4, CHUNK_BYTES);
+        let path = dir.path().to_str().unwrap().to_owned();
+        let work = async move {
+            let root = Dir::open_root(&path).await.unwrap();
+            root.make_dir("before").await.unwrap();
+            faults.crash();
+            timeout(Nanos::from_millis(1), root.make_dir("after")).await.is_err()
+        };
+        assert_eq!(drive(&core, work, &AtomicBool::new(false)), Some(true));
+        assert_eq!(["before", "after"].map(|name| dir.path().join(name).exists()), [true, false]);
+    }
+}
