@@ -216,8 +216,10 @@ pub(crate) async fn are_registered(
 pub(crate) fn segments(shard: &Shard, after: Option<&str>, limit: usize) -> SegmentPage {
     let machine = shard.group().machine();
     let state = machine.borrow();
-    let page = state.page(after, limit.clamp(1, PAGE_ENTRIES_MAX));
-    let segments = page.entries.iter().map(|entry| SegmentStatus {
+    let mut entries = state.after_path(after).filter(|entry| !entry.is_hidden());
+    let page = Vec::from_iter(entries.by_ref().take(limit.clamp(1, PAGE_ENTRIES_MAX)));
+    let next = entries.next().and(page.last()).map(|last| last.path().as_str().to_owned());
+    let segments = page.iter().map(|entry| SegmentStatus {
         segment: entry.id.to_string(),
         path: entry.path().as_str().to_owned(),
         bytes: entry.bytes,
@@ -228,5 +230,5 @@ pub(crate) fn segments(shard: &Shard, after: Option<&str>, limit: usize) -> Segm
         here: shard.is_here(entry),
         labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
     });
-    SegmentPage { segments: segments.collect(), next: page.next.map(str::to_owned) }
+    SegmentPage { segments: segments.collect(), next }
 }

@@ -133,7 +133,7 @@ fn candidates(shard: &Shard, request: &PageRequest, index: LogIndex) -> Option<V
 
 /// Returns whether a path is one of Ringway's own.
 fn is_hidden(path: &str) -> bool {
-    crate::tail::is_log_file(path) || crate::segment::is_cut_file(path)
+    crate::manifest::is_hidden(path) || crate::tail::is_log_file(path) || crate::segment::is_cut_file(path)
 }
 
 /// Returns the caller's error for a version that was not read.

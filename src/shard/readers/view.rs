@@ -111,7 +111,8 @@ impl Shard {
         let retired = readers.retired().filter(|retired| retired.was_listed_at(index));
         let is_removed = |entry: &&Rc<Entry>| state.entry(&entry.id).is_none();
         let retired = retired.map(|retired| &retired.entry).filter(has_label).filter(is_removed);
-        let mut found: Vec<&Rc<Entry>> = listed.take(PAGE_ENTRIES_MAX + 1).collect();
+        let mut found: Vec<&Rc<Entry>> =
+            listed.filter(|entry| !entry.is_hidden()).take(PAGE_ENTRIES_MAX + 1).collect();
         found.extend(retired.filter(|entry| after.is_none_or(|after| entry.id > after)));
         found.sort_unstable_by_key(|entry| entry.id);
         page(found.into_iter())
@@ -136,7 +137,9 @@ impl Shard {
     }
 }
 
-fn page<'a>(mut entries: impl Iterator<Item = &'a Rc<Entry>>) -> VersionPage {
+/// Returns the first page of these entries, without the files of puts in progress.
+fn page<'a>(entries: impl Iterator<Item = &'a Rc<Entry>>) -> VersionPage {
+    let mut entries = entries.filter(|entry| !entry.is_hidden());
     let found = entries.by_ref().take(PAGE_ENTRIES_MAX).cloned().collect();
     VersionPage { entries: found, has_more: entries.next().is_some() }
 }

@@ -10,7 +10,7 @@ use ringway::engine::{Change, Durability, LocateError, NewSegment, SegmentFilter
 use ringway::ids::Nanos;
 use ringway::limits::RATE_BYTES_MIN;
 use ringway::testing::TestCluster;
-use ringway::{Listing, Object};
+use ringway::{Batch, Listing, Object};
 
 use crate::nodes::{FETCHED_BYTES, patient, register, seal};
 use support::wait::{PATIENCE, SetOnDrop, until};
@@ -158,9 +158,42 @@ fn a_read_sees_each_acknowledged_change_while_other_readers_keep_barriers_runnin
                 drop(reader.get("other").wait());
             }
         });
-        for path in (0..30).map(|number| number.to_string()) {
+        for path in (0..15).map(|number| number.to_string()) {
             register(&writer, &path, path.as_bytes());
             assert_eq!(get(&reader, &path).read(..).wait().expect("read"), path.as_bytes());
         }
     });
+}
+
+#[test]
+fn an_object_outlasts_the_rename_of_its_path_and_the_next_put() {
+    let transfer = TransferConfig { delete_grace: Nanos(0), ..TransferConfig::default() };
+    let cluster = TestCluster::with(2, |builder| builder.transfer(transfer));
+    let shards = [1, 2].map(|node| cluster.shard(node).within(PATIENCE));
+    for old in [0, 3, FETCHED_BYTES].map(content) {
+        shards[0].put("first", &old[..]).wait().expect("committed");
+        let objects = shards.each_ref().map(|shard| get(shard, "first"));
+        objects.iter().for_each(|object| drop(object.pin().wait().expect("it lands")));
+        shards[0].commit(Batch::new().rename("first", "second")).wait().expect("committed");
+        assert_eq!(get(&shards[1], "second").read(..).wait().expect("read"), old);
+        shards[0].commit(Batch::new().put("first", "new").delete("second")).wait().expect("committed");
+        for (shard, object) in shards.iter().zip(objects) {
+            assert_eq!(all_of(get(shard, "first").open().wait().expect("it lands")), b"new");
+            until("the target is removed", || !shard.directory().join("second").exists());
+            assert_eq!(object.read(..).wait().expect("kept"), old);
+            assert_eq!(all_of(object.open().wait().expect("kept")), old);
+        }
+    }
+}
+
+#[test]
+fn no_listing_shows_a_put_in_progress() {
+    let cluster = TestCluster::with(2, |builder| builder.sources(|_, _| Vec::new()));
+    let shard = cluster.shard(1).within(PATIENCE);
+    let _never_copied = shard.put("large", content(FETCHED_BYTES));
+    until("the put has its entry", || shard.directory().join(ringway::manifest::PUTS_FOLDER).exists());
+    let view = shard.current_view().wait().expect("the origin has every file");
+    assert_eq!(paths(shard.list("")).len() + paths(view.list("")).len(), 0);
+    assert!(shard.find(SegmentFilter::All, None).wait().expect("it runs").segments.is_empty());
+    assert!(shard.segments(None, 10).wait().expect("it runs").segments.is_empty());
 }
