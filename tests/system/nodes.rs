@@ -9,12 +9,12 @@ use ringway::engine::{
 };
 use ringway::ids::ClusterId;
 use ringway::limits::INLINE_FILE_BYTES_MAX;
-pub use ringway::testing::TestCluster as Nodes;
+use ringway::testing::TestCluster;
 
 use support::wait::PATIENCE;
 
-pub const SECRET: &str = Nodes::SECRET;
-pub const CLUSTER: ClusterId = Nodes::ID;
+pub const SECRET: &str = TestCluster::SECRET;
+pub const CLUSTER: ClusterId = TestCluster::ID;
 
 /// Size of the smallest file that is fetched from a source. Smaller files travel in the log.
 pub const FETCHED_BYTES: usize = INLINE_FILE_BYTES_MAX as usize + 1;
@@ -53,7 +53,7 @@ impl Appender {
 
 /// Makes a backup with one growing file, `wal`, in its only shard.
 pub fn back_up_growing(dir: &Path, bytes: &[u8]) {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     Appender::with(&nodes.shard(1), "wal", bytes);
     Backups::create(dir, nodes.engine(1), &BackupOptions::default()).expect("a complete backup");
 }

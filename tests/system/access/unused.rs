@@ -4,10 +4,11 @@ use std::fs;
 
 use ringway::config::TlsMode;
 use ringway::engine::{Access, Certificates, ProblemKind, block_on};
+use ringway::testing::TestCluster;
 use serde_json::Value;
 
 use crate::access::fleet::{Fleet, NODES, certs};
-use crate::nodes::{Nodes, SECRET};
+use crate::nodes::SECRET;
 use support::binary::{json, run};
 use support::wait::until;
 
@@ -60,7 +61,7 @@ fn an_access_that_drops_the_certificates_is_a_problem() {
         let own = read(&format!("node-{node}.pem"));
         Certificates::from_pem(&read("authority.pem"), &own, &own).expect("sound")
     };
-    let mut nodes = Nodes::unfounded(2, 1);
+    let mut nodes = TestCluster::unfounded(2, 1);
     for node in 1..=2 {
         nodes.open_as(node, |builder| builder.tls(TlsMode::Accept, certificates(node)));
     }

@@ -15,8 +15,9 @@ use ringway::engine::{
     SyncError, Tail, TailOptions, Ticket, TrashRules, View, ViewError, WaitError, block_on, rejoin,
 };
 use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Appender, FETCHED_BYTES, Nodes, patient, register, seal};
+use crate::nodes::{Appender, FETCHED_BYTES, patient, register, seal};
 use support::wait::{PATIENCE, until, until_some};
 
 const SHORT: Duration = Duration::from_millis(100);
@@ -123,34 +124,34 @@ fn all_say(errors: Vec<(&str, String)>, words: &str) {
     assert!(others.is_empty(), "these do not say {words:?}: {others:#?}");
 }
 
-fn of(nodes: &Nodes, node: usize, id: u32) -> Shard {
+fn of(nodes: &TestCluster, node: usize, id: u32) -> Shard {
     nodes.engine(node).shard(ShardId(id)).expect("it exists")
 }
 
-fn set_copies(nodes: &Nodes, copies: u32) {
+fn set_copies(nodes: &TestCluster, copies: u32) {
     let mut change = PlacementChange::default();
     change.copies = Some(copies);
     until("a leader takes the rules", || nodes.engine(1).set_placement(change, PATIENCE).wait().is_ok());
 }
 
 /// Waits until so many of three nodes have closed a shard, and returns these.
-fn without(nodes: &Nodes, id: u32, count: usize) -> Vec<usize> {
+fn without(nodes: &TestCluster, id: u32, count: usize) -> Vec<usize> {
     until_some("nodes close the shard", || {
         let closed = (1..=3).filter(|node| of(nodes, *node, id).check_open().wait().is_err());
         Some(closed.collect::<Vec<_>>()).filter(|closed| closed.len() == count)
     })
 }
 
-fn problem(nodes: &Nodes, node: usize, kind: ProblemKind) -> Option<Problem> {
+fn problem(nodes: &TestCluster, node: usize, kind: ProblemKind) -> Option<Problem> {
     nodes.engine(node).problems().into_iter().find(|problem| problem.kind == kind)
 }
 
-fn is_ready(nodes: &Nodes, node: usize) -> bool {
+fn is_ready(nodes: &TestCluster, node: usize) -> bool {
     nodes.engine(node).status().wait().expect("it runs").ready
 }
 
 /// Registers the file `a` on node 1, and waits until all nodes have it.
-fn fill(nodes: &Nodes, id: u32) {
+fn fill(nodes: &TestCluster, id: u32) {
     let shard = of(nodes, 1, id);
     seal(&shard, "a", &[7; FETCHED_BYTES]);
     let done = shard.register_file("a", patient(Durability::Landed(3))).wait().expect("committed");
@@ -163,7 +164,7 @@ fn fill(nodes: &Nodes, id: u32) {
 /// did so too, or never ended. A view outlived its shard, and then listed another manifest.
 #[test]
 fn every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     fill(&nodes, 0);
     let handles: Vec<Handles> =
         (1..=3).map(|node| Handles::of(&nodes.shard(node), &node.to_string())).collect();
@@ -199,7 +200,7 @@ fn every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_pin_delays_no_other_shard_and_not_the_return_of_its_own() {
-    let nodes = Nodes::with(3, |builder| builder.shards(3));
+    let nodes = TestCluster::with(3, |builder| builder.shards(3));
     (0..3).for_each(|id| fill(&nodes, id));
     let mut pins: Vec<_> = (1..=3).map(|node| nodes.shard(node).pin_file("a").wait().ok()).collect();
     let events = |node| nodes.shard(node).events_now().wait().expect("it is open");
@@ -235,7 +236,7 @@ fn slow_a_pin_delays_no_other_shard_and_not_the_return_of_its_own() {
 /// The adapter of a node whose shard had left and returned deleted the files that were not fetched again yet.
 #[test]
 fn an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     fill(&nodes, 0);
     let adapter =
         |node| block_on(DirectoryAdapter::of(&nodes.shard(node), SealRule::All)).expect("it is open");
@@ -259,7 +260,7 @@ fn an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_adapter_registers_the_files_again_that_a_recovery_of_its_shard_has_lost() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let change_options = patient(Durability::Committed);
     let mut adapter = block_on(DirectoryAdapter::of(&nodes.shard(3), SealRule::All)).expect("it is open");
     seal(&nodes.shard(3), "a", b"x");
@@ -298,7 +299,7 @@ fn open_below(folder: &Path) -> BTreeSet<PathBuf> {
 /// One damaged shard kept the whole node from starting.
 #[test]
 fn a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a_stop() {
-    let mut nodes = Nodes::with(3, |builder| builder.shards(2));
+    let mut nodes = TestCluster::with(3, |builder| builder.shards(2));
     (0..2).for_each(|id| fill(&nodes, id));
     let cursor = nodes.shard(3).events_now().wait().expect("it is open");
     nodes.stop(3);
@@ -345,10 +346,11 @@ fn a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a_stop
 
 #[test]
 fn a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_open_until_then() {
-    let mut nodes = Nodes::unfounded(1, 5);
+    let mut nodes = TestCluster::unfounded(1, 5);
     let disk = nodes.root(1).with_file_name("disk");
-    let open =
-        |nodes: &mut Nodes| _ = nodes.open_as(1, |builder| builder.segments(ShardId(3), disk.join("data")));
+    let open = |nodes: &mut TestCluster| {
+        _ = nodes.open_as(1, |builder| builder.segments(ShardId(3), disk.join("data")))
+    };
     open(&mut nodes);
     nodes.found();
     for id in 0..5 {
@@ -366,7 +368,7 @@ fn a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_open_un
         fs::write(path, [0x55; 8192]).expect("written");
     }
     open(&mut nodes);
-    let unopened = |nodes: &Nodes| -> Vec<u32> {
+    let unopened = |nodes: &TestCluster| -> Vec<u32> {
         let problems = nodes.engine(1).problems().into_iter();
         problems.filter(|one| one.kind == ProblemKind::ShardUnopened).filter_map(|one| one.shard).collect()
     };
@@ -391,14 +393,14 @@ fn a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_open_un
 /// Only the start read the trash, so the files in it were forgotten if their disk was mounted later.
 #[test]
 fn a_shard_whose_disk_comes_late_has_its_trash() {
-    let mut nodes = Nodes::unfounded(2, 2);
+    let mut nodes = TestCluster::unfounded(2, 2);
     let (disk, away) = (nodes.root(2).with_file_name("disk"), nodes.root(2).with_file_name("away"));
-    let open = |nodes: &mut Nodes| {
+    let open = |nodes: &mut TestCluster| {
         let mut rules = TrashRules::default();
         rules.free_percent = 0;
         nodes.open_as(2, |builder| builder.trash(rules).segments(ShardId(0), disk.join("data")));
     };
-    let trashed = |nodes: &Nodes| nodes.engine(2).trash_status().wait().expect("it runs").files;
+    let trashed = |nodes: &TestCluster| nodes.engine(2).trash_status().wait().expect("it runs").files;
     nodes.open(1);
     open(&mut nodes);
     nodes.found();
@@ -417,7 +419,7 @@ fn a_shard_whose_disk_comes_late_has_its_trash() {
 
 #[test]
 fn a_node_that_can_open_no_shard_does_not_start_and_one_that_lacks_a_shard_founds_no_cluster() {
-    let mut nodes = Nodes::unfounded(1, 2);
+    let mut nodes = TestCluster::unfounded(1, 2);
     let blocked = [0, 1].map(|id| nodes.root(1).join(format!("shard-000{id}/raft")));
     for path in &blocked {
         fs::create_dir_all(path.parent().expect("in the root"))

@@ -10,8 +10,9 @@ use ringway::engine::{
     ChangeError, CommitError, DirectoryAdapter, DirectoryScanError, Durability, SealRule, SkipReason,
     block_on,
 };
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, seal};
+use crate::nodes::{patient, seal};
 use support::wait::{PATIENCE, until};
 
 fn paths(shard: &ringway::engine::Shard) -> Vec<(String, u32)> {
@@ -25,7 +26,7 @@ fn listed(expected: &[(&str, u32)]) -> Vec<(String, u32)> {
 
 #[test]
 fn each_cut_is_one_batch_of_what_was_added_updated_and_deleted_on_every_node() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let shard = nodes.shard(2);
     let mut adapter = block_on(DirectoryAdapter::of(&shard, SealRule::All)).expect("it runs");
     let options = patient(Durability::Landed(3));
@@ -50,7 +51,7 @@ fn each_cut_is_one_batch_of_what_was_added_updated_and_deleted_on_every_node() {
 
 #[test]
 fn a_file_that_is_still_written_to_is_left_out_until_it_is_sealed() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let sealed = |path: &str| !path.ends_with(".open");
     let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::Named(Box::new(sealed)), []);
@@ -69,7 +70,7 @@ fn a_file_that_is_still_written_to_is_left_out_until_it_is_sealed() {
 
 #[test]
 fn a_file_counts_as_sealed_only_after_the_whole_quiet_time() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let quiet = Duration::from_millis(300);
     let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::Quiet(quiet), []);
@@ -83,7 +84,7 @@ fn a_file_counts_as_sealed_only_after_the_whole_quiet_time() {
 
 #[test]
 fn a_new_adapter_begins_with_what_the_manifest_has_and_registers_nothing_twice() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let options = patient(Durability::Committed);
     let shard = nodes.shard(1);
     let mut adapter = block_on(DirectoryAdapter::of(&shard, SealRule::All)).expect("it runs");
@@ -101,7 +102,7 @@ fn a_new_adapter_begins_with_what_the_manifest_has_and_registers_nothing_twice()
 
 #[test]
 fn a_cut_names_the_files_that_it_refuses() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let nowhere = DirectoryAdapter::new("/nonexistent/directory", SealRule::All, []);
     let error = nowhere.cut().expect_err("nothing is there");
@@ -120,7 +121,7 @@ fn a_cut_names_the_files_that_it_refuses() {
 
 #[test]
 fn a_directory_that_never_holds_still_gives_no_cut() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     seal(&shard, "a", b"x");
     // The scan asks the rule once per file. This rule changes its answer each time.
@@ -133,7 +134,7 @@ fn a_directory_that_never_holds_still_gives_no_cut() {
 
 #[test]
 fn a_cut_whose_batch_does_not_happen_says_why_and_comes_again_with_the_next() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     nodes.open(1);
     let shard = nodes.shard(1);
     let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::All, []);
@@ -156,7 +157,7 @@ fn a_cut_whose_batch_does_not_happen_says_why_and_comes_again_with_the_next() {
 
 #[test]
 fn a_file_that_changed_after_the_cut_is_refused_and_the_next_cut_has_it() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::All, []);
     seal(&shard, "a", b"as it was");
@@ -174,7 +175,7 @@ fn a_file_that_changed_after_the_cut_is_refused_and_the_next_cut_has_it() {
 /// had seen these files deleted them on every node, before they had been fetched again.
 #[test]
 fn a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let options = patient(Durability::Landed(3));
     let mut first = block_on(DirectoryAdapter::of(&nodes.shard(1), SealRule::All)).expect("it runs");
     seal(&nodes.shard(1), "a", &[7; 20_000]);

@@ -8,9 +8,10 @@ use ringway::engine::{
     AdoptError, Change, GroupStatus, IdentityError, MemberRole, RootError, SyncError, adopt,
 };
 use ringway::ids::{ClusterId, LogIndex, NodeId, ShardId};
+use ringway::testing::TestCluster;
 
 use super::members::{add, holds, votes_everywhere};
-use crate::nodes::{Nodes, register};
+use crate::nodes::register;
 use support::binary::copy_tree;
 use support::wait::{PATIENCE, until};
 
@@ -28,8 +29,8 @@ fn rot(path: &Path) {
 
 /// Runs three nodes and reserves an address for a fourth. They have twenty segments of the first node, and one whose
 /// file its engine has removed again.
-fn written() -> Nodes {
-    let nodes = Nodes::with(3, |builder| builder.shards(2)).and_spares(1);
+fn written() -> TestCluster {
+    let nodes = TestCluster::with(3, |builder| builder.shards(2)).and_spares(1);
     (0..20).for_each(|index| drop(register(&nodes.shard(1), &format!("before/{index}"), &[index; BYTES])));
     register(&nodes.shard(1), "deep/er/pinned", &[99; BYTES]);
     fs::remove_file(nodes.shard(1).directory().join("deep/er/pinned")).expect("it was there");
@@ -38,7 +39,7 @@ fn written() -> Nodes {
     nodes
 }
 
-fn fetched(nodes: &Nodes, node: usize) -> u64 {
+fn fetched(nodes: &TestCluster, node: usize) -> u64 {
     nodes.engine(node).status().wait().expect("it runs").shards[0].bytes_fetched
 }
 
@@ -132,7 +133,7 @@ fn a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_it_was
 }
 
 /// Replaces the root of node 1 by a copy whose `identity` has the inode number of the original.
-fn restore_with_the_same_inode(nodes: &Nodes) {
+fn restore_with_the_same_inode(nodes: &TestCluster) {
     let (root, original) = (nodes.root(1), nodes.root(1).with_extension("original"));
     fs::rename(&root, &original).expect("moved");
     copy_tree(&original, &root);
@@ -144,7 +145,7 @@ fn restore_with_the_same_inode(nodes: &Nodes) {
 /// original.
 #[test]
 fn a_restored_root_is_a_copy_also_with_the_inode_number_of_the_original() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     nodes.stop(1);
     if fs::metadata(nodes.root(1)).and_then(|facts| facts.created()).is_err() {
         return println!("skipped: a file system with times of creation");

@@ -5,13 +5,14 @@ use std::time::Duration;
 
 use ringway::engine::{Change, ChangeOptions, Durability, NewSegment};
 use ringway::ids::{SegmentId, ShardId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, with_enough_time};
 
 #[test]
 fn a_registered_file_is_in_the_manifest_with_all_its_fields() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     seal(&shard, "db/a.seg", b"abc");
     let flat = ringway::engine::flat_digest(&shard.directory().join("db/a.seg")).expect("readable").0;
@@ -35,7 +36,7 @@ fn a_registered_file_is_in_the_manifest_with_all_its_fields() {
 
 #[test]
 fn updates_count_versions_and_deletes_may_be_repeated() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let first = register(&shard, "a", b"one");
     let again = shard
@@ -59,7 +60,7 @@ fn updates_count_versions_and_deletes_may_be_repeated() {
 
 #[test]
 fn a_batch_is_one_entry_and_its_segments_are_reported_in_its_order() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let kept = register(&shard, "kept", b"kept");
     register(&shard, "old", b"old");
@@ -82,7 +83,7 @@ fn a_batch_is_one_entry_and_its_segments_are_reported_in_its_order() {
 
 #[test]
 fn every_node_may_propose_and_every_node_gets_every_file() {
-    let nodes = Nodes::with(3, |builder| builder.shards(2));
+    let nodes = TestCluster::with(3, |builder| builder.shards(2));
     for node in 1..=3 {
         for shard in nodes.engine(node).shards() {
             let path = format!("from/{node}");
@@ -109,7 +110,7 @@ fn every_node_may_propose_and_every_node_gets_every_file() {
 
 #[test]
 fn many_proposals_at_once_from_every_node_happen_once_each() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let mut waiting = Vec::new();
     for node in 1..=3 {
         let shard = nodes.shard(node);
@@ -132,7 +133,7 @@ fn many_proposals_at_once_from_every_node_happen_once_each() {
 
 #[test]
 fn durability_is_waited_for_and_an_unreached_one_is_no_error() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let shard = nodes.shard(1);
     let land = |path: &str, durability, within: Duration| {
         seal(&shard, path, path.as_bytes());

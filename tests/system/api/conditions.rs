@@ -2,13 +2,14 @@
 
 use ringway::engine::{Change, ChangeError, Condition, Durability, NewSegment, Shard};
 use ringway::ids::LogIndex;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 #[test]
 fn of_two_writers_that_compact_the_same_files_one_succeeds_and_the_other_is_told() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let sources = ["a", "b"].map(|path| (path, register(&nodes.shard(1), path, path.as_bytes()).segments[0]));
     let compact = |node: usize, merged: &str| {
         let shard = nodes.shard(node);
@@ -30,7 +31,7 @@ fn of_two_writers_that_compact_the_same_files_one_succeeds_and_the_other_is_told
 
 #[test]
 fn a_batch_can_require_that_nothing_has_changed_and_a_deletion_that_its_file_is_there() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let first = register(&shard, "a", b"one");
     let apply = |condition: Condition, path: &str| {
@@ -58,7 +59,7 @@ fn is_registered(shard: &Shard, path: &str) -> bool {
 
 #[test]
 fn of_racers_with_the_same_bytes_one_wins_even_if_they_name_the_very_same_file() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let put = |node, path: &str| {
         let (condition, change) = (Condition::not_registered(path), Change::register(path));
         nodes.shard(node).apply_if([condition], [change], patient(Durability::Committed))
@@ -83,7 +84,7 @@ fn of_racers_with_the_same_bytes_one_wins_even_if_they_name_the_very_same_file()
 /// The repetition answered `ConditionFailed`, although its first attempt had registered the file.
 #[test]
 fn a_compaction_whose_answer_was_lost_can_be_repeated_at_once_and_after_a_restart() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let source = register(&nodes.shard(1), "old", b"old").segments[0];
     seal(&nodes.shard(1), "new", b"new");
     let options = patient(Durability::LandedQuorum);
@@ -102,7 +103,7 @@ fn a_compaction_whose_answer_was_lost_can_be_repeated_at_once_and_after_a_restar
 
 #[test]
 fn a_token_applies_its_changes_once_on_whichever_node_and_no_other_changes() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let options = patient(Durability::Committed);
     let delete = |node, token: &str, path: &str| {
         let (condition, change) = (Condition::registered(path), Change::delete(path, "test"));

@@ -7,14 +7,15 @@ use std::path::{Path, PathBuf};
 use ringway::config::NodeConfig;
 use ringway::engine::{Engine, IdentityError, OpenError, RejoinError, RootError, rejoin};
 use ringway::ids::{ClusterId, GroupId, NodeId, ShardId};
+use ringway::testing::TestCluster;
 
 use crate::disk::Disk;
-use crate::nodes::{Nodes, register};
+use crate::nodes::register;
 use support::wait::{PATIENCE, until};
 
 /// Returns a stopped node with a few entries in the log of its shard.
-fn stopped() -> (Nodes, NodeConfig) {
-    let mut nodes = Nodes::new(1);
+fn stopped() -> (TestCluster, NodeConfig) {
+    let mut nodes = TestCluster::new(1);
     let config = with_entries(nodes.engine(1));
     nodes.stop(1);
     until_free(&config);
@@ -80,7 +81,7 @@ fn a_damaged_log_is_an_error_of_its_own_that_names_the_place_and_changes_nothing
 fn a_disk_without_space_is_an_error_of_its_own_wherever_an_opening_meets_it() {
     let mut met = 0;
     for names in 2.. {
-        let nodes = Nodes::unfounded(1, 1);
+        let nodes = TestCluster::unfounded(1, 1);
         let Some(_disk) = Disk::in_memory(&nodes.root(1), 64 << 10, names) else { return };
         match nodes.builder(1).open() {
             Ok(_) => break,
@@ -91,7 +92,7 @@ fn a_disk_without_space_is_an_error_of_its_own_wherever_an_opening_meets_it() {
     }
     println!("{met} places without a name");
     assert!(met >= 8, "{met}");
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let Some(disk) = Disk::in_memory(&nodes.root(1), 1 << 10, 1000) else { return };
     disk.fill_to_the_last_block();
     let full = nodes.builder(1).open();
@@ -102,7 +103,7 @@ fn a_disk_without_space_is_an_error_of_its_own_wherever_an_opening_meets_it() {
 
 #[test]
 fn a_log_that_cannot_be_preallocated_reports_a_full_disk_and_opens_when_there_is_space() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     let Some(disk) = Disk::in_memory(&nodes.root(1), 64 << 10, 1000) else { return };
     nodes.open(1).bootstrap().wait().expect("founded");
     with_entries(nodes.engine(1));

@@ -8,8 +8,9 @@ use ringway::engine::{
 use ringway::ids::SegmentId;
 use ringway::limits::EVENTS_MAX;
 use ringway::raft::GroupRole;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 /// Reads `count` events of segments after a cursor. Events of roles are left out.
@@ -46,7 +47,7 @@ fn id_of(event: &Event) -> SegmentId {
 
 #[test]
 fn events_arrive_in_order_and_can_be_read_again_from_any_cursor() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let start = shard.events_now().wait().expect("it runs");
     let first = register(&shard, "a", b"one");
@@ -67,7 +68,7 @@ fn events_arrive_in_order_and_can_be_read_again_from_any_cursor() {
 
 #[test]
 fn a_consumer_waits_for_the_next_event_and_one_that_goes_away_does_no_harm() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let before = register(&shard, "before", b"x");
     shard.wait_installed(before.index, PATIENCE).wait().expect("here");
@@ -84,7 +85,7 @@ fn a_consumer_waits_for_the_next_event_and_one_that_goes_away_does_no_harm() {
 
 #[test]
 fn after_a_restart_a_consumer_goes_on_where_it_was_and_hears_nothing_twice() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let start = nodes.shard(1).events_now().wait().expect("it runs");
     let mut all = Vec::new();
     for (round, path) in ["a", "b", "c"].into_iter().enumerate() {
@@ -116,7 +117,7 @@ fn after_a_restart_a_consumer_goes_on_where_it_was_and_hears_nothing_twice() {
 
 #[test]
 fn an_unknown_cursor_is_a_gap_that_names_the_cursor_to_continue_from() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let settled = |path: &str| {
         let done = register(&shard, path, b"x");
@@ -139,7 +140,7 @@ fn an_unknown_cursor_is_a_gap_that_names_the_cursor_to_continue_from() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_consumer_that_is_far_behind_is_served_from_the_disk_and_nothing_is_left_out() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let start = shard.events_now().wait().expect("it runs");
     for round in 0..EVENTS_MAX / 500 + 1 {
@@ -157,7 +158,7 @@ fn slow_a_consumer_that_is_far_behind_is_served_from_the_disk_and_nothing_is_lef
 
 #[test]
 fn role_changes_are_events() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let now = nodes.shard(1).events_now().wait().expect("it runs");
     nodes.stop(1);
     nodes.open(1);
@@ -174,7 +175,7 @@ fn role_changes_are_events() {
 
 #[test]
 fn a_replica_reports_what_it_applies_and_what_it_has_landed() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let replica = nodes.shard(3);
     let start = replica.events_now().wait().expect("it runs");
     let done = register(&nodes.shard(1), "a", b"one");
@@ -186,7 +187,7 @@ fn a_replica_reports_what_it_applies_and_what_it_has_landed() {
 /// A disk that is not mounted leaves an empty root like this one.
 #[test]
 fn a_known_node_that_starts_with_an_empty_root_says_so_as_an_event_and_a_warning() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     register(&nodes.shard(1), "a", b"one");
     nodes.stop(3);
     let root = nodes.root(3);

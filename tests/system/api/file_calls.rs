@@ -8,13 +8,13 @@ use ringway::engine::{
     Change, ChangeOptions, Durability, EventCursor, EventKind, NewSegment, SegmentFilter, SegmentRef,
     block_on, new_cluster_id, new_secret,
 };
+use ringway::testing::TestCluster;
 
-use crate::nodes::Nodes;
 use support::wait::PATIENCE;
 
 #[test]
 fn files_are_registered_updated_and_opened_by_their_paths_and_followed_as_a_stream() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.engine(1).shards().next().expect("one");
     let write = |name: &str, text: &str| fs::write(shard.directory().join(name), text).expect("written");
     write("a", "one");
@@ -50,7 +50,7 @@ fn files_are_registered_updated_and_opened_by_their_paths_and_followed_as_a_stre
 
 #[test]
 fn segments_are_found_by_prefix_and_label_in_pages_of_one_version() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.engine(1).shards().next().expect("one");
     let names = ["a", "a/b", "ab", "b/1", "b/2", "c"].map(|name| name.replace("a/b", "aa/b"));
     let changes: Vec<_> = names

@@ -2,8 +2,8 @@
 
 use ringway::config::UNKNOWN_HOST;
 use ringway::ids::NodeId;
+use ringway::testing::TestCluster;
 
-use crate::nodes::Nodes;
 use support::ports;
 use support::wait::{PATIENCE, until};
 
@@ -11,7 +11,7 @@ use support::wait::{PATIENCE, until};
 /// the addresses that the names got later, and the node ended after a minute.
 #[test]
 fn a_founder_reaches_members_at_suggested_addresses_and_a_wrong_one_does_no_harm() {
-    let mut nodes = Nodes::unfounded(3, 1);
+    let mut nodes = TestCluster::unfounded(3, 1);
     let unknown = (UNKNOWN_HOST, 7400).into();
     nodes.open_as(1, |builder| builder.member(NodeId(2), unknown));
     nodes.open_as(2, |builder| builder.member(NodeId(1), unknown).member(NodeId(3), unknown));

@@ -13,8 +13,9 @@ use std::time::Duration;
 
 use ringway::engine::{Change, Durability, LocateError, NewSegment, OwnData, SegmentChunks, Shard};
 use ringway::ids::{NodeId, ShardId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, SetOnDrop, until};
 
 const CHUNK: usize = SegmentChunks::CHUNK_BYTES;
@@ -33,7 +34,7 @@ fn content(seed: usize, len: usize) -> Vec<u8> {
     (0..len).map(|at| (at / 7 + at % 251 * seed + seed) as u8).collect()
 }
 
-fn fetched(nodes: &Nodes, node: usize) -> u64 {
+fn fetched(nodes: &TestCluster, node: usize) -> u64 {
     nodes.engine(node).status().wait().expect("it runs").shards[0].bytes_fetched
 }
 
@@ -49,7 +50,7 @@ fn inodes(shard: &Shard) -> BTreeMap<String, u64> {
 /// nothing else.
 #[test]
 fn a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let shards = [1, 2, 3].map(|node| nodes.shard(node));
     let files: Vec<(String, Vec<u8>)> =
         [100, CHUNK, 3 * CHUNK + 5, 5 * CHUNK].map(|len| (format!("{len}"), content(len % 97, len))).into();
@@ -99,7 +100,7 @@ fn a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
 
 #[test]
 fn a_reader_gets_a_segment_that_was_removed_or_damaged_under_the_running_node() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let (origin, replica) = (nodes.shard(1), nodes.shard(2));
     let whole = content(3, 2 * CHUNK + 9);
     let done = register(&origin, "a", &whole);
@@ -135,7 +136,7 @@ fn a_reader_gets_a_segment_that_was_removed_or_damaged_under_the_running_node() 
 /// file stays until the operator decides.
 #[test]
 fn a_registered_file_that_was_changed_is_kept_and_its_content_is_fetched_beside_it() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let (origin, replica) = (nodes.shard(1), nodes.shard(2));
     let whole = content(5, 3 * CHUNK);
     let done = register(&origin, "a", &whole);
@@ -177,7 +178,7 @@ fn a_registered_file_that_was_changed_is_kept_and_its_content_is_fetched_beside_
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_file_that_the_next_engine_has_replaced_stays_until_it_is_registered() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let (origin, next) = (nodes.shard(1), nodes.shard(2));
     let (before, after) = (content(6, 2 * CHUNK + 5), content(7, 900));
     let done = register(&origin, "CURRENT", &before);
@@ -233,7 +234,7 @@ fn flip_thousand(shards: &[Shard; 3], files: &[(String, Vec<u8>)]) -> ([BTreeMap
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let shards = [1, 2, 3].map(|node| nodes.shard(node));
     let large = (0..LARGE).map(|file| (format!("large-{file}"), content(file, 3 * CHUNK - file)));
     let small = (0..SMALL).map(|file| (format!("small-{file}"), content(file, 3000 + file)));
@@ -295,7 +296,7 @@ fn slow_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
 /// Every node has damaged another chunk of the same segment, so no sound file is left, and still nothing is lost.
 #[test]
 fn nodes_with_different_damage_repair_each_other() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let shards = [1, 2, 3].map(|node| nodes.shard(node));
     let whole = content(11, 3 * CHUNK);
     seal(&shards[0], "a", &whole);
@@ -326,7 +327,7 @@ impl OwnData for Named {
 
 #[test]
 fn engines_exchange_summaries_of_their_own_data_and_the_manifests_agree() {
-    let mut nodes = Nodes::unfounded(2, 1);
+    let mut nodes = TestCluster::unfounded(2, 1);
     let (told, heard) = channel();
     for node in 1..=2 {
         let own = Named(format!("engine {node}"), Mutex::new(told.clone()));

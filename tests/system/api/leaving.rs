@@ -6,14 +6,15 @@ use std::time::{Duration, Instant};
 use ringway::config::{ConfigError, NodeConfig, TransferConfig};
 use ringway::engine::{Durability, LocateError, SegmentRef};
 use ringway::ids::Nanos;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register};
+use crate::nodes::{patient, register};
 use support::wait::{PATIENCE, until};
 
 const GRACE: Duration = Duration::from_millis(1500);
 
-fn nodes() -> Nodes {
-    let mut nodes = Nodes::unfounded(2, 1);
+fn nodes() -> TestCluster {
+    let mut nodes = TestCluster::unfounded(2, 1);
     for node in 1..=2 {
         let config = nodes.config(node);
         let transfer = TransferConfig { delete_grace: GRACE.into(), ..config.transfer };
@@ -35,7 +36,7 @@ fn a_deleted_file_stays_for_its_grace_time_and_as_long_as_a_reader_has_it_pinned
         assert!(nodes.shard(2).wait_installed(done.index, PATIENCE).wait().is_ok());
     }
     let replica = nodes.shard(2);
-    let leaving = |nodes: &Nodes| nodes.engine(2).status().wait().expect("it runs").shards[0].leaving;
+    let leaving = |nodes: &TestCluster| nodes.engine(2).status().wait().expect("it runs").shards[0].leaving;
     let (first, second) =
         (pollster::block_on(replica.pin_segment(at("pinned"))), replica.pin_segment(at("pinned")));
     let (first, second) = (first.expect("it stands here"), pollster::block_on(second).expect("twice"));
@@ -93,7 +94,7 @@ fn slow_a_path_that_is_written_anew_within_the_grace_time_of_its_deletion_keeps_
 /// Files that another node had compacted away stayed at their origin for ever.
 #[test]
 fn an_origin_removes_its_file_if_it_is_told_to_and_only_the_one_that_was_registered() {
-    let mut nodes = Nodes::unfounded(2, 1);
+    let mut nodes = TestCluster::unfounded(2, 1);
     nodes.open_as(1, |builder| builder.remove_deleted_files(true));
     nodes.open(2);
     assert_eq!(nodes.engine(1).bootstrap_within(PATIENCE).wait(), Ok(()));
@@ -118,7 +119,7 @@ fn an_origin_removes_its_file_if_it_is_told_to_and_only_the_one_that_was_registe
 
 #[test]
 fn a_grace_time_of_more_than_an_hour_is_refused() {
-    let config = Nodes::unfounded(1, 1).config(1);
+    let config = TestCluster::unfounded(1, 1).config(1);
     let transfer = TransferConfig { delete_grace: Nanos::from_secs(3601), ..config.transfer };
     let refused = NodeConfig { transfer, ..config }.check();
     assert!(

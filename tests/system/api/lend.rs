@@ -4,8 +4,9 @@ use std::os::unix::fs::FileExt;
 
 use ringway::config::CoreConfig;
 use ringway::engine::{Durability, NewSegment, SegmentRef, block_on};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, seal};
+use crate::nodes::{patient, seal};
 use support::wait::until;
 
 const BYTES: usize = (96 << 20) - 777;
@@ -21,8 +22,8 @@ fn content() -> Vec<u8> {
 #[test]
 #[ignore = "CI tier"]
 fn slow_free_cores_of_a_node_fetch_parts_of_a_large_segment_and_a_restart_trusts_the_file() {
-    let mut nodes = Nodes::unfounded(2, 1);
-    let open = |nodes: &mut Nodes, node: usize| {
+    let mut nodes = TestCluster::unfounded(2, 1);
+    let open = |nodes: &mut TestCluster, node: usize| {
         let cores = CoreConfig { count: 3, ..CoreConfig::default() };
         nodes.open_as(node, |builder| builder.cores(cores));
     };

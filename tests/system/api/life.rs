@@ -10,13 +10,14 @@ use ringway::engine::{
     NoAnswer, OpenError, SegmentRef, TransferLeaderError, WaitError, block_on,
 };
 use ringway::ids::{ClusterId, GroupId, LogIndex, NodeId, ShardId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{CLUSTER, Nodes, SECRET, patient, register};
+use crate::nodes::{CLUSTER, SECRET, patient, register};
 use support::wait::{NEVER, PATIENCE, until};
 
 #[test]
 fn a_node_that_is_opened_again_has_everything_and_fetches_nothing() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let done = register(&nodes.shard(1), "a", b"content");
     for node in 1..=3 {
         nodes.shard(node).wait_installed(done.index, PATIENCE).wait().expect("it lands");
@@ -61,7 +62,7 @@ fn a_node_reports_its_address_its_members_and_its_state() {
 
 #[test]
 fn a_shard_says_when_its_content_goes_through_the_page_cache() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     let config = nodes.open(1).config().clone();
     nodes.stop(1);
     let transfer = TransferConfig { direct: false, ..config.transfer };
@@ -73,7 +74,7 @@ fn a_shard_says_when_its_content_goes_through_the_page_cache() {
 #[test]
 fn segments_may_be_stored_outside_the_root_and_a_node_may_have_several_cores() {
     let elsewhere = tempfile::tempdir().expect("a directory");
-    let nodes = Nodes::unfounded(1, 2);
+    let nodes = TestCluster::unfounded(1, 2);
     let cores = CoreConfig { count: 2, ..CoreConfig::default() };
     let directory = elsewhere.path().join("data");
     let engine = nodes.builder(1).cores(cores).segments(ShardId(1), &directory).open().expect("it opens");
@@ -89,7 +90,7 @@ fn segments_may_be_stored_outside_the_root_and_a_node_may_have_several_cores() {
 
 #[test]
 fn after_the_end_every_call_says_that_the_node_has_stopped_and_no_reply_is_left_waiting() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let (engine, shard) = (nodes.engine(1).clone(), nodes.shard(1));
     let done = register(&shard, "a", b"x");
     shard.wait_installed(done.index, PATIENCE).wait().expect("here");
@@ -121,7 +122,7 @@ fn after_the_end_every_call_says_that_the_node_has_stopped_and_no_reply_is_left_
 
 #[test]
 fn dropping_the_last_engine_stops_the_node_and_shards_alone_do_not_keep_it() {
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let engine = nodes.builder(1).open().expect("it opens");
     let (clone, shard) = (engine.clone(), engine.shards().next().expect("one"));
     drop(engine);
@@ -133,7 +134,7 @@ fn dropping_the_last_engine_stops_the_node_and_shards_alone_do_not_keep_it() {
 
 #[test]
 fn a_change_that_is_under_way_when_the_node_stops_is_answered() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let shard = nodes.shard(1);
     register(&shard, "a", b"x");
     nodes.stop(2);
@@ -148,11 +149,11 @@ fn a_change_that_is_under_way_when_the_node_stops_is_answered() {
 
 #[test]
 fn leadership_goes_to_the_named_voter_and_invalid_transfers_are_refused() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let leader = nodes.leader();
     let (next, third) = (leader % 3 + 1, (leader + 1) % 3 + 1);
     let to = |node: usize| NodeId(node as u64);
-    let hand = |nodes: &Nodes, from: usize, group, node| {
+    let hand = |nodes: &TestCluster, from: usize, group, node| {
         nodes.engine(from).transfer_leader(GroupId(group), node).wait()
     };
     assert_eq!(hand(&nodes, leader, 99, to(next)), Err(TransferLeaderError::NoSuchGroup));
@@ -173,7 +174,7 @@ fn leadership_goes_to_the_named_voter_and_invalid_transfers_are_refused() {
 
 #[test]
 fn an_invalid_configuration_is_refused_before_anything_is_touched() {
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let good = || nodes.builder(1);
     let config = |builder: ringway::engine::Builder| match builder.open() {
         Err(OpenError::Config(error)) => error,
@@ -203,7 +204,7 @@ fn an_invalid_configuration_is_refused_before_anything_is_touched() {
 
 #[test]
 fn a_root_is_opened_by_its_own_node_alone() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     nodes.open(1);
     let twice = nodes.builder(1).open();
     assert!(matches!(twice, Err(OpenError::Files { .. } | OpenError::Root { .. })), "{twice:?}");
@@ -227,7 +228,7 @@ fn a_root_is_opened_by_its_own_node_alone() {
 
 #[test]
 fn a_node_that_cannot_have_its_port_its_threads_or_its_files_does_not_run() {
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let taken = TcpListener::bind("127.0.0.1:0").expect("loopback");
     let address = taken.local_addr().expect("bound");
     let listen = nodes.builder(1).node(NodeId(1), address).open();

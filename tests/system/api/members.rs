@@ -6,8 +6,9 @@ use std::thread;
 
 use ringway::engine::{Durability, Engine, MemberError, MemberRole, MemberStatus, NewSegment, Shard};
 use ringway::ids::{GroupId, NodeId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 /// Returns a member as a node sees it.
@@ -27,7 +28,7 @@ pub fn holds(shard: &Shard, count: usize) -> bool {
     page.len() == count && page.iter().all(|segment| segment.here)
 }
 
-pub fn add(nodes: &Nodes, by: usize, node: usize, role: MemberRole) -> Result<(), MemberError> {
+pub fn add(nodes: &TestCluster, by: usize, node: usize, role: MemberRole) -> Result<(), MemberError> {
     nodes.engine(by).add_member(NodeId(node as u64), nodes.address(node), role, PATIENCE).wait()
 }
 
@@ -60,7 +61,7 @@ impl Writer {
 
 #[test]
 fn a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_everything() {
-    let mut nodes = Nodes::with(3, |builder| builder.shards(2)).and_spares(1);
+    let mut nodes = TestCluster::with(3, |builder| builder.shards(2)).and_spares(1);
     for index in 0..20 {
         register(&nodes.shard(1), &format!("before/{index}"), &vec![index; 200_000]);
     }
@@ -81,7 +82,7 @@ fn a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_eve
 
 #[test]
 fn a_leader_that_is_removed_hands_over_and_may_come_again() {
-    let mut nodes = Nodes::new(4);
+    let mut nodes = TestCluster::new(4);
     until("leaders", || nodes.engine(1).status().wait().expect("it runs").ready);
     let leader = nodes.leader();
     let other = leader % 4 + 1;
@@ -113,7 +114,7 @@ fn a_leader_that_is_removed_hands_over_and_may_come_again() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
-    let mut nodes = Nodes::new(1).and_spares(1);
+    let mut nodes = TestCluster::new(1).and_spares(1);
     nodes.open(2);
     assert_eq!(add(&nodes, 1, 2, MemberRole::NonVoter), Ok(()));
     register(&nodes.shard(1), "file", b"content");
@@ -139,7 +140,7 @@ fn slow_a_non_voter_has_everything_and_never_votes_until_it_is_promoted() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_an_impossible_member_change_is_refused_with_its_reason() {
-    let mut nodes = Nodes::new(1).and_spares(2);
+    let mut nodes = TestCluster::new(1).and_spares(2);
     let one = nodes.engine(1);
     let short = std::time::Duration::from_secs(2);
     let unreachable = one.add_member(NodeId(3), nodes.address(3), MemberRole::Voter, short).wait();
@@ -164,7 +165,7 @@ fn slow_an_impossible_member_change_is_refused_with_its_reason() {
 /// of members.
 #[test]
 fn a_node_that_was_away_when_the_leader_joined_learns_of_it_from_the_others() {
-    let mut nodes = Nodes::new(3).and_spares(1);
+    let mut nodes = TestCluster::new(3).and_spares(1);
     register(&nodes.shard(1), "before", b"before");
     until("node 3 has it", || holds(&nodes.shard(3), 1));
     nodes.stop(3);

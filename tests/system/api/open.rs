@@ -5,8 +5,9 @@ use std::io::Read;
 
 use ringway::engine::{Durability, LocateError, NewSegment, Segment, SegmentRef, WaitError, block_on};
 use ringway::ids::{LogIndex, SegmentId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal, seal_in};
+use crate::nodes::{patient, register, seal, seal_in};
 use support::wait::{PATIENCE, until};
 
 fn content(mut segment: Segment) -> String {
@@ -22,7 +23,7 @@ fn at(path: &str) -> SegmentRef {
 
 #[test]
 fn a_segment_opens_by_path_and_by_id_on_every_node() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let done = register(&nodes.shard(2), "deep/er/a", b"hello");
     for node in 1..=3 {
         let shard = nodes.shard(node);
@@ -37,7 +38,7 @@ fn a_segment_opens_by_path_and_by_id_on_every_node() {
 
 #[test]
 fn an_open_segment_outlives_its_update_and_its_delete() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let (origin, replica) = (nodes.shard(1), nodes.shard(3));
     let first = register(&origin, "a", b"first");
     replica.wait_installed(first.index, PATIENCE).wait().expect("it lands");
@@ -62,7 +63,7 @@ fn an_open_segment_outlives_its_update_and_its_delete() {
 /// still has.
 #[test]
 fn the_origin_opens_what_was_registered_and_not_what_the_name_has_become() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     for path in ["replaced", "deleted"] {
         let done = register(&shard, path, b"registered");
@@ -78,7 +79,7 @@ fn the_origin_opens_what_was_registered_and_not_what_the_name_has_become() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_replicas_file_that_somebody_has_changed_is_not_opened_as_the_segment_and_is_repaired() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let done = register(&nodes.shard(1), "a", b"verified");
     let replica = nodes.shard(2);
     replica.wait_installed(done.index, PATIENCE).wait().expect("it lands");
@@ -92,7 +93,7 @@ fn slow_a_replicas_file_that_somebody_has_changed_is_not_opened_as_the_segment_a
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_fifo_under_a_replicas_name_blocks_no_reader() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let done = register(&nodes.shard(1), "a", b"verified");
     let replica = nodes.shard(2);
     replica.wait_installed(done.index, PATIENCE).wait().expect("it lands");
@@ -107,7 +108,7 @@ fn slow_a_fifo_under_a_replicas_name_blocks_no_reader() {
 
 #[test]
 fn a_segment_that_has_not_landed_says_when_to_ask_again() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let replica = nodes.shard(2);
     // A folder with an unknown file occupies the name on this node only, so the segment cannot land. An empty folder
     // would be removed.

@@ -13,10 +13,11 @@ use ringway::engine::{
     pull, rejoin, serve, verify_segments,
 };
 use ringway::ids::{NodeId, ShardId};
+use ringway::testing::TestCluster;
 use rustix::fs::{Advice, fadvise};
 use rustix::io::{ReadWriteFlags, preadv2};
 
-use crate::nodes::{Nodes, SECRET, register};
+use crate::nodes::{SECRET, register};
 use support::ports;
 use support::wait::{PATIENCE, SetOnDrop, until};
 
@@ -85,7 +86,7 @@ fn each_failure_of_a_pull_has_its_own_error_variant() {
 
 #[test]
 fn each_fault_of_a_landed_file_is_reported_by_its_kind() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let names = ["changed", "gone", "longer", "sound"];
     let last =
         names.map(|name| register(&nodes.shard(1), name, format!("{name:7}, as it was").as_bytes()).index);
@@ -109,7 +110,7 @@ fn each_fault_of_a_landed_file_is_reported_by_its_kind() {
 /// Regression test: a missing inventory was taken for that of a node without segments.
 #[test]
 fn a_missing_or_truncated_inventory_is_reported_as_damage_with_the_unlisted_files() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let segments = shard.directory().to_owned();
     let last = ["a", "b"].map(|name| register(&shard, name, b"content").index);
@@ -141,7 +142,7 @@ fn a_missing_or_truncated_inventory_is_reported_as_damage_with_the_unlisted_file
 
 #[test]
 fn a_root_that_cannot_rejoin_is_told_why_and_nothing_is_set_aside() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let config = nodes.engine(1).config().clone();
     let refused = |config: &ringway::config::NodeConfig, groups: &[u32]| {
         let groups = groups.iter().map(|shard| ShardId(*shard).group()).collect();
@@ -168,7 +169,7 @@ fn a_root_that_cannot_rejoin_is_told_why_and_nothing_is_set_aside() {
 }
 
 /// Returns the segments' folder of a stopped node that has these files.
-fn stopped_with(nodes: &mut Nodes, names: &[String], content: &[u8]) -> PathBuf {
+fn stopped_with(nodes: &mut TestCluster, names: &[String], content: &[u8]) -> PathBuf {
     let shard = nodes.shard(1);
     let last = names.iter().map(|name| register(&shard, name, content).index).max().expect("a file");
     shard.wait_installed(last, PATIENCE).wait().expect("they are pinned");
@@ -179,7 +180,7 @@ fn stopped_with(nodes: &mut Nodes, names: &[String], content: &[u8]) -> PathBuf 
 #[test]
 fn verifying_leaves_no_pages_in_the_cache() {
     const BYTES: usize = 8 << 20;
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let segments = stopped_with(&mut nodes, &["large".to_owned()], &vec![7; BYTES]);
     let file = fs::File::open(segments.join("large")).expect("it is there");
     let read = |at: usize, flags| preadv2(&file, &mut [IoSliceMut::new(&mut [0])], at as u64, flags);
@@ -198,7 +199,7 @@ fn verifying_leaves_no_pages_in_the_cache() {
 /// Regression test: the inventory was read again for each damaged file, so the time grew with the square of the files.
 #[test]
 fn verifying_many_damaged_files_reads_the_inventory_twice() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let names: Vec<String> = (0..40).map(|number| number.to_string()).collect();
     let segments = stopped_with(&mut nodes, &names, b"content");
     names.iter().for_each(|name| fs::write(segments.join(name), b"").expect("emptied"));

@@ -5,8 +5,9 @@ use std::time::{Duration, Instant};
 use ringway::config::{ConfigError, Rates, WorkShares};
 use ringway::engine::{NodeStatus, RateStatus, RatesError};
 use ringway::ids::LogIndex;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, register};
+use crate::nodes::register;
 use support::wait::{PATIENCE, until};
 
 const MIB: u64 = 1 << 20;
@@ -15,12 +16,12 @@ const RATE: u64 = 8 * MIB;
 /// Number of bytes that pass without delay after a pause.
 const BURST: u64 = 2 * MIB;
 
-fn status(nodes: &Nodes, node: usize) -> NodeStatus {
+fn status(nodes: &TestCluster, node: usize) -> NodeStatus {
     nodes.engine(node).status().wait().expect("it runs")
 }
 
 /// Returns the bytes that a node has received under its limit: live, for catch-up, and for a scrub.
-fn received(nodes: &Nodes, node: usize) -> [u64; 3] {
+fn received(nodes: &TestCluster, node: usize) -> [u64; 3] {
     let of: Vec<u64> = status(nodes, node).rates[0].works.iter().map(|work| work.bytes).collect();
     of.try_into().expect("three kinds")
 }
@@ -29,14 +30,14 @@ fn least(bytes: u64) -> Duration {
     Duration::from_millis((bytes - BURST) * 1000 / RATE)
 }
 
-fn stands(nodes: &Nodes, node: usize, index: LogIndex) {
+fn stands(nodes: &TestCluster, node: usize, index: LogIndex) {
     nodes.shard(node).wait_installed(index, PATIENCE).wait().expect("it comes");
 }
 
 #[test]
 fn live_transfers_and_catch_up_each_stay_within_the_limit() {
     let limits = Rates { receive: Some(RATE), ..Rates::default() };
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     until("all are ready", || (1..=3).all(|node| status(&nodes, node).ready));
     let before = register(&nodes.shard(1), "before", &[1; 100_000]);
     stands(&nodes, 3, before.index);
@@ -75,7 +76,7 @@ fn live_transfers_and_catch_up_each_stay_within_the_limit() {
 
 #[test]
 fn serving_obeys_the_limit_of_the_shard_and_invalid_limits_are_refused() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     until("both are ready", || (1..=2).all(|node| status(&nodes, node).ready));
     let bad = Rates { shares: WorkShares { live: 90, catch_up: 11, scrub: 0 }, ..Rates::default() };
     let refused = nodes.engine(1).set_rates(bad).wait();

@@ -5,13 +5,14 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ringway::engine::{Change, Durability};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 #[test]
 fn a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
-    let mut nodes = Nodes::unfounded(1, 2);
+    let mut nodes = TestCluster::unfounded(1, 2);
     nodes.open(1);
     let status = nodes.engine(1).status().wait().expect("it runs");
     assert!(!status.ready && status.shards.iter().all(|shard| !shard.ready));
@@ -28,7 +29,7 @@ fn a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
 /// applied earlier for all committed ones.
 #[test]
 fn a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhile() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let mut expected = 0;
     for round in 0..4 {
         nodes.stop(3);
@@ -58,7 +59,7 @@ fn a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhile(
 /// restart that waited for each node did not get past the first.
 #[test]
 fn a_node_is_ready_while_its_cluster_is_written_to_without_a_pause() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let status = || nodes.engine(3).status().wait().expect("it runs");
     until("it is ready", || status().ready);
     let is_enough = AtomicBool::new(false);
@@ -90,7 +91,7 @@ fn a_node_is_ready_while_its_cluster_is_written_to_without_a_pause() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_alone_of_three_never_says_that_it_is_ready() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let done = register(&nodes.shard(1), "a", b"x");
     nodes.shard(3).wait_installed(done.index, PATIENCE).wait().expect("it lands");
     (1..=3).for_each(|node| nodes.stop(node));
@@ -108,7 +109,7 @@ fn slow_a_node_alone_of_three_never_says_that_it_is_ready() {
 /// Regression test: a node with fewer shards than the cluster was ready, although it had only a part of the data.
 #[test]
 fn a_node_that_is_configured_for_fewer_shards_than_the_cluster_has_is_not_ready() {
-    let mut nodes = Nodes::unfounded(2, 2);
+    let mut nodes = TestCluster::unfounded(2, 2);
     nodes.open(1);
     let second = nodes.builder(2).shards(1).open().expect("its root is new");
     nodes.engine(1).bootstrap().wait().expect("founded");

@@ -4,14 +4,15 @@ use std::fs;
 
 use ringway::engine::{RecoverRequest, Recovery, adopt, block_on, recover, rejoin};
 use ringway::ids::{NodeId, ShardId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Appender, Nodes, SECRET};
+use crate::nodes::{Appender, SECRET};
 use support::binary::{copy_tree, files};
 use support::wait::{PATIENCE, until};
 
 /// Runs the recovery on a node, with the roots of others.
 #[track_caller]
-fn recovered(nodes: &Nodes, node: usize, roots: &[usize], confirmed: bool) -> Recovery {
+fn recovered(nodes: &TestCluster, node: usize, roots: &[usize], confirmed: bool) -> Recovery {
     let mut request = RecoverRequest::new(nodes.config(node));
     (request.roots, request.confirmed) = (roots.iter().map(|other| nodes.root(*other)).collect(), confirmed);
     recover(request, SECRET).expect("the majority is gone")
@@ -26,8 +27,8 @@ fn told(report: &Recovery) -> Vec<(&str, Option<u64>, Vec<u64>)> {
 }
 
 /// Returns stopped nodes. Node 1 has missed an append to `wal`, and the whole file `later`. Node 2 has written both.
-fn parted() -> Nodes {
-    let mut nodes = Nodes::new(3);
+fn parted() -> TestCluster {
+    let mut nodes = TestCluster::new(3);
     let mut wal = Appender::with(&nodes.shard(2), "wal", b"all;");
     wal.tail.wait_durable(3, PATIENCE).wait().expect("they run");
     nodes.shard(1).sync(PATIENCE).wait().expect("it has the opening");
@@ -40,14 +41,14 @@ fn parted() -> Nodes {
 }
 
 /// Starts a node until it learns of the recovery.
-fn left_behind(nodes: &mut Nodes, node: usize) {
+fn left_behind(nodes: &mut TestCluster, node: usize) {
     nodes.open(node).left_behind().wait().expect("it runs");
     nodes.stop(node);
 }
 
 /// Waits until a node's copy has these bytes, without a writer.
 #[track_caller]
-fn has(nodes: &Nodes, node: usize, path: &str, bytes: &[u8]) {
+fn has(nodes: &TestCluster, node: usize, path: &str, bytes: &[u8]) {
     until("the node has the file", || {
         let found = block_on(nodes.shard(node).follow_tail(path).next(PATIENCE / 100));
         found.is_ok_and(|found| found.bytes == bytes)
@@ -118,7 +119,7 @@ fn a_recovery_names_the_appends_of_a_running_member_and_of_a_root_without_its_se
 /// A root that is copied while its node runs may have a record of other bytes than its file has.
 #[test]
 fn an_adopted_root_fetches_its_growing_files_again() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     Appender::with(&nodes.shard(1), "wal", &[7; 20_000])
         .tail
         .wait_durable(3, PATIENCE)

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use ringway::engine::{Change, ChangeError, ChangeOptions, Durability, NewSegment, Shard};
 use ringway::ids::Digest;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 fn refused(shard: &Shard, changes: Vec<Change>) -> ChangeError {
@@ -18,7 +19,7 @@ fn refused(shard: &Shard, changes: Vec<Change>) -> ChangeError {
 
 #[test]
 fn one_bad_change_refuses_its_whole_batch_and_is_named() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     register(&shard, "taken", b"content");
     let last = register(&shard, "folder/inside", b"content");
@@ -56,7 +57,7 @@ fn one_bad_change_refuses_its_whole_batch_and_is_named() {
 
 #[test]
 fn invalid_paths_are_refused_with_the_path_made_printable() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     for path in
         ["", "/etc/passwd", "../up", "a/../b", "a//b", "./a", "c:\\x", "s3://bucket/x", ".ringway/x", "a\nb"]
@@ -71,7 +72,7 @@ fn invalid_paths_are_refused_with_the_path_made_printable() {
 
 #[test]
 fn without_a_leader_nothing_is_sent_and_the_error_says_so() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     nodes.open(1);
     let shard = nodes.shard(1);
     seal(&shard, "a", b"x");
@@ -85,7 +86,7 @@ fn without_a_leader_nothing_is_sent_and_the_error_says_so() {
 
 #[test]
 fn a_change_with_an_unknown_outcome_can_be_repeated_without_harm() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let first = register(&shard, "a", b"x");
     seal(&shard, "b", b"y");
@@ -107,7 +108,7 @@ fn a_change_with_an_unknown_outcome_can_be_repeated_without_harm() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and_all_heals_by_itself() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let shard = nodes.shard(1);
     register(&shard, "before", b"x");
     nodes.stop(2);
@@ -133,7 +134,7 @@ fn slow_without_a_quorum_changes_end_in_typed_errors_the_queue_is_bounded_and_al
 
 #[test]
 fn the_origin_keeps_one_pin_for_each_segment_through_repetitions_and_updates() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let pins = || fs::read_dir(nodes.root(1).join("shard-0000/.ringway/pins")).expect("a folder").count();
     let done = register(&shard, "a", b"x");

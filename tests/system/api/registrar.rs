@@ -12,8 +12,9 @@ use ringway::engine::{
     Ticket, flat_digest,
 };
 use ringway::ids::Digest;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 fn enqueue(shard: &Shard, change: Change) -> Ticket {
@@ -48,7 +49,7 @@ fn refused(shard: &Shard) -> Vec<RefusedChange> {
 
 #[test]
 fn a_queued_file_is_in_the_manifest_with_all_its_fields() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     register(&shard, "old", b"old");
     seal(&shard, "a", b"one");
@@ -75,7 +76,7 @@ fn a_queued_file_is_in_the_manifest_with_all_its_fields() {
 /// In Arc, the registrar loses files that are applied while no node leads, and its whole queue when the process ends.
 #[test]
 fn a_change_queued_without_a_quorum_is_registered_when_there_is_one_again() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     register(&nodes.shard(1), "before", b"x");
     nodes.stop(2);
     nodes.stop(3);
@@ -108,7 +109,7 @@ fn a_change_queued_without_a_quorum_is_registered_when_there_is_one_again() {
 /// Arc only counts changes that could not be applied. Here each has a reason, and the changes after it continue.
 #[test]
 fn a_change_that_can_never_succeed_is_reported_and_blocks_no_later_one() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     register(&shard, "there", b"one");
     seal(&shard, "there", b"another");
@@ -148,7 +149,7 @@ fn a_change_that_can_never_succeed_is_reported_and_blocks_no_later_one() {
 }
 
 /// Returns the shard, after a restart of the node if `round` is not 0.
-fn shard_of(nodes: &mut Nodes, round: usize) -> Shard {
+fn shard_of(nodes: &mut TestCluster, round: usize) -> Shard {
     if round > 0 {
         nodes.stop(1);
         nodes.open(1);
@@ -158,7 +159,7 @@ fn shard_of(nodes: &mut Nodes, round: usize) -> Shard {
 
 #[test]
 fn an_invalid_change_is_refused_before_it_is_queued() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let label = |name: &str| {
         Change::Register(NewSegment { labels: vec![(name.to_owned(), String::new())], ..NewSegment::at("a") })
@@ -183,7 +184,7 @@ fn an_invalid_change_is_refused_before_it_is_queued() {
 /// Arc drops changes when its queue is full.
 #[test]
 fn a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     nodes.open(1); // no node leads before the bootstrap
     let shard = nodes.shard(1);
     let long = |number: u32| {
@@ -226,7 +227,7 @@ fn a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_drain_ends_in_time_and_keeps_the_rest_and_so_does_a_stop() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     register(&nodes.shard(1), "before", b"x");
     nodes.stop(2);
     nodes.stop(3);
@@ -256,7 +257,7 @@ fn a_stop_registers_the_queued_changes_if_there_is_a_leader() {
 }
 
 fn depth_after_a_stop() -> u64 {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     nodes.leader();
     let changes: Vec<_> = (0..200).map(|n| sealed(&shard, &format!("{n}"), b"x")).collect();
@@ -274,7 +275,7 @@ fn depth_after_a_stop() -> u64 {
 /// Arc makes one commit per file, one after the other.
 #[test]
 fn queued_changes_are_proposed_in_batches() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let shard = nodes.shard(2);
     register(&shard, "first", b"x");
     let before = nodes.engine(2).status().wait().expect("it runs").shards[0].applied;
@@ -293,7 +294,7 @@ fn queued_changes_are_proposed_in_batches() {
 /// done. The next start must not register the file again.
 #[test]
 fn a_segment_deleted_meanwhile_does_not_come_back_with_a_start() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     enqueue(&shard, sealed(&shard, "a", b"content"));
     drained(&shard);
@@ -313,7 +314,7 @@ fn a_segment_deleted_meanwhile_does_not_come_back_with_a_start() {
 
 #[test]
 fn a_damaged_queue_is_reported_and_left_unchanged() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     enqueue(&shard, sealed(&shard, "a", b"content"));
     drained(&shard);

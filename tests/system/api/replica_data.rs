@@ -5,8 +5,8 @@ use std::sync::{Arc, Mutex};
 
 use ringway::engine::{DataError, FetchedData, ReplicaData, SyncManager, VersionVector};
 use ringway::ids::{NodeId, ShardId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::Nodes;
 use support::wait::{PATIENCE, until};
 
 const SHARD: ShardId = ShardId(0);
@@ -64,7 +64,7 @@ impl ReplicaData for OfNode {
     }
 }
 
-fn open(nodes: &mut Nodes, node: usize, engines: &Engines) -> SyncManager {
+fn open(nodes: &mut TestCluster, node: usize, engines: &Engines) -> SyncManager {
     let sync = SyncManager::new(OfNode(node as u64, engines.clone()));
     let own = sync.own_data();
     nodes.open_as(node, |builder| builder.own_data(own));
@@ -73,7 +73,7 @@ fn open(nodes: &mut Nodes, node: usize, engines: &Engines) -> SyncManager {
 
 #[test]
 fn a_node_that_was_away_gets_what_its_engine_lacks_and_gives_what_only_it_has() {
-    let (mut nodes, engines) = (Nodes::unfounded(3, 1), Engines::default());
+    let (mut nodes, engines) = (TestCluster::unfounded(3, 1), Engines::default());
     (1..=100).for_each(|key| (1..=3).for_each(|node| engines.write(node, &format!("key {key}"), "old")));
     // All three have written the same, so each version has changes of its own.
     let syncs: Vec<SyncManager> = (1..=3).map(|node| open(&mut nodes, node, &engines)).collect();

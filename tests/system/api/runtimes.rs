@@ -7,8 +7,9 @@ use ringway::engine::{
     Builder, ChangeError, DirectoryAdapter, Durability, Engine, GuestCore, NewSegment, NoAnswer, Reply,
     Segment, SegmentRef, Shard, block_on,
 };
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, seal};
+use crate::nodes::{patient, seal};
 use support::wait::PATIENCE;
 
 /// Does the typical work of an embedder in any runtime.
@@ -28,7 +29,7 @@ async fn work(engine: Engine, shard: Shard, name: String) {
 
 #[test]
 fn the_api_works_from_tokio_with_open_and_shutdown_on_blocking_threads() {
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().expect("a runtime");
     runtime.block_on(async {
         let builder = nodes.builder(1);
@@ -53,13 +54,13 @@ fn the_api_works_from_tokio_with_open_and_shutdown_on_blocking_threads() {
 
 #[test]
 fn the_api_works_from_a_foreign_executor() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     pollster::block_on(work(nodes.engine(1).clone(), nodes.shard(1), "pollster".to_owned()));
 }
 
 #[test]
 fn the_api_works_from_threads_without_a_runtime() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let threads: Vec<_> = (0..4)
         .map(|thread| {
             let (engine, shard) = (nodes.engine(1).clone(), nodes.shard(1));

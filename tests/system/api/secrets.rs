@@ -1,15 +1,16 @@
 //! Tests the rotation of the cluster's secret while the cluster runs.
 
 use ringway::engine::{Durability, NewSegment};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, SECRET, patient, seal};
+use crate::nodes::{SECRET, patient, seal};
 
 const NEXT: &str = "fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210";
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_secret_is_changed_node_by_node_and_every_node_lands_what_is_registered_meanwhile() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let mut step = 0;
     for is_over in [false, true] {
         for node in 1..=3 {

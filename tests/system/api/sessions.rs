@@ -4,17 +4,18 @@
 use std::fs;
 
 use ringway::engine::{ChangeError, Durability, NewSegment};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
-fn sessions(nodes: &Nodes, node: usize) -> u64 {
+fn sessions(nodes: &TestCluster, node: usize) -> u64 {
     nodes.engine(node).status().wait().expect("it runs").shards[0].sessions
 }
 
 #[test]
 fn a_node_that_starts_again_goes_on_in_its_session() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     for start in 0..5 {
         register(&nodes.shard(1), &format!("start-{start}"), b"x");
         assert_eq!(sessions(&nodes, 1), 1, "start {start}");
@@ -28,7 +29,7 @@ fn a_node_that_starts_again_goes_on_in_its_session() {
 
 #[test]
 fn a_session_whose_record_is_lost_or_damaged_is_replaced_and_retired() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let file = nodes.root(1).join("shard-0000/session");
     register(&nodes.shard(1), "first", b"x");
     for (round, damage) in [None, Some(&b"noise"[..]), None].into_iter().enumerate() {
@@ -46,7 +47,7 @@ fn a_session_whose_record_is_lost_or_damaged_is_replaced_and_retired() {
 
 #[test]
 fn a_record_of_a_newer_build_is_not_touched_and_the_node_does_not_start() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let file = nodes.root(1).join("shard-0000/session");
     register(&nodes.shard(1), "first", b"x");
     nodes.stop(1);
@@ -73,7 +74,7 @@ fn crc32(bytes: &[u8]) -> u32 {
 /// A restored backup has this effect: the record has lower numbers than the manifest.
 #[test]
 fn a_record_that_was_put_back_from_a_backup_repeats_no_number() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let file = nodes.root(1).join("shard-0000/session");
     register(&nodes.shard(1), "first", b"x");
     let backup = fs::read(&file).expect("there");
@@ -98,7 +99,7 @@ fn a_record_that_was_put_back_from_a_backup_repeats_no_number() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_each_node_keeps_one_session_through_restarts_of_all_nodes() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     for round in 0..3 {
         for node in 1..=3 {
             register(&nodes.shard(node), &format!("{round}/{node}"), b"x");
@@ -118,7 +119,7 @@ fn slow_each_node_keeps_one_session_through_restarts_of_all_nodes() {
 
 #[test]
 fn a_disk_that_refuses_the_record_refuses_the_change_before_it_is_sent() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     fs::create_dir_all(nodes.root(1).join("shard-0000/session.new/in the way")).expect("made");
     seal(&shard, "a", b"x");

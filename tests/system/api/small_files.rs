@@ -4,8 +4,9 @@ use std::fs::{self, File};
 use std::io::Read;
 
 use ringway::engine::{Change, Durability, NewSegment, Shard};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, seal};
+use crate::nodes::{patient, seal};
 use support::wait::{PATIENCE, until};
 
 fn read(shard: &Shard, path: &str) -> Vec<u8> {
@@ -16,7 +17,7 @@ fn read(shard: &Shard, path: &str) -> Vec<u8> {
 
 #[test]
 fn a_small_file_that_its_engine_deletes_after_the_answer_is_on_every_node() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
     let origin = nodes.shard(2);
     let sizes = [1, 4096, 16_384, 16_385];
@@ -43,7 +44,7 @@ fn a_small_file_that_its_engine_deletes_after_the_answer_is_on_every_node() {
 /// The inventory is large enough for another thread to decode it, and the log has more bytes than a snapshot keeps.
 #[test]
 fn a_node_with_a_large_inventory_starts_whole_and_with_a_short_log() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let folder = vec!["f".repeat(200); 10].join("/");
     let paths: Vec<String> = (0..600).map(|number| format!("{folder}/{number}")).collect();
@@ -68,7 +69,7 @@ fn a_node_with_a_large_inventory_starts_whole_and_with_a_short_log() {
 
 #[test]
 fn a_long_batch_with_a_missing_file_keeps_none_of_the_others() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     (0..200).filter(|number| *number != 100).for_each(|number| seal(&shard, &number.to_string(), b"content"));
     let changes = (0..200).map(|number| Change::register(number.to_string())).collect();

@@ -4,15 +4,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ringway::ids::NodeId;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{FETCHED_BYTES, Nodes, register};
+use crate::nodes::{FETCHED_BYTES, register};
 use support::wait::until;
 
 const COUNT: usize = 20;
 
 /// Returns three nodes. The third was stopped while the others received all segments.
-fn with_third_away(bytes: usize) -> Nodes {
-    let mut nodes = Nodes::new(3);
+fn with_third_away(bytes: usize) -> TestCluster {
+    let mut nodes = TestCluster::new(3);
     until("a leader", || nodes.engine(1).status().wait().is_ok_and(|status| status.ready));
     nodes.stop(3);
     let shard = nodes.shard(1);
@@ -23,12 +24,12 @@ fn with_third_away(bytes: usize) -> Nodes {
     nodes
 }
 
-fn has_all(nodes: &Nodes, node: usize) -> bool {
+fn has_all(nodes: &TestCluster, node: usize) -> bool {
     let shard = &nodes.engine(node).status().wait().expect("it runs").shards[0];
     shard.segments == COUNT as u64 && shard.missing == 0
 }
 
-fn landed_from(nodes: &Nodes, peer: u64) -> u64 {
+fn landed_from(nodes: &TestCluster, peer: u64) -> u64 {
     let status = nodes.engine(3).status().wait().expect("it runs");
     let peers = &status.shards[0].transfers.peers;
     peers.iter().find(|found| found.node == peer).map_or(0, |found| found.landed)

@@ -1,8 +1,9 @@
 //! Tests the connections and cores in a node's status.
 
 use ringway::engine::{ConnectionStatus, Durability, NewSegment, NodeStatus, Sent};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, seal};
+use crate::nodes::{patient, seal};
 
 /// Returns the number of payload bytes sent in any way.
 fn total(sent: Sent) -> u64 {
@@ -15,7 +16,7 @@ fn uses(status: &NodeStatus, name: &str) -> bool {
 
 #[test]
 fn a_node_reports_the_bytes_sent_on_each_path_by_connection_and_by_core() {
-    let mut nodes = Nodes::unfounded(2, 1);
+    let mut nodes = TestCluster::unfounded(2, 1);
     for node in [1, 2] {
         let wide = |builder: ringway::engine::Builder| {
             let cores = ringway::config::CoreConfig { count: 2, ..Default::default() };

@@ -8,17 +8,18 @@ use ringway::engine::{
     Behind, Change, Durability, OnDisk, OnDiskError, SyncError, block_on, last_applied_on_disk,
 };
 use ringway::ids::{LogIndex, NodeId, ShardId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal_in};
+use crate::nodes::{patient, register, seal_in};
 use support::wait::{PATIENCE, until, until_some, with_enough_time};
 
-fn config(nodes: &Nodes, node: usize) -> NodeConfig {
+fn config(nodes: &TestCluster, node: usize) -> NodeConfig {
     NodeConfig { raft: RaftConfig { snapshot_entries: 16, ..RaftConfig::default() }, ..nodes.config(node) }
 }
 
 /// Returns three nodes that write a snapshot after every sixteenth entry.
-fn snapshotting() -> Nodes {
-    let mut nodes = Nodes::unfounded(3, 1);
+fn snapshotting() -> TestCluster {
+    let mut nodes = TestCluster::unfounded(3, 1);
     for node in 1..=3 {
         let config = config(&nodes, node);
         nodes.open_as(node, |builder| builder.config(config));
@@ -45,7 +46,7 @@ fn a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go_on()
     assert!(matches!(late, Err(SyncError::Late(Behind { missing: None, .. }))), "it does not run: {late:?}");
     assert_eq!(of(9, PATIENCE), Err(SyncError::NotAMember { node: NodeId(9) }));
     // A sync reports what has come since its call. So nothing may come before: the others return after the call.
-    let open = |nodes: &mut Nodes, node| {
+    let open = |nodes: &mut TestCluster, node| {
         let config = config(nodes, node);
         nodes.open_as(node, |builder| builder.config(config));
     };
@@ -83,8 +84,9 @@ fn files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for_again() {
-    let mut nodes = Nodes::with(3, |builder| builder.shards(2));
-    let shard = |nodes: &Nodes, node: usize, id| nodes.engine(node).shard(ShardId(id)).expect("there is one");
+    let mut nodes = TestCluster::with(3, |builder| builder.shards(2));
+    let shard =
+        |nodes: &TestCluster, node: usize, id| nodes.engine(node).shard(ShardId(id)).expect("there is one");
     until("all are ready", || (1..=3).all(|node| nodes.engine(node).status().wait().expect("runs").ready));
     nodes.stop(3);
     for (id, origin) in [(0, 1), (1, 2)] {
@@ -129,7 +131,7 @@ fn slow_a_shard_without_its_source_fails_alone_and_comes_when_it_is_asked_for_ag
 
 #[test]
 fn a_shard_on_disk_is_reported_as_missing_fresh_applied_or_damaged() {
-    let mut nodes = Nodes::unfounded(3, 1);
+    let mut nodes = TestCluster::unfounded(3, 1);
     let of = config(&nodes, 1);
     assert_eq!(last_applied_on_disk(&of, ShardId(0)), Ok(OnDisk::Missing));
     assert!(matches!(last_applied_on_disk(&of, ShardId(1)), Err(OnDiskError::NoShard(_))));

@@ -7,8 +7,9 @@ use ringway::engine::{
     TrashSelection, TrashSource,
 };
 use ringway::ids::ShardId;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::binary::content;
 use support::wait::{PATIENCE, until, until_some};
 
@@ -23,7 +24,7 @@ fn rules() -> TrashRules {
 
 #[test]
 fn a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_source_of_a_compaction() {
-    let mut nodes = Nodes::new(2);
+    let mut nodes = TestCluster::new(2);
     nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
     nodes.stop(2);
     nodes.open_as(2, |builder| builder.trash(rules()));
@@ -73,7 +74,7 @@ fn a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_sourc
 
 #[test]
 fn the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {
-    let mut nodes = Nodes::unfounded(3, 1);
+    let mut nodes = TestCluster::unfounded(3, 1);
     (1..=3).for_each(|node| _ = nodes.open_as(node, |builder| builder.trash(rules())));
     nodes.found();
     nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
@@ -97,8 +98,8 @@ fn the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {
 }
 
 /// Starts two nodes with a trash, which has the deleted file `a` with the content `old`.
-fn with_deleted_file() -> (Nodes, TrashSelection) {
-    let mut nodes = Nodes::unfounded(2, 1);
+fn with_deleted_file() -> (TestCluster, TrashSelection) {
+    let mut nodes = TestCluster::unfounded(2, 1);
     (1..=2).for_each(|node| _ = nodes.open_as(node, |builder| builder.trash(rules())));
     nodes.found();
     let shard = nodes.shard(1);
@@ -147,7 +148,7 @@ fn a_restore_overwrites_only_a_version_that_the_node_can_keep() {
 
 #[test]
 fn a_trash_without_space_is_a_problem_before_anything_is_deleted() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     let mut rules = rules();
     rules.free_percent = 100;
     let engine = nodes.open_as(1, |builder| builder.trash(rules));

@@ -7,8 +7,9 @@ use futures_util::StreamExt;
 use ringway::config::Rates;
 use ringway::engine::{Change, Durability, SegmentFilter, Shard, View, ViewError, block_on};
 use ringway::ids::LogIndex;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{PATIENCE, until};
 
 const MIB: usize = 1 << 20;
@@ -35,7 +36,7 @@ fn view(shard: &Shard, index: LogIndex) -> View {
 /// A replica had no readable file from the commit of a compaction until the merged file had come.
 #[test]
 fn a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
-    let mut nodes = Nodes::new(2);
+    let mut nodes = TestCluster::new(2);
     let (writer, replica) = (nodes.shard(1), nodes.shard(2));
     let sources = ["a", "b"].map(|path| register(&writer, path, &vec![1; MIB]));
     let before = view(&replica, sources[1].index);
@@ -80,7 +81,7 @@ fn a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
 
 #[test]
 fn a_view_keeps_the_content_that_a_path_had_and_the_file_whose_name_became_a_folder() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let (writer, replica) = (nodes.shard(1), nodes.shard(2));
     register(&writer, "path", b"old");
     let first = register(&writer, "x", b"file");
@@ -104,7 +105,7 @@ fn a_view_keeps_the_content_that_a_path_had_and_the_file_whose_name_became_a_fol
 
 #[test]
 fn new_views_come_as_a_stream_and_a_node_that_has_no_files_yet_has_none() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let mut views = shard.views();
     let mut next = || block_on(views.next()).expect("it goes on").expect("it runs");
@@ -115,7 +116,7 @@ fn new_views_come_as_a_stream_and_a_node_that_has_no_files_yet_has_none() {
     assert!(newer.index() > first.index());
     assert_eq!(read(&newer), [("a".to_owned(), 1)]);
 
-    let mut alone = Nodes::unfounded(2, 1);
+    let mut alone = TestCluster::unfounded(2, 1);
     alone.open(1);
     let none = alone.shard(1).view_from(LogIndex(0), Duration::from_millis(20)).wait();
     assert!(matches!(none, Err(ViewError::NotReadable { readable: None })), "{none:?}");

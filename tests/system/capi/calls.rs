@@ -6,8 +6,9 @@ use std::ptr::{null, null_mut};
 use ringway::capi::RingwayResult::{End, Invalid, NotReached, Ok as Done, Stopped};
 use ringway::capi::*;
 use ringway::limits::PAGE_ENTRIES_MAX;
+use ringway::testing::TestCluster;
 
-use crate::nodes::{CLUSTER, FETCHED_BYTES, Nodes, SECRET, seal_in};
+use crate::nodes::{CLUSTER, FETCHED_BYTES, SECRET, seal_in};
 use support::wait::{PATIENCE, until};
 
 pub const MILLIS: u64 = PATIENCE.as_millis() as u64;
@@ -22,7 +23,7 @@ pub fn last_error() -> String {
 }
 
 /// Describes node 1 of `count` nodes.
-pub fn described(nodes: &Nodes, count: usize) -> *mut RingwayConfig {
+pub fn described(nodes: &TestCluster, count: usize) -> *mut RingwayConfig {
     let (cluster, secret, root) = (text(CLUSTER), text(SECRET), text(nodes.root(1).display()));
     let mut config = null_mut();
     assert_eq!(
@@ -48,7 +49,7 @@ pub fn opened(config: *mut RingwayConfig) -> *mut RingwayEngine {
     engine
 }
 
-pub fn seal(nodes: &Nodes, path: &str, bytes: usize) -> CString {
+pub fn seal(nodes: &TestCluster, path: &str, bytes: usize) -> CString {
     seal_in(&nodes.root(1).join("shard-0000/segments"), path, &vec![7; bytes]);
     text(path)
 }
@@ -56,7 +57,7 @@ pub fn seal(nodes: &Nodes, path: &str, bytes: usize) -> CString {
 /// Regression test: the call returned OK when its time ended, while one node lacked the content.
 #[test]
 fn a_durability_that_is_not_reached_has_a_result_of_its_own() {
-    let mut nodes = Nodes::unfounded(3, 1);
+    let mut nodes = TestCluster::unfounded(3, 1);
     nodes.open(2);
     nodes.open(3);
     let engine = opened(described(&nodes, 3));
@@ -83,7 +84,7 @@ fn a_durability_that_is_not_reached_has_a_result_of_its_own() {
 /// Regression test: a failure between two pages lost the cursor, and the next call said that the listing was complete.
 #[test]
 fn a_listing_that_fails_between_two_pages_does_not_end() {
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let engine = opened(described(&nodes, 1));
     let (mut batch, mut view, mut index) = (null_mut(), null_mut(), 0);
     assert_eq!(unsafe { ringway_batch_new(&mut batch) }, Done);
@@ -111,7 +112,7 @@ unsafe extern "C" fn count(_event: *const RingwayEvent, counter: *mut c_void) {
 /// Regression test: a poll gave up before the core could answer, so it missed the events that waited.
 #[test]
 fn a_poll_without_a_time_gets_the_events_that_wait() {
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let engine = opened(described(&nodes, 1));
     let now = || {
         let mut cursor = null_mut();
@@ -138,7 +139,7 @@ fn a_poll_without_a_time_gets_the_events_that_wait() {
 /// Regression test: a null place gave OK and leaked the result, even a running node. A null function was called.
 #[test]
 fn a_null_function_and_a_null_place_for_a_result_are_refused() {
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let config = described(&nodes, 1);
     assert_eq!(unsafe { ringway_open(config, null_mut()) }, Invalid);
     let engine = opened(config);
@@ -173,7 +174,7 @@ unsafe extern "C" fn keep_reason(event: *const RingwayEvent, reasons: *mut c_voi
 /// Regression test: the header promised the reason of a deletion in events, which had no field for it.
 #[test]
 fn segments_and_events_have_the_fields_of_interface_2() {
-    let nodes = Nodes::unfounded(1, 1);
+    let nodes = TestCluster::unfounded(1, 1);
     let engine = opened(described(&nodes, 1));
     let (mut batch, mut view, mut cursor, mut info, mut index) =
         (null_mut(), null_mut(), null_mut(), null(), 0);

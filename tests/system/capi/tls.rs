@@ -8,10 +8,11 @@ use ringway::capi::RingwayResult::{Invalid, Ok as Done};
 use ringway::capi::*;
 use ringway::config::TlsMode;
 use ringway::engine::Certificates;
+use ringway::testing::TestCluster;
 use tempfile::TempDir;
 
 use super::calls::{ALL, MILLIS, described, last_error, opened, seal, text};
-use crate::nodes::{FETCHED_BYTES, Nodes};
+use crate::nodes::FETCHED_BYTES;
 use support::binary::{errors, ringway};
 use support::wait::until;
 
@@ -37,7 +38,7 @@ fn ends_soon(engine: *const RingwayEngine) -> bool {
 
 #[test]
 fn a_node_works_with_a_peer_that_requires_tls_and_renews_its_certificate() {
-    let (mut nodes, dir) = (Nodes::unfounded(2, 1), tempfile::tempdir().expect("made"));
+    let (mut nodes, dir) = (TestCluster::unfounded(2, 1), tempfile::tempdir().expect("made"));
     let [authority, one, two] = certify(&dir, "1");
     let peer = Certificates::from_pem(authority.as_bytes(), two.as_bytes(), two.as_bytes()).expect("valid");
     nodes.open_as(2, |builder| builder.tls(TlsMode::Require, peer.clone()));
@@ -69,7 +70,7 @@ fn a_node_works_with_a_peer_that_requires_tls_and_renews_its_certificate() {
 
 #[test]
 fn unusable_certificates_are_invalid_arguments() {
-    let (nodes, dir) = (Nodes::unfounded(1, 1), tempfile::tempdir().expect("made"));
+    let (nodes, dir) = (TestCluster::unfounded(1, 1), tempfile::tempdir().expect("made"));
     let texts = certify(&dir, "365");
     let [authority, one, two] = texts.each_ref().map(|text| text.as_ptr());
     let config = described(&nodes, 1);

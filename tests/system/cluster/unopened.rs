@@ -5,11 +5,12 @@ use std::process::Output;
 
 use ringway::engine::{Builder, Engine, PlacementChange};
 use ringway::ids::{NodeId, ShardId};
+use ringway::testing::TestCluster;
 
 use crate::cluster::asked::Asked;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::placed::segments;
-use crate::nodes::{CLUSTER, Nodes, SECRET};
+use crate::nodes::{CLUSTER, SECRET};
 use crate::processes::Place;
 use support::binary::{errors, json, run, write};
 use support::wait::{PATIENCE, until, until_some};
@@ -108,7 +109,7 @@ fn a_daemon_names_the_holders_of_a_shard_that_embedding_programs_hold() {
     let text = fs::read_to_string(&config).expect("written").replace("shards = 1\n", "shards = 4\n");
     fs::write(&config, text.replace(&format!("{:032x}", 0xa5), &CLUSTER.to_string())).expect("written");
     fs::write(place.root.join("secret"), SECRET).expect("written");
-    let nodes = Nodes::unfounded(1, 4);
+    let nodes = TestCluster::unfounded(1, 4);
     let members =
         |builder: Builder| (1..).zip(&at).fold(builder, |all, (node, at)| all.member(NodeId(node), *at));
     let builder = Engine::builder().cluster(CLUSTER).root(nodes.root(1)).shards(4).secret(SECRET);

@@ -9,7 +9,9 @@ use crate::cluster::asked::Asked;
 use crate::cluster::fleet::{Fleet, loopback};
 use crate::cluster::placed::{holders, placement};
 use crate::cluster::stand_in::stand_in;
-use crate::nodes::{CLUSTER, Nodes, SECRET};
+use ringway::testing::TestCluster;
+
+use crate::nodes::{CLUSTER, SECRET};
 use crate::processes::{Place, config};
 use support::binary::{Running, content, errors, json, refused, ringway, run, secret, write};
 use support::ports;
@@ -152,7 +154,7 @@ fn a_version_without_placement_has_every_shard_on_every_member() {
 /// Regression test: a member that was too busy to tell its figures passed for an older one, whose copies count.
 #[test]
 fn only_older_and_embedded_members_need_not_report_their_readiness() {
-    let (mut nodes, admin) = (Nodes::unfounded(2, 1), ports::address());
+    let (mut nodes, admin) = (TestCluster::unfounded(2, 1), ports::address());
     let (dir, one, two) = (tempfile::tempdir().expect("a directory"), nodes.address(1), nodes.address(2));
     fs::write(secret(dir.path(), "secret"), SECRET).expect("written");
     let text = format!(

@@ -6,9 +6,9 @@ use std::path::PathBuf;
 
 use ringway::engine::{LogError, LogPosition, ProblemKind, Shard, block_on};
 use ringway::tail::{encode_log_record, log_path};
+use ringway::testing::TestCluster;
 
 use super::{NAME, START, append, open, options, read, record, replay};
-use crate::nodes::Nodes;
 use support::wait::{PATIENCE, until, until_some};
 
 /// Returns the file of a node that has a sound record, and the offset of that record.
@@ -39,7 +39,7 @@ fn follow(shard: &Shard, all: &[(LogPosition, Vec<u8>)]) {
 
 #[test]
 fn a_reader_a_new_writer_and_a_seal_repair_their_copies() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let [one, two, three] = [1, 2, 3].map(|node| nodes.shard(node));
     let mut all = append(&open(&one, options()), 0..40);
     // Each node has other damage, so each is a source too. The last record gets a length beyond the end of the file.
@@ -72,7 +72,7 @@ fn a_reader_a_new_writer_and_a_seal_repair_their_copies() {
 
 #[test]
 fn a_writer_repairs_its_backlog_before_a_replica_gets_it() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let log = open(&nodes.shard(1), options());
     nodes.stop(3);
     append(&log, 0..30);
@@ -84,7 +84,7 @@ fn a_writer_repairs_its_backlog_before_a_replica_gets_it() {
 
 #[test]
 fn an_error_and_a_problem_name_the_place_that_is_damaged_in_every_copy() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let log = open(&nodes.shard(1), options());
     let sealed = append(&log, 0..10);
     let from = log.rotate().wait().expect("a majority runs");

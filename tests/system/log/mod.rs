@@ -16,8 +16,8 @@ use ringway::engine::{
 };
 use ringway::ids::NodeId;
 use ringway::tail::{encode_log_end, encode_log_record, log_path};
+use ringway::testing::TestCluster;
 
-use crate::nodes::Nodes;
 use support::binary::{errors, run};
 use support::wait::{PATIENCE, until, until_some};
 
@@ -71,7 +71,7 @@ fn sealed(shard: &Shard) -> usize {
 
 #[test]
 fn records_of_many_threads_are_read_on_every_node_across_files_until_they_are_trimmed() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let mut early = nodes.shard(3).follow_log(NAME, START);
     assert_eq!(block_on(early.next(Duration::ZERO)), Err(LogError::TimedOut));
     let log = &open(&nodes.shard(1), options().file_bytes(4000));
@@ -113,7 +113,7 @@ fn records_of_many_threads_are_read_on_every_node_across_files_until_they_are_tr
 
 #[test]
 fn logs_of_one_shard_stay_apart_and_bad_input_is_refused() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let names = [NAME, "wal/a", "wal 2", "wal/ringlog-0", "журнал%s"];
     for (number, name) in (0..).zip(names) {
@@ -158,7 +158,7 @@ fn logs_of_one_shard_stay_apart_and_bad_input_is_refused() {
 
 #[test]
 fn an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_trimmed_one() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let old = open(&nodes.shard(1), options());
     let mut all = append(&old, 0..20);
     let new = open(&nodes.shard(2), options());
@@ -181,7 +181,7 @@ fn an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_trim
 
 #[test]
 fn files_are_rotated_and_sealed_although_every_reply_and_the_log_are_dropped() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let (log, mut count) = (open(&nodes.shard(1), options().file_bytes(500)), 0);
     until("files are sealed", || {
         drop(log.append(&record(count)));
@@ -206,7 +206,7 @@ fn leave(shard: &Shard, number: u64, bytes: &[u8]) {
 
 #[test]
 fn a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let (crashed, shard) = (nodes.shard(1), nodes.shard(2));
     // The creation of the log has got no further than its anchor.
     leave(&crashed, 0, b"");
@@ -238,7 +238,7 @@ fn a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
 
 #[test]
 fn appends_that_timed_out_keep_their_places_and_are_read_only_once_they_are_durable() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let log = open(&nodes.shard(1), options().calls_within(Duration::from_millis(100)).file_bytes(100));
     let (mut reader, mut count) = (nodes.shard(1).follow_log(NAME, START), 0);
     let mut append_next = || {
@@ -262,7 +262,7 @@ fn a_log_follows_the_writer_lease_over_tls() {
     let made = run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]);
     assert!(made.status.success(), "{}", errors(&made));
     let pem = |name: &str| fs::read(dir.path().join(name)).expect("it was made");
-    let mut nodes = Nodes::unfounded(3, 1);
+    let mut nodes = TestCluster::unfounded(3, 1);
     for node in 1..=3 {
         let own = pem(&format!("node-{node}.pem"));
         let certificates = Certificates::from_pem(&pem("authority.pem"), &own, &own).expect("its own");

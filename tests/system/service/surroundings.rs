@@ -10,10 +10,10 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
 use ringway::engine::{Problem, ProblemKind};
+use ringway::testing::TestCluster;
 use serde_json::json;
 
 use super::pair::{Pair, silent};
-use crate::nodes::Nodes;
 use support::binary::{Running, program, pull, refused, ringway, write};
 use support::ports;
 use support::wait::{PATIENCE, until, until_some};
@@ -89,7 +89,7 @@ fn serve_goes_on_if_it_cannot_print_its_address() {
 
 #[test]
 fn a_problem_from_a_lack_of_descriptors_names_their_limit() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     let engine = nodes.open(1);
     let reporter = engine.problem_reporter();
     for (errno, remedy) in [(libc::EMFILE, "limit of open files"), (libc::EIO, "check the disk")] {

@@ -9,9 +9,10 @@ use ringway::engine::{
     block_on,
 };
 use ringway::ids::{NodeId, ShardId};
+use ringway::testing::TestCluster;
 
 use super::{Log, PATH, read_to};
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::{NEVER, PATIENCE, until, until_some};
 
 fn paths(shard: &Shard) -> Vec<String> {
@@ -25,7 +26,7 @@ fn named(holders: Holders) -> Vec<u64> {
 
 #[test]
 fn every_change_is_carried_out_although_its_reply_is_dropped() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let (engine, shard, options) = (nodes.engine(1), nodes.shard(1), patient(Durability::Committed));
     ["deleted", "source", "updated"].into_iter().for_each(|path| _ = register(&shard, path, b"old"));
     let new = ["if", "merged", "once", "queued", "registered", "updated"];
@@ -69,7 +70,7 @@ fn every_change_is_carried_out_although_its_reply_is_dropped() {
 /// `read_at` sent its request only when its reply was polled.
 #[test]
 fn a_request_reaches_another_node_although_replies_are_dropped_at_both_ends() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     drop(nodes.engine(2).next_read());
     let (sender, received) = std::sync::mpsc::channel();
     let next = nodes.engine(2).next_read();
@@ -83,7 +84,7 @@ fn a_request_reaches_another_node_although_replies_are_dropped_at_both_ends() {
 /// These calls once advised to upgrade all members, in the moment before a new cluster had raised its level.
 #[test]
 fn a_cluster_takes_leases_and_rules_right_after_its_founding() {
-    let mut nodes = Nodes::unfounded(3, 1);
+    let mut nodes = TestCluster::unfounded(3, 1);
     (1..=3).for_each(|node| _ = nodes.open(node));
     let engine = nodes.engine(1);
     engine.bootstrap_within(PATIENCE).wait().expect("all run");
@@ -95,7 +96,7 @@ fn a_cluster_takes_leases_and_rules_right_after_its_founding() {
 /// A node with a new disk knows no level, and once advised to upgrade all members.
 #[test]
 fn a_node_without_a_majority_does_not_blame_the_level() {
-    let mut nodes = Nodes::new(2);
+    let mut nodes = TestCluster::new(2);
     (1..=2).for_each(|node| nodes.stop(node));
     fs::remove_dir_all(nodes.root(1)).expect("removed");
     nodes.open(1);
@@ -112,7 +113,7 @@ fn a_node_without_a_majority_does_not_blame_the_level() {
 /// These calls once said that the node had stopped.
 #[test]
 fn a_node_without_the_shard_names_its_holders() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let mut change = PlacementChange::default();
     change.copies = Some(1);
     nodes.engine(1).set_placement(change, PATIENCE).wait().expect("committed");
@@ -129,7 +130,7 @@ fn a_node_without_the_shard_names_its_holders() {
 
 #[test]
 fn a_node_that_is_being_removed_opens_no_file_and_still_serves_readers() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(3);
     log.durable(3);
@@ -148,7 +149,7 @@ fn a_node_that_is_being_removed_opens_no_file_and_still_serves_readers() {
 /// Such readers once got empty answers for ever, as for a file that is yet to come.
 #[test]
 fn a_reader_learns_that_its_path_is_bad_or_its_file_has_ended() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let (shard, replica, options) = (nodes.shard(1), nodes.shard(2), patient(Durability::Committed));
     for path in ["../up", "", "/etc", "a//b"] {
         let refused = block_on(replica.follow_tail(path).next(NEVER));
@@ -188,7 +189,7 @@ fn a_reader_learns_that_its_path_is_bad_or_its_file_has_ended() {
 /// A single node once acknowledged bytes that its file did not have.
 #[test]
 fn bytes_beyond_the_end_of_a_file_are_never_durable() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(1);
     log.tail.advance(100);
@@ -198,7 +199,7 @@ fn bytes_beyond_the_end_of_a_file_are_never_durable() {
 
 #[test]
 fn a_superseded_writer_learns_why_its_seal_has_failed() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let mut first = Log::open(&nodes.shard(1), 0);
     first.append(1);
     first.durable(2);
@@ -212,7 +213,7 @@ fn a_superseded_writer_learns_why_its_seal_has_failed() {
 
 #[test]
 fn a_second_engine_on_a_root_is_told_that_the_first_one_is_in_this_process() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let refused = nodes.builder(1).open().expect_err("the root is in use").to_string();
     assert!(refused.contains("another `Engine` of this process"), "{refused}");
 }

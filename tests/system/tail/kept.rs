@@ -3,14 +3,15 @@
 use std::fs;
 
 use ringway::engine::{Change, ChangeError, Durability, ProblemKind, TailError, TailOptions};
+use ringway::testing::TestCluster;
 
 use super::{Log, PATH, records};
-use crate::nodes::{Nodes, patient};
+use crate::nodes::patient;
 use support::wait::{PATIENCE, until};
 
 /// Returns three nodes with a file of 20 records that has no writer.
-fn abandoned() -> (Nodes, u64) {
-    let nodes = Nodes::new(3);
+fn abandoned() -> (TestCluster, u64) {
+    let nodes = TestCluster::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(20);
     log.durable(3);
@@ -18,14 +19,14 @@ fn abandoned() -> (Nodes, u64) {
 }
 
 /// Removes the copies of a stopped node, and the file of its engine.
-fn lose_folder(nodes: &mut Nodes, node: usize) {
+fn lose_folder(nodes: &mut TestCluster, node: usize) {
     let segments = nodes.shard(node).directory().to_owned();
     nodes.stop(node);
     fs::remove_dir_all(segments.with_file_name(".ringway").join("tails")).expect("the folder is there");
     let _only_the_writer_has_it = fs::remove_file(segments.join(PATH));
 }
 
-fn durable_on(nodes: &Nodes, node: usize) -> u64 {
+fn durable_on(nodes: &TestCluster, node: usize) -> u64 {
     nodes.shard(node).tails().wait().expect("it runs").tails.iter().map(|tail| tail.durable).sum()
 }
 
@@ -58,7 +59,7 @@ fn a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted() {
 
 #[test]
 fn an_engine_finds_its_own_file_again_after_the_leader_has_completed_a_shorter_copy() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(10);
     log.durable(3);
@@ -99,7 +100,7 @@ fn only_a_removal_ends_an_open_path_and_the_next_file_begins_empty() {
 
 #[test]
 fn calls_that_can_never_succeed_say_so() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let (shard, options) = (nodes.shard(1), TailOptions::default().within(PATIENCE));
     assert!(matches!(shard.open_tail(PATH, options.surviving_on(0)).wait(), Err(TailError::Invalid { .. })));
     let refused = shard.open_tail("../up", options).wait().expect_err("no path").to_string();

@@ -6,9 +6,10 @@ use std::time::{Duration, Instant};
 use ringway::config::{Rates, TlsMode};
 use ringway::engine::{Access, Certificates, MemberRole, NewSegment, block_on};
 use ringway::ids::{NodeId, ShardId};
+use ringway::testing::TestCluster;
 
 use super::{Durability, Log, PATH, patient, read_to, records};
-use crate::nodes::{Nodes, SECRET};
+use crate::nodes::SECRET;
 use support::binary::{errors, run};
 use support::wait::{PATIENCE, until};
 
@@ -22,7 +23,7 @@ fn append_until(log: &mut Log, what: &str, mut done: impl FnMut() -> bool) {
 }
 
 /// Returns the members, once all of them vote in both groups and nobody is leaving.
-fn voting(nodes: &Nodes) -> Vec<u64> {
+fn voting(nodes: &TestCluster) -> Vec<u64> {
     let members = nodes.engine(1).members().wait().expect("it runs");
     let all_vote = members.iter().all(|of| of.seats.len() == 2 && of.seats.iter().all(|seat| seat.voter));
     members.into_iter().filter(|_| all_vote).map(|member| member.node).collect()
@@ -30,7 +31,7 @@ fn voting(nodes: &Nodes) -> Vec<u64> {
 
 #[test]
 fn a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
-    let mut nodes = Nodes::new(3).and_spares(1);
+    let mut nodes = TestCluster::new(3).and_spares(1);
     until("the founders vote", || voting(&nodes) == [1, 2, 3]);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(100);
@@ -77,7 +78,7 @@ fn a_growing_file_is_copied_over_tls() {
     let made = run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]);
     assert!(made.status.success(), "{}", errors(&made));
     let read = |name: String| fs::read(dir.path().join(name)).expect("it was made");
-    let mut nodes = Nodes::unfounded(3, 1);
+    let mut nodes = TestCluster::unfounded(3, 1);
     for node in 1..=3 {
         let own = read(format!("node-{node}.pem"));
         let certificates = Certificates::from_pem(&read("authority.pem".to_owned()), &own, &own);
@@ -111,7 +112,7 @@ fn slow_a_growing_file_takes_its_part_of_a_limit() {
     const RATE: u64 = 4 << 20;
     /// Number of bytes that pass without delay after a pause.
     const BURST: u64 = 2 << 20;
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(10);
     log.durable(2);
@@ -145,7 +146,7 @@ fn slow_a_growing_file_takes_its_part_of_a_limit() {
 fn slow_a_replica_that_catches_up_goes_on_after_a_broken_connection() {
     const OTHER: &str = "fedcba9876543210fedcba9876543210fedcba9876543210fedcba9876543210";
     const MIB: u64 = 1 << 20;
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(1);
     log.durable(2);

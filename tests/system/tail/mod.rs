@@ -15,8 +15,9 @@ use ringway::engine::{
     Tail, TailError, TailOptions, block_on,
 };
 use ringway::ids::{NodeId, ShardId};
+use ringway::testing::TestCluster;
 
-use crate::nodes::{Nodes, patient};
+use crate::nodes::patient;
 use support::wait::{PATIENCE, until, until_some};
 
 const PATH: &str = "wal/000001.log";
@@ -73,14 +74,14 @@ fn records(numbers: std::ops::Range<u32>) -> Vec<u8> {
     numbers.flat_map(record).collect()
 }
 
-fn fetched(nodes: &Nodes, node: usize) -> u64 {
+fn fetched(nodes: &TestCluster, node: usize) -> u64 {
     let status = nodes.engine(node).status().wait().expect("it runs");
     status.shards[0].bytes_fetched
 }
 
 #[test]
 fn a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let shard = nodes.shard(1);
     let mut log = Log::open(&shard, 0);
     let mut readers = [1, 2, 3].map(|node| (nodes.shard(node).follow_tail(PATH), Vec::new()));
@@ -111,7 +112,7 @@ fn a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
 
 #[test]
 fn readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_durable_record() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(100);
     log.durable(2);
@@ -175,7 +176,7 @@ fn readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_durable_r
 
 #[test]
 fn a_writer_ends_with_its_lease_and_with_the_duty_of_its_node() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let rule = |mode| LeaseRule { mode, ..LeaseRule::default() };
     let engine = nodes.engine(1);
     engine.set_lease(LeaseKind::Writer, rule(LeaseMode::Automatic), PATIENCE).wait().expect("committed");

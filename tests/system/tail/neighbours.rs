@@ -9,9 +9,10 @@ use ringway::engine::{
     Frozen, NewSegment, PlacementChange, SealRule, Shard, TailOptions, Ticket, block_on,
 };
 use ringway::ids::NodeId;
+use ringway::testing::TestCluster;
 
 use super::{Log, PATH, read_to, records};
-use crate::nodes::{Nodes, patient, seal, seal_in};
+use crate::nodes::{patient, seal, seal_in};
 use support::wait::{PATIENCE, until};
 
 fn is_registered(shard: &Shard, path: &str) -> bool {
@@ -20,7 +21,7 @@ fn is_registered(shard: &Shard, path: &str) -> bool {
 
 #[test]
 fn a_change_of_an_open_path_says_what_to_do_and_holds_no_queue_up() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(3);
     log.durable(2);
@@ -46,7 +47,7 @@ fn a_change_of_an_open_path_says_what_to_do_and_holds_no_queue_up() {
 
 #[test]
 fn an_adapter_leaves_out_the_file_of_a_writer_and_of_a_former_writer() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let (shard, options) = (nodes.shard(1), patient(Durability::Landed(2)));
     let mut adapter = DirectoryAdapter::new(shard.directory(), SealRule::All, []);
     let mut log = Log::open(&shard, 0);
@@ -91,7 +92,7 @@ impl ActiveFiles for Fixed {
 
 #[test]
 fn a_checkpoint_copies_a_growing_file_and_never_takes_its_path() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let mut log = Log::open(&shard, 0);
     log.append(3);
@@ -112,7 +113,7 @@ fn a_checkpoint_copies_a_growing_file_and_never_takes_its_path() {
 
 #[test]
 fn a_view_names_the_growing_files() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(3);
     let view = || nodes.shard(2).current_partial_view(PATIENCE).wait().expect("a leader");
@@ -122,8 +123,8 @@ fn a_view_names_the_growing_files() {
 }
 
 /// Returns three nodes with a file that has no writer, and whose last appends node 3 lacks. Node 2 is stopped.
-fn with_abandoned_file() -> (Nodes, u64) {
-    let mut nodes = Nodes::new(3);
+fn with_abandoned_file() -> (TestCluster, u64) {
+    let mut nodes = TestCluster::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(10);
     log.durable(3);
@@ -137,7 +138,7 @@ fn with_abandoned_file() -> (Nodes, u64) {
     (nodes, len)
 }
 
-fn durable_on(nodes: &Nodes, node: usize) -> u64 {
+fn durable_on(nodes: &TestCluster, node: usize) -> u64 {
     nodes.shard(node).tails().wait().expect("it runs").tails[0].durable
 }
 
@@ -171,7 +172,7 @@ fn a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_returns_gives_up_its_copy_of_a_file_that_has_ended() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let mut change = PlacementChange::default();
     change.copies = Some(2);
     let leaving = nodes.engine(1).try_placement(change).wait().expect("it runs").plan[0].from[0];
@@ -181,7 +182,7 @@ fn slow_a_node_that_returns_gives_up_its_copy_of_a_file_that_has_ended() {
     log.durable(3);
     nodes.stop(away);
     until("a leader takes the rules", || nodes.engine(holder).set_placement(change, PATIENCE).wait().is_ok());
-    let state = |nodes: &Nodes| {
+    let state = |nodes: &TestCluster| {
         let mut replicas =
             nodes.engine(holder).placement().wait().expect("it runs").shards.remove(0).replicas;
         replicas.retain(|replica| replica.node == leaving);
@@ -197,7 +198,7 @@ fn slow_a_node_that_returns_gives_up_its_copy_of_a_file_that_has_ended() {
 
 #[test]
 fn the_only_holder_of_a_growing_file_cannot_be_stopped_safely() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(3);
     log.durable(1);
@@ -208,7 +209,7 @@ fn the_only_holder_of_a_growing_file_cannot_be_stopped_safely() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_node_that_cannot_get_a_growing_file_lists_it_and_is_not_ready() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let blocked = nodes.leader() % 3 + 1;
     let obstacle = nodes.root(blocked).join("shard-0000/.ringway/tails");
     fs::write(&obstacle, b"no folder").expect("written");
@@ -232,7 +233,7 @@ fn slow_a_node_that_cannot_get_a_growing_file_lists_it_and_is_not_ready() {
 #[test]
 fn a_removal_takes_the_file_of_a_former_writer_out_of_its_directory() {
     for restarts in [false, true] {
-        let mut nodes = Nodes::new(2);
+        let mut nodes = TestCluster::new(2);
         let mut first = Log::open(&nodes.shard(1), 0);
         first.append(3);
         first.durable(2);

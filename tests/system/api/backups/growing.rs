@@ -10,9 +10,10 @@ use ringway::engine::{
     LeaseRule, NewSegment, NodeError, RestoreOptions, SourceCluster, SourceVersion, TailBytes, TailPlace,
 };
 use ringway::ids::ShardId;
+use ringway::testing::TestCluster;
 
 use super::{all_stored, back_up, cluster_with, incomplete, keep, open, partly, scratch};
-use crate::nodes::{Appender, Nodes, patient, register};
+use crate::nodes::{Appender, patient, register};
 use support::binary::{content, files};
 use support::wait::{PATIENCE, until, until_some};
 
@@ -54,7 +55,7 @@ impl<F: FnMut(TailPlace) + Send> BackupSource for Meddled<'_, F> {
 fn meddled(
     bytes: &[u8],
     offset: u64,
-    act: impl FnOnce(&Nodes, Appender) + Send,
+    act: impl FnOnce(&TestCluster, Appender) + Send,
 ) -> BTreeMap<String, Vec<u8>> {
     let (dir, nodes) = (scratch(), cluster_with(&[]));
     let mut once = Some((act, Appender::with(&nodes.shard(1), "wal", bytes)));
@@ -68,7 +69,7 @@ fn meddled(
 
 #[test]
 fn a_backup_has_the_acknowledged_appends_that_its_node_has_missed_also_without_a_writer() {
-    let (dir, mut nodes) = (scratch(), Nodes::new(3));
+    let (dir, mut nodes) = (scratch(), TestCluster::new(3));
     let (first, second) = (content(1, 1000), content(2, 1_500_000));
     let mut wal = Appender::with(&nodes.shard(1), "log/wal", &first);
     let report = back_up(dir.path(), nodes.engine(2), &keep(1));
@@ -136,13 +137,13 @@ fn a_file_that_is_cut_at_every_attempt_is_named_and_makes_the_backup_incomplete(
 
 #[test]
 fn a_restored_file_is_on_a_majority_and_grows_on_under_the_writer_lease() {
-    let (dir, old, mut new) = (scratch(), cluster_with(&["table"]), Nodes::new(3));
+    let (dir, old, mut new) = (scratch(), cluster_with(&["table"]), TestCluster::new(3));
     let (saved, all) = (content(1, 300_000), RestoreOptions::default());
     Appender::with(&old.shard(1), "log/wal", &saved);
     back_up(dir.path(), old.engine(1), &BackupOptions::default());
     let rule = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
     until("the lease is on", || new.engine(1).set_lease(LeaseKind::Writer, rule, PATIENCE).wait().is_ok());
-    let holder = |new: &Nodes, gone| {
+    let holder = |new: &TestCluster, gone| {
         (1..=3).find(|node| *node != gone && new.engine(*node).primary_writer().is_some())
     };
     let first = until_some("a node has the lease", || holder(&new, 0));

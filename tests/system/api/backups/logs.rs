@@ -4,12 +4,12 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::thread;
 
 use ringway::engine::{Backups, Log, LogError, LogOptions, LogPosition, RestoreOptions, block_on};
+use ringway::testing::TestCluster;
 
 use super::{cluster_with, keep, open, scratch};
-use crate::nodes::Nodes;
 use support::wait::{PATIENCE, until};
 
-fn opened(nodes: &Nodes, node: usize) -> Log {
+fn opened(nodes: &TestCluster, node: usize) -> Log {
     let options = LogOptions::default().within(PATIENCE).calls_within(PATIENCE);
     nodes.shard(node).open_log("wal", options).wait().expect("a majority runs")
 }
@@ -36,7 +36,7 @@ impl Drop for Stop<'_> {
 #[test]
 #[ignore = "CI tier"]
 fn slow_a_restored_log_has_no_hole_and_every_record_from_before_the_backup() {
-    let (nodes, acknowledged, is_over) = (Nodes::new(3), AtomicU64::new(0), AtomicBool::new(false));
+    let (nodes, acknowledged, is_over) = (TestCluster::new(3), AtomicU64::new(0), AtomicBool::new(false));
     let log = opened(&nodes, 1);
     let backups: Vec<_> = thread::scope(|scope| {
         scope.spawn(|| {

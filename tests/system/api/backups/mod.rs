@@ -15,16 +15,17 @@ use std::path::{Path, PathBuf};
 use ringway::engine::{
     BackupError, BackupOptions, BackupReport, Backups, Engine, RestoreOptions, RestoreReport, flat_digest,
 };
+use ringway::testing::TestCluster;
 use serde_json::Value;
 use tempfile::TempDir;
 
-use crate::nodes::{Nodes, register};
+use crate::nodes::register;
 use support::binary::files;
 use support::wait::until;
 
 /// Starts a cluster of one node with these files. Each has its path as its content.
-fn cluster_with(paths: &[&str]) -> Nodes {
-    let nodes = Nodes::new(1);
+fn cluster_with(paths: &[&str]) -> TestCluster {
+    let nodes = TestCluster::new(1);
     until("the founding has its id", || nodes.engine(1).founding().wait().is_ok_and(|id| id.is_some()));
     paths.iter().for_each(|path| drop(register(&nodes.shard(1), path, path.as_bytes())));
     nodes
@@ -80,7 +81,7 @@ fn all_stored(dir: &Path) -> BTreeMap<String, Vec<u8>> {
 }
 
 /// Returns the stored file with the content of a node's file.
-fn stored(dir: &Path, nodes: &Nodes, path: &str) -> PathBuf {
+fn stored(dir: &Path, nodes: &TestCluster, path: &str) -> PathBuf {
     let name = flat_digest(&nodes.shard(1).directory().join(path)).expect("readable").0.to_string();
     dir.join("files").join(&name[..2]).join(name)
 }

@@ -4,20 +4,21 @@ use std::fs;
 
 use ringway::engine::{BackupError, Backups, Durability, NewSegment, RestoreOptions};
 use ringway::ids::{ClusterId, NodeId};
+use ringway::testing::TestCluster;
 
 use super::{back_up, cluster_with, incomplete, keep, names, open, restored, scratch};
-use crate::nodes::{FETCHED_BYTES, Nodes, patient, register, seal};
+use crate::nodes::{FETCHED_BYTES, patient, register, seal};
 use support::binary::{content, files};
 use support::wait::{PATIENCE, until, until_some};
 
-fn founding(nodes: &Nodes, node: usize) -> ClusterId {
+fn founding(nodes: &TestCluster, node: usize) -> ClusterId {
     until_some("the node knows the founding", || nodes.engine(node).founding().wait().ok().flatten())
 }
 
 /// A node without a leader gave a backup that lacked acknowledged files, and the complete one was removed for it.
 #[test]
 fn a_stale_version_is_refused_unless_allowed_and_then_replaces_no_backup() {
-    let (dir, mut nodes) = (scratch(), Nodes::new(3));
+    let (dir, mut nodes) = (scratch(), TestCluster::new(3));
     let dir = dir.path();
     seal(&nodes.shard(1), "one", b"one");
     nodes
@@ -65,7 +66,7 @@ fn a_lost_file_is_named_and_a_backup_that_has_it_brings_it_back() {
 
 #[test]
 fn the_founding_has_one_id_on_all_members_and_after_restarts() {
-    let mut nodes = Nodes::new(1).and_spares(1);
+    let mut nodes = TestCluster::new(1).and_spares(1);
     let id = founding(&nodes, 1);
     nodes.stop(1);
     nodes.open(1);
@@ -75,5 +76,5 @@ fn the_founding_has_one_id_on_all_members_and_after_restarts() {
         nodes.engine(1).add_member(NodeId(2), address, role, PATIENCE).wait().is_ok()
     });
     assert_eq!((founding(&nodes, 1), founding(&nodes, 2)), (id, id));
-    assert_ne!(founding(&Nodes::new(1), 1), id);
+    assert_ne!(founding(&TestCluster::new(1), 1), id);
 }

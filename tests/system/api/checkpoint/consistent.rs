@@ -12,9 +12,10 @@ use std::time::Duration;
 
 use ringway::engine::{ActiveFile, ActiveFiles, CaptureMode, Durability, Frozen, SegmentRef, Shard};
 use ringway::ids::SegmentId;
+use ringway::testing::TestCluster;
 
 use super::engine::LEASE;
-use crate::nodes::{Nodes, patient};
+use crate::nodes::patient;
 use support::wait::{SetOnDrop, until};
 
 const CHECKPOINTS: u64 = 40;
@@ -164,7 +165,7 @@ fn sizes(dir: &Path) -> Vec<u64> {
 
 #[test]
 fn each_checkpoint_that_a_replica_has_is_a_state_that_the_engine_was_in() {
-    let nodes = Nodes::new(3);
+    let nodes = TestCluster::new(3);
     let dir = nodes.root(1).join("engine");
     fs::create_dir(&dir).expect("made");
     let database = Arc::new(Database {

@@ -9,10 +9,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ringway::engine::{ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Durability, Frozen};
+use ringway::testing::TestCluster;
 
 use super::engine::{Engine, LEASE, ask, endless, nothing_left, within};
 use crate::disk::Disk;
-use crate::nodes::{Nodes, patient};
+use crate::nodes::patient;
 use support::wait::{PATIENCE, until, with_enough_time};
 
 #[test]
@@ -22,7 +23,7 @@ fn a_lease_that_ends_while_files_are_copied_thaws_and_leaves_nothing() {
 
 /// Returns `None` if the lease has ended before the hook had frozen the engine, which is then thawed later.
 fn expires_in_the_copy(lease: Duration) -> Option<()> {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let (_memory, active) = endless();
     let small = nodes.root(1).join("small");
     fs::write(&small, b"small").expect("written");
@@ -50,7 +51,7 @@ fn expires_in_the_copy(lease: Duration) -> Option<()> {
 fn slow_a_disk_that_hangs_does_not_keep_the_engine_frozen() {
     let dir = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).expect("a directory");
     let Some(_disk) = Disk::mount(dir.path(), 64) else { return };
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     let segments = dir.path().join("segments");
     nodes.open_as(1, |builder| builder.segments(ringway::ids::ShardId(0), segments));
     assert_eq!(nodes.engine(1).bootstrap().wait(), Ok(()));
@@ -83,7 +84,7 @@ fn slow_a_disk_that_hangs_does_not_keep_the_engine_frozen() {
 
 #[test]
 fn a_freeze_that_returns_after_its_lease_is_thawed_then() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let (goes_on, waits) = std::sync::mpsc::channel::<()>();
     let waits = std::sync::Mutex::new(waits);
     let engine = Engine::new(move || {
@@ -100,7 +101,7 @@ fn a_freeze_that_returns_after_its_lease_is_thawed_then() {
 
 #[test]
 fn dropping_the_reply_ends_the_freeze_at_once() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let (_memory, active) = endless();
     for panics in [false, true] {
         let engine = Engine::of(vec![active.clone()]);
@@ -130,7 +131,7 @@ fn dropping_the_reply_ends_the_freeze_at_once() {
 
 #[test]
 fn a_checkpoint_whose_reply_is_dropped_after_the_thaw_is_still_registered() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
     let engine = Engine::of(vec![ActiveFile::new(file, "active", CaptureMode::Copy { bytes: 6 })]);
@@ -145,7 +146,7 @@ fn a_checkpoint_whose_reply_is_dropped_after_the_thaw_is_still_registered() {
 
 #[test]
 fn a_freeze_that_fails_is_not_thawed_and_one_that_panics_is() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let freeze = |engine: &Arc<Engine>| {
         let error = within(&nodes.shard(1), engine, LEASE);
         let CheckpointError::Freeze { why } = error else { panic!("{error:?}") };
@@ -161,7 +162,7 @@ fn a_freeze_that_fails_is_not_thawed_and_one_that_panics_is() {
 
 #[test]
 fn a_node_that_stops_meanwhile_thaws_all_the_same() {
-    let mut nodes = Nodes::new(1);
+    let mut nodes = TestCluster::new(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
     let (goes_on, waits) = std::sync::mpsc::channel::<()>();

@@ -8,9 +8,10 @@ use std::time::Duration;
 use ringway::engine::{
     ActiveFile, ActiveFiles, CaptureMode, CheckpointError, Checkpointing, Durability, Frozen, Shard,
 };
+use ringway::testing::TestCluster;
 use tempfile::TempDir;
 
-use crate::nodes::{Nodes, patient};
+use crate::nodes::patient;
 use support::wait::{NEVER, PATIENCE, until};
 
 /// Lease that no test waits out.
@@ -105,7 +106,7 @@ fn names(folder: &Path) -> Vec<String> {
 
 /// Checks that a failed checkpoint leaves nothing: no captured file, no pin and no segment.
 #[track_caller]
-pub fn nothing_left(nodes: &Nodes, node: usize) {
+pub fn nothing_left(nodes: &TestCluster, node: usize) {
     let private = nodes.shard(node).directory().parent().expect("below its shard").join(".ringway");
     let of = |folder: &str| names(&private.join(folder));
     until("what was captured is gone", || of("checkpoints").is_empty());

@@ -6,13 +6,14 @@ use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
 
 use ringway::engine::{ActiveFile, CaptureMode, Durability, Frozen};
+use ringway::testing::TestCluster;
 
 use super::engine::{Engine, LEASE, ask};
-use crate::nodes::{Nodes, patient};
+use crate::nodes::patient;
 use support::wait::{PATIENCE, until};
 
 /// Writes a file of the engine.
-fn file(nodes: &Nodes, name: &str, content: &[u8]) -> PathBuf {
+fn file(nodes: &TestCluster, name: &str, content: &[u8]) -> PathBuf {
     let dir = nodes.root(1).join("engine");
     fs::create_dir_all(&dir).expect("made");
     fs::write(dir.join(name), content).expect("written");
@@ -21,7 +22,7 @@ fn file(nodes: &Nodes, name: &str, content: &[u8]) -> PathBuf {
 
 #[test]
 fn a_link_is_the_file_itself_and_a_copy_its_first_bytes() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     let shard = nodes.shard(1);
     let (sealed, grows) = (file(&nodes, "sealed", b"nobody writes"), file(&nodes, "grows", b"as it is"));
     let engine = Engine::of(vec![
@@ -52,7 +53,7 @@ fn a_link_is_the_file_itself_and_a_copy_its_first_bytes() {
 
 #[test]
 fn a_later_checkpoint_updates_what_changed_keeps_what_did_not_and_deletes_what_is_gone() {
-    let mut nodes = Nodes::new(2);
+    let mut nodes = TestCluster::new(2);
     let kept = file(&nodes, "kept", b"the same");
     let (log, old) = (file(&nodes, "log", b"one"), file(&nodes, "old", b"old"));
     let first = [("kept", &kept, 8), ("log", &log, 3), ("old", &old, 3)];
@@ -94,7 +95,7 @@ fn a_later_checkpoint_updates_what_changed_keeps_what_did_not_and_deletes_what_i
 /// becomes its origin.
 #[test]
 fn a_checkpoint_of_another_node_takes_the_path_over() {
-    let nodes = Nodes::new(2);
+    let nodes = TestCluster::new(2);
     for (node, content) in [(1, b"first"), (2, b"later"), (1, b"again")] {
         let file = file(&nodes, "active", content);
         let engine = Engine::of(vec![ActiveFile::new(file, "db/active", CaptureMode::Copy { bytes: 5 })]);

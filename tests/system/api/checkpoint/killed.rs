@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
 use ringway::engine::{ActiveFile, CaptureMode};
+use ringway::testing::TestCluster;
 
 use super::engine::{Engine, ask, endless, nothing_left};
-use crate::nodes::Nodes;
 use support::wait::until;
 
 const ROOT: &str = "RINGWAY_CHECKPOINT_ROOT";
@@ -16,7 +16,7 @@ const ROOT: &str = "RINGWAY_CHECKPOINT_ROOT";
 #[test]
 fn child_that_is_killed_while_it_copies() {
     let Some(root) = std::env::var_os(ROOT).map(PathBuf::from) else { return };
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     nodes.open_as(1, |builder| builder.root(root.clone()));
     nodes.engine(1).bootstrap().wait().expect("founded");
     let (memory, active) = endless();
@@ -32,7 +32,7 @@ fn captured(root: &Path) -> usize {
 
 #[test]
 fn files_that_a_killed_process_had_captured_are_removed_at_the_next_start() {
-    let mut nodes = Nodes::unfounded(1, 1);
+    let mut nodes = TestCluster::unfounded(1, 1);
     let root = nodes.root(1);
     fs::create_dir(&root).expect("made");
     let mut child = Command::new(std::env::current_exe().expect("a test binary"))

@@ -11,13 +11,14 @@ use std::time::Duration;
 use ringway::engine::{
     ActiveFile, ActiveFiles, CaptureMode, ChangeError, ChangeOptions, CheckpointError, Durability, Frozen,
 };
+use ringway::testing::TestCluster;
 
 use super::engine::{Engine, LEASE, ask, endless, nothing_left, within};
-use crate::nodes::{Nodes, patient, register, seal};
+use crate::nodes::{patient, register, seal};
 use support::wait::until;
 
 #[track_caller]
-fn refused(nodes: &Nodes, frozen: Frozen) -> CheckpointError {
+fn refused(nodes: &TestCluster, frozen: Frozen) -> CheckpointError {
     let engine = Engine::new(move || Ok(frozen.clone()));
     let error = within(&nodes.shard(1), &engine, LEASE);
     assert_eq!((engine.calls().frozen, engine.calls().thawed), (1, 1), "{error}");
@@ -26,7 +27,7 @@ fn refused(nodes: &Nodes, frozen: Frozen) -> CheckpointError {
 
 #[test]
 fn invalid_or_duplicate_paths_are_refused() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
     let named = |paths: &[&str]| -> Vec<ActiveFile> {
@@ -53,7 +54,7 @@ fn invalid_or_duplicate_paths_are_refused() {
 
 #[test]
 fn files_that_cannot_be_captured_are_refused_by_name() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let dir = nodes.root(1).join("engine");
     fs::create_dir(&dir).expect("made");
     fs::write(dir.join("file"), b"four").expect("written");
@@ -86,7 +87,7 @@ fn files_that_cannot_be_captured_are_refused_by_name() {
 
 #[test]
 fn a_file_of_the_engine_under_the_path_is_not_replaced() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
@@ -111,7 +112,7 @@ fn a_file_of_the_engine_under_the_path_is_not_replaced() {
 
 #[test]
 fn a_disk_that_takes_no_copy_is_an_error_of_its_own() {
-    let nodes = Nodes::new(1);
+    let nodes = TestCluster::new(1);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
     let private = nodes.shard(1).directory().parent().expect("below its shard").join(".ringway");
@@ -124,7 +125,7 @@ fn a_disk_that_takes_no_copy_is_an_error_of_its_own() {
 
 #[test]
 fn there_is_one_checkpoint_of_a_shard_at_a_time() {
-    let nodes = Nodes::with(1, |builder| builder.shards(2));
+    let nodes = TestCluster::with(1, |builder| builder.shards(2));
     let (_memory, active) = endless();
     let first = Engine::of(vec![active]);
     let under_way = ask(&nodes.shard(1), &first);
@@ -140,7 +141,7 @@ fn there_is_one_checkpoint_of_a_shard_at_a_time() {
 
 #[test]
 fn without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_no_engine() {
-    let mut nodes = Nodes::new(3);
+    let mut nodes = TestCluster::new(3);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
     nodes.leader();
