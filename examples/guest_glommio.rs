@@ -14,7 +14,8 @@ use std::time::Duration;
 use cluster::{Failure, prepare};
 use glommio::io::DmaFile;
 use glommio::{Latency, LocalExecutorBuilder, Placement, Shares};
-use ringway::engine::{Engine, GuestNode};
+use ringway::Engine;
+use ringway::admin::guest::GuestNode;
 
 /// Size of one read or write in bytes, a multiple of the device's block size.
 const PART_BYTES: usize = 1 << 20;
@@ -31,7 +32,7 @@ fn main() -> Result<(), Failure> {
     })
 }
 
-/// Starts the nodes' cores as tasks of this executor, bootstraps the cluster, does the application's work, and stops
+/// Starts the nodes' cores as tasks of this executor, founds the cluster, does the application's work, and stops
 /// the nodes.
 async fn application(nodes: Vec<GuestNode>) -> Result<(), Failure> {
     // Ringway gets a fifth of the thread's time when both have work, and never runs for long without a pause.
@@ -47,7 +48,9 @@ async fn application(nodes: Vec<GuestNode>) -> Result<(), Failure> {
         }
         engines.push(node.engine.await?);
     }
-    engines[0].bootstrap().await?;
+    for engine in &engines {
+        engine.ready(Duration::from_secs(60)).await?;
+    }
 
     cluster::keep(&engines, write, read).await?;
 

@@ -12,7 +12,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use cluster::{Failure, prepare};
-use ringway::engine::{Engine, GuestNode};
+use ringway::Engine;
+use ringway::admin::guest::GuestNode;
 use tokio_uring::fs::File;
 
 fn main() -> Result<(), Failure> {
@@ -21,7 +22,7 @@ fn main() -> Result<(), Failure> {
     tokio_uring::start(application(nodes))
 }
 
-/// Starts the nodes' cores as tasks of this runtime, bootstraps the cluster, does the application's work, and stops the
+/// Starts the nodes' cores as tasks of this runtime, founds the cluster, does the application's work, and stops the
 /// nodes.
 async fn application(nodes: Vec<GuestNode>) -> Result<(), Failure> {
     let (mut cores, mut engines) = (Vec::new(), Vec::<Engine>::new());
@@ -31,7 +32,9 @@ async fn application(nodes: Vec<GuestNode>) -> Result<(), Failure> {
         cores.extend(guests.map(|core| tokio_uring::spawn(core.run_on_tokio_uring())));
         engines.push(node.engine.await?);
     }
-    engines[0].bootstrap().await?;
+    for engine in &engines {
+        engine.ready(Duration::from_secs(60)).await?;
+    }
 
     cluster::keep(&engines, write, read).await?;
 

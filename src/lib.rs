@@ -2,84 +2,48 @@
 //! manifest that lists the segments. io_uring moves their bytes, and SHA-256 verifies each of them in flight. A segment
 //! counts only when it is durable under its final name.
 //!
-//! A storage engine opens a node in its own process. It can call the node from any thread, with or without an
-//! asynchronous runtime: every call returns a [`engine::Reply`], which is a future and has a method `wait`.
-//!
-//! # One node
-//!
-//! ```
-//! use std::io::Read;
-//! use std::time::Duration;
-//!
-//! use ringway::engine::{BootstrapError, Durability, Engine, block_on};
-//! use ringway::ids::{ClusterId, NodeId};
-//!
-//! # fn main() -> Result<(), Box<dyn std::error::Error>> {
-//! # let dir = tempfile::tempdir()?;
-//! let engine = Engine::builder()
-//!     .cluster(ClusterId::from_hex("5d2fc2f1b0e44a3c9a5e6b7081c2d3e4").expect("32 digits, drawn at random once"))
-//!     .node(NodeId(1), "127.0.0.1:0".parse()?)
-//!     .root(dir.path()) // an absolute path
-//!     .secret("b94d27b9934d3e08a52e52d7da7dabfac484efe37a5380ee9088f7ace2efcde9")
-//!     .open()?;
-//! match engine.bootstrap().wait() {
-//!     Ok(()) | Err(BootstrapError::AlreadyFounded) => {} // the cluster is founded once; later starts find it
-//!     Err(error) => return Err(error.into()),
-//! }
-//!
-//! // The engine writes and closes a file in the shard's directory, then registers it.
-//! let shard = engine.shards().next().expect("a node has one shard by default");
-//! std::fs::write(shard.directory().join("000017.seg"), b"content of the segment")?;
-//! let done = shard.register_file("000017.seg", Durability::LandedQuorum).wait()?;
-//!
-//! // Every node receives the file and opens it by its path.
-//! shard.wait_installed(done.index, Duration::from_secs(10)).wait()?;
-//! let mut segment = block_on(shard.open_file("000017.seg"))?;
-//! let mut content = String::new();
-//! segment.file.read_to_string(&mut content)?;
-//! assert_eq!(content, "content of the segment");
-//!
-//! engine.shut_down();
-//! # Ok(())
-//! # }
-//! ```
-//!
-//! # Three nodes
-//!
-//! Each process names the other two nodes with [`engine::Builder::member`]. All else is as above. `bootstrap` may be
-//! called on each of them: the cluster is founded once.
+//! A storage engine starts a node in its own process. This is a complete program:
 //!
 //! ```no_run
-//! use ringway::engine::{Engine, OpenError};
-//! use ringway::ids::{ClusterId, NodeId};
-//!
-//! /// Opens node 1, 2 or 3, on the host with that address.
-//! fn open(node: u64, secret: &str) -> Result<Engine, OpenError> {
-//!     let address = |node: u64| std::net::SocketAddr::from(([10, 0, 0, node as u8], 7400));
-//!     let builder = Engine::builder()
-//!         .cluster(ClusterId::from_hex("5d2fc2f1b0e44a3c9a5e6b7081c2d3e4").expect("32 digits"))
-//!         .node(NodeId(node), address(node))
-//!         .root("/var/lib/engine/ringway")
-//!         .secret(secret);
-//!     let others = (1..=3).filter(|other| *other != node);
-//!     others.fold(builder, |builder, other| builder.member(NodeId(other), address(other))).open()
-//! }
-//! # let _engine = open(1, "");
+#![doc = include_str!("../examples/minimal.rs")]
 //! ```
 //!
-//! # More
+//! # One way for each task
 //!
-//! - [`engine::Shard`] updates and deletes segments, one by one or in atomic batches, finds them by path or label, and
-//!   reports events in order.
-//! - [`engine::DirectoryAdapter`] registers the files of an engine that does not call Ringway itself.
-//! - [`engine::pull`] and [`engine::serve`] copy a directory between two hosts without a cluster.
+//! | task | call |
+//! |---|---|
+//! | start a node, and get a shard of it | [`Builder::start`], [`Engine::shard`] |
+//! | write a file | [`Shard::put`], with bytes or with a file from [`Shard::create`] |
+//! | delete, rename, copy or register files; change several at once, or on a condition | [`Shard::commit`] |
+//! | register a file without waiting for other nodes | [`Shard::enqueue`] |
+//! | read a file or a range of it | [`Shard::get`] |
+//! | list files | [`Shard::list`] |
+//! | read several files of one version | [`Shard::current_view`], [`Shard::view_from`] |
+//! | follow the changes | [`Shard::follow`] |
+//! | keep a write-ahead log | [`Shard::open_log`], [`Shard::follow_log`] |
+//! | replicate a growing file in the engine's own format | [`Shard::open_tail`], [`Shard::follow_tail`] |
+//! | see what is wrong | [`Engine::problems`], and the types in [`status`] |
+//! | configure and operate a cluster | [`Engine::admin`], [`Shard::admin`], and the module [`admin`] |
+//! | test an engine on three nodes | `testing::TestCluster` |
+//!
+//! `docs/embedding.md` in the source has an example of each task.
+//!
+//! # Threads
+//!
+//! A node runs on threads of its own. Its handles work on any thread, with or without an asynchronous runtime. A call
+//! returns a [`Reply`], which is a future and has a method [`wait`](Reply::wait).
+//!
+//! [`Builder::start`], [`Builder::open`], [`Engine::shut_down`] and dropping the last [`Engine`] block. In a runtime,
+//! call them on a thread that may block, such as tokio's `spawn_blocking`.
 //!
 //! # Features
 //!
 //! | feature | effect |
 //! |---|---|
 //! | `daemon`, on by default | builds the program `ringway`; an embedder does not need it |
-//! | `tokio-uring`, `glommio` | run a node's cores inside an executor of the embedder ([`engine::GuestCore`]) |
+//! | `tokio-uring`, `glommio` | run a node's cores inside an executor of the embedder ([`admin::guest`]) |
+//! | `testing` | `TestCluster`, for the tests of an embedder |
+//! | `serde` | serialises status types, ids and cursors |
 //! | `backup` | backups and restores as calls of the library |
 //! | `capi` | the C interface, for `cargo cbuild` (`docs/embedding.md` in the source) |
 //! | `sim` | opens the inside of the crate to its own tests, without any promise of stability |
@@ -101,11 +65,12 @@ pub struct EmbeddingPage;
 // The names of an embedder. tests/tidy/public_api limits their number.
 #[doc(inline)]
 pub use engine::{
-    Builder, Change, ChangeError, ChangeOptions, CheckedFile, Committed, Condition, Durability, Engine,
-    EnqueueError, Event, EventCursor, EventKind, EventSegment, EventsError, FollowError, Follower,
-    LocateError, Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, NewSegment, NoAnswer,
-    NoSuchShard, OpenError, PinnedSegment, Reply, Segment, SegmentFilter, SegmentInfo, SegmentRef, Shard,
-    Tail, TailBytes, TailError, TailOptions, TailPlace, Ticket, View, ViewError, block_on,
+    Batch, Builder, Change, ChangeError, ChangeOptions, CheckedFile, Committed, Condition, Content,
+    Durability, Engine, EnqueueError, Event, EventCursor, EventKind, EventSegment, EventsError, FollowError,
+    Follower, Listing, LocateError, Log, LogError, LogOptions, LogPosition, LogReader, LogRecord, NewFile,
+    NewSegment, NoAnswer, NoSuchShard, Object, OpenError, PinnedSegment, Reply, Segment, SegmentFilter,
+    SegmentInfo, SegmentRef, Shard, Tail, TailBytes, TailError, TailOptions, TailPlace, Ticket, View,
+    ViewError, block_on,
 };
 #[doc(inline)]
 pub use ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
@@ -222,8 +187,6 @@ mod host;
 mod offline;
 mod root;
 mod types;
-pub use types::batch::Batch;
-pub use types::content::{Content, NewFile};
 
 // Rows 10 and 11: the running node, and its handles.
 mod handles;
@@ -237,8 +200,6 @@ mod cuts;
 // Row 14: the embedding API.
 #[doc(hidden)]
 pub mod engine;
-pub use handles::listing::Listing;
-pub use handles::object::Object;
 
 // Row 15: the documented paths of all other names.
 pub mod admin;

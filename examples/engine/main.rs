@@ -10,19 +10,15 @@
 
 use std::error::Error;
 use std::fs;
-use std::io::{Read, Write};
+use std::io::Write;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
 use std::time::{Duration, Instant};
 
-use futures_util::StreamExt;
-use ringway::config::Rates;
-use ringway::engine::{
-    Change, ChangeOptions, Durability, Engine, SegmentFilter, Shard, View, block_on, new_cluster_id,
-    new_secret,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::config::Rates;
+use ringway::admin::{new_cluster_id, new_secret};
+use ringway::{Batch, Engine, LogIndex, NodeId, Shard, ShardId, View};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -121,13 +117,12 @@ fn run_node(node: &str, seconds: &str, dir: PathBuf, addresses: &str) -> Result<
     if number == 3 {
         builder = builder.rates(Rates { receive: Some(SLOW), ..Rates::default() });
     }
-    let engine = builder.open()?;
-    let shard = engine.shard(ShardId(0))?;
+    let engine = builder.start()?;
+    let shard = engine.shard(ShardId(0))?.within(PATIENCE);
     // The reader ends first, then the writer, and then the nodes. Two empty files tell the other processes.
     let (read, written) = (dir.join("read"), dir.join("written"));
     match number {
         1 => {
-            engine.bootstrap().wait()?;
             write_tables(&shard, &read)?;
             fs::write(&written, "")?;
         }
@@ -146,7 +141,6 @@ fn run_node(node: &str, seconds: &str, dir: PathBuf, addresses: &str) -> Result<
 
 /// Writes one table after the other, and merges tables of the same level, until the file `stop` exists.
 fn write_tables(shard: &Shard, stop: &Path) -> Result<(), Failure> {
-    let options = ChangeOptions::durable(Durability::Committed).within(PATIENCE);
     let mut levels: Vec<Vec<String>> = vec![Vec::new()];
     let (mut records, mut tables) = (0_u64, 0_u64);
     let mut name = || {
@@ -158,24 +152,19 @@ fn write_tables(shard: &Shard, stop: &Path) -> Result<(), Failure> {
         let table = name();
         let mut content = vec![0; RECORD_BYTES];
         content[..8].copy_from_slice(&records.to_le_bytes());
-        fs::write(shard.directory().join(&table), content)?;
-        shard.register_file(table.as_str(), options).wait()?;
+        shard.put(&table, content).wait()?;
         levels[0].push(table);
         for level in 0.. {
             if levels[level].len() < MERGED {
                 break;
             }
             let (sources, merged) = (std::mem::take(&mut levels[level]), name());
-            let mut file = fs::File::create(shard.directory().join(&merged))?;
+            let (mut file, mut batch) = (shard.create().wait()?, Batch::new());
             for source in &sources {
-                file.write_all(&fs::read(shard.directory().join(source))?)?;
+                file.write_all(&shard.get(source.as_str()).wait()?.read(..).wait()?)?;
+                batch = batch.delete(source);
             }
-            let deletions = sources.iter().map(|source| Change::delete(source.as_str(), "merged"));
-            let changes = [Change::register(merged.as_str())].into_iter().chain(deletions);
-            shard.apply(changes, options).wait()?;
-            for source in &sources {
-                fs::remove_file(shard.directory().join(source))?;
-            }
+            shard.commit(batch.put(&merged, file)).wait()?;
             levels.resize(levels.len().max(level + 2), Vec::new());
             levels[level + 1].push(merged);
         }
@@ -187,10 +176,11 @@ fn write_tables(shard: &Shard, stop: &Path) -> Result<(), Failure> {
 
 /// Reads each new view, and checks that it has each record once.
 fn read_views(shard: &Shard, end: Instant) -> Result<(), Failure> {
-    let (mut views, mut read, mut files) = (shard.views(), 0, 0);
+    let (mut next, mut read, mut files) = (LogIndex(0), 0, 0);
     let (mut last, mut longest) = (Instant::now(), Duration::ZERO);
     while Instant::now() < end || read < VIEWS_MIN {
-        let view = block_on(views.next()).ok_or("the stream of views has ended")??;
+        let view = shard.view_from(next, PATIENCE).wait()?;
+        next = LogIndex(view.index().0 + 1);
         longest = longest.max(last.elapsed());
         last = Instant::now();
         let mut records = Vec::new();
@@ -207,19 +197,11 @@ fn read_views(shard: &Shard, end: Instant) -> Result<(), Failure> {
 
 /// Opens every file of a view, and returns their number.
 fn read_view(view: &View, records: &mut Vec<u64>) -> Result<usize, Failure> {
-    let (mut files, mut after) = (0, None);
-    loop {
-        let page = view.find(SegmentFilter::All, after).wait()?;
-        for table in &page.segments {
-            let mut content = Vec::new();
-            block_on(view.open(table.id))?.file.read_to_end(&mut content)?;
-            let numbers = content.chunks_exact(RECORD_BYTES).filter_map(|record| record.first_chunk());
-            records.extend(numbers.map(|number| u64::from_le_bytes(*number)));
-            files += 1;
-        }
-        after = page.next;
-        if after.is_none() {
-            return Ok(files);
-        }
+    let tables = view.list("").all().wait()?;
+    for table in &tables {
+        let content = view.get(table.id).wait()?.read(..).wait()?;
+        let numbers = content.chunks_exact(RECORD_BYTES).filter_map(|record| record.first_chunk());
+        records.extend(numbers.map(|number| u64::from_le_bytes(*number)));
     }
+    Ok(tables.len())
 }

@@ -2,14 +2,13 @@
 //! application replicate its segments through them.
 
 use std::error::Error;
-use std::fs::File;
-use std::io::Read;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::time::Duration;
 
-use ringway::engine::{ChangeOptions, Durability, Engine, GuestNode, NewSegment};
-use ringway::ids::{ClusterId, NodeId};
+use ringway::admin::guest::GuestNode;
+use ringway::admin::{new_cluster_id, new_secret};
+use ringway::{Batch, Durability, Engine, NodeId};
 
 pub type Failure = Box<dyn Error>;
 
@@ -19,8 +18,7 @@ const SEGMENTS: u8 = 8;
 
 /// Prepares three nodes below a directory. The caller starts them.
 pub fn prepare(base: &Path) -> Result<Vec<GuestNode>, Failure> {
-    let secret = hex(random::<32>()?);
-    let cluster = ClusterId(random()?);
+    let (cluster, secret) = (new_cluster_id(), new_secret());
     // The listeners choose free ports. They are closed before the nodes bind these ports.
     let listeners: Vec<_> = (0..3).map(|_| TcpListener::bind("127.0.0.1:0")).collect::<Result<_, _>>()?;
     let addresses: Vec<SocketAddr> =
@@ -45,11 +43,11 @@ pub async fn keep(
     read: impl AsyncFn(&Path) -> Result<Vec<u8>, Failure>,
 ) -> Result<(), Failure> {
     let origin = engines[0].shards().next().expect("one, unless more are asked for");
-    let asked = ChangeOptions::durable(Durability::Landed(3)).within(Duration::from_secs(60));
     for number in 0..SEGMENTS {
         let name = format!("{number:06}.seg");
         write(&origin.directory().join(&name), content(number)).await?;
-        let done = origin.register(NewSegment::at(name.as_str()), asked).await?;
+        let done =
+            origin.commit(Batch::new().register(name.as_str()).durability(Durability::Landed(3))).await?;
         println!("{name}: committed at {}, landed on {} of {}", done.index, done.landed, done.replicas);
     }
     let replica = engines[2].shards().next().expect("as many as the origin has");
@@ -65,14 +63,4 @@ pub async fn keep(
 fn content(number: u8) -> Vec<u8> {
     let word = |place: usize| (place as u64).wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ u64::from(number);
     (0..SEGMENT_BYTES / 8).flat_map(|place| word(place).to_le_bytes()).collect()
-}
-
-fn random<const N: usize>() -> Result<[u8; N], Failure> {
-    let mut bytes = [0; N];
-    File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(bytes)
-}
-
-fn hex(bytes: [u8; 32]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }

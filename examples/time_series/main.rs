@@ -13,19 +13,14 @@
 
 use std::error::Error;
 use std::fs;
-use std::io::Read;
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitCode};
-use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::{Duration, Instant, SystemTime};
 
-use futures_util::StreamExt;
-use ringway::engine::{
-    ChangeOptions, Durability, Duty, Engine, LeaseKind, LeaseMode, LeaseRule, PlanChange, SegmentFilter,
-    Shard, View, block_on, new_cluster_id, new_secret,
-};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::duties::{Duty, LeaseKind, LeaseMode, LeaseRule, PlanChange};
+use ringway::admin::{new_cluster_id, new_secret};
+use ringway::{Engine, LogIndex, NodeId, Shard, ShardId, View, ViewError};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -143,10 +138,9 @@ fn run_node(node: &str, dir: &Path, addresses: &str) -> Result<(), Failure> {
             builder.member(NodeId(member), address)
         };
     }
-    let engine = builder.open()?;
-    let shard = engine.shard(ShardId(0))?;
+    let engine = builder.start()?;
+    let shard = engine.shard(ShardId(0))?.within(PATIENCE);
     if number == 1 && is_new {
-        engine.bootstrap().wait()?;
         set_duties(&engine)?;
     }
     match number {
@@ -163,17 +157,15 @@ fn run_node(node: &str, dir: &Path, addresses: &str) -> Result<(), Failure> {
 
 /// Makes node 3 a reader, lets node 1 be the first primary, and switches the writer lease on.
 fn set_duties(engine: &Engine) -> Result<(), Failure> {
-    engine.plan_member(NodeId(3), PlanChange::Duty(Duty::Reader), PATIENCE).wait()?;
-    engine.plan_member(NodeId(1), PlanChange::Priority(200), PATIENCE).wait()?;
+    engine.admin().plan_member(NodeId(3), PlanChange::Duty(Duty::Reader), PATIENCE).wait()?;
+    engine.admin().plan_member(NodeId(1), PlanChange::Priority(200), PATIENCE).wait()?;
     let automatic = LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() };
-    engine.set_lease(LeaseKind::Writer, automatic, PATIENCE).wait()?;
+    engine.admin().set_lease(LeaseKind::Writer, automatic, PATIENCE).wait()?;
     Ok(())
 }
 
 /// Writes blocks of points while this node is the primary. A new primary continues the series of the one before.
 fn write_series(engine: &Engine, shard: &Shard, node: u64, dir: &Path) -> Result<(), Failure> {
-    // A majority has the bytes before a block counts, so the block survives the loss of this node.
-    let options = ChangeOptions::durable(Durability::LandedQuorum).within(PATIENCE);
     let (mut present, mut next, written) = (None, 1, dir.join(format!("written-{node}")));
     while !dir.join("stop").exists() {
         let Some(epoch) = engine.primary_writer() else {
@@ -189,9 +181,8 @@ fn write_series(engine: &Engine, shard: &Shard, node: u64, dir: &Path) -> Result
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH)?.as_micros() as u64;
         let points = (next..next + BLOCK_POINTS).flat_map(|number| [number, now]);
         let block: Vec<u8> = points.flat_map(u64::to_le_bytes).collect();
-        let name = format!("{next:012}.points");
-        fs::write(shard.directory().join(&name), block)?;
-        match shard.register_file(name.as_str(), options).wait() {
+        // A majority has the bytes before a block counts, so the block survives the loss of this node.
+        match shard.put(format!("{next:012}.points"), block).wait() {
             Ok(_) => {
                 next += BLOCK_POINTS;
                 if !written.exists() {
@@ -208,37 +199,22 @@ fn write_series(engine: &Engine, shard: &Shard, node: u64, dir: &Path) -> Result
 
 /// Returns the last point of the series. A new primary knows all that earlier ones have registered.
 fn last_point(shard: &Shard) -> Result<u64, Failure> {
-    let (mut last, mut after) = (0, None);
-    loop {
-        let page = shard.segments(after, 1000).wait()?;
-        if let Some(block) = page.segments.last() {
-            last = block.path.trim_end_matches(".points").parse::<u64>()? + BLOCK_POINTS - 1;
-        }
-        after = page.next;
-        if after.is_none() {
-            return Ok(last);
-        }
-    }
+    let Some(block) = shard.list("").all().wait()?.pop() else { return Ok(0) };
+    Ok(block.path.trim_end_matches(".points").parse::<u64>()? + BLOCK_POINTS - 1)
 }
 
 /// Reads each new view, and checks that it has every point up to its last one, once. Ends when it has read the point in
 /// the file `stop`.
 fn read_series(shard: &Shard, dir: &Path) -> Result<(), Failure> {
-    // A view comes when something has changed, so the last one may come long before the end.
-    let (mut views, (sender, receiver)) = (shard.views(), mpsc::sync_channel(0));
-    std::thread::spawn(move || {
-        while let Some(view) = block_on(views.next())
-            && sender.send(view).is_ok()
-        {}
-    });
-    let (mut count, mut read) = (0, 0);
+    let (mut next, mut count, mut read) = (LogIndex(0), 0, 0);
     let (mut last_new, mut longest) = (None::<Instant>, Duration::ZERO);
     while point_in(&dir.join("stop")).is_none_or(|last| (count as u64) < last) {
-        let view = match receiver.recv_timeout(PAUSE) {
-            Ok(view) => view?,
-            Err(RecvTimeoutError::Timeout) => continue,
-            Err(RecvTimeoutError::Disconnected) => return Err("the stream of views has ended".into()),
+        // A view comes when something has changed, so the last one may come long before the end.
+        let view = match shard.view_from(next, PAUSE).wait() {
+            Err(ViewError::NotReadable { .. }) => continue,
+            view => view?,
         };
+        next = LogIndex(view.index().0 + 1);
         let points = read_view(&view)?;
         if !points.iter().copied().eq(1..=points.len() as u64) {
             return Err(format!("version {} lacks points, or has some twice", view.index()).into());
@@ -254,19 +230,11 @@ fn read_series(shard: &Shard, dir: &Path) -> Result<(), Failure> {
 }
 
 fn read_view(view: &View) -> Result<Vec<u64>, Failure> {
-    let (mut points, mut after) = (Vec::new(), None);
-    loop {
-        let page = view.find(SegmentFilter::All, after).wait()?;
-        for block in &page.segments {
-            let mut content = Vec::new();
-            block_on(view.open(block.id))?.file.read_to_end(&mut content)?;
-            let numbers = content.chunks_exact(POINT_BYTES).filter_map(|point| point.first_chunk());
-            points.extend(numbers.map(|number| u64::from_le_bytes(*number)));
-        }
-        after = page.next;
-        if after.is_none() {
-            points.sort_unstable();
-            return Ok(points);
-        }
+    let mut points = Vec::new();
+    for block in view.list("").all().wait()? {
+        let content = view.get(block.id).wait()?.read(..).wait()?;
+        let numbers = content.chunks_exact(POINT_BYTES).filter_map(|point| point.first_chunk());
+        points.extend(numbers.map(|number| u64::from_le_bytes(*number)));
     }
+    Ok(points)
 }

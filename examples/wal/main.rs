@@ -7,16 +7,17 @@ use std::net::TcpListener;
 use std::path::Path;
 use std::time::Duration;
 
-use ringway::engine::{Engine, LogOptions, LogPosition, block_on, new_cluster_id, new_secret};
-use ringway::ids::{NodeId, ShardId};
+use ringway::admin::{new_cluster_id, new_secret};
+use ringway::{Engine, LogOptions, LogPosition, NodeId, ShardId, block_on};
 
 const PATIENCE: Duration = Duration::from_secs(120);
 
 fn main() -> Result<(), Box<dyn Error>> {
     let dir = tempfile::tempdir()?;
     let [one, two, three] = open_nodes(dir.path())?;
-    one.bootstrap_within(PATIENCE).wait()?;
-    one.raise_level(PATIENCE).wait()?;
+    for node in [&one, &two, &three] {
+        node.ready(PATIENCE).wait()?;
+    }
     let options = LogOptions::default().within(PATIENCE).calls_within(PATIENCE).file_bytes(1000);
 
     // Each answer means that two of the three nodes have the record on their disks.

@@ -26,7 +26,8 @@ pub(super) const NEWER: &str = "a newer version of ringway has written it";
 /// Directory of backups. All calls block; in an asynchronous runtime, call them on a thread that may block.
 ///
 /// ```no_run
-/// # use ringway::engine::{BackupError, BackupOptions, Backups, Engine, RestoreOptions};
+/// # use ringway::admin::backup::{BackupError, BackupOptions, Backups, RestoreOptions};
+/// # use ringway::Engine;
 /// # fn nightly(engine: &Engine, new_cluster: &Engine) -> Result<(), BackupError> {
 /// Backups::create("/backup", engine, &BackupOptions::default().keep(30))?;
 /// Backups::open("/backup")?.restore(new_cluster, &RestoreOptions::default())?;

@@ -87,7 +87,8 @@ impl DirectoryAdapter {
     /// file that this node is still fetching does not count as deleted.
     ///
     /// # Errors
-    /// The node did not answer, or the shard is not open on it. [`Shard::check_open`] then says where the shard is.
+    /// The node did not answer, or the shard is not open on it.
+    /// [`ShardAdmin::check_open`](crate::engine::ShardAdmin::check_open) then says where the shard is.
     pub async fn of(shard: &Shard, rule: SealRule) -> Result<Self, NoAnswer> {
         let (known, growing) = (known_paths(shard).await?, growing_paths(shard).await?);
         // The manifest of a recovered shard may still be empty here, so `commit` reads it again.
@@ -125,8 +126,8 @@ impl DirectoryAdapter {
         &self.root
     }
 
-    /// Takes a cut. Commit its changes as one batch, then call `committed`. The next cut repeats the changes of a cut
-    /// that was not committed. Where shards move, disks are replaced or files grow, call
+    /// Takes a cut. Collect its changes into a `Batch`, commit that, and call `committed`. The next cut repeats the
+    /// changes of a cut that was not committed. Where shards move, disks are replaced or files grow, call
     /// [`spare_awaited`](Self::spare_awaited) before the commit.
     ///
     /// # Errors

@@ -248,16 +248,16 @@ impl Builder {
     }
 
     /// Sets the number of nodes that hold each shard, for a cluster that has had no such number yet. Every node should
-    /// have the same value. Later, [`Engine::set_placement`] changes the number. Without it, every node holds every
-    /// shard. It takes effect when the cluster has level 6.
+    /// have the same value. Later, [`EngineAdmin::set_placement`](crate::engine::EngineAdmin::set_placement) changes
+    /// the number. Without it, every node holds every shard. It takes effect when the cluster has level 6.
     #[must_use]
     pub fn copies(self, copies: u32) -> Self {
         Self { first_copies: copies, ..self }
     }
 
     /// Asks the cluster to keep these shards on this node, because its engine writes them. The node withdraws the
-    /// request when it is opened without them. An [operator's pins](Engine::pin_shard) are independent, and come first.
-    /// The request takes effect when the cluster has level 11.
+    /// request when it is opened without them. An [operator's pins](super::EngineAdmin::pin_shard) are independent, and
+    /// come first. The request takes effect when the cluster has level 11.
     #[must_use]
     pub fn pin_shards(self, shards: impl IntoIterator<Item = ShardId>) -> Self {
         Self { pinned: shards.into_iter().collect(), ..self }
@@ -286,7 +286,8 @@ impl Builder {
     }
 
     /// Switches the trash on: the node keeps the files that it removes, within these limits. By default it has none.
-    /// [`Engine::restore_trashed`] brings files back. Space that the engine frees returns only when the trash shrinks.
+    /// [`EngineAdmin::restore_trashed`](crate::engine::EngineAdmin::restore_trashed) brings files back. Space that the
+    /// engine frees returns only when the trash shrinks.
     #[must_use]
     pub fn trash(self, rules: TrashRules) -> Self {
         Self { trash: Some(rules), ..self }

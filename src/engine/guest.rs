@@ -48,8 +48,7 @@ pub struct GuestNode {
 /// ```
 /// # #[cfg(feature = "tokio-uring")]
 /// # fn main() -> Result<(), Box<dyn std::error::Error>> {
-/// # use ringway::engine::Engine;
-/// # use ringway::ids::{ClusterId, NodeId};
+/// # use ringway::{ClusterId, Engine, NodeId};
 /// # let dir = tempfile::tempdir()?;
 /// # let builder = Engine::builder()
 /// #     .cluster(ClusterId([7; 16]))

@@ -45,6 +45,8 @@ pub use crate::handles::admin::{EngineAdmin, ShardAdmin};
 pub use crate::handles::checked_file::CheckedFile;
 pub use crate::handles::engine::Engine;
 pub use crate::handles::follower::Follower;
+pub use crate::handles::listing::Listing;
+pub use crate::handles::object::Object;
 pub use crate::handles::router::{Route, RouteError, Router, RouterStats, Strategy};
 pub use crate::handles::shard::{PinnedSegment, Segment, Shard};
 pub use crate::handles::tail::Tail;
@@ -92,10 +94,12 @@ pub use crate::stats::Sent;
 pub use crate::tail::is_log_file;
 pub use crate::tail::{ParsePlaceError, TailPlace};
 pub use crate::types::access::{Access, AccessStatus, PlainConnection};
+pub use crate::types::batch::Batch;
 pub use crate::types::change::{
     Change, ChangeError, ChangeOptions, Committed, Condition, Durability, NewSegment,
 };
 pub use crate::types::checkpoint::CheckpointError;
+pub use crate::types::content::{Content, NewFile};
 pub use crate::types::copies::{CopyReport, FileAtRisk, RemovalOptions};
 pub use crate::types::duties::{
     ClusterEvent, ClusterMember, ClusterReport, DutyError, EngineRequest, EngineStats, LeaseStatus,

@@ -67,7 +67,8 @@ pub struct DataStatus {
 /// once a minute. A node that lacks changes fetches the data of the node that has most.
 ///
 /// ```no_run
-/// # use ringway::engine::{Engine, OpenError, ReplicaData, SyncManager};
+/// # use ringway::admin::repair::{ReplicaData, SyncManager};
+/// # use ringway::{Engine, OpenError};
 /// # fn open(counters: impl ReplicaData) -> Result<(), OpenError> {
 /// let sync = SyncManager::new(counters);
 /// let engine = Engine::builder().own_data(sync.own_data()) // and the rest of the node's description

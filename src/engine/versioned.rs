@@ -16,7 +16,7 @@ pub const VERSION_LABEL: &str = "version";
 /// Number of attempts while other updates of the same path are committed.
 const ATTEMPTS_MAX: usize = 64;
 
-/// Result of [`Shard::update_version`].
+/// Result of [`ShardAdmin::update_merged`].
 #[derive(Debug)]
 #[non_exhaustive]
 pub struct VersionedUpdate {
@@ -31,15 +31,8 @@ pub struct VersionedUpdate {
 }
 
 impl Shard {
-    /// Replaces the content of a path by the sealed file that has this path now, if its version is newer than that of
-    /// the manifest. If the same or a newer one is there, nothing changes.
-    ///
-    /// If each version has changes that the other one lacks, the one with more changes stays, and among equals the one
-    /// whose text is greater. The result says so, and has the other content. An engine that can merge both uses
-    /// [`update_merged`](Self::update_merged).
-    ///
-    /// # Errors
-    /// `ChangeError`. The cluster needs level 3.
+    /// Does the same as [`ShardAdmin::update_merged`] without a merge.
+    #[doc(hidden)]
     pub async fn update_version(
         &self,
         new: NewSegment,
@@ -109,12 +102,15 @@ impl Shard {
 }
 
 impl ShardAdmin<'_> {
-    /// Does the same as [`update_version`](Self::update_version). If each version has changes that the other one lacks,
-    /// `merge` is called. It writes a file with both contents and returns it, and that file gets the version that has
-    /// the changes of both. With `None`, the result stays as it is.
+    /// Replaces the content of a path by the sealed file that has this path now, if its version is newer than that of
+    /// the manifest. If the same or a newer one is there, nothing changes.
+    ///
+    /// If each version has changes that the other one lacks, `merge` is called. It writes a file with both contents and
+    /// returns it, and that file gets the version that has the changes of both. With `None`, the version with more
+    /// changes stays, and among equals the one whose text is greater.
     ///
     /// # Errors
-    /// `ChangeError`.
+    /// `ChangeError`. The cluster needs level 3.
     pub async fn update_merged(
         self,
         new: NewSegment,

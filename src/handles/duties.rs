@@ -164,7 +164,7 @@ impl EngineAdmin<'_> {
     }
 
     /// Returns the next request that another node has sent by [`read_at`](Self::read_at), and waits until there is one.
-    /// Dropping the reply has the same effect as for [`next_request`](Self::next_request).
+    /// Dropping the reply has the same effect as for [`Engine::next_request`].
     pub fn next_read(self) -> Reply<EngineRequest> {
         ask(self.engine.first_core(), |replier| {
             Request::control_task(async move |control| control.duties.reads.take(replier))
@@ -193,6 +193,7 @@ impl Shard {
     /// reason of the deletions is `compaction:` and the job. The call answers after the commit.
     ///
     /// While the compactor lease is on, only its holder may compact.
+    #[doc(hidden)]
     pub fn compact(
         &self,
         job: &str,

@@ -220,6 +220,7 @@ impl Engine {
 
     /// Founds the cluster with the first members of the configuration, all of which have to be up. Call it once, on one
     /// node. Every later call answers `AlreadyFounded`.
+    #[doc(hidden)]
     pub fn bootstrap(&self) -> Reply<(), BootstrapError> {
         self.bootstrap_within(BOOTSTRAP_TIMEOUT)
     }
@@ -313,7 +314,8 @@ impl EngineAdmin<'_> {
         ask_control(self.engine.first_core(), async move |control| raise_level(control, timeout).await)
     }
 
-    /// Founds the cluster like `bootstrap`, and waits at most for this time for members that do not answer yet.
+    /// Founds the cluster from this node, once all first members answer. Every later call answers `AlreadyFounded`.
+    /// This is for an operator who chooses the moment: [`Engine::ready`] founds a cluster by itself.
     pub fn bootstrap_within(self, timeout: impl Into<Nanos>) -> Reply<(), BootstrapError> {
         let timeout = timeout.into();
         ask_control(self.engine.first_core(), async move |control| bootstrap(control, timeout).await)

@@ -22,6 +22,7 @@ use crate::types::reply::Reply;
 impl Shard {
     /// Returns the time in seconds since 1970 at which this node last verified each path's segment, or `None` for a
     /// path whose segment is not here.
+    #[doc(hidden)]
     pub fn verified_at(&self, paths: Vec<String>) -> Reply<Vec<Option<u64>>> {
         self.ask(async move |shard| {
             let machine = shard.group().machine();
@@ -63,6 +64,7 @@ impl Shard {
     /// in time answers `Behind`.
     ///
     /// If the reply is dropped, the fetch goes on, and the file is not opened.
+    #[doc(hidden)]
     pub fn open_within(
         &self,
         which: impl Into<SegmentRef>,
@@ -87,6 +89,7 @@ impl Shard {
     }
 
     /// Opens a segment like [`open_within`](Self::open_within), for reads that verify every chunk.
+    #[doc(hidden)]
     pub fn open_checked(
         &self,
         which: impl Into<SegmentRef>,
@@ -124,7 +127,7 @@ impl ShardAdmin<'_> {
     ///
     /// ```no_run
     /// # use std::time::Duration;
-    /// # use ringway::engine::{LocateError, Shard};
+    /// # use ringway::{LocateError, Shard};
     /// # fn scrub(shard: &Shard) -> Result<(), LocateError> {
     /// let report = shard.scrub(Duration::from_secs(3600)).wait()?;
     /// report.damaged.iter().for_each(|found| println!("{} had {} damaged chunks", found.path, found.chunks));

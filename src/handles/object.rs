@@ -32,7 +32,7 @@ impl Shard {
     /// call. The call waits for none of the object's bytes.
     ///
     /// ```no_run
-    /// # async fn footer(shard: &ringway::engine::Shard) -> Result<Vec<u8>, ringway::engine::LocateError> {
+    /// # async fn footer(shard: &ringway::Shard) -> Result<Vec<u8>, ringway::LocateError> {
     /// let table = shard.get("000017.sst").await?;
     /// let footer = table.read(table.info().bytes.saturating_sub(48)..).await?;
     /// # Ok(footer)

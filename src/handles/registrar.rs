@@ -16,12 +16,12 @@ impl Shard {
     /// order of the queue. Neither a missing leader nor a crash or a power cut prevents this. Waiting changes are
     /// registered together, up to 256 in one log entry.
     ///
-    /// The change's file must stay as it is until the change has left the queue (`registrar`, `drain`, events). Only
+    /// The change's file must stay as it is until the change has left the queue ([`ShardAdmin::drain`]). Only
     /// then is the file digested, and checked against `NewSegment::flat` and `NewSegment::facts` if they were given.
     ///
-    /// A change that can never be applied leaves the queue, and `refused` has the reason. Either the manifest refuses
-    /// the change, or its file is gone or another one. The changes after it continue. A change that others have
-    /// registered meanwhile counts as applied.
+    /// A change that can never be applied leaves the queue, and [`ShardAdmin::refused`] has the reason. Either the
+    /// manifest refuses the change, or its file is gone or another one. The changes after it continue. A change that
+    /// others have registered meanwhile counts as applied.
     ///
     /// # Errors
     /// - `Full` at once, if the queue holds 65,536 changes or 8 MiB

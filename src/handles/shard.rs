@@ -28,7 +28,7 @@ use crate::types::status::SegmentPage;
 use crate::types::sync::{SyncError, Synced};
 use crate::uring::MailSender;
 
-/// Shard of a node.
+/// Handle of a shard on this node: a sorted map from paths to replicated files. It is cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Shard {
     pub(super) id: ShardId,
@@ -102,16 +102,19 @@ impl Shard {
     }
 
     /// Registers a sealed file that is in the shard's directory on this node.
+    #[doc(hidden)]
     pub fn register(&self, sealed: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
         self.batch(vec![Change::Register(sealed)], options)
     }
 
     /// Replaces the content of a registered path by the sealed file that has this path now.
+    #[doc(hidden)]
     pub fn update(&self, sealed: NewSegment, options: ChangeOptions) -> Reply<Committed, ChangeError> {
         self.batch(vec![Change::Update(sealed)], options)
     }
 
     /// Deletes a path from the manifest. Nothing happens if the manifest does not have the path.
+    #[doc(hidden)]
     pub fn delete(
         &self,
         path: impl Into<String>,
@@ -123,6 +126,7 @@ impl Shard {
 
     /// Returns for each path whether it is registered. The answer covers every change that any node acknowledged before
     /// the call.
+    #[doc(hidden)]
     pub fn are_registered(
         &self,
         paths: Vec<String>,
@@ -140,12 +144,14 @@ impl Shard {
     }
 
     /// Performs changes as one log entry: either all of them or none.
+    #[doc(hidden)]
     pub fn batch(&self, changes: Vec<Change>, options: ChangeOptions) -> Reply<Committed, ChangeError> {
         self.change(options.batch(Vec::new(), changes), None)
     }
 
     /// Waits until every segment up to the log index is stored on this node, superseded or deleted. Returns the index
     /// up to which all entries are installed.
+    #[doc(hidden)]
     pub fn wait_installed(&self, index: LogIndex, timeout: impl Into<Nanos>) -> Reply<LogIndex, WaitError> {
         let timeout = timeout.into();
         self.ask(async move |shard| wait_installed(shard, index, timeout).await)
@@ -153,12 +159,13 @@ impl Shard {
 
     /// Returns a page of the manifest as this node has applied it: at most 1000 segments after the path `after`, sorted
     /// by path.
+    #[doc(hidden)]
     pub fn segments(&self, after: Option<String>, limit: usize) -> Reply<SegmentPage> {
         self.ask(async move |shard| Ok(segments(shard, after.as_deref(), limit)))
     }
 
     /// Returns the cursor after the shard's last event on this node. A new consumer calls this first, then walks the
-    /// manifest with `segments`, then asks for the events after the cursor. After a restart of the node, the call
+    /// manifest with `list`, then follows the events after the cursor. After a restart of the node, the call
     /// answers once the log has been replayed up to the last stored event.
     pub fn events_now(&self) -> Reply<EventCursor> {
         self.ask(async move |shard| shard.events_end().await.ok_or(NoAnswer::Stopped))
@@ -168,6 +175,7 @@ impl Shard {
     /// follow the shard, call this again with the cursor of the last event. Cursors stay valid across restarts. The
     /// shard never waits for a consumer: one that is too far behind gets `EventsError::Gap`. Dropping the reply ends
     /// the wait, and loses no event.
+    #[doc(hidden)]
     pub fn events(&self, after: EventCursor) -> Reply<Vec<Event>, EventsError> {
         self.ask_with(Need::Read, async move |shard, replier| {
             answer_events(shard, after, None, replier).await
@@ -178,6 +186,7 @@ impl Shard {
     ///
     /// # Errors
     /// The manifest does not have the segment, or its file is not on this node yet.
+    #[doc(hidden)]
     pub async fn pin_segment(&self, which: SegmentRef) -> Result<PinnedSegment, LocateError> {
         self.pin_file(which).await
     }
@@ -186,6 +195,7 @@ impl Shard {
     ///
     /// # Errors
     /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
+    #[doc(hidden)]
     pub async fn open_segment(&self, which: SegmentRef) -> Result<Segment, LocateError> {
         self.open_file(which).await
     }
@@ -218,14 +228,7 @@ impl Shard {
     }
 
     /// Registers a sealed file that is in the shard's directory on this node.
-    ///
-    /// ```no_run
-    /// # use ringway::engine::{ChangeError, Durability, Shard};
-    /// # fn sealed(shard: &Shard) -> Result<(), ChangeError> {
-    /// shard.register_file("000017.sst", Durability::LandedQuorum).wait()?;
-    /// # Ok(())
-    /// # }
-    /// ```
+    #[doc(hidden)]
     pub fn register_file(
         &self,
         file: impl Into<NewSegment>,
@@ -235,6 +238,7 @@ impl Shard {
     }
 
     /// Replaces the content of a registered path by the sealed file that has this path now.
+    #[doc(hidden)]
     pub fn update_file(
         &self,
         file: impl Into<NewSegment>,
@@ -244,6 +248,7 @@ impl Shard {
     }
 
     /// Performs changes as one log entry: either all of them or none.
+    #[doc(hidden)]
     pub fn apply(
         &self,
         changes: impl IntoIterator<Item = Change>,
@@ -258,19 +263,7 @@ impl Shard {
     /// A call whose answer is unknown or lost can be repeated on the same node, also after a restart. From level 9 on,
     /// the repetition succeeds if the first attempt was applied. It must have the same conditions and changes, and
     /// register the very same files. Changes that only delete need [`apply_once`](Self::apply_once) for that.
-    ///
-    /// ```no_run
-    /// # use ringway::engine::{Change, ChangeError, Condition, Durability, Shard};
-    /// # use ringway::ids::SegmentId;
-    /// # fn compact(shard: &Shard, sources: [(&str, SegmentId); 2]) -> Result<(), ChangeError> {
-    /// // Another node may have compacted the same files.
-    /// let conditions = sources.map(|(path, id)| Condition::segment(path, id));
-    /// let deletions = sources.map(|(path, _)| Change::delete(path, "compaction"));
-    /// let changes = [Change::register("merged.sst")].into_iter().chain(deletions);
-    /// shard.apply_if(conditions, changes, Durability::Committed).wait()?;
-    /// # Ok(())
-    /// # }
-    /// ```
+    #[doc(hidden)]
     pub fn apply_if(
         &self,
         conditions: impl IntoIterator<Item = Condition>,
@@ -289,6 +282,7 @@ impl Shard {
     ///
     /// # Errors
     /// `Refused` if the token is empty, or other changes were applied with it. `LevelTooLow` below level 9.
+    #[doc(hidden)]
     pub fn apply_once(
         &self,
         token: &str,
@@ -311,6 +305,7 @@ impl Shard {
     ///
     /// # Errors
     /// The manifest does not have the segment, its file is not on this node yet, or the file cannot be opened.
+    #[doc(hidden)]
     pub fn open_file(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
         let (shard, which) = (self.clone(), which.into());
         self.open_located(move || shard.locate(which.clone()))
@@ -322,6 +317,7 @@ impl Shard {
     ///
     /// # Errors
     /// The manifest does not have the segment, or its file is not on this node yet.
+    #[doc(hidden)]
     pub fn pin_file(&self, which: impl Into<SegmentRef>) -> Reply<PinnedSegment, LocateError> {
         let (which, directory) = (which.into(), self.directory().to_owned());
         let pinned = self.ask_with(Need::Pin, async move |shard, replier| {
@@ -335,21 +331,7 @@ impl Shard {
 
     /// Returns a page of the segments that a filter selects, as this node has applied the manifest. Pass the cursor of
     /// a page to get the next one.
-    ///
-    /// ```no_run
-    /// # use ringway::engine::{NoAnswer, SegmentFilter, Shard};
-    /// # fn tables(shard: &Shard) -> Result<(), NoAnswer> {
-    /// let mut after = None;
-    /// loop {
-    ///     let page = shard.find(SegmentFilter::label("kind", "table"), after).wait()?;
-    ///     page.segments.iter().for_each(|segment| println!("{}", segment.path));
-    ///     after = page.next;
-    ///     if after.is_none() {
-    ///         return Ok(());
-    ///     }
-    /// }
-    /// # }
-    /// ```
+    #[doc(hidden)]
     pub fn find(&self, filter: SegmentFilter, after: Option<FindCursor>) -> Reply<FoundSegments> {
         self.ask(async move |shard| Ok(find(shard, &filter, after)))
     }
@@ -357,6 +339,8 @@ impl Shard {
     /// Returns the shard's events on this node after a cursor, as a stream that waits for new ones. The stream ends
     /// after the first error. After `EventsError::Gap`, walk the manifest and follow the shard again from the cursor
     /// that the error gives.
+    ///
+    /// Cursors stay valid across restarts. The shard never waits for a consumer.
     pub fn follow(
         &self,
         after: EventCursor,
@@ -380,7 +364,7 @@ impl Shard {
 
 impl ShardAdmin<'_> {
     /// Returns the generation in which this node has last opened the shard. It is 0 at first, and rises with each
-    /// [recovery](crate::engine::Engine::recover_shard), after which the manifest may lack acknowledged changes.
+    /// [recovery](crate::engine::EngineAdmin::recover_shard), after which the manifest may lack acknowledged changes.
     #[must_use]
     pub fn generation(self) -> LogIndex {
         self.shard.presence.generation()
@@ -407,8 +391,8 @@ impl ShardAdmin<'_> {
         self.shard.ask_sync(async move |shard| Box::pin(shard.sync_member(node, timeout)).await)
     }
 
-    /// Returns the events after a cursor as [`events`](Self::events) does, but waits at most `within` for the first
-    /// one. The list is empty if none has come. Events that exist already are returned also with a time of zero.
+    /// Polls the events that [`Shard::follow`] streams, and waits at most `within` for the first one. The list is empty
+    /// if none has come. Events that exist already are returned also with a time of zero.
     pub fn events_within(self, after: EventCursor, within: Nanos) -> Reply<Vec<Event>, EventsError> {
         self.shard.ask_with(Need::Read, async move |shard, replier| {
             answer_events(shard, after, Some(within), replier).await

@@ -38,7 +38,7 @@ impl Shard {
     /// ```no_run
     /// # use std::io::Write;
     /// # use std::time::Duration;
-    /// # use ringway::engine::{ChangeOptions, NewSegment, Shard, TailOptions};
+    /// # use ringway::{ChangeOptions, NewSegment, Shard, TailOptions};
     /// # fn append(shard: &Shard) -> Result<(), Box<dyn std::error::Error>> {
     /// let tail = shard.open_tail("wal/000007.log", TailOptions::default()).wait()?;
     /// let mut file = std::fs::File::options().append(true).open(shard.directory().join(tail.path()))?;

@@ -28,8 +28,8 @@ const LEADER_TIME: Nanos = Nanos::from_secs(5);
 const CATCH_UP_TIME: Nanos = Nanos::from_secs(20);
 
 /// Version of a shard's manifest of which this node has every file. The files stay for as long as the view exists, and
-/// later changes do not appear in it. Only a view from [`Shard::partial_view_from`] or [`Shard::current_partial_view`]
-/// may lack files.
+/// later changes do not appear in it. Only a view from [`ShardAdmin::partial_view_from`] or
+/// [`ShardAdmin::current_partial_view`] may lack files.
 ///
 /// Open the files through the view. Under the same names, the shard's directory may have newer files, and more of them.
 #[derive(Clone, Debug)]
@@ -42,19 +42,7 @@ pub struct View {
 impl Shard {
     /// Returns the newest version of the manifest of which this node has every file. On a replica that is fetching
     /// segments, the manifest itself is ahead of it.
-    ///
-    /// ```no_run
-    /// # use ringway::engine::{SegmentFilter, Shard, block_on};
-    /// # fn read(shard: &Shard) -> Result<(), Box<dyn std::error::Error>> {
-    /// let view = shard.view().wait()?;
-    /// let tables = view.find(SegmentFilter::prefix("tables/"), None).wait()?;
-    /// for table in tables.segments {
-    ///     let file = block_on(view.open(table.id))?.file;
-    /// #   drop(file);
-    /// }
-    /// # Ok(())
-    /// # }
-    /// ```
+    #[doc(hidden)]
     pub fn view(&self) -> Reply<View, ViewError> {
         self.view_from(LogIndex(0), VIEW_TIMEOUT)
     }
@@ -97,6 +85,7 @@ impl Shard {
 
     /// Returns the present view, and each newer one as soon as its files are here. A reader that is slower than the
     /// changes misses views, but gets the newest. The stream ends after the first error.
+    #[doc(hidden)]
     pub fn views(&self) -> impl Stream<Item = Result<View, ViewError>> + Send + Unpin + 'static {
         let shard = self.clone();
         let next = stream::unfold(Some(LogIndex(0)), move |from| {
@@ -144,7 +133,7 @@ impl View {
     }
 
     /// Returns the files of the version that were not on this node when the view was made, in the order of their paths.
-    /// Only a partial view has any. [`find`](Self::find) lists them too.
+    /// Only a partial view has any. [`list`](Self::list) lists them too.
     #[must_use]
     pub fn absent(&self) -> &[AbsentFile] {
         self.version.absent()
@@ -172,6 +161,7 @@ impl View {
 
     /// Returns a page of the segments that a filter selects. Pass the cursor of a page to get the next one. All pages
     /// belong to this version.
+    #[doc(hidden)]
     pub fn find(&self, filter: SegmentFilter, after: Option<FindCursor>) -> Reply<FoundSegments, ViewError> {
         let version = Arc::clone(&self.version);
         self.shard.ask(async move |shard| {
@@ -188,6 +178,7 @@ impl View {
     ///
     /// # Errors
     /// The version does not have the segment, the view has ended, or the file is absent or cannot be opened.
+    #[doc(hidden)]
     pub fn open(&self, which: impl Into<SegmentRef>) -> Reply<Segment, LocateError> {
         let (shard, version, which) = (self.shard.clone(), Arc::clone(&self.version), which.into());
         self.shard.open_located(move || {

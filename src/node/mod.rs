@@ -7,6 +7,7 @@
 //!
 //! `open` starts a core with its tasks, and reads its mailbox. `accept` takes the streams of peers. `status_report`
 //! describes the core, `observe` logs changes, and `generation` stops a node that a recovery has left behind.
+//! `ready` founds or finds the cluster for an embedder.
 
 mod accept;
 pub(crate) mod access;

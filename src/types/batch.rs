@@ -1,6 +1,6 @@
 //! Builder of the changes that a shard commits together.
 
-use super::change::{ChangeError, Condition, Durability, NewSegment};
+use super::change::{Change, ChangeError, Condition, Durability, NewSegment};
 use super::content::Content;
 use crate::shard::{CommitRequest, Step};
 
@@ -119,5 +119,15 @@ impl Batch {
     fn wrong(mut self, why: &'static str) -> Self {
         self.mistake.get_or_insert(why);
         self
+    }
+}
+
+/// Collects the changes of a directory's cut.
+impl FromIterator<Change> for Batch {
+    fn from_iter<I: IntoIterator<Item = Change>>(changes: I) -> Self {
+        changes.into_iter().fold(Self::new(), |batch, change| match change {
+            Change::Register(file) | Change::Update(file) => batch.register(file),
+            Change::Delete { path, reason } => batch.delete(path).reason(reason),
+        })
     }
 }

@@ -138,7 +138,7 @@ pub enum ChangeError {
         why: String,
     },
     /// The batch has conditions or a token, and the cluster's level is too low: some member may run an older build.
-    /// Upgrade all members and raise the level (`Engine::raise_level`). Nothing was sent.
+    /// Upgrade all members and raise the level (`EngineAdmin::raise_level`). Nothing was sent.
     #[error("the cluster's level is too low for conditions or tokens; upgrade all members, then raise it")]
     LevelTooLow,
     /// Another node holds the lease for this work, or this node has lost it since it began the change. The change did
@@ -160,8 +160,8 @@ pub enum ChangeError {
         last: Option<NodeId>,
     },
     /// The time-out passed after the proposal was sent, or the shard was closed on this node meanwhile. The change may
-    /// or may not be committed. It is safe to repeat the same change: a registration that happened is recognized.
-    /// Conditional deletions need `Shard::apply_once`.
+    /// or may not be committed. Repeat it: a registration that happened is recognized, and so is a batch with the
+    /// token of `Batch::once`.
     #[error("{OUTCOME_UNKNOWN}")]
     OutcomeUnknown,
     /// The shard is not open on this node, or is leaving it. The change did not happen.

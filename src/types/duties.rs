@@ -322,7 +322,7 @@ pub enum DutyError {
     /// There is no cluster yet; found it first.
     #[error("there is no cluster yet; found it first")]
     NotFounded,
-    /// Some member may run an older build. Upgrade all members and raise the level (`Engine::raise_level`).
+    /// Some member may run an older build. Upgrade all members and raise the level (`EngineAdmin::raise_level`).
     #[error("the cluster's level is too low for this change; upgrade all members, then raise the level")]
     LevelTooLow,
     /// The cluster refuses the change.

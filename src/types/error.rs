@@ -304,7 +304,7 @@ pub enum BootstrapError {
 #[non_exhaustive]
 pub enum EventsError {
     /// Events after the cursor are lost. The node has installed a snapshot, it lost power before they were durable, or
-    /// the cursor is too far behind. Walk the manifest (`Shard::segments`) to see the current state, then continue from
+    /// the cursor is too far behind. Walk the manifest (`Shard::list`) to see the current state, then continue from
     /// `now`.
     #[error("events after the cursor are gone; walk the manifest, then go on from {now}")]
     Gap {

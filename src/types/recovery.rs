@@ -6,7 +6,7 @@ use super::duties::DutyError;
 use super::reply::NoAnswer;
 use crate::ids::{NodeId, ShardId};
 
-/// Options of [`Engine::recover_shard`](crate::engine::Engine::recover_shard). The default changes nothing.
+/// Options of [`EngineAdmin::recover_shard`](crate::engine::EngineAdmin::recover_shard). The default changes nothing.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 #[non_exhaustive]
 pub struct ShardRecoveryOptions {

@@ -53,3 +53,16 @@ fn slow_the_example_of_a_log_goes_on_after_its_first_writer() {
     let told = run("wal", &[]);
     assert_eq!((number(&told, "replayed "), number(&told, "followed ")), (Some(100), Some(110)));
 }
+
+#[test]
+fn the_program_in_the_readme_has_25_lines_at_most_and_runs_twice() {
+    let program = include_str!("../../examples/minimal.rs");
+    assert!(program.lines().count() <= 25);
+    assert!(include_str!("../../README.md").contains(program));
+    let dir = tempfile::tempdir().expect("a directory");
+    for _ in 0..2 {
+        let done =
+            Command::new(built("examples/minimal")).env("TMPDIR", dir.path()).output().expect("it runs");
+        assert_eq!(done.stdout, b"a table, a record\n", "{}", String::from_utf8_lossy(&done.stderr));
+    }
+}

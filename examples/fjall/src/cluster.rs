@@ -5,9 +5,8 @@ use std::io::{self, Read};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
 
-use ringway::config::CoreConfig;
-use ringway::engine::{Builder, Engine};
-use ringway::ids::{ClusterId, NodeId, ShardId};
+use ringway::admin::config::CoreConfig;
+use ringway::{Builder, ClusterId, Engine, NodeId, ShardId};
 
 /// Id of the cluster, chosen once. Nodes refuse connections from nodes of other clusters.
 pub const CLUSTER: ClusterId = ClusterId(*b"fjall replicated");

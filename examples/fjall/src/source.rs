@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{ChangeOptions, Committed, DirectoryAdapter, SealRule, Shard};
-use ringway::ids::Nanos;
+use ringway::admin::directory::{CommitError, DirectoryAdapter, SealRule};
+use ringway::{ChangeOptions, Committed, Nanos, Shard, block_on};
 
 use crate::cut::{copy_to_open, cut_closed, remove, take_cut};
 use crate::load::{Load, Model, difference, read_all};
@@ -47,18 +47,9 @@ impl Source {
     /// The node has stopped.
     pub fn new(live: &Path, shard: Shard) -> Result<Self, Failure> {
         // The adapter starts from the segments that an earlier run of this process has registered.
-        let (mut registered, mut after) = (Vec::new(), None);
-        loop {
-            let page = shard.segments(after, usize::MAX).wait()?;
-            registered.extend(page.segments.into_iter().map(|segment| segment.path));
-            after = page.next;
-            if after.is_none() {
-                break;
-            }
-        }
         // A cut is complete before the adapter scans it, and nothing writes to it afterwards. So all of its files are
         // sealed.
-        let adapter = DirectoryAdapter::new(shard.directory(), SealRule::All, registered);
+        let adapter = block_on(DirectoryAdapter::of(&shard, SealRule::All))?;
         Ok(Self { live: live.to_owned(), shard, adapter, cuts: 0 })
     }
 
@@ -93,17 +84,15 @@ impl Source {
     }
 
     fn commit(&mut self, options: ChangeOptions) -> Result<Committed, Failure> {
-        let cut = self.adapter.cut()?;
         let until = Instant::now() + PATIENCE;
         loop {
-            match self.shard.batch(cut.changes.clone(), options).wait() {
-                Ok(committed) => {
-                    self.adapter.committed(cut);
-                    return Ok(committed);
-                }
+            match block_on(self.adapter.commit(&self.shard, options)) {
+                Ok(committed) => return Ok(committed.ok_or("the cut has no changes")?),
                 // A retry is safe: if the batch was committed after all, the shard finds that its changes are already
                 // made.
-                Err(error) if error.is_retryable() && Instant::now() < until => thread::sleep(RETRY),
+                Err(CommitError::Change(error)) if error.is_retryable() && Instant::now() < until => {
+                    thread::sleep(RETRY);
+                }
                 Err(error) => return Err(error.into()),
             }
         }
@@ -116,7 +105,7 @@ fn directory(number: usize) -> String {
 
 /// Makes a change wait until its files have landed on `nodes` nodes, for at most `seconds`.
 pub fn landed(nodes: u32, seconds: u64) -> ChangeOptions {
-    let durability = ringway::engine::Durability::Landed(nodes);
+    let durability = ringway::Durability::Landed(nodes);
     ChangeOptions { durability, timeout: Nanos::from_secs(seconds) }
 }
 

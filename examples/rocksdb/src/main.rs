@@ -15,13 +15,11 @@ use std::error::Error;
 use std::fs;
 use std::net::{SocketAddr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use database::Database;
-use ringway::engine::{
-    Change, Durability, Engine, SegmentFilter, Shard, block_on, new_cluster_id, new_secret,
-};
-use ringway::ids::{ClusterId, LogIndex, NodeId, ShardId};
+use ringway::admin::{new_cluster_id, new_secret};
+use ringway::{Batch, Change, ClusterId, Engine, LogIndex, NodeId, Shard, ShardId};
 
 type Failure = Box<dyn Error + Send + Sync>;
 
@@ -31,7 +29,9 @@ const KEYS_BETWEEN: u64 = 50_000;
 fn main() -> Result<(), Failure> {
     let dir = PathBuf::from(std::env::args().nth(1).ok_or("usage: ringway-rocksdb-example NEW_DIRECTORY")?);
     let nodes = start_nodes(&dir)?;
-    nodes[0].bootstrap().wait()?;
+    for node in &nodes {
+        node.ready(Duration::from_secs(60)).wait()?;
+    }
     let (source, replica) = (nodes[0].shard(ShardId(0))?, nodes[2].shard(ShardId(0))?);
 
     let db = open_database(&source)?;
@@ -109,8 +109,8 @@ fn register_checkpoint(shard: &Shard, db: &Database, number: u64) -> Result<LogI
     db.checkpoint(&shard.directory().join(folder(number)))?;
     let old = if number > 1 { files(number - 1)? } else { Vec::new() };
     let deletions = old.into_iter().map(|path| Change::delete(path, "replaced by a newer checkpoint"));
-    let changes = files(number)?.into_iter().map(Change::register).chain(deletions);
-    let committed = shard.apply(changes, Durability::LandedQuorum).wait()?;
+    let batch: Batch = files(number)?.into_iter().map(Change::register).chain(deletions).collect();
+    let committed = shard.commit(batch).wait()?;
     if number > 1 {
         fs::remove_dir_all(shard.directory().join(folder(number - 1)))?;
     }
@@ -121,17 +121,11 @@ fn register_checkpoint(shard: &Shard, db: &Database, number: u64) -> Result<LogI
 /// writes to a directory that it opens.
 fn copy_checkpoint(shard: &Shard, index: LogIndex, to: &Path) -> Result<(), Failure> {
     fs::create_dir(to)?;
-    let view = shard.view_from(index, std::time::Duration::from_secs(30)).wait()?;
-    let mut after = None;
-    loop {
-        let page = view.find(SegmentFilter::prefix("checkpoints/"), after).wait()?;
-        for segment in &page.segments {
-            let name = Path::new(&segment.path).file_name().ok_or("a segment has no name")?;
-            std::io::copy(&mut block_on(view.open(segment.id))?.file, &mut fs::File::create(to.join(name))?)?;
-        }
-        after = page.next;
-        if after.is_none() {
-            return Ok(());
-        }
+    let view = shard.view_from(index, Duration::from_secs(30)).wait()?;
+    for segment in view.list("checkpoints/").all().wait()? {
+        let name = Path::new(&segment.path).file_name().ok_or("a segment has no name")?;
+        let mut file = view.get(segment.id).wait()?.open().wait()?;
+        std::io::copy(&mut file, &mut fs::File::create(to.join(name))?)?;
     }
+    Ok(())
 }

@@ -12,7 +12,7 @@ use crate::types::checkpoint::CheckpointError;
 /// checkpoint.
 ///
 /// ```
-/// use ringway::engine::{ActiveFile, ActiveFiles, Frozen, CaptureMode};
+/// use ringway::admin::checkpoint::{ActiveFile, ActiveFiles, CaptureMode, Frozen};
 /// use std::path::PathBuf;
 /// use std::sync::{Condvar, Mutex};
 ///
@@ -40,7 +40,7 @@ use crate::types::checkpoint::CheckpointError;
 /// }
 ///
 /// /// At most 200 ms still, then on every replica or an error.
-/// fn checkpoint(shard: &ringway::engine::Shard, log: std::sync::Arc<Log>) {
+/// fn checkpoint(shard: &ringway::Shard, log: std::sync::Arc<Log>) {
 ///     use ringway::engine::{ChangeOptions, Durability};
 ///     let lease = std::time::Duration::from_millis(200);
 ///     match shard.checkpoint(log, lease, ChangeOptions::durable(Durability::Landed(3))).wait() {

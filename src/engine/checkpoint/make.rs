@@ -80,7 +80,7 @@ impl ShardAdmin<'_> {
     /// thaws the engine. It then registers all files as one batch, or updates those whose path is registered. So the
     /// replicas have the whole checkpoint or nothing of it.
     ///
-    /// To read a checkpoint, take the files from one answer of `segments` and open them by id. They belong together,
+    /// To read a checkpoint, take the files from one [view](Shard::current_view). They belong together,
     /// even if a later checkpoint replaces them meanwhile.
     ///
     /// `lease` limits the time from the call of `freeze` until everything is linked and copied. When it ends, the

@@ -25,7 +25,7 @@ impl Shard {
     ///
     /// ```no_run
     /// # use std::time::Duration;
-    /// # use ringway::engine::{LogError, LogOptions, LogPosition, Shard, block_on};
+    /// # use ringway::{LogError, LogOptions, LogPosition, Shard, block_on};
     /// # fn write(shard: &Shard) -> Result<(), LogError> {
     /// let log = shard.open_log("wal", LogOptions::default()).wait()?;
     /// let mut replay = log.replay(LogPosition::START);

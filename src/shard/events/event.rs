@@ -21,7 +21,7 @@ pub struct EventCursor {
 /// Event on this node.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Event {
-    /// Position after this event. Pass it to `Shard::events` to get the next events.
+    /// Position after this event. Pass it to `Shard::follow` to get the next events.
     pub cursor: EventCursor,
     /// Log index that the node had applied at the time of the event.
     pub applied: LogIndex,

@@ -11,7 +11,7 @@ pub struct RegistrarStatus {
     pub enqueued: u64,
     /// Changes that are in the manifest, including those that were there already.
     pub applied: u64,
-    /// Changes that left the queue without being applied. `Shard::refused` lists them.
+    /// Changes that left the queue without being applied. `ShardAdmin::refused` lists them.
     pub refused: u64,
     /// Failed attempts, each of which is repeated: there is no leader, or no space on the disk.
     pub errors: u64,

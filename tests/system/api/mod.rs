@@ -32,6 +32,7 @@ mod secrets;
 mod sessions;
 mod small_files;
 mod sources;
+mod start;
 mod status;
 mod sync;
 mod test_cluster;

@@ -137,6 +137,9 @@ fn opens_whole(packed: &[u8]) {
 
     let engine = open(config(scene.path(), 1, 1));
     assert_eq!(engine.bootstrap().wait(), Err(BootstrapError::AlreadyFounded));
+    engine.ready(PATIENCE).wait().expect("it finds its cluster");
+    let level = engine.admin().level().wait().expect("it runs");
+    assert!(level.level < level.supported, "a start leaves the way back to the old build open");
     ready(&engine);
     let shards = [0, 1].map(|number| shard(&engine, number));
     for (number, shard) in shards.iter().enumerate() {

@@ -12,8 +12,9 @@ const ASIDE: [&str; 2] = ["admin::", "status::"];
 const FORMER: [&str; 3] = ["config", "engine", "ids"];
 /// Handles that have hidden methods.
 const HANDLES: [&str; 3] = ["Engine", "Shard", "View"];
-/// Methods of std's types that share their name with a hidden method.
-const OF_STD: [&str; 3] = ["drain", "find", "open"];
+/// Methods of std, of executors and of storage engines that share their name with a hidden method.
+const FOREIGN: [&str; 8] =
+    ["batch", "checkpoint", "chunks", "drain", "find", "read_at", "sync_all", "warnings"];
 
 pub struct Documented<'a> {
     document: &'a Document,
@@ -81,7 +82,7 @@ impl<'a> Documented<'a> {
         let mut doubles = FORMER.map(|module| format!("ringway::{module}::")).to_vec();
         for handle in HANDLES {
             for name in self.methods(handle, true) {
-                let is_shared = shown.contains(&name) || OF_STD.contains(&name.as_str());
+                let is_shared = shown.contains(&name) || FOREIGN.contains(&name.as_str());
                 let variable = if is_shared { handle.to_lowercase() } else { String::new() };
                 doubles.extend([format!("{variable}.{name}("), format!("`{handle}::{name}`")]);
             }
@@ -98,7 +99,9 @@ impl<'a> Documented<'a> {
             self.document.is_foreign(&one["id"]) || self.pages.iter().any(|page| page.1["id"] == one["id"])
         };
         let is_automatic = block["is_synthetic"] == true || !block["blanket_impl"].is_null();
-        if is_hidden(item) || is_automatic || !types_in(block).iter().all(has_page) {
+        // The derive of rkyv cannot be hidden, and the stored forms that it names are no part of the API.
+        let is_stored = text(&block["trait"]["path"]).ends_with("Archive");
+        if is_hidden(item) || is_stored || is_automatic || !types_in(block).iter().all(has_page) {
             return;
         }
         shown.push((path.to_owned(), item));

@@ -22,8 +22,7 @@ use std::path::Path;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{ChangeOptions, Engine};
-use ringway::ids::Nanos;
+use ringway::{ChangeOptions, Engine, Nanos};
 
 use ringway_fjall_example::cluster::{Place, SHARD, builder, places, secret};
 use ringway_fjall_example::load::Load;
@@ -45,8 +44,8 @@ fn main() -> Result<(), Failure> {
     let open = |place: &Place| builder(&places, place, &secret).open();
     let [source_at, second_at, third_at] = places.as_slice() else { return Err("three places".into()) };
     let (first, second, third) = (open(source_at)?, open(second_at)?, open(third_at)?);
-    // Bootstrap a cluster once, on one node, when all of its first members are running.
-    first.bootstrap().wait()?;
+    // The first node founds the cluster, now that all members run.
+    first.ready(Duration::from_secs(60)).wait()?;
 
     let live = base.path().join("live");
     let load = Load::new(&live)?;
@@ -102,7 +101,7 @@ fn replicate(
 
 /// Waits until a replica has installed the cut's batch, then compares the replica's copy with the source's data.
 fn check(node: &Engine, place: &Place, cut: &Named, base: &Path) -> Result<(), Failure> {
-    node.shard(SHARD)?.wait_installed(cut.committed.index, INSTALL_MAX).wait()?;
+    let _keeps_the_files = node.shard(SHARD)?.view_from(cut.committed.index, INSTALL_MAX).wait()?;
     let keys = compare(&place.segments, cut, &base.join("scratch"))?;
     println!(
         "node {}: {} opens in fjall, and its {keys} keys and values are the source's",

@@ -23,7 +23,10 @@ use std::sync::mpsc;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use ringway::engine::{PullOptions, PullReport, ServeOptions, pull, serve};
+use ringway::admin::access::Access;
+use ringway::admin::copy::{
+    PullOptions, PullReport, PullRequest, ServeOptions, pull_secured, serve_renewing,
+};
 
 use ringway_fjall_example::cut::{copy_to_open, cut_closed, remove, take_cut};
 use ringway_fjall_example::load::{Load, Model, difference, read_all};
@@ -90,19 +93,21 @@ fn transfer(base: &Path, secret: &str) -> Result<PullReport, Failure> {
     let listen = SocketAddr::from(([127, 0, 0, 1], 0));
     let serving = ServeOptions { dir: base.join("cuts"), listen, cache: Some(base.join("cache/digests")) };
     let stop = AtomicBool::new(false);
+    let (served, pulling) = (Access::new(secret, None)?, Access::new(secret, None)?);
     let (tell, ready) = mpsc::channel();
     thread::scope(|scope| {
         let ready_at = move |address| tell.send(address).expect("the other thread waits for it");
-        let server = scope.spawn(|| serve(&serving, secret, &stop, &|_| {}, ready_at));
+        let server =
+            scope.spawn(|| serve_renewing(&serving, served, mpsc::channel().1, &stop, &|_| {}, ready_at));
         // If no address arrives, the server has ended. Its result below says why.
         let pulled = ready.recv().map(|address| {
             let dest = base.join("replica");
             let options = PullOptions { address, dest, delete: true, wait_for_space: false, cores: None };
-            pull(options, secret, &AtomicBool::new(false), |_| {})
+            pull_secured(PullRequest::new(options), pulling, &AtomicBool::new(false), |_| {})
         });
         stop.store(true, Ordering::Relaxed);
         server.join().map_err(|_| "the server panicked")??;
-        Ok(pulled??)
+        Ok(pulled??.report)
     })
 }
 

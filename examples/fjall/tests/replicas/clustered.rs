@@ -7,7 +7,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
-use ringway::engine::ChangeOptions;
+use ringway::ChangeOptions;
 
 use ringway_fjall_example::cluster::{CLUSTER, Place, SHARD, SLAB_BUFFERS, builder, places, secret};
 use ringway_fjall_example::load::Load;
@@ -77,8 +77,7 @@ fn a_replica_killed_under_load_comes_back_and_every_copy_opens_and_equals_the_so
     let start = |place: usize| Process::start(&places, &places[place], &secret_at);
     let _second = start(1);
     let third = start(2);
-    let first = builder(&places, &places[0], &secret).open().expect("node 1 opens");
-    first.bootstrap().wait().expect("all three are there");
+    let first = builder(&places, &places[0], &secret).start().expect("all three are there");
 
     let live = base.path().join("live");
     let load = Load::new(&live).expect("a database");
