@@ -21,6 +21,8 @@ large             large clusters of real processes, and the status page in a bro
 proof             the history of clients on real processes, under kills, pauses, partitions and power cuts; needs root
 without-io-uring  the API, copies and clusters again, under a seccomp filter that refuses io_uring
 engines           fjall, RocksDB, and Parquet with DuckDB
+object-store      the crate ringway-object-store: lints, conformance, 1,000 races, and a program that gets it by a git URL
+slatedb           SlateDB on three processes: 50 writers killed and 50 fenced; the lints of that example
 cuts              six unchanged engines: readers on replicas, a kill and a hand-over; the lag; a control without cuts'
 
 campaigns=(nodes::campaign:: nodes::history:: nodes::compacted::)
@@ -73,6 +75,16 @@ run_part() {
                 echo "skipped: the example with RocksDB, as librocksdb-dev is missing"
                 each cargo test --profile dev --package ringway-fjall-example
             fi
+            ;;
+        object-store)
+            each cargo clippy --package ringway-object-store --all-targets -- -D warnings
+            each env RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --package ringway-object-store
+            each cargo test --package ringway-object-store -- --include-ignored
+            each scripts/test-git-dependency.sh
+            ;;
+        slatedb)
+            each cargo clippy --package ringway-slatedb-example --all-targets -- -D warnings
+            each cargo test --package ringway-slatedb-example -- --include-ignored
             ;;
         cuts)
             each scripts/engines.sh

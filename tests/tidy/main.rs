@@ -312,7 +312,7 @@ fn collect(folder: &Path, sources: &mut Vec<Source>) {
 
 fn tree() -> Vec<Source> {
     let mut sources = Vec::new();
-    ["src", "tests", "benches", "examples"]
+    ["src", "tests", "benches", "examples", "object-store"]
         .iter()
         .for_each(|folder| collect(&root().join(folder), &mut sources));
     assert!(sources.len() > 10, "the tree was found");
@@ -377,7 +377,15 @@ fn code_and_kernel_notes_cite_each_other() {
 
 #[test]
 fn every_dependency_has_its_reason() {
-    for package in [".", "benches", "examples/fjall", "examples/rocksdb", "tests/support"] {
+    for package in [
+        ".",
+        "benches",
+        "examples/fjall",
+        "examples/rocksdb",
+        "examples/slatedb",
+        "object-store",
+        "tests/support",
+    ] {
         let found = dependencies(&read(&format!("{package}/Cargo.toml")));
         none(found.iter().map(|finding| format!("{package}/{finding}")));
     }

@@ -1,0 +1,40 @@
+//! Errors of Ringway as those of `object_store`.
+
+use object_store::Error;
+use object_store::path::Path;
+use ringway::{ChangeError, LocateError};
+
+/// Returns an error that may pass. A caller can downcast its source.
+pub fn generic(source: impl Into<Box<dyn std::error::Error + Send + Sync>>) -> Error {
+    Error::Generic { store: "Ringway", source: source.into() }
+}
+
+/// Returns the error of a call that cannot succeed. SlateDB would repeat a generic one without end.
+pub fn refused(key: &Path, why: impl std::fmt::Display) -> Error {
+    Error::NotSupported { source: format!("key {:?}: {why}", key.as_ref()).into() }
+}
+
+/// Returns whether the manifest rejects the batch itself.
+pub fn is_refusal(error: &ChangeError) -> bool {
+    matches!(error, ChangeError::Path { .. } | ChangeError::Refused { .. })
+}
+
+/// Converts the error of a change. Only the caller knows the meaning of a failed condition.
+pub fn of_change(key: &Path, error: ChangeError) -> Error {
+    if is_refusal(&error) {
+        refused(key, error)
+    } else if matches!(error, ChangeError::NotHolder { .. }) {
+        Error::PermissionDenied { path: key.to_string(), source: error.into() }
+    } else {
+        generic(error)
+    }
+}
+
+/// Converts the error of a read.
+pub fn of_read(key: &Path, error: LocateError) -> Error {
+    if matches!(error, LocateError::NotFound) {
+        Error::NotFound { path: key.to_string(), source: error.into() }
+    } else {
+        generic(error)
+    }
+}

@@ -1,0 +1,53 @@
+//! Metadata of objects: the segment's id is the tag, and its labels are the attributes.
+
+use std::time::{Duration, UNIX_EPOCH};
+
+use object_store::path::Path;
+use object_store::{Attribute, Attributes, ObjectMeta, Result};
+use ringway::SegmentInfo;
+
+use crate::errors::refused;
+
+/// Names of the labels of the standard attributes. They are stored, so they must not change.
+const NAMES: [(Attribute, &str); 6] = [
+    (Attribute::CacheControl, "cache-control"),
+    (Attribute::ContentDisposition, "content-disposition"),
+    (Attribute::ContentEncoding, "content-encoding"),
+    (Attribute::ContentLanguage, "content-language"),
+    (Attribute::ContentType, "content-type"),
+    (Attribute::StorageClass, "storage-class"),
+];
+/// Beginning of the labels that hold a user's metadata.
+const USER_PREFIX: &str = "meta-";
+
+/// Returns the metadata of a segment. It has no version, as that would promise that old versions can be read.
+pub fn meta(info: &SegmentInfo) -> Result<ObjectMeta> {
+    Ok(ObjectMeta {
+        location: Path::parse(&info.path)?,
+        last_modified: (UNIX_EPOCH + Duration::from_nanos(info.sealed_at.0)).into(),
+        size: info.bytes,
+        e_tag: Some(info.id.to_string()),
+        version: None,
+    })
+}
+
+/// Returns the labels that store attributes.
+pub fn labels(key: &Path, attributes: &Attributes) -> Result<Vec<(String, String)>> {
+    let name = |attribute: &Attribute| {
+        if let Attribute::Metadata(name) = attribute {
+            return Ok(format!("{USER_PREFIX}{name}"));
+        }
+        let name = NAMES.into_iter().find(|(known, _)| known == attribute).map(|(_, name)| name.to_owned());
+        name.ok_or_else(|| refused(key, format!("the attribute {attribute:?} is unknown")))
+    };
+    attributes.iter().map(|(attribute, value)| Ok((name(attribute)?, value.to_string()))).collect()
+}
+
+/// Returns the attributes among a segment's labels.
+pub fn attributes(info: &SegmentInfo) -> Attributes {
+    let attribute = |name: &str| match name.strip_prefix(USER_PREFIX) {
+        Some(name) => Some(Attribute::Metadata(name.to_owned().into())),
+        None => NAMES.into_iter().find(|(_, known)| *known == name).map(|(attribute, _)| attribute),
+    };
+    info.labels.iter().filter_map(|(name, value)| Some((attribute(name)?, value.clone()))).collect()
+}

@@ -1,0 +1,135 @@
+//! Puts, copies, renames and deletions as batches.
+
+use std::collections::BTreeSet;
+
+use futures_util::stream::{self, BoxStream, StreamExt};
+use object_store::path::Path;
+use object_store::{Attributes, Error, Extensions, PutMode, PutResult, Result};
+use ringway::{Batch, ChangeError, Committed, Condition, Content, SegmentId, Shard};
+
+use crate::{attempts, errors, metadata};
+
+/// Deletions of one batch. With the longest keys they take 1 MiB, which fits into a log entry.
+const DELETIONS_MAX: usize = 256;
+
+/// Put without its content. It happens at most once, however often it is committed.
+#[derive(Debug)]
+pub struct Put {
+    pub shard: Shard,
+    pub key: Path,
+    condition: Option<Condition>,
+    labels: Vec<(String, String)>,
+    token: String,
+}
+
+impl Put {
+    pub fn new(shard: &Shard, key: &Path, mode: PutMode, attributes: &Attributes) -> Result<Self> {
+        let condition = match mode {
+            PutMode::Overwrite => None,
+            PutMode::Create => Some(Condition::not_registered(key.as_ref())),
+            PutMode::Update(version) => {
+                let tag = version.e_tag.ok_or_else(|| errors::refused(key, "an update needs an e_tag"))?;
+                let id = SegmentId::parse(&tag).ok_or_else(|| Error::Precondition {
+                    path: key.to_string(),
+                    source: format!("{tag:?} is no e_tag of this store").into(),
+                })?;
+                Some(Condition::segment(key.as_ref(), id))
+            }
+        };
+        let labels = metadata::labels(key, attributes)?;
+        Ok(Self { shard: shard.clone(), key: key.clone(), condition, labels, token: attempts::token() })
+    }
+
+    /// Commits the put. `content` returns the same bytes for each attempt.
+    pub async fn commit<F: Future<Output = Result<Content>>>(
+        &self,
+        content: impl Fn() -> F,
+    ) -> Result<PutResult> {
+        let batch = || async {
+            let content = content().await?;
+            let batch = Batch::new().put(self.key.as_ref(), content);
+            let batch = self.labels.iter().fold(batch, |batch, (name, value)| batch.label(name, value));
+            Ok(self.condition.iter().cloned().fold(batch, Batch::require))
+        };
+        match attempts::commit(&self.shard, &self.token, batch).await? {
+            Ok(done) => {
+                let e_tag = done.segments.first().map(SegmentId::to_string);
+                Ok(PutResult { e_tag, version: None, extensions: Extensions::new() })
+            }
+            Err(error @ ChangeError::ConditionFailed { .. }) => {
+                let (path, source) = (self.key.to_string(), error.into());
+                if matches!(self.condition, Some(Condition::NotRegistered { .. })) {
+                    Err(Error::AlreadyExists { path, source })
+                } else {
+                    Err(Error::Precondition { path, source })
+                }
+            }
+            Err(error) => Err(errors::of_change(&self.key, error)),
+        }
+    }
+}
+
+/// Commits a copy or a rename. With `creates`, the target must not exist.
+pub async fn copy_or_rename(
+    shard: &Shard,
+    from: &Path,
+    to: &Path,
+    creates: bool,
+    batch: impl Fn() -> Batch,
+) -> Result<()> {
+    // The trait reports a missing source before an existing target, so the source is the first condition.
+    let batch = || {
+        let batch = batch().require(Condition::registered(from.as_ref()));
+        if creates { batch.require(Condition::not_registered(to.as_ref())) } else { batch }
+    };
+    match commit(shard, batch).await {
+        Ok(_) => Ok(()),
+        Err(error @ (ChangeError::ConditionFailed { condition: 0, .. } | ChangeError::NotFound { .. })) => {
+            Err(Error::NotFound { path: from.to_string(), source: error.into() })
+        }
+        Err(error @ ChangeError::ConditionFailed { .. }) => {
+            Err(Error::AlreadyExists { path: to.to_string(), source: error.into() })
+        }
+        Err(error) => Err(errors::of_change(to, error)),
+    }
+}
+
+/// Deletes the keys that are ready as one batch, and returns a result for each key in their order.
+pub fn delete_stream(
+    shard: Shard,
+    keys: BoxStream<'static, Result<Path>>,
+) -> BoxStream<'static, Result<Path>> {
+    keys.ready_chunks(DELETIONS_MAX)
+        .then(move |keys| delete(shard.clone(), keys))
+        .flat_map(stream::iter)
+        .boxed()
+}
+
+async fn delete(shard: Shard, mut keys: Vec<Result<Path>>) -> Vec<Result<Path>> {
+    let distinct: BTreeSet<String> = keys.iter().flatten().map(Path::to_string).collect();
+    if distinct.is_empty() {
+        return keys;
+    }
+    let batch = || distinct.iter().fold(Batch::new(), |batch, key| batch.delete(key));
+    let Err(error) = commit(&shard, batch).await else { return keys };
+    for result in &mut keys {
+        let Ok(key) = &*result else { continue };
+        // One refused key must not keep the others.
+        let error = if errors::is_refusal(&error) {
+            commit(&shard, || Batch::new().delete(key.as_ref())).await.err()
+        } else {
+            Some(error.clone())
+        };
+        if let Some(error) = error {
+            *result = Err(errors::of_change(key, error));
+        }
+    }
+    keys
+}
+
+/// Commits a batch without content.
+async fn commit(shard: &Shard, batch: impl Fn() -> Batch) -> Result<Committed, ChangeError> {
+    attempts::commit(shard, &attempts::token(), || async { Ok(batch()) })
+        .await
+        .expect("the batch is built without I/O")
+}
