@@ -46,6 +46,7 @@ mod recovered;
 mod registrar;
 mod regressions;
 mod removing;
+mod renamed;
 mod repeated;
 mod returning;
 mod rot;

@@ -17,6 +17,7 @@ mod leaving;
 mod lend;
 mod life;
 mod members;
+mod object_files;
 mod objects;
 mod open;
 mod outside;

@@ -1,0 +1,236 @@
+//! Copies and renames, mostly on a single node, where no fetch can hide the loss of a source.
+
+use std::cell::Cell;
+use std::rc::Rc;
+
+use ringway::Batch;
+use ringway::engine::Durability;
+use ringway::ids::{NodeId, ShardId};
+use ringway::segment::{Edge, Step, Verdict};
+use ringway::uring::Errno;
+use support::seeds::Seeds;
+
+use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
+
+use super::checks::Found;
+use super::cluster::Cluster;
+use super::host::{ROOT, Shape, three};
+use super::ledger::file;
+use super::workload::content;
+use super::{millis, secs, seeds};
+
+const SHARD: ShardId = ShardId(0);
+const NODE: NodeId = NodeId(1);
+/// Paths before the change. Each has a content of its own.
+const BEFORE: [&str; 7] = ["plain", "left", "right", "nested", "flat/file", "copied", "refilled"];
+/// Paths after the change, each with the number of its content.
+const AFTER: [(&str, usize); 8] = [
+    ("copy", 5),
+    ("flat", 4),
+    ("left", 2),
+    ("moved", 0),
+    ("nested/file", 3),
+    ("refilled", 0),
+    ("right", 1),
+    ("saved", 6),
+];
+
+/// Cluster with the files of `BEFORE`.
+struct Scene {
+    cluster: Cluster,
+    contents: Vec<Vec<u8>>,
+}
+
+impl Scene {
+    /// The seed decides which files are small, and which ones an engine has written.
+    fn new(seed: u64, nodes: u64) -> Result<Self, Found> {
+        let shape =
+            Shape { nodes, shards: 1, snapshot_entries: 16, has_placement: true, has_trash: true, ..three() };
+        let mut scene =
+            Self { cluster: Cluster::new(seed, SimOptions::default(), shape), contents: Vec::new() };
+        scene.cluster.working = false;
+        scene.cluster.go_on(secs(5))?;
+        for (number, path) in (0..).zip(BEFORE) {
+            let len = [0, 900, 20_000, 70_000, 1_100_000][scene.cluster.sim.draw(5) as usize];
+            let bytes = content(number, len).to_vec();
+            // An engine keeps the name of a file that is only deleted.
+            if path != "copied" && scene.cluster.sim.draw(3) == 0 {
+                scene.cluster.seal_bytes(NODE, SHARD, path.to_owned(), &bytes, false);
+                scene.commit(Batch::new().register(path))?;
+            } else {
+                scene.commit(Batch::new().put(path, bytes.clone()))?;
+            }
+            scene.contents.push(bytes);
+        }
+        scene.cluster.go_on(secs(1))?;
+        Ok(scene)
+    }
+
+    fn commit(&mut self, batch: Batch) -> Result<(), Found> {
+        let shard = self.cluster.host(NODE).engine().expect("it runs").shard(SHARD).expect("it exists");
+        self.cluster
+            .answer_of(shard.commit(batch.durability(Durability::Committed)))?
+            .expect("it is committed");
+        Ok(())
+    }
+
+    fn change(&mut self) -> Result<(), Found> {
+        let batch = Batch::new().rename("plain", "between").rename("between", "moved");
+        let batch = batch.rename("left", "spare").rename("right", "left").rename("spare", "right");
+        let batch = batch.rename("nested", "nested/file").rename("flat/file", "flat");
+        self.commit(
+            batch
+                .copy("copied", "copy")
+                .delete("copied")
+                .rename("refilled", "saved")
+                .copy("moved", "refilled"),
+        )
+    }
+
+    /// Commits entries until a snapshot has the change, so that no start applies it again.
+    fn pass_snapshot(&mut self) -> Result<(), Found> {
+        let figures = |cluster: &Cluster| cluster.shard(NODE, SHARD).expect("it runs").group().figures();
+        let last = figures(&self.cluster).last;
+        for _ in 0..200 {
+            if figures(&self.cluster).snapshot.is_some_and(|(at, _)| at >= last) {
+                return Ok(());
+            }
+            self.commit(Batch::new().delete("nothing"))?;
+        }
+        panic!("no snapshot is written");
+    }
+
+    /// Waits until the directory has the files of `AFTER`, and no others unless a snapshot has left some to the engine.
+    fn check(&mut self, is_exact: bool) -> Result<(), Found> {
+        let names =
+            |cluster: &Cluster| cluster.sim.host(NODE).disk.paths(&format!("{ROOT}/shard-0000/segments"));
+        let is_done = |cluster: &mut Cluster| {
+            let has = |(path, number): &(&str, usize)| {
+                cluster.sim.host(NODE).disk.file(&file(SHARD, path)).as_ref() == Some(&self.contents[*number])
+            };
+            let is_idle = cluster.shard(NODE, SHARD).is_some_and(|shard| {
+                shard.store().held().count() == AFTER.len() && shard.store().kept().is_empty()
+            });
+            is_idle && AFTER.iter().all(has) && (!is_exact || names(cluster).len() == AFTER.len())
+        };
+        let is_done = self.cluster.until(secs(60), is_done)?;
+        assert!(is_done, "{:#?}", self.cluster.sim.host(NODE).disk.paths(&format!("{ROOT}/shard-0000")));
+        Ok(())
+    }
+}
+
+/// The seed chooses the step, and how many landings pass it first. A second power cut hits the next start.
+#[test]
+fn renamed_files_outlive_a_power_cut_at_each_step_of_their_landing() {
+    seeds::campaign(Seeds::one_of(1..=4), |seed| {
+        let edges = Step::ALL.into_iter().flat_map(|step| [(step, Edge::Before), (step, Edge::After)]);
+        for (number, edge) in (0..).zip(edges) {
+            let mut scene = Scene::new(seed * 100 + number, 1)?;
+            let left = Rc::new(Cell::new(1 + scene.cluster.sim.draw(2)));
+            let counted = Rc::clone(&left);
+            scene.cluster.shard(NODE, SHARD).expect("it runs").store().watch(move |step, side| {
+                counted.set(counted.get().saturating_sub(u64::from((step, side) == edge)));
+                if counted.get() == 0 { Verdict::Stop } else { Verdict::Go }
+            });
+            scene.change()?;
+            scene.cluster.until(secs(1), |_| left.get() == 0)?;
+            let is_replayed = scene.cluster.sim.draw(2) == 0;
+            if !is_replayed {
+                scene.pass_snapshot()?;
+            }
+            scene.cluster.power_cut_with(
+                NODE,
+                if number % 3 == 0 { Loss::All } else { Loss::Drawn },
+                millis(10),
+            );
+            scene.cluster.until(secs(20), |cluster| cluster.host(NODE).engine().is_some())?;
+            let pause = scene.cluster.sim.draw(40);
+            scene.cluster.sim.run_for(millis(pause));
+            scene.cluster.power_cut(NODE, millis(10));
+            scene.check(false)?;
+        }
+        Ok(())
+    });
+}
+
+#[test]
+fn renamed_files_wait_for_space_and_need_no_hard_links() {
+    seeds::campaign(Seeds::two_of(1..=12), |seed| {
+        let mut scene = Scene::new(seed, 1)?;
+        let refusal = |errno| Rule::new(Fault::Fail(errno)).times(100_000);
+        scene.cluster.sim.fault(NODE, refusal(Errno::NO_SPACE).path("staging"));
+        scene.change()?;
+        scene.cluster.go_on(secs(5))?;
+        scene.cluster.sim.clear_faults(NODE);
+        if seed % 2 == 0 {
+            scene.cluster.sim.fault(NODE, refusal(Errno::NOT_SUPPORTED).on(OpKind::Link));
+        }
+        scene.check(true)
+    });
+}
+
+#[test]
+fn the_trash_gets_neither_the_source_of_a_rename_nor_a_hidden_name() {
+    seeds::campaign(Seeds::one_of(1..=6), |seed| {
+        let mut scene = Scene::new(seed, 1)?;
+        scene.change()?;
+        scene.check(true)?;
+        let paths = scene.cluster.sim.host(NODE).disk.paths(&format!("{ROOT}/shard-0000/.ringway/trash"));
+        let trashed = paths.iter().filter_map(|path| scene.cluster.sim.host(NODE).disk.file(path));
+        let trashed = Vec::from_iter(trashed.filter(|bytes| scene.contents.contains(bytes)));
+        assert!(trashed == [scene.contents[5].clone()], "only the deleted file belongs there: {paths:#?}");
+        Ok(())
+    });
+}
+
+/// The origin counts a small file as landed before it is flushed. Only its log entry has the bytes then.
+#[test]
+fn a_renamed_file_comes_from_the_log_entry_of_its_source() {
+    seeds::campaign(Seeds::two_of(1..=6), |seed| {
+        let mut scene = Scene::new(seed, 1)?;
+        let (cluster, bytes) = (&mut scene.cluster, content(seed, 3001).to_vec());
+        cluster.seal_bytes(NODE, SHARD, "old".to_owned(), &bytes, false);
+        cluster.shard(NODE, SHARD).expect("it runs").store().watch(|_, _| Verdict::Stop);
+        scene.commit(Batch::new().register("old"))?;
+        scene.cluster.go_on(millis(50))?;
+        scene.commit(Batch::new().rename("old", "new"))?;
+        for _ in 0..seed % 2 * 3 {
+            scene.commit(Batch::new().delete("nothing"))?;
+            scene.pass_snapshot()?;
+        }
+        let cluster = &mut scene.cluster;
+        cluster.power_cut_with(NODE, Loss::All, millis(10));
+        let mut copies = cluster.sim.host(NODE).disk.paths(&format!("{ROOT}/shard-0000"));
+        copies.retain(|path| cluster.sim.host(NODE).disk.file(path).as_ref() == Some(&bytes));
+        copies.iter().for_each(|path| cluster.sim.host(NODE).disk.remove(path));
+        let comes = |cluster: &mut Cluster| {
+            cluster.sim.host(NODE).disk.file(&file(SHARD, "new")).as_ref() == Some(&bytes)
+        };
+        assert!(cluster.until(secs(20), comes)?, "the content is lost");
+        Ok(())
+    });
+}
+
+#[test]
+fn a_node_that_learns_of_renames_by_a_snapshot_fetches_nothing() {
+    seeds::campaign(Seeds::one_of(1..=6), |seed| {
+        let (mut scene, away) = (Scene::new(seed, 3)?, NodeId(3));
+        scene.cluster.kill(away, secs(1000));
+        scene.change()?;
+        for _ in 0..4 {
+            scene.commit(Batch::new().delete("nothing"))?;
+            scene.pass_snapshot()?;
+        }
+        let Scene { cluster, contents } = &mut scene;
+        cluster.kill(away, millis(10));
+        let has_all = |cluster: &mut Cluster| {
+            let read = |path| cluster.sim.host(away).disk.file(&file(SHARD, path));
+            AFTER.iter().all(|(path, number)| read(path).as_ref() == Some(&contents[*number]))
+        };
+        assert!(cluster.until(secs(60), has_all)?, "the node catches up");
+        let shard = cluster.shard(away, SHARD).expect("it runs");
+        assert_eq!(shard.stats().walk.found.get(), AFTER.len() as u64, "a snapshot has told of the files");
+        assert_eq!(shard.stats().bytes_fetched.get(), 0);
+        Ok(())
+    });
+}
