@@ -97,14 +97,14 @@ impl Store {
         }
     }
 
-    /// Takes the names of removed segments with awaited content that are in the way of a path. Their pins stay.
+    /// Takes the names of removed segments that are in the way of a path. Their pins stay.
     ///
     /// # Errors
     /// A disk operation fails.
     pub async fn clear_way(&self, want: &Want) -> Result<(), DiskError> {
         // The manifest never has two such paths at once, so the older one is removed.
         let is_due = |record: &&Record| {
-            let is_given = record.owner == Ownership::Engine && self.is_disowned_at(&record.path);
+            let is_given = record.owner == Ownership::Ours || self.is_disowned_at(&record.path);
             record.id < want.id && (is_given || self.0.is_awaited(record.root))
         };
         let due: Vec<Record> =
@@ -115,6 +115,7 @@ impl Store {
                 continue;
             }
             let Ok(folder) = self.0.folder_of(&record.path).await else { continue };
+            self.0.pin_replaced(record.version(), &folder, &record.path).await;
             self.0.pin_awaited(record.version(), &folder).await?;
             match record.owner {
                 Ownership::Ours => self.0.take_file(&record, None).await?,

@@ -85,11 +85,12 @@ impl Store {
         let _claim = self.give_up(id).await?;
         let was_open = self.0.held_open.borrow().contains_key(&id);
         let gone = self.take_out(id, None, keeps_name).await?;
-        self.0.end_expecting(id, was_open);
-        // A record that was replaced meanwhile has left a pin, for a later call.
-        if self.root_of(id).is_none() {
-            self.skip_trash(id, false);
+        if self.0.handover.disowned.borrow().contains(&id) && self.root_of(id).is_some() {
+            // An object has taken the name meanwhile, and has left a pin.
+            Box::pin(self.take_out(id, None, keeps_name)).await?;
         }
+        self.0.end_expecting(id, was_open);
+        self.skip_trash(id, false);
         self.0.handover.disowned.borrow_mut().remove(&id);
         Ok(gone)
     }

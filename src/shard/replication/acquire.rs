@@ -49,7 +49,6 @@ impl Inner {
             tracing::error!(shard = %self.id, segment = %entry.id, "a registered path cannot exist on a disk");
             return;
         };
-        self.await_object(entry);
         if self.is_being_checked(entry.id) {
             return;
         }

@@ -74,6 +74,7 @@ impl Inner {
         }
     }
 
+    /// Notes a listed object if it is missing. Its removal must still be to come, or its donors would wait in vain.
     pub(super) fn await_object(&self, entry: &Entry) {
         if entry.is_object() && !self.store.is_held(entry.id, entry.root) {
             self.replication.awaited.borrow_mut().add(entry.id, entry.root, entry.bytes);

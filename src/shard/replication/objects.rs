@@ -35,7 +35,6 @@ impl Inner {
     pub(super) fn land_object(&self, entry: &Entry) -> bool {
         let is_taken = entry.is_object() && !self.health.is_repairing(entry.id);
         if is_taken {
-            self.await_object(entry);
             self.replication.awaited.borrow_mut().due.insert(entry.id);
             self.begin_objects();
         }

@@ -125,6 +125,7 @@ impl Inner {
         }
         self.replication.stats.walk.entries.add(entries);
         self.replication.stats.walk.held.add(entries.saturating_sub(missing.len() as u64));
+        missing.iter().for_each(|entry| self.await_object(entry));
         if !broken::is(Broken::MissingForgotten) {
             missing.iter().for_each(|entry| self.obtain(entry, Work::CatchUp));
         }

@@ -111,9 +111,12 @@ impl Scene {
             let is_idle = cluster.shard(NODE, SHARD).is_some_and(|shard| {
                 shard.store().held().count() == AFTER.len() && shard.store().kept().is_empty()
             });
-            is_idle && AFTER.iter().all(has) && (!is_exact || names(cluster).len() == AFTER.len())
+            is_idle
+                && AFTER.iter().all(has)
+                && (!is_exact
+                    || names(cluster).iter().filter(|name| !name.ends_with('/')).count() == AFTER.len())
         };
-        let is_done = self.cluster.until(secs(60), is_done)?;
+        let is_done = self.cluster.until(secs(20), is_done)?;
         assert!(is_done, "{:#?}", self.cluster.sim.host(NODE).disk.paths(&format!("{ROOT}/shard-0000")));
         Ok(())
     }
