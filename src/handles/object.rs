@@ -104,7 +104,7 @@ impl Object {
     }
 
     /// Waits until the file is on this node under its path, for a reader that opens files by their names. The name
-    /// outlasts a deletion for as long as the result exists. An overwrite of the path replaces the file all the same.
+    /// outlasts a deletion for as long as the result exists. A new object that needs the name takes it all the same.
     ///
     /// # Errors
     /// `NotHere` if the file has not come within the shard's time-out. `Gone` if the path has lost this version.

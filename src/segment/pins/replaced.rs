@@ -10,7 +10,7 @@ use crate::segment::file::stat::look_at;
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::path::{PRIVATE_FOLDER, RelativePath};
 use crate::segment::private_names::SegmentVersion;
-use crate::segment::store::{Inner, Store};
+use crate::segment::store::{Inner, Store, Want};
 use crate::segment::trash::TrashCause;
 
 impl Store {
@@ -45,6 +45,15 @@ impl Store {
         }
         let folder = self.0.folder_of(&record.path).await.map_err(failed(Doing::Open, &record.path))?;
         self.0.pin_version(&record, &folder).await
+    }
+
+    /// Returns the older segments that have the name of a folder of this path, or lie in a folder of its name.
+    #[must_use]
+    pub fn older_in_the_way(&self, want: &Want) -> Vec<SegmentId> {
+        let table = self.0.inventory.table();
+        let older =
+            table.in_the_way(&want.path).filter(|record| record.id < want.id && record.path != want.path);
+        older.map(|record| record.id).collect()
     }
 
     /// Takes the name of a segment's file away and keeps the file, because another path needs the name as a folder, or

@@ -9,7 +9,7 @@ use crate::manifest::{Entry, State};
 use crate::uring::{Core, Priority, timeout};
 
 use crate::config::Work;
-use crate::shard::context::Inner;
+use crate::shard::context::{Inner, segment_want};
 
 /// Interval at which dropped views are noticed while files are kept for them. Readers drop views on any thread, and
 /// without a notification.
@@ -117,7 +117,13 @@ impl Inner {
     /// Obtains a new segment. If removed segments that are kept for readers are in the way of its path, their names are
     /// taken away first.
     pub(in crate::shard) fn obtain_added(self: &Rc<Self>, entry: &Rc<Entry>, work: Work) {
-        let in_the_way = self.readers.borrow().in_the_way_of(entry.path().as_str());
+        let mut in_the_way = self.readers.borrow().in_the_way_of(entry.path().as_str());
+        if let Some(want) = entry.is_object().then(|| segment_want(entry)).flatten() {
+            // A reader may hold a deleted object for any time, and needs only its file.
+            let pins = self.replication.pins.borrow();
+            let is_read = |id: &SegmentId| pins.get(id).is_some_and(|pin| pin.strong_count() > 0);
+            in_the_way.extend(self.store.older_in_the_way(&want).into_iter().filter(is_read));
+        }
         if in_the_way.is_empty() {
             return self.obtain(entry, work);
         }

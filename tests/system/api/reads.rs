@@ -76,7 +76,7 @@ fn ranges_come_from_the_file_from_a_peer_from_the_log_and_from_the_staging_file(
 }
 
 #[test]
-fn an_object_keeps_its_bytes_after_an_overwrite_and_a_deletion_or_says_that_they_are_gone() {
+fn an_object_keeps_its_bytes_after_an_overwrite_and_a_deletion() {
     let transfer = TransferConfig { delete_grace: Nanos(0), ..TransferConfig::default() };
     let cluster = TestCluster::with(2, |builder| builder.transfer(transfer));
     let (origin, replica) = (cluster.shard(1), cluster.shard(2));
@@ -96,19 +96,19 @@ fn an_object_keeps_its_bytes_after_an_overwrite_and_a_deletion_or_says_that_they
         assert_eq!(all_of(object.open_checked().wait().expect("kept")), old);
         assert_eq!(object.pin().wait().err(), Some(LocateError::Gone));
     }
+}
 
-    // An engine that writes into its registered file destroys the version that the node has kept.
-    register(&origin, "in-place", &old);
-    let destroyed = get(&origin, "in-place");
-    fs::write(origin.directory().join("in-place"), new.repeat(2)).expect("written");
-    change(&origin, [Change::Update(NewSegment::at("in-place"))]);
-    until("no node has the version", || match destroyed.read(..).wait() {
-        Ok(bytes) => {
-            assert_eq!(bytes, old);
-            false
-        }
-        Err(error) => error == LocateError::Gone,
-    });
+#[test]
+fn a_version_whose_file_the_engine_has_written_into_is_gone() {
+    let cluster = TestCluster::new(1);
+    let shard = cluster.shard(1);
+    register(&shard, "file", &content(FETCHED_BYTES));
+    let destroyed = get(&shard, "file");
+    drop(destroyed.pin().wait().expect("it is here"));
+    fs::write(shard.directory().join("file"), vec![7; 2 * FETCHED_BYTES]).expect("written");
+    change(&shard, [Change::Update(NewSegment::at("file"))]);
+    assert_eq!(destroyed.read(..9).wait(), Err(LocateError::Gone));
+    assert_eq!(destroyed.open().wait().err(), Some(LocateError::Gone));
 }
 
 #[test]
@@ -196,4 +196,20 @@ fn no_listing_shows_a_put_in_progress() {
     assert_eq!(paths(shard.list("")).len() + paths(view.list("")).len(), 0);
     assert!(shard.find(SegmentFilter::All, None).wait().expect("it runs").segments.is_empty());
     assert!(shard.segments(None, 10).wait().expect("it runs").segments.is_empty());
+}
+
+#[test]
+fn a_deleted_object_that_is_still_read_makes_way_for_a_folder_of_its_name() {
+    let cluster = TestCluster::new(1);
+    let shard = cluster.shard(1).within(PATIENCE);
+    let mut held = Vec::new();
+    for (path, bytes) in [("a", "1"), ("a/b", "2"), ("a", "3")] {
+        shard.put(path, bytes).wait().expect("committed");
+        let object = get(&shard, path);
+        drop(object.pin().wait().expect("it lands"));
+        shard.commit(Batch::new().delete(path)).wait().expect("committed");
+        held.push(object);
+    }
+    let read = held.iter().flat_map(|object| all_of(object.open().wait().expect("kept")));
+    assert_eq!(Vec::from_iter(read), b"123");
 }
