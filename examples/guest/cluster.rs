@@ -4,7 +4,6 @@
 use std::error::Error;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
-use std::time::Duration;
 
 use ringway::admin::guest::GuestNode;
 use ringway::admin::{new_cluster_id, new_secret};
