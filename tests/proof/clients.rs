@@ -19,9 +19,9 @@ use crate::node::{Node, count, tell};
 use crate::notes::{Append, Chance, LOG, NODES, Note, SMALL_BYTES_MAX, Swap};
 use crate::notes::{file, file_bytes, now, parse_path, path, prefix, record};
 
-const TIMEOUT: Duration = Duration::from_secs(1);
+pub const TIMEOUT: Duration = Duration::from_secs(1);
 /// Number of attempts at a change whose outcome stays unknown.
-const ATTEMPTS: u32 = 3;
+pub const ATTEMPTS: u32 = 3;
 /// Level from which a shard takes tokens, and recognises repeated changes.
 const TOKEN_LEVEL: u32 = 9;
 /// Number of registers that the clients share at a time.
@@ -29,7 +29,7 @@ const KEYS: usize = 3;
 /// Number of small files that a client sometimes registers at once. They share entries of the log, and flushes.
 const BURST: usize = 32;
 /// Time after which the clients go on to new registers, which keeps each history short.
-const KEY_NANOS: u64 = 4_000_000_000;
+pub const KEY_NANOS: u64 = 4_000_000_000;
 /// Time after which the next node opens the log. The earlier writer appends until it is refused.
 const TURN_NANOS: u64 = 2_000_000_000;
 
@@ -102,7 +102,16 @@ impl Client<'_> {
             Err(error) if error.kind() == ErrorKind::NotFound => return None,
             written => written.expect("the disk takes a file"),
         }
-        let swap = Swap { key, from, to, began: now(), ended: 0, is_applied: None, is_on_majority: false };
+        let swap = Swap {
+            key,
+            from,
+            to,
+            began: now(),
+            ended: 0,
+            is_applied: None,
+            is_on_majority: false,
+            is_object: false,
+        };
         tell(&Note::Swap(swap));
         Some(swap)
     }

@@ -5,6 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use ringway::engine::{Backups, RestoreOptions};
+use ringway::manifest::PUTS_FOLDER;
 use ringway::tail::{LOG_HEADER_BYTES, Records, first_log_record, parse_log_path};
 use support::binary::files;
 
@@ -12,7 +13,10 @@ use crate::history::{Evidence, History};
 use crate::host::live;
 use crate::node::LAST_RECORD;
 use crate::notes::{NODES, Position, SMALL_BYTES_MAX, Swap};
-use crate::notes::{file, file_bytes, now, origin, parse_path, parse_record, path};
+use crate::notes::{
+    file, file_bytes, now, object, object_path, origin, parse_object, parse_path, parse_record, path,
+    spare_path,
+};
 
 fn segments(dir: &Path, node: usize) -> PathBuf {
     live(dir).join(format!("node-{node}/root/shard-0000/segments"))
@@ -24,7 +28,19 @@ pub fn check_cut(history: &mut History, dir: &Path, node: usize, since: u64) {
     let is_due = |swap: &&Swap| swap.key == swap.to && (swap.ended >= since || swap.is_applied.is_none());
     let is_large = |swap: &&Swap| file_bytes(swap.to) > SMALL_BYTES_MAX;
     let due: Vec<Swap> = history.swaps.values().filter(is_due).filter(is_large).copied().collect();
-    for swap in &due {
+    for swap in due.iter().filter(|swap| swap.is_object) {
+        // Without an answer, the name on any disk shows the commit.
+        let is_named = |node: &usize| segments(dir, *node).join(object_path(swap.key)).exists();
+        let is_committed = swap.is_on_majority || NODES.iter().any(is_named);
+        let found = NODES.map(|node| has_object(&segments(dir, node), swap.to));
+        let copies = found.iter().filter(|has| **has == Some(true)).count();
+        if found.contains(&Some(false)) || (is_committed && 2 * copies < NODES.len()) {
+            let finding =
+                format!("{swap:?} is lost or wrong after a power cut of node {node}; is right: {found:?}");
+            history.find(Evidence::Files, finding);
+        }
+    }
+    for swap in due.iter().filter(|swap| !swap.is_object) {
         let (path, content) = (path(swap.key, swap.to), file(swap.to));
         let is_right = |node| fs::read(segments(dir, node).join(&path)).ok().map(|found| found == content);
         let copies = NODES.iter().filter(|node| is_right(**node) == Some(true)).count();
@@ -40,6 +56,27 @@ pub fn check_cut(history: &mut History, dir: &Path, node: usize, since: u64) {
         }
     }
     history.count("files compared on a disk right after its power cut", due.len() as u64);
+}
+
+/// Returns whether a disk has the right bytes of an object that stays, or `None` if it has no file of it. The file may
+/// still have an earlier name. Its node may run, so the names are read in the order in which the file gets them.
+fn has_object(segments: &Path, value: u64) -> Option<bool> {
+    let content = object(value);
+    let is_right = |path: PathBuf| fs::read(path).ok().map(|found| found == content);
+    let has = |folder: &str| {
+        let mut files = fs::read_dir(segments.join(folder)).into_iter().flatten().flatten();
+        files.any(|file| {
+            file.metadata().is_ok_and(|it| it.len() == content.len() as u64)
+                && is_right(file.path()) == Some(true)
+        })
+    };
+    let named = || is_right(segments.join(object_path(value)));
+    let has_source = || {
+        has(PUTS_FOLDER)
+            || is_right(segments.join(spare_path(value))) == Some(true)
+            || has("../.ringway/pins")
+    };
+    named().or_else(|| has_source().then_some(true)).or_else(named)
 }
 
 /// Restores a backup, and checks it as a read of all registers and of the log.
@@ -96,6 +133,13 @@ fn check(
                     records.push((parse_record(record).unwrap_or(0), (number, offset as u64)));
                 }
             }
+            continue;
+        }
+        if let Some((name, kind @ ("object" | "spare"))) = path.split_once('.') {
+            let number = name[2..].parse().map_err(|_| format!("no client has written {path}"))?;
+            let value = parse_object(bytes).filter(|value| kind == "object" || *value == number);
+            let value = value.ok_or(format!("{path} has other content"))?;
+            values.extend((kind == "object").then_some((number, value)));
             continue;
         }
         let (key, value) = parse_path(path).ok_or(format!("no client has written {path}"))?;

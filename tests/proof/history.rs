@@ -131,7 +131,8 @@ impl History {
         let swaps = |answer| self.swaps.values().filter(|swap| swap.is_applied == answer).count() as u64;
         let appends = self.appends.values().filter(|append| append.answer.is_some()).count() as u64;
         let (applied, refused, unknown) = (swaps(Some(true)), swaps(Some(false)), swaps(None));
-        if self.findings.is_empty() && [applied, refused, appends].contains(&0) {
+        let objects = self.swaps.values().filter(|swap| swap.is_object && swap.is_applied == Some(true));
+        if self.findings.is_empty() && [applied, refused, appends, objects.count() as u64].contains(&0) {
             self.find(Evidence::Run, "a kind of call has never had an answer; give more --calls".to_owned());
         }
         self.count("calls answered", self.calls);

@@ -1,8 +1,8 @@
 //! Checks the safety of Ringway on real processes, disks and connections. `scripts/prove.sh` runs this program, and
 //! docs/proof.md describes the run.
 //!
-//! The driver (`faults`, `cluster`) starts this program again for each node (`node`, `clients`). The nodes send their
-//! calls as `notes`. `history` checks the calls, and `copies` checks the files on the disks and in the backups.
+//! The driver (`faults`, `cluster`) starts this program again for each node (`node`, `clients`, `objects`). The nodes
+//! send their calls as `notes`. `history` checks the calls, and `copies` the files on the disks and in the backups.
 
 mod clients;
 mod cluster;
@@ -14,6 +14,7 @@ mod host;
 mod network;
 mod node;
 mod notes;
+mod objects;
 mod pull;
 
 use std::panic::{self, AssertUnwindSafe};

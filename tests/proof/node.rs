@@ -11,19 +11,21 @@ use ringway::engine::{
     block_on,
 };
 use ringway::ids::{ClusterId, NodeId, ShardId};
+use ringway::manifest::PUTS_FOLDER;
 use support::ports::until_free;
 use support::wait::{PATIENCE, until, until_or_tell};
 use tracing_subscriber::filter::Targets;
 use tracing_subscriber::layer::SubscriberExt;
 use tracing_subscriber::util::SubscriberInitExt;
 
-use crate::clients;
 use crate::host::live;
 use crate::network::address;
 use crate::notes::{CLUSTER, LOG, NODES, Note, Order, SNAPSHOT_ENTRIES, now, parse_record};
+use crate::{clients, objects};
 
 /// Number of clients of the registers on each node.
 const CLIENTS: usize = 3;
+const OBJECT_CLIENTS: usize = 2;
 /// Record that ends the log.
 pub const LAST_RECORD: &[u8] = b"end";
 
@@ -67,6 +69,7 @@ pub fn run(number: usize, dir: &Path, has_journal: bool) {
         let mut clients: Vec<_> =
             (0..CLIENTS).map(|_| scope.spawn(|| clients::use_registers(&node))).collect();
         clients.push(scope.spawn(|| clients::use_log(&node)));
+        clients.extend((0..OBJECT_CLIENTS).map(|_| scope.spawn(|| objects::use_objects(&node))));
         for line in io::stdin().lines() {
             let order = serde_json::from_str(&line.expect("a pipe")).expect("an order");
             match order {
@@ -177,6 +180,13 @@ impl Node {
                 (record.position.file, record.position.offset),
             ));
         }
+        let hidden = || {
+            let folders =
+                [PUTS_FOLDER, "../.ringway/checkpoints"].map(|name| self.shard.directory().join(name));
+            let names = folders.into_iter().flat_map(fs::read_dir).flatten();
+            Vec::from_iter(names.flatten().map(|entry| entry.file_name()))
+        };
+        until_or_tell("no put has left a file", || hidden().is_empty(), || format!("{:?}", hidden()));
         let problems = || format!("{:#?}", self.engine.problems());
         until_or_tell("the node has no problem", || self.engine.problems().is_empty(), problems);
         tell(&Note::Listing { paths, records });

@@ -42,6 +42,8 @@ pub struct Swap {
     pub is_applied: Option<bool>,
     /// Whether the answer says that a majority has the file.
     pub is_on_majority: bool,
+    /// Whether the register is an object.
+    pub is_object: bool,
 }
 
 /// Position after a record of the log: the number of its file, and the offset.
@@ -154,6 +156,26 @@ pub fn file_bytes(value: u64) -> usize {
 /// Returns the content of a value's file.
 pub fn file(value: u64) -> Vec<u8> {
     content(value, file_bytes(value))
+}
+
+/// Returns the path of a register that is an object. No such path begins with another one.
+pub fn object_path(key: u64) -> String {
+    format!("{}/{key}.object", key % 7)
+}
+
+/// Returns the path from which a value is renamed or copied.
+pub fn spare_path(value: u64) -> String {
+    format!("{}/{value}.spare", value % 7)
+}
+
+/// Returns the content of an object, which begins with its value.
+pub fn object(value: u64) -> Vec<u8> {
+    [&value.to_le_bytes()[..], &content(value, file_bytes(value).saturating_sub(8))].concat()
+}
+
+/// Returns the value of an object, if all of its bytes are right.
+pub fn parse_object(bytes: &[u8]) -> Option<u64> {
+    Some(u64::from_le_bytes(*bytes.first_chunk()?)).filter(|value| object(*value) == bytes)
 }
 
 /// Returns the record with this id.
