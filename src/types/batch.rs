@@ -11,7 +11,7 @@ pub(crate) const EMPTY_TOKEN: &str = "the token is empty; give each batch a toke
 /// results of those before it.
 ///
 /// A batch has at most 10,000 changes. A rename counts twice, and so does a put that does not travel in the log: one
-/// of more than 16 KiB, or one after the first MiB of small contents.
+/// of more than 16 KiB, or one after the first MiB of small contents. Each copy or rename takes 16 KiB of that MiB.
 #[derive(Debug, Default)]
 #[must_use = "a batch does nothing until it is committed"]
 pub struct Batch {

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::rc::Rc;
 
+use futures_util::future::join_all;
 use rkyv::{Archive, Deserialize, Serialize};
 
 use crate::broken::{self, Broken};
@@ -13,7 +14,7 @@ use crate::cluster::{Has, Holding, HoldingBuilder, Level};
 use crate::ids::{LogIndex, Nanos, NodeId, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
-use crate::raft::Member;
+use crate::raft::{Member, MemberState};
 use crate::transfer::Announced;
 use crate::uring::{timeout, yield_now};
 use crate::wire::{decode_value, encode_value};
@@ -93,6 +94,22 @@ impl Shard {
         let within = ANSWER.plus(Nanos(files.saturating_mul(per_file.0)));
         let asking = self.group().ask((node, member), encode_value(question).to_vec(), within);
         decode_value(&timeout(within, asking).await.ok()?.ok()?).ok()
+    }
+
+    /// Asks the members whether a majority of the voters has all of these segments. A deleted one may count as held.
+    pub(in crate::shard) async fn has_majority(&self, ids: &[SegmentId]) -> bool {
+        let question =
+            HoldingQuestion { index: ids.iter().map(|id| id.index).max(), ..HoldingQuestion::default() };
+        let ask = async |one: MemberState| {
+            let holding = self.holding_of((one.node, &one.member), &question).await?.holding;
+            ids.iter().all(|id| holding.has(*id) == Has::Good).then_some(one.node)
+        };
+        let (good, sets) =
+            (join_all(self.group().members().into_iter().map(ask)).await, self.group().voter_sets());
+        !sets.is_empty()
+            && sets
+                .iter()
+                .all(|set| good.iter().flatten().filter(|node| set.contains(*node)).count() > set.len() / 2)
     }
 
     /// Returns whether the cluster's level lets the nodes answer file by file.

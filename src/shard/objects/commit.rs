@@ -17,6 +17,11 @@ use crate::shard::proposals::error::ProposalError;
 use crate::shard::proposals::propose::BatchRequest;
 use crate::shard::proposals::repetition::Recognition;
 
+/// Wait for the announcements of a source, after which the voters are asked for it.
+const ANNOUNCED_WITHIN: Nanos = Nanos::from_secs(1);
+/// Rate at which a slow disk is read.
+const HASHED_BYTES_A_SECOND_MIN: u64 = 100 << 20;
+
 impl Shard {
     /// Commits a batch. The time-out limits each wait for a leader, and each wait in which no bytes move.
     pub(crate) async fn commit(
@@ -24,7 +29,14 @@ impl Shard {
         mut request: CommitRequest,
         timeout: Nanos,
     ) -> Result<Committed, CommitError> {
-        let committed = self.upload_and_propose(&mut request, timeout).await;
+        let committed = match self.upload_and_propose(&mut request, timeout).await {
+            // These errors say that nothing was changed, which is wrong for a repetition.
+            Err(
+                error @ (CommitError::NoMajority { .. }
+                | CommitError::Proposal(ProposalError::Disk { .. } | ProposalError::TooMany)),
+            ) => self.earlier_commit(&request).ok_or(error),
+            other => other,
+        };
         self.remove_private(take(&mut request.contents)).await;
         self.wait_durable(&request, committed?, timeout).await
     }
@@ -43,7 +55,10 @@ impl Shard {
         if request.has_files() && self.0.proposals.level.get() < Level::OBJECTS {
             Box::pin(self.wait_for_level(timeout)).await?;
         }
-        let mut uploaded = self.take_small(&mut request.contents).await;
+        if !request.contents.is_empty() && self.has_backlog() {
+            Box::pin(self.wait_for_landings(timeout)).await?;
+        }
+        let mut uploaded = self.take_small(request).await;
         let large = uploaded.iter().filter(|one| one.is_none()).count();
         if large > 0 {
             request.check_length(large)?;
@@ -136,6 +151,17 @@ impl Shard {
             }
         }
         let (ids, paths): (Vec<_>, Vec<_>) = plan.awaited().unzip();
+        // Announcements go by log entries, so a file that stays missing hides the others of its entry.
+        if plan.sources.values().any(|source| !source.is_hidden()) && timeout > ANNOUNCED_WITHIN {
+            let announced =
+                self.wait_while_bytes_move(&ids, Durability::LandedQuorum, ANNOUNCED_WITHIN).await;
+            if announced.is_ok() || self.has_majority(&ids).await {
+                return Ok(());
+            }
+        }
+        // A node that has equal bytes hashes them, and fetches nothing.
+        let bytes: u64 = plan.sources.values().map(|source| source.bytes).sum();
+        let timeout = timeout.plus(Nanos::from_secs(bytes / HASHED_BYTES_A_SECOND_MIN));
         let landed = self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await;
         landed.map_err(|at| CommitError::NoMajority { path: paths[at].to_owned() })
     }

@@ -6,6 +6,8 @@ use std::{fs, io, mem};
 use crate::journal::NewSegment;
 use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::{PUTS_FOLDER, Refusal, check_labels};
+use crate::segment::CUTS_FOLDER;
+use crate::tail::is_log_file;
 
 use crate::shard::proposals::condition::Condition;
 use crate::shard::proposals::durability::Durability;
@@ -76,8 +78,11 @@ impl CommitRequest {
         for (ordinal, step) in (0..).zip(&self.steps) {
             for path in step.source().into_iter().chain([step.path()]) {
                 check_path(path)?;
-                if path.split('/').next() == Some(PUTS_FOLDER) {
-                    let why = format!("the name {PUTS_FOLDER} is reserved");
+                let (top, is_deleted) = (path.split('/').next(), matches!(step, Step::Delete { .. }));
+                if top == Some(PUTS_FOLDER)
+                    || (!is_deleted && (top == Some(CUTS_FOLDER) || is_log_file(path)))
+                {
+                    let why = "the name is reserved for the files of puts, cuts and logs".to_owned();
                     return Err(ProposalError::Path { path: path.to_owned(), why }.into());
                 }
             }

@@ -46,17 +46,19 @@ impl Inner {
                 tracing::debug!(shard = %self.id, count, ?error, "proposed to delete the files of failed puts");
             }
             let _either = timeout(INTERVAL, released).await;
+            if listens_since.is_some() && self.group().machine().borrow().hidden().next().is_some() {
+                // A group that sleeps hears no member.
+                let _awake = self.group().read_barrier(INTERVAL).await;
+            }
         }
         self.puts.is_sweeping.set(false);
     }
 
-    /// Returns the hidden segments that this node should delete. `listens_since` is the time since which it leads a
-    /// group that is awake, and so would hear each member.
+    /// Returns the hidden segments that this node should delete. `listens_since` is the time since which it leads.
     fn abandoned(&self, listens_since: &mut Option<Nanos>) -> Vec<SegmentId> {
         let (now, members) = (Core::current().now(), self.members());
         let answered = self.group().answered();
-        let listens = answered.is_some() && !self.group().is_asleep();
-        *listens_since = listens.then(|| listens_since.unwrap_or(now));
+        *listens_since = answered.is_some().then(|| listens_since.unwrap_or(now));
         let is_abandoned = |entry: &&Rc<Entry>| {
             if entry.origin == self.node {
                 return !self.puts.claimed.borrow().contains(entry.path().as_str());

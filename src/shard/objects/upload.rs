@@ -8,8 +8,9 @@ use futures_util::future::join_all;
 use crate::digest::TreeHasher;
 use crate::ids::Nanos;
 use crate::journal::Change;
-use crate::limits::{INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX};
+use crate::limits::{INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
 use crate::manifest::Entry;
+use crate::uring;
 
 use crate::shard::context::Shard;
 use crate::shard::objects::plan::Uploaded;
@@ -42,10 +43,27 @@ impl Shard {
         }
     }
 
+    /// Returns whether so many small files wait to land that puts have to wait too. The log keeps their entries.
+    pub(super) fn has_backlog(&self) -> bool {
+        self.0.replication.inline.borrow().waiting() >= PUTS_UNLANDED_MAX
+    }
+
+    pub(super) async fn wait_for_landings(&self, timeout: Nanos) -> Result<(), ProposalError> {
+        let waited =
+            uring::timeout(timeout, self.0.changed.until(|| (!self.has_backlog()).then_some(()))).await;
+        waited.map_err(|_| match self.0.replication.is_full.get() {
+            true => ProposalError::Disk { why: "the disk is full; delete files, or add space".to_owned() },
+            false => ProposalError::TooMany,
+        })
+    }
+
     /// Takes the contents that travel in the entry, and digests them. The others are `None`.
-    pub(super) async fn take_small(&self, contents: &mut [PutContent]) -> Vec<Option<Uploaded>> {
-        let (mut small, mut room) = (Vec::with_capacity(contents.len()), PUT_BYTES_INLINE_MAX);
-        for content in contents {
+    pub(super) async fn take_small(&self, request: &mut CommitRequest) -> Vec<Option<Uploaded>> {
+        // Each copy of a small file may carry its content again.
+        let copies = request.steps.iter().filter_map(Step::source).count();
+        let mut room = PUT_BYTES_INLINE_MAX.saturating_sub(copies * INLINE_FILE_BYTES_MAX as usize);
+        let mut small = Vec::with_capacity(request.contents.len());
+        for content in &mut request.contents {
             let fits = |bytes: &[u8]| bytes.len() <= room && bytes.len() as u64 <= INLINE_FILE_BYTES_MAX;
             let bytes = match content {
                 PutContent::Bytes(bytes) => fits(bytes).then(|| take(bytes)),

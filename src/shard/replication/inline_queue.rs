@@ -66,6 +66,11 @@ impl InlineQueue {
         self.next_attempt().is_some_and(|at| at <= now) || self.fresh.range(..=last).nth(taken).is_some()
     }
 
+    /// Returns the number of segments without a failure.
+    pub(in crate::shard) fn waiting(&self) -> usize {
+        self.fresh.len()
+    }
+
     /// Returns whether a segment waits to land.
     pub(in crate::shard) fn contains(&self, id: &SegmentId) -> bool {
         self.fresh.contains(id) || self.failed.contains_key(id)

@@ -11,7 +11,7 @@ use ringway::engine::{
 };
 use ringway::limits::RATE_BYTES_MIN;
 use ringway::testing::TestCluster;
-use ringway::{Batch, NewFile};
+use ringway::{Batch, NewFile, NodeId, ShardId};
 
 use crate::nodes::{Appender, FETCHED_BYTES, seal};
 use support::wait::{PATIENCE, until, until_some, with_enough_time};
@@ -165,6 +165,7 @@ fn a_refused_batch_names_its_cause_and_leaves_no_file() {
         (new().rename("a", "b/c").put("b", ""), r#"change 1 is refused: "b" cannot exist beside "b/c""#),
         (new().put("../a", file(&shard, LARGE)), "is not a path"),
         (new().put(".ringway-puts", ""), "is reserved"),
+        (new().copy("a", ".ringway-cuts/head-1"), "is reserved"),
         (new().put("b", LARGE).label("", ""), "must have a name"),
         (new().put("b", file(&shard, b"")).delete("a").label("a", "b"), "a label must follow"),
         (new().put("b", file(&cluster.shard(2), b"")), "another shard or node"),
@@ -218,12 +219,35 @@ fn no_commit_succeeds_while_only_one_node_has_the_bytes_and_a_restart_leaves_not
 #[ignore = "CI tier"]
 fn slow_the_leader_ends_the_put_of_a_silent_node() {
     let cluster = TestCluster::new(3);
+    // The loss of a follower wakes no group.
+    until("node 2 leads", || {
+        let _repeated =
+            cluster.engine(cluster.leader()).transfer_leader(ShardId(0).group(), NodeId(2)).wait();
+        cluster.leader() == 2
+    });
     let put = stuck_put(&cluster);
     cluster.cut_off(1);
     until("the hidden file is deleted", || missing(&cluster, 2) == 0);
     cluster.heal();
     assert_eq!(put.wait(), Err(ChangeError::NoMajority { path: "stuck".to_owned() }));
     assert_eq!(read(&cluster.shard(1), "stuck"), None);
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_file_is_renamed_although_another_one_of_its_entry_cannot_land() {
+    let cluster = TestCluster::new(3);
+    let shard = cluster.shard(1);
+    (2..=3).for_each(|node| seal(&cluster.shard(node), "alone/obstacle", b"the file cannot land"));
+    seal(&shard, "alone", LARGE);
+    seal(&shard, "sound", &[8; FETCHED_BYTES]);
+    commit(&shard, Batch::new().register("alone").register("sound").durability(Durability::Committed))
+        .expect("committed");
+    until("node 2 has the file", || cluster.shard(2).open_file("sound").wait().is_ok());
+    commit(&shard, Batch::new().rename("sound", "moved")).expect("a majority has it");
+    let many =
+        (0..300).fold(Batch::new().put("small", &LARGE[1..]), |all, to| all.copy("small", to.to_string()));
+    commit(&shard, many).expect("the copies do not repeat the content");
 }
 
 #[test]
