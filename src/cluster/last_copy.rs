@@ -132,6 +132,13 @@ impl HoldingBuilder {
 }
 
 impl Evidence {
+    /// Returns whether a majority of `voters` that stay has a good copy of a file.
+    #[must_use]
+    pub fn is_on_majority(&self, id: SegmentId, voters: usize) -> bool {
+        let has = |witness: &&Witness| witness.is_awaited && witness.holding.has(id) == Has::Good;
+        self.staying.iter().filter(has).count() * 2 > voters
+    }
+
     /// Returns what happens to a file if the leaving node gives its copy up.
     #[must_use]
     pub fn fate(&self, id: SegmentId) -> Fate {

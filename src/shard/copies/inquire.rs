@@ -35,6 +35,7 @@ impl Shard {
             Departure::Dead | Departure::Drain => LogIndex(0),
         };
         let mut members = self.group().members();
+        let voters = members.iter().filter(|member| member.voter && stays(question, member.node)).count();
         let is_member = members.iter().any(|member| member.node == question.node);
         members.retain(|member| question.departure != Departure::Dead || member.node != question.node);
         // A look at the disks is dear, so it only confirms a verdict that would let the copy go.
@@ -51,8 +52,10 @@ impl Shard {
             let mut evidence = evidence(question, &members, answers, due);
             let mut fate = |entry: &Entry| {
                 // The node's own files are always due. It may have added some after a removal was cancelled.
-                let is_own = due > LogIndex(0) && entry.origin == question.node;
-                evidence.due = if is_own { index } else { due };
+                let is_own = entry.origin == question.node;
+                // An object was acknowledged on a majority, and a rename gives old bytes a late id.
+                let is_promised = entry.is_object() && !evidence.is_on_majority(entry.id, voters);
+                evidence.due = if due > LogIndex(0) && (is_own || is_promised) { index } else { due };
                 evidence.fate(entry.id)
             };
             let mut judge = |entry: &Entry| match fate(entry) {
