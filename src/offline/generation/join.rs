@@ -7,7 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use super::growing::is_further;
+use super::query::asking_transport;
+use super::rewrite::{open_store, stopped_store_options};
 use super::taken::{Extent, Taken};
+use crate::auth::SecretSet;
 use crate::broken::{self, Broken};
 use crate::cluster::{Generation, Lineage, TakenLog};
 use crate::config::NodeConfig;
@@ -20,8 +23,9 @@ use crate::raft::{CommandBytes, CommandFormat, LogPosition, StoppedGroup, comman
 use crate::root::generation::{Phase, RootGeneration};
 use crate::root::identity::Identity;
 use crate::root::layout::group_place;
+use crate::shard::land_logged_files;
 use crate::types::error::OpenError;
-use crate::uring::Dir;
+use crate::uring::{Dir, File};
 
 /// Changes of one shard that only this root has.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -102,6 +106,34 @@ pub(super) async fn only_here(
         found.push(OnlyHere { shard, paths });
     }
     Ok(found)
+}
+
+/// Gives the objects of such shards their files, before the logs are set aside. No engine has a file of them.
+pub(super) async fn land_objects(
+    (config, root): (&NodeConfig, &Dir),
+    stored: &RootGeneration,
+    secrets: SecretSet,
+    locks: &mut Vec<File>,
+) -> Result<(), RootError> {
+    for OnlyHere { shard, .. } in only_here(config, stored).await? {
+        let own = own_manifest(config, shard).await?.map(|(_, state)| state);
+        let Some(state) = own.filter(|state| state.entries(None).any(|entry| entry.is_object())) else {
+            continue;
+        };
+        let (above, name) = group_place(config, shard.group());
+        let path = above.join(name);
+        let Some(log) = open_if_there(&path).await? else { continue };
+        // The store takes its own lock. The last lock is that of the root, and stays.
+        *locks = Vec::from_iter(locks.pop());
+        let store = open_store((config, root), shard, stopped_store_options(config, shard)?, None).await?;
+        let transport = asking_transport(secrets.clone());
+        let landed =
+            land_logged_files((shard, config.node), (&store, &transport), (&log, LogPosition::START), &state)
+                .await;
+        transport.shut_down();
+        landed.map_err(|why| RootError::Group { path, why })?;
+    }
+    Ok(())
 }
 
 /// Returns the copies of growing files with bytes that the next generation has not taken over, or may not have.

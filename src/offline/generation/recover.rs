@@ -10,7 +10,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 
 use super::growing::{FurtherCopy, LEFT, Plan, RecoveryFile};
-use super::join::{OnlyHere, appends_only_here, join, only_here};
+use super::join::{OnlyHere, appends_only_here, join, land_objects, only_here};
 use super::query::{COPIES, NoStanding, ask, ask_growing, asking_transport};
 use super::rewrite::{
     finish_rename, forget_segments, group_error, open_store, read_group, stopped_store_options, write_group,
@@ -128,10 +128,13 @@ pub(crate) async fn recover_root(
         let sealed = IdentityError::UnknownVersion { found: identity.version() };
         return Err(RootError::Identity(sealed).into());
     }
-    let locks = lock_all(config).await?;
+    let mut locks = lock_all(config).await?;
     let stored = RootGeneration::load(&root).await;
     let stored = stored.map_err(|error| RecoverError::Generation { why: error.to_string() })?;
     if let Some(stored) = stored.clone().filter(|stored| stored.phase == Phase::Next) {
+        if request.confirmed {
+            Box::pin(land_objects((config, &root), &stored, secrets, &mut locks)).await?;
+        }
         return join_late(&request, &root, identity, stored).await;
     }
     let begun = stored.clone().filter(|stored| stored.phase == Phase::Recovering);

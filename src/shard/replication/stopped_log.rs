@@ -32,7 +32,7 @@ pub(crate) async fn land_logged_files(
     {
         objects.entry(entry.root).or_default().extend(segment_want(entry));
     }
-    // Content under a former name stays for the next start.
+    // No landing may replace the only file with the content of an object.
     let awaited = BTreeSet::from_iter(objects.keys().copied());
     store.find_awaited_by(move |root| awaited.contains(&root));
     let objects = RefCell::new(objects);
@@ -79,6 +79,11 @@ pub(crate) async fn land_logged_files(
                     failure.word()
                 ));
             }
+        }
+    }
+    for want in objects.take().into_values().flatten() {
+        if let Err(failure) = Box::pin(fetcher.land_from_content(&want)).await {
+            tracing::warn!(path = %want.path, why = failure.word(), "an object stays under its former name");
         }
     }
     store.write_records().await;
