@@ -20,7 +20,7 @@ use crate::segment::disk_error::{DiskError, Doing, failed, from_disk};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Ownership, Record};
-use crate::segment::path::RelativePath;
+use crate::segment::path::{RelativePath, is_put_file};
 use crate::segment::pins::unregistered::UnregisteredFile;
 use crate::segment::private_names::{SegmentVersion, draft_name};
 use crate::segment::store::{Inner, Store, Want};
@@ -113,7 +113,8 @@ impl Store {
             },
         };
         // A draft without a second name ends with its file handle, and the next attempt has nothing else.
-        let only = draft.name.is_none().then(|| draft.clone());
+        // The draft of a put is parked too, so that it can be dropped when the put is given up.
+        let only = (draft.name.is_none() || is_put_file(want.path.as_str())).then(|| draft.clone());
         let pinned = self.pin_draft(want, draft).await;
         let key = (want.path.clone(), want.root);
         match &pinned {

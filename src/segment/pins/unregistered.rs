@@ -15,7 +15,7 @@ use crate::segment::disk_error::{DiskError, Doing};
 use crate::segment::file::hash::identity_of;
 use crate::segment::file::stat::{absent, look_at};
 use crate::segment::inventory::record::Record;
-use crate::segment::path::RelativePath;
+use crate::segment::path::{RelativePath, is_put_file};
 use crate::segment::private_names::{SegmentVersion, is_draft, is_draft_of, is_taken};
 use crate::segment::store::{Inner, Store, Want};
 
@@ -79,6 +79,18 @@ impl Store {
             of_file.claimed.pop().and_then(|draft| of_file.parked.replace(draft))
         };
         self.unlink_draft(one_more.and_then(|draft| draft.name).as_deref()).await;
+    }
+
+    /// Drops the parked drafts of the hidden paths for which `is_over` holds.
+    pub async fn drop_put_drafts(&self, is_over: impl Fn(&str) -> bool) {
+        let is_due = |(key, drafts): (&(RelativePath, Digest), &Drafts)| {
+            (drafts.parked.is_some() && is_put_file(key.0.as_str()) && is_over(key.0.as_str()))
+                .then(|| key.clone())
+        };
+        let due = Vec::from_iter(self.0.drafts.borrow().iter().filter_map(is_due));
+        for (path, root) in due {
+            self.drop_draft(&path, root).await;
+        }
     }
 
     /// Drops all drafts that no caller has claimed: files that an earlier process has digested and not registered. This

@@ -19,6 +19,13 @@ pub(in crate::shard) struct Puts {
     waiting_bytes: Cell<usize>,
 }
 
+impl Puts {
+    /// Returns whether a call may still rename a hidden path.
+    pub(in crate::shard) fn is_claimed(&self, path: &str) -> bool {
+        self.claimed.borrow().contains(path)
+    }
+}
+
 /// Guard of one call, with its share of the memory and its hidden paths.
 pub(super) struct Claim<'a> {
     puts: &'a Puts,

@@ -167,6 +167,8 @@ impl Inner {
             }
             self.store_readable().await;
             self.store.discard_useless().await;
+            let is_listed = |path: &str| self.group().machine().borrow().by_path(path).is_some();
+            self.store.drop_put_drafts(|path| !self.puts.is_claimed(path) && !is_listed(path)).await;
         }
     }
 }

@@ -65,11 +65,12 @@ impl Inner {
         let is_listed = |id: &SegmentId| id.index <= index;
         let missing = || installed.missing().map(|(id, _)| id).take_while(is_listed);
         let damaged = || installed.damaged().iter().copied().take_while(is_listed);
-        let lacked = || missing().chain(damaged().filter(|id| !installed.lacks_now(*id)));
+        let state = machine.borrow();
+        let is_seen = |id: &SegmentId| state.entry(id).is_none_or(|entry| !entry.is_hidden());
+        let lacked = || missing().chain(damaged().filter(|id| !installed.lacks_now(*id))).filter(is_seen);
         if lacked().any(|id| self.absence(id).is_none()) {
             return None;
         }
-        let state = machine.borrow();
         let file = |id| {
             let entry = state.entry(&id)?;
             let (path, bytes) = (entry.path().as_str().to_owned(), entry.bytes);

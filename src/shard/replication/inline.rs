@@ -48,7 +48,7 @@ impl Inner {
 
     /// Returns the content of a segment from the log, also if the manifest has removed the segment.
     pub(in crate::shard) async fn logged_content(&self, id: SegmentId) -> Option<Buffer> {
-        contents_in(&self.group().command_with_files(id.index).await?).remove(&id.ordinal)
+        content_in(&self.group().command_with_files(id.index).await?, id.ordinal)
     }
 
     /// Lands a segment from the log a little later. Returns false if the log does not have its content.
@@ -278,6 +278,23 @@ pub(super) fn root_of(kernel: Kernel, content: &[u8]) -> Digest {
 
 /// Returns the contents of a command's small files, by the positions of their registrations.
 fn contents_in(command: &CommandBytes) -> BTreeMap<u32, Buffer> {
+    let mut contents = BTreeMap::new();
+    visit_files(command, &mut |ordinal, content| drop(contents.insert(ordinal, Buffer::from_bytes(content))));
+    contents
+}
+
+/// Returns the content of one small file of a command.
+pub(super) fn content_in(command: &CommandBytes, wanted: u32) -> Option<Buffer> {
+    let mut found = None;
+    visit_files(command, &mut |ordinal, content| {
+        if ordinal == wanted {
+            found = Some(Buffer::from_bytes(content));
+        }
+    });
+    found
+}
+
+fn visit_files(command: &CommandBytes, look: &mut dyn FnMut(u32, &[u8])) {
     let visit = if command.format() == CommandFormat::V7 {
         CommandV7::visit_files
     } else if command.format() == CommandFormat::V9Inline {
@@ -285,9 +302,7 @@ fn contents_in(command: &CommandBytes) -> BTreeMap<u32, Buffer> {
     } else {
         CommandV13::visit_files
     };
-    let mut contents = BTreeMap::new();
-    visit(command, &mut |ordinal, content| drop(contents.insert(ordinal, Buffer::from_bytes(content))));
-    contents
+    visit(command, look);
 }
 
 /// Returns the small files of a command, by the positions of their registrations.

@@ -10,9 +10,9 @@ use crate::limits::{BACKOFF_MAX, FETCH_QUEUE_MAX};
 use crate::manifest::Entry;
 use crate::segment::Want;
 use crate::transfer::{Driver, Failure, Fetched};
-use crate::uring::{Buffer, Core, Priority, sleep, yield_now};
+use crate::uring::{Core, Priority, sleep, yield_now};
 
-use super::inline::{files_in, root_of};
+use super::inline::{content_in, files_in, root_of};
 use crate::shard::context::{Inner, segment_want};
 
 /// Objects that land at a time. They share their flushes, and each has two files open.
@@ -136,8 +136,8 @@ impl Inner {
             if command.is_none() && self.group().has_files(id.index) {
                 return Err(Failure::Disk);
             }
-            if let Some(file) = command.and_then(|command| files_in(&command).remove(&id.ordinal)) {
-                let files = vec![(want.clone(), Buffer::from_bytes(&file.content))];
+            if let Some(content) = command.and_then(|command| content_in(&command, id.ordinal)) {
+                let files = vec![(want.clone(), content)];
                 match driver.fetcher().land_contents(files).await.pop() {
                     Some((_, Err(Failure::Corrupt))) | None => {}
                     Some((_, done)) => return done.map(Some),

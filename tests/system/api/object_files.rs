@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
+use std::time::Duration;
 
 use ringway::engine::{
     ChangeOptions, DirectoryAdapter, Durability, RecoverRequest, SealRule, block_on, recover,
@@ -67,4 +68,45 @@ fn a_recovery_keeps_content_that_is_only_in_the_log_or_under_its_old_name() {
     cluster.open(1);
     let has = |path, bytes: &[u8]| fs::read(directory.join(path)).is_ok_and(|found| found == bytes);
     until("both land", || has("blocked/large", LARGE) && has("blocked/small", b"small"));
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_node_that_joins_a_recovery_gives_the_dropped_objects_their_files() {
+    let mut cluster = TestCluster::new(3);
+    let shard = cluster.shard(2).within(PATIENCE);
+    let blocked = shard.directory().join("blocked");
+    cluster.stop(1);
+    fs::write(&blocked, "in the way").expect("written");
+    shard
+        .commit(Batch::new().put("blocked/large", LARGE).put("blocked/small", "small"))
+        .wait()
+        .expect("committed");
+    [2, 3].into_iter().for_each(|node| cluster.stop(node));
+    let confirm = |cluster: &TestCluster, node| {
+        let mut request = RecoverRequest::new(cluster.config(node));
+        request.confirmed = true;
+        recover(request, SECRET).expect("recovered");
+    };
+    confirm(&cluster, 1);
+    cluster.open(1);
+    cluster.open(2).left_behind().wait().expect("it runs");
+    cluster.stop(2);
+    fs::remove_file(&blocked).expect("removed");
+    confirm(&cluster, 2);
+    assert!(
+        ["large", "small"].map(|name| fs::read(blocked.join(name)).expect("it exists")) == [LARGE, b"small"]
+    );
+}
+
+/// The file of such a put once stayed among the pins until the next start.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_put_that_the_disk_refuses_after_its_upload_leaves_no_pin() {
+    let cluster = TestCluster::new(1);
+    let shard = cluster.shard(1);
+    let private = shard.directory().with_file_name(".ringway");
+    fs::remove_dir(private.join("digests")).expect("removed");
+    shard.within(Duration::from_secs(1)).put("a", vec![7; 1_100_000]).wait().expect_err("it cannot land");
+    until("the file goes", || fs::read_dir(private.join("pins")).expect("it exists").count() == 0);
 }
