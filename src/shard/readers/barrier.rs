@@ -6,11 +6,12 @@
 use std::rc::Rc;
 
 use crate::ids::{LogIndex, Nanos};
+use crate::raft::BarrierError;
 use crate::uring::{Core, Priority, deadline, sleep};
 
 use crate::shard::context::{Inner, Shard};
 
-/// Time-out of one barrier, and the pause after one that has failed.
+/// Time-out of a leader's answer, and the pause after one that has failed.
 const ATTEMPT: Nanos = Nanos::from_secs(2);
 const RETRY: Nanos = Nanos::from_millis(20);
 
@@ -41,7 +42,7 @@ impl Inner {
             && !self.stopped.get()
         {
             barriers.begun.update(|begun| begun + 1);
-            if let Ok(index) = self.group().read_barrier(ATTEMPT).await {
+            if let Some(index) = self.pass_barrier(until).await {
                 barriers.passed.set((barriers.begun.get(), index));
                 barriers.news.notify();
             } else {
@@ -51,5 +52,17 @@ impl Inner {
         }
         barriers.has_task.set(false);
         barriers.news.notify();
+    }
+
+    async fn pass_barrier(&self, until: Nanos) -> Option<LogIndex> {
+        match self.group().read_barrier(ATTEMPT).await {
+            // A new barrier would have a later index, which a node that lags might never reach in time.
+            Err(BarrierError::TimedOut { due, .. }) if due > LogIndex(0) => {
+                let is_applied = || self.group().machine().borrow().applied() >= due;
+                let ended = self.changed.until(|| (is_applied() || self.stopped.get()).then(is_applied));
+                deadline(until, ended).await.ok()?.then_some(due)
+            }
+            passed => passed.ok(),
+        }
     }
 }
