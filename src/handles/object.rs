@@ -16,7 +16,7 @@ use crate::types::error::LocateError;
 use crate::types::lookup::{SegmentInfo, SegmentRef};
 use crate::types::reply::Reply;
 
-/// One version of a path. Every read returns the bytes of this version or fails, whatever happens to the path.
+/// One version of a path. No read returns the bytes of another version, whatever happens to the path.
 ///
 /// The node keeps its file of the version for as long as the object or a clone exists. That delays the removal of a
 /// deleted file, and of a shard that has moved away. A version that is overwritten or deleted before it has reached
@@ -74,8 +74,10 @@ impl Object {
 
     /// Returns a range of the bytes, without the part that lies beyond the end. Dropping the reply ends the read.
     ///
-    /// The call does not wait for the whole file: it asks other nodes for the chunks that are not here yet. A file that
-    /// is here was verified on its arrival, and is not hashed again.
+    /// The call does not wait for the whole file: it asks other nodes for the chunks that are not here yet.
+    ///
+    /// A read of the whole object verifies every byte, and takes damaged chunks from another node. A smaller range of a
+    /// local file is not hashed again, so it may show rot that the scrub has not found yet.
     ///
     /// # Errors
     /// `NotHere` if no node has served the next chunk within the shard's time-out. `Gone`, as the type describes.

@@ -52,7 +52,9 @@ struct Reading<'a> {
     /// Peers that have not served a chunk since the last pause.
     tried: Vec<NodeId>,
     peer_time: Nanos,
-    /// Chunk list, once a peer has sent it.
+    /// Whether the read covers the whole version. The chunk list would cost too much for a small part.
+    is_whole: bool,
+    /// Chunk list, once it was needed.
     list: Option<Rc<VerifiedChunks>>,
 }
 
@@ -88,8 +90,16 @@ impl Shard {
         within: Nanos,
         is_given_up: &dyn Fn() -> bool,
     ) -> Result<(), Unread> {
-        let mut reading =
-            Reading { shard: self, version, out, tried: Vec::new(), peer_time: PEER_TIME_FIRST, list: None };
+        let is_whole = range == (0..version.want.len);
+        let mut reading = Reading {
+            shard: self,
+            version,
+            out,
+            tried: Vec::new(),
+            peer_time: PEER_TIME_FIRST,
+            is_whole,
+            list: None,
+        };
         let mut until = Core::current().now().plus(within);
         while !range.is_empty() {
             if is_given_up() {
@@ -230,7 +240,7 @@ impl Reading<'_> {
     async fn read_here(&mut self, index: u32, part: Range<usize>) -> Result<(), ReadError> {
         let _turn = self.shard.0.reads.turns.take().await;
         let read = match self.shard.open_here(self.version).await {
-            Ok(file) => file.read(chunk_offset(index), part.clone(), self.out).await,
+            Ok(file) => self.read_file(&file, index, part.clone()).await,
             Err(error) => Err(error),
         };
         let Err(error) = read else { return Ok(()) };
@@ -241,6 +251,35 @@ impl Reading<'_> {
             self.out.extend_from_slice(&chunk.filled()[part]);
         }
         Ok(())
+    }
+
+    /// Appends a part of a chunk of the version's file. A file that turns out to be damaged is repaired.
+    async fn read_file(
+        &mut self,
+        file: &VersionFile,
+        index: u32,
+        part: Range<usize>,
+    ) -> Result<(), ReadError> {
+        let before = self.out.len();
+        file.read(chunk_offset(index), part, self.out).await?;
+        if self.is_whole && !self.is_sound(file, index, before).await {
+            self.out.truncate(before);
+            self.shard.0.is_suspected(self.version.want.id);
+            return Err(ReadError::NotHeld);
+        }
+        Ok(())
+    }
+
+    /// Returns whether the output from `start` on has the digest of a chunk.
+    async fn is_sound(&mut self, file: &VersionFile, index: u32, start: usize) -> bool {
+        let (store, want, chunk) = (self.shard.store(), &self.version.want, &self.out[start..]);
+        if want.len <= CHUNK_BYTES as u64 {
+            return VerifiedChunks::of_content(store.kernel(), chunk, want.root).is_ok();
+        }
+        if self.list.is_none() {
+            self.list = Box::pin(store.version_chunks(want, file)).await.ok().map(Rc::new);
+        }
+        self.list.as_ref().is_some_and(|list| list.check(store.kernel(), index, chunk).is_ok())
     }
 
     /// Returns a chunk from the log or from the staging file.

@@ -2,6 +2,7 @@
 
 use std::fs;
 use std::io::Read;
+use std::os::unix::fs::FileExt;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use futures_util::StreamExt;
@@ -212,4 +213,20 @@ fn a_deleted_object_that_is_still_read_makes_way_for_a_folder_of_its_name() {
     }
     let read = held.iter().flat_map(|object| all_of(object.open().wait().expect("kept")));
     assert_eq!(Vec::from_iter(read), b"123");
+}
+
+#[test]
+fn a_read_of_a_whole_object_returns_no_rot_and_has_the_file_repaired() {
+    let cluster = TestCluster::new(2);
+    for (path, sound) in [("small", content(FETCHED_BYTES)), ("large", content(MIB + 5))] {
+        register(&cluster.shard(1), path, &sound);
+        let object = get(&cluster.shard(2), path);
+        let name = object.pin().wait().expect("it lands").file;
+        let file = fs::File::options().write(true).open(&name).expect("there");
+        let modified = file.metadata().and_then(|facts| facts.modified()).expect("a time");
+        file.write_all_at(b"rot", sound.len() as u64 - 3).expect("written");
+        file.set_modified(modified).expect("set");
+        assert!(object.read(..).wait().expect("a peer has it") == sound, "{path}");
+        until("the file is repaired", || fs::read(&name).is_ok_and(|found| found == sound));
+    }
 }
