@@ -28,14 +28,14 @@ pub async fn commit<F: Future<Output = Result<Batch>>>(
             built => built?,
         };
         let error = match shard.commit(batch.once(token)).await {
-            // The manifest looks for the token before it judges a condition, so no earlier attempt has happened.
-            decided @ (Ok(_) | Err(ChangeError::ConditionFailed { .. })) => return Ok(decided),
+            Ok(done) => return Ok(Ok(done)),
             Err(error) => error,
         };
         is_unknown |= matches!(error, ChangeError::OutcomeUnknown);
         timeouts += u32::from(!matches!(error, ChangeError::TooMany | ChangeError::Elsewhere(_)));
         if !error.is_retryable() || timeouts == TIMEOUTS_MAX || !pauses.pause().await {
-            // An attempt that was not sent says nothing about an earlier one.
+            // A failure says nothing about an earlier attempt. Even a condition may fail because that attempt has
+            // happened, if the shard has forgotten the token since.
             return Ok(Err(if is_unknown { ChangeError::OutcomeUnknown } else { error }));
         }
     }
