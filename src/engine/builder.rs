@@ -316,9 +316,14 @@ impl Builder {
     /// # Errors
     /// Those of `open`, or [`OpenError::NotReady`] after a minute without the other members. Nothing runs then.
     pub fn start(self) -> Result<Engine, OpenError> {
-        let engine = self.open()?;
-        engine.ready(BOOTSTRAP_TIMEOUT).wait()?;
-        Ok(engine)
+        loop {
+            let engine = self.clone().open()?;
+            let left_behind = engine.left_behind();
+            let Err(error) = engine.ready(BOOTSTRAP_TIMEOUT).wait() else { return Ok(engine) };
+            engine.shut_down();
+            // A node that has learnt of a recovery joins it when it is opened again.
+            left_behind.wait().map_err(|_| error)?;
+        }
     }
 
     /// Opens the node without waiting for other nodes: recovers its files and listens. The call blocks until that is

@@ -98,7 +98,7 @@ impl Batch {
     }
 
     /// Sets the durability that the commit waits for, instead of a majority. Only registered files can have less than
-    /// a majority.
+    /// a majority. If it is not reached in time, the answer is `OutcomeUnknown`.
     pub fn durability(mut self, durability: Durability) -> Self {
         self.request.durability = Some(durability);
         self

@@ -4,6 +4,7 @@ use std::thread;
 use std::time::Duration;
 
 use ringway::admin::members::MemberRole;
+use ringway::engine::{RecoverRequest, recover};
 use ringway::testing::TestCluster;
 use ringway::{Batch, Condition, Engine, NodeId, OpenError, ShardId};
 use support::wait::{PATIENCE, until};
@@ -43,6 +44,18 @@ fn the_same_call_founds_a_cluster_and_finds_it_again_with_a_majority_or_an_empty
     std::fs::remove_dir_all(cluster.root(1)).expect("removed");
     let [emptied] = start(&cluster, [1], "third");
     assert_eq!(emptied.shard(ShardId(1)).expect("it exists").list("").all().wait().expect("listed").len(), 6);
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_one_call_joins_a_cluster_that_was_recovered_meanwhile() {
+    let cluster = TestCluster::unfounded(2, 2);
+    drop(start(&cluster, [1, 2], "first"));
+    let mut request = RecoverRequest::new(cluster.config(1));
+    request.confirmed = true;
+    recover(request, TestCluster::SECRET).expect("recovered");
+    let (_survivor, [joined]) = (start(&cluster, [1], "second"), start(&cluster, [2], "third"));
+    assert_eq!(joined.shard(ShardId(1)).expect("it exists").list("").all().wait().expect("listed").len(), 4);
 }
 
 #[test]
