@@ -121,6 +121,11 @@ impl Fetcher {
                 Err(failure) => {
                     let (segment, node) = (landing.want().id, share.part.node);
                     tracing::debug!(%segment, %node, failure = failure.word(), "a share does not come from its node");
+                    // The fetch may still succeed, and would then hide the error of this node's disk.
+                    if matches!(failure, Failure::Disk | Failure::DiskFull) {
+                        self.stats.failed.count();
+                        self.stats.failures[failure.place()].count();
+                    }
                     Told::Failed(failure)
                 }
             };
