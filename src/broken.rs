@@ -161,6 +161,12 @@ pub enum Broken {
     CutUnflushed,
     /// A writer hands the lease over while its engine still runs.
     CutHandedEarly,
+    /// A large put gets its name before a majority has its bytes.
+    ObjectNamedEarly,
+    /// A node removes the source of a rename before the renamed file has landed.
+    ObjectSourceDropped,
+    /// The hidden entries of puts that have ended stay.
+    ObjectLeftoversKept,
 }
 
 /// Fault with which every thread begins. The tests of real processes choose it by the variable `RINGWAY_BROKEN`.

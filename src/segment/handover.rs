@@ -7,6 +7,7 @@
 use std::cell::RefCell;
 use std::collections::BTreeSet;
 
+use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, TreeHasher, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
 use crate::limits::CHUNK_BYTES;
@@ -174,6 +175,7 @@ impl Store {
 impl Inner {
     pub(super) fn is_awaited(&self, root: Digest) -> bool {
         self.handover.is_awaited.borrow().as_ref().is_some_and(|is_awaited| is_awaited(root))
+            && !broken::is(Broken::ObjectSourceDropped)
     }
 
     /// Gives a recorded version a durable pin if its content is awaited. The caller has locked the name in `folder`,

@@ -2,6 +2,7 @@
 
 use std::mem::take;
 
+use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::limits::INLINE_CHANGES_MAX;
@@ -112,7 +113,7 @@ impl Shard {
         lost_before: u64,
         timeout: Nanos,
     ) -> Result<Option<Committed>, CommitError> {
-        if !plan.sources.is_empty() {
+        if !plan.sources.is_empty() && !broken::is(Broken::ObjectNamedEarly) {
             Box::pin(self.secure_sources(&mut plan, timeout)).await?;
         }
         self.0.check_right(lost_before)?;

@@ -5,6 +5,7 @@
 
 use std::rc::Rc;
 
+use crate::broken::{self, Broken};
 use crate::cluster::Level;
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BATCH_OPERATIONS_MAX, PROPOSE_TIMEOUT};
@@ -39,7 +40,7 @@ impl Inner {
             // A node that replays its log sees segments that are long gone.
             let is_current =
                 self.replication.due.get().is_some() && self.proposals.level.get() >= Level::OBJECTS;
-            if is_current && !ids.is_empty() {
+            if is_current && !ids.is_empty() && !broken::is(Broken::ObjectLeftoversKept) {
                 let (count, bytes) = (ids.len(), CommandV13::Discard(ids).encode());
                 let until = Core::current().now().plus(PROPOSE_TIMEOUT);
                 let error = self.propose_until_answered(Encoded::v13(&bytes), until).await.err();

@@ -4,6 +4,7 @@
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
+use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
 use crate::segment::{CUTS_FOLDER, DiskError};
@@ -133,7 +134,9 @@ impl Inner {
     }
 
     async fn remove_one(&self, id: SegmentId) {
-        if self.wait_until_free(id).await && self.wait_until_handed_over(id).await {
+        if broken::is(Broken::ObjectSourceDropped)
+            || (self.wait_until_free(id).await && self.wait_until_handed_over(id).await)
+        {
             let mut rest = BACKOFF_FIRST;
             while let Err(error) = self.store.remove_or_release(id, self.has_cuts()).await {
                 tracing::warn!(%error, shard = %self.id, segment = %id, "a deleted segment could not be removed yet");

@@ -30,6 +30,9 @@ use super::secs;
 /// Fewest bytes with which each content is different. Checks that need different contents skip smaller files.
 const TELLING_BYTES: u64 = 8;
 
+/// Beginning of the paths of objects. A rename may bring a content back, so their history replaces `applied_once`.
+pub const OBJECTS: &str = "objects/";
+
 /// One change of the manifest, in the checkers' own types.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Fact {
@@ -146,7 +149,7 @@ impl Checks {
         let deletes_once = self.observer.is_none();
         let is_unique =
             |fact: &&Fact| fact.content.map_or(deletes_once, |(_, _, bytes)| bytes >= TELLING_BYTES);
-        for fact in facts.iter().filter(is_unique) {
+        for fact in facts.iter().filter(is_unique).filter(|fact| !fact.path.starts_with(OBJECTS)) {
             let verdict = self.once.changed(group, index, &fact.path, fact.content.map(|(_, root, _)| root));
             self.hold("applied_once", verdict);
         }

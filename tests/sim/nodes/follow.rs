@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use ringway::ids::{Nanos, NodeId, SegmentId};
-use ringway::manifest::Entry;
+use ringway::manifest::{Entry, State};
 use ringway::shard::{Event, EventCursor, EventKind, EventSegment, EventsGone, Shard};
 use ringway::uring::Core;
 
@@ -57,13 +57,18 @@ pub async fn follow(node: NodeId, shard: Shard, checks: SharedChecks) {
     }
 }
 
+/// Returns the entries that have events.
+fn visible(state: &State) -> impl Iterator<Item = &Rc<Entry>> {
+    state.entries(None).filter(|entry| !entry.is_hidden())
+}
+
 impl Follower {
     fn walk(&mut self, now: EventCursor, shard: &Shard) {
         let machine = shard.group().machine();
         let state = machine.borrow();
-        self.paths = state.entries(None).map(|entry| (entry.path().as_str().to_owned(), entry.id)).collect();
+        self.paths = visible(&state).map(|entry| (entry.path().as_str().to_owned(), entry.id)).collect();
         let is_here = |entry: &Rc<Entry>| shard.is_here(entry);
-        self.here = state.entries(None).filter(|entry| is_here(entry)).map(|entry| entry.id).collect();
+        self.here = visible(&state).filter(|entry| is_here(entry)).map(|entry| entry.id).collect();
         self.place = Some(now);
     }
 
@@ -123,8 +128,8 @@ impl Follower {
         let machine = shard.group().machine();
         let state = machine.borrow();
         let said = |entry: &Entry| self.paths.get(entry.path().as_str()) == Some(&entry.id);
-        if state.len() != self.paths.len() || !state.entries(None).all(|entry| said(entry)) {
-            let has: Vec<_> = state.entries(None).map(|entry| (entry.path().as_str(), entry.id)).collect();
+        if visible(&state).count() != self.paths.len() || !visible(&state).all(|entry| said(entry)) {
+            let has: Vec<_> = visible(&state).map(|entry| (entry.path().as_str(), entry.id)).collect();
             return Err(Violation(format!(
                 "at {:?} the events say {:?}, not {has:?}",
                 state.applied(),
@@ -132,9 +137,7 @@ impl Follower {
             )));
         }
         let has_all = shard.overdue().is_some() && shard.transfers(0).missing == 0 && !shard.is_checking();
-        match state
-            .entries(None)
-            .find(|entry| has_all && shard.is_here(entry) && !self.here.contains(&entry.id))
+        match visible(&state).find(|entry| has_all && shard.is_here(entry) && !self.here.contains(&entry.id))
         {
             Some(untold) => Err(Violation(format!("nobody said that {:?} stands here", untold.id))),
             None => Ok(()),

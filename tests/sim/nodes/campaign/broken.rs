@@ -90,6 +90,12 @@ faults! {
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
     a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 34, [Markers, HandOver];
+    a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
+    a_source_that_goes_before_its_renamed_file_has_landed_is_found:
+        "named_bytes", ObjectSourceDropped, 11, [Objects];
+    a_hidden_entry_that_stays_is_found: "leftovers", ObjectLeftoversKept, 11, [Objects, Kill];
+    a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
+    a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 352, [Objects, Kill];
 }
 
 #[test]

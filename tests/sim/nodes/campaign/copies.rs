@@ -1,15 +1,17 @@
 //! Checks at each deletion of a file, and at each removal of a node, that committed bytes keep a good copy.
 //!
 //! The checker reads the disks, and asks no node. A file that a fault has left without a good copy is excused.
+//! An object keeps its content through renames and copies, and so its excuse.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use ringway::cluster::ReplicaState;
-use ringway::ids::{Digest, GroupId, LogIndex, NodeId, SegmentId, ShardId};
+use ringway::ids::{Digest, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
+use ringway::manifest::is_hidden;
 use ringway::segment::SegmentVersion;
 
-use crate::nodes::checks::Found;
+use crate::nodes::checks::{Found, OBJECTS};
 use crate::nodes::host::ROOT;
 use crate::nodes::ledger::root_of;
 use crate::nodes::tails::{file_at, found, tails_folder};
@@ -23,7 +25,7 @@ use super::run::Run;
 const PLACES: [&str; 3] = ["/segments/", "/pins/", "/tails/"];
 
 /// Id, root digest and size of a segment.
-type Segment = (SegmentId, Digest, u64);
+pub type Segment = (SegmentId, Digest, u64);
 
 #[derive(Default)]
 pub struct Copies {
@@ -34,15 +36,19 @@ pub struct Copies {
     /// Nodes that the cluster had at the last look.
     members: Vec<NodeId>,
     members_at: LogIndex,
-    /// Nodes that have ever lost files.
-    damaged: BTreeSet<NodeId>,
+    /// Nodes that have ever lost files, with the time of the last loss.
+    damaged: BTreeMap<NodeId, Nanos>,
+    /// Ids that each content of an object has had, the oldest first.
+    heirs: BTreeMap<(ShardId, Digest), Vec<SegmentId>>,
+    /// Objects that were named or acknowledged since the last step.
+    pub named: Vec<(ShardId, SegmentId)>,
     /// Number of deletions of a committed content.
     pub checked: u64,
 }
 
 /// State of the best copy of a content.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Best {
+pub enum Best {
     None,
     /// The copy has rotted, and no node may know that.
     Rotten,
@@ -63,16 +69,24 @@ impl Copies {
         self.excused.contains(&(shard, id))
     }
 
+    pub fn is_due(&self, shard: ShardId, id: SegmentId) -> bool {
+        self.due(shard).iter().any(|(_, one)| one.0 == id)
+    }
+
+    pub fn has_lost_since(&self, node: NodeId, time: Nanos) -> bool {
+        self.damaged.get(&node) >= Some(&time)
+    }
+
     /// Returns the paths of the excused files.
     pub fn excused_paths(&self, shard: ShardId) -> Vec<String> {
         let live = self.live.get(&shard).into_iter().flatten();
         live.filter(|(_, (id, ..))| self.is_excused(shard, *id)).map(|(path, _)| path.clone()).collect()
     }
 
-    /// Returns the segments that have to keep a copy.
+    /// Returns the segments that have to keep a copy. No client was told of a hidden one.
     fn due(&self, shard: ShardId) -> Vec<(String, Segment)> {
         let live = self.live.get(&shard).into_iter().flatten();
-        let due = live.filter(|(_, (id, ..))| !self.is_excused(shard, *id));
+        let due = live.filter(|(path, (id, ..))| !self.is_excused(shard, *id) && !is_hidden(path));
         due.map(|(path, segment)| (path.clone(), *segment)).collect()
     }
 }
@@ -104,8 +118,15 @@ impl Run {
             for (shard, roots) in lost {
                 let due: Vec<_> =
                     self.copies.due(shard).into_iter().filter(|(_, one)| roots.contains(&one.1)).collect();
-                self.check_kept(shard, due, &format!("node {node} has deleted its copy"))?;
+                let after = format!("node {node} has deleted its copy");
+                self.check_kept(shard, due.clone(), &after)?;
+                self.check_majority(shard, &due, &after)?;
             }
+        }
+        for (shard, id) in std::mem::take(&mut self.copies.named) {
+            let mut due = self.copies.due(shard);
+            due.retain(|(_, one)| one.0 == id);
+            self.check_majority(shard, &due, "a name is committed")?;
         }
         self.check_members()
     }
@@ -127,10 +148,20 @@ impl Run {
                 }
             }
             drop(checks);
+            for (_, (id, root, _)) in new.iter().filter(|(path, one)| path.starts_with(OBJECTS) && one.2 > 0)
+            {
+                let Copies { heirs, excused, named, .. } = &mut self.copies;
+                let earlier = heirs.entry((shard, *root)).or_default();
+                if earlier.iter().any(|source| excused.contains(&(shard, *source))) {
+                    excused.insert((shard, *id));
+                }
+                earlier.push(*id);
+                named.push((shard, *id));
+            }
             let sealed = &self.cluster.ledger.sealed;
             new.retain(|(path, _)| {
                 let sealers = sealed.get(&(shard, path.clone()));
-                sealers.into_iter().flatten().any(|(node, _)| self.copies.damaged.contains(node))
+                sealers.into_iter().flatten().any(|(node, _)| self.copies.damaged.contains_key(node))
             });
             self.excuse(shard, new);
         }
@@ -159,7 +190,7 @@ impl Run {
 
     /// Excuses the files that are without a good copy after a node's loss.
     pub fn excuse_lost(&mut self, node: NodeId) {
-        self.copies.damaged.insert(node);
+        self.copies.damaged.insert(node, self.cluster.sim.now());
         self.read_logs();
         self.cluster.shards().into_iter().for_each(|shard| self.excuse(shard, self.copies.due(shard)));
     }
@@ -168,7 +199,7 @@ impl Run {
     /// deletion: an engine's own file stays on a node that gives its shard up.
     pub fn excuse_rotten(&mut self, shard: ShardId) {
         let due = self.copies.due(shard);
-        let best = self.best_copies(shard, &self.cluster.holders(shard), &due);
+        let best = self.best_copies(shard, &self.cluster.holders(shard), &due, false);
         let rotten = due.into_iter().zip(best).filter(|(_, best)| *best == Best::Rotten);
         self.copies.excused.extend(rotten.map(|((_, (id, ..)), _)| (shard, id)));
     }
@@ -188,7 +219,7 @@ impl Run {
         };
         let keeps = |node: &NodeId| !deletes(node) && !is_left_out(node);
         let keepers: Vec<NodeId> = self.keepers(shard).into_iter().filter(keeps).collect();
-        let best = self.best_copies(shard, &keepers, &segments);
+        let best = self.best_copies(shard, &keepers, &segments, false);
         for ((path, (id, ..)), _) in segments.into_iter().zip(best).filter(|(_, best)| *best < Best::Good) {
             self.tell(format_args!("{path} of shard {shard} may be lost"));
             self.copies.excused.insert((shard, id));
@@ -202,20 +233,13 @@ impl Run {
         after: &str,
     ) -> Result<(), Found> {
         let keepers = self.keepers(shard);
-        let best = self.best_copies(shard, &keepers, &segments);
+        let best = self.best_copies(shard, &keepers, &segments, true);
         self.copies.checked += segments.len() as u64;
-        for ((path, (id, _, bytes)), best) in segments.into_iter().zip(best) {
-            let may_be_logged = |node: &NodeId| match self.cluster.host(*node).engine() {
-                Some(_) => {
-                    self.cluster.shard(*node, shard).is_some_and(|shard| shard.group().has_files(id.index))
-                }
-                None => true,
-            };
+        for ((path, segment), best) in segments.into_iter().zip(best) {
+            let may_be_logged = |node: &NodeId| self.may_have_logged(*node, shard, &path, &segment);
             if best == Best::Rotten {
-                self.copies.excused.insert((shard, id));
-            } else if best == Best::None
-                && !(bytes <= INLINE_FILE_BYTES_MAX && keepers.iter().any(may_be_logged))
-            {
+                self.copies.excused.insert((shard, segment.0));
+            } else if best == Best::None && !keepers.iter().any(may_be_logged) {
                 return Err(found(
                     "last_copy",
                     format!("{after}, and {keepers:?} lack {path} of shard {shard}"),
@@ -223,6 +247,23 @@ impl Run {
             }
         }
         Ok(())
+    }
+
+    /// Returns whether a node's log may have a content. That of an object may be in the entry of a source.
+    pub fn may_have_logged(
+        &self,
+        node: NodeId,
+        shard: ShardId,
+        path: &str,
+        (id, root, bytes): &Segment,
+    ) -> bool {
+        let mut ids = self.copies.heirs.get(&(shard, *root)).into_iter().flatten().chain([id]);
+        let has_entry = self.cluster.host(node).engine().is_none()
+            || self
+                .cluster
+                .shard(node, shard)
+                .is_some_and(|shard| ids.any(|id| shard.group().has_files(id.index)));
+        (*bytes <= INLINE_FILE_BYTES_MAX && has_entry) || (*bytes == 0 && path.starts_with(OBJECTS))
     }
 
     /// Checks the growing files whose acknowledged bytes a deleted content had.
@@ -260,7 +301,14 @@ impl Run {
         self.cluster.nodes().into_iter().filter(keeps).collect()
     }
 
-    fn best_copies(&self, shard: ShardId, nodes: &[NodeId], segments: &[(String, Segment)]) -> Vec<Best> {
+    /// Returns the best copy of each segment. With `counts_sources`, the copy of an object may have any name.
+    pub fn best_copies(
+        &self,
+        shard: ShardId,
+        nodes: &[NodeId],
+        segments: &[(String, Segment)],
+        counts_sources: bool,
+    ) -> Vec<Best> {
         let mut best = vec![Best::None; segments.len()];
         for node in nodes {
             if best.iter().all(|best| *best == Best::Good) {
@@ -273,11 +321,14 @@ impl Run {
                 let Ok(inode) = disk.absolute(name.as_bytes()) else { continue };
                 let (bytes, mut root) = (disk.stat(inode).bytes, None);
                 let open = segments.iter().zip(&mut best).filter(|((path, one), best)| {
-                    one.2 == bytes && **best < Best::Good && belongs(name, path, one)
+                    let may_be_source = counts_sources && path.starts_with(OBJECTS);
+                    one.2 == bytes && **best < Best::Good && (may_be_source || belongs(name, path, one))
                 });
                 for ((path, (_, wanted, _)), best) in open {
                     if self.cluster.ledger.rotten_files.contains(&(*node, inode)) {
-                        let is_its = self.cluster.ledger.rotten.contains(&(*node, shard, path.clone()));
+                        // A rotten object may have got another name since.
+                        let is_its = path.starts_with(OBJECTS)
+                            || self.cluster.ledger.rotten.contains(&(*node, shard, path.clone()));
                         *best = if is_its { Best::Rotten } else { *best };
                     } else if *root.get_or_insert_with(|| disk.file(name).map(|bytes| root_of(&bytes)))
                         == Some(*wanted)

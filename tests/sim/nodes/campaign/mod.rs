@@ -1,8 +1,8 @@
 //! The campaign. Its seed draws the cluster, some features, some kinds of faults and some commands of an operator.
 //!
 //! - `plan` has the choices of a seed, and `run` drives the cluster and its engines in steps.
-//! - `files`, `queue`, `registers` and `growing` are the engines, each with the checker of its answers. The engine
-//!   with markers is `nodes::markers`.
+//! - `files`, `queue`, `registers`, `objects` and `growing` are the engines, each with the checker of its answers.
+//!   The engine with markers is `nodes::markers`.
 //! - `events` orders what happens: `faults`, `losses`, `commands` and `recoveries`.
 //! - `copies` checks each deletion. `progress` checks the shards while some trouble stays, and `settle` after it.
 //! - `pairs` counts what has really overlapped. `verdict` has the tests, and reduces a seed that fails.
@@ -18,6 +18,7 @@ mod faults;
 mod files;
 mod growing;
 mod losses;
+mod objects;
 mod pairs;
 mod plan;
 mod progress;

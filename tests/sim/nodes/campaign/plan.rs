@@ -36,7 +36,9 @@ items! {
         Sleep,
         Queue, Views, Conditions, OtherDisk, Limits, Trash,
         /// A further shard replicates the directory of an engine with markers as cuts.
-        Markers;
+        Markers,
+        /// Clients put, rename, copy, get and list objects of all sizes.
+        Objects;
     /// Failures that end by themselves and destroy nothing durable.
     FAULTS:
         Kill, PowerCut, CrashAtStep, Pause, Partition,
@@ -132,13 +134,14 @@ pub struct Plan {
 impl Plan {
     pub fn drawn(seed: u64) -> Self {
         let mut rng = Rng::new(seed ^ 0x7a11);
-        // `Markers` has random numbers of its own, so that the recorded seeds keep their plans.
-        let features = Vec::from_iter(FEATURES.iter().copied().filter(|item| *item != Item::Markers));
+        // `Markers` and `Objects` have random numbers of their own, so that the recorded seeds keep their plans.
+        let features = Vec::from_iter(FEATURES.iter().copied().filter(|item| *item < Item::Markers));
         let chances = [(&features[..], 3), (&event_kinds()[..], 6), (CALLS, 2), (BEGINNINGS, 10)]
             .map(|(items, odds)| items.iter().copied().filter(|_| rng.below(odds) == 0).collect::<Vec<_>>());
         let mut items: BTreeSet<Item> = chances.into_iter().flatten().collect();
         items.extend([Item::SmallFiles, Item::Conditions].into_iter().filter(|_| rng.coin()));
         items.extend((Rng::new(seed ^ 0xc075).below(4) == 0).then_some(Item::Markers));
+        items.extend((Rng::new(seed ^ 0x0b1e).below(3) == 0).then_some(Item::Objects));
         let (first, second) = pair_of(seed);
         items.extend([first, second].into_iter().flat_map(|item| [Some(item), item.need()]).flatten());
         drop_idle(&mut items);

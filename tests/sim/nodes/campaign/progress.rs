@@ -64,6 +64,7 @@ impl Run {
                     .or_else(|| run.short_of_copies(*shard))
                     .or_else(|| run.unnamed_file(*shard)))
             })?;
+            self.probe_objects(*shard)?;
         }
         if let Some(shard) = self.cluster.shape.cut_shard() {
             confirm(self, |run| run.is_writable(shard))?;
@@ -128,7 +129,7 @@ impl Run {
         has_all.then(|| newest.sets.iter().fold(able, |able, set| set & &able))
     }
 
-    fn is_writable(&self, shard: ShardId) -> bool {
+    pub fn is_writable(&self, shard: ShardId) -> bool {
         let may_write =
             |node: &NodeId| !self.orders.drained.contains(node) && self.cluster.holders(shard).contains(node);
         self.majority(GroupId::CLUSTER).is_some()

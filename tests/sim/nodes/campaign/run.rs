@@ -28,6 +28,7 @@ use super::growing::ledger::Ledger;
 use super::growing::logs::Logs;
 use super::growing::readers::Reader;
 use super::growing::{PATHS, SHARD};
+use super::objects::writes::Objects;
 use super::pairs::Overlaps;
 use super::plan::{Item, Plan};
 use super::queue::{COMPACTED, Queued};
@@ -64,6 +65,7 @@ pub struct Run {
     pub copies: Copies,
     pub overlaps: Overlaps,
     pub registers: Registers,
+    pub objects: Objects,
     pub queued: Queued,
     pub markers: Option<Markers>,
     /// Times until which engines of sealed files work, and work much.
@@ -94,7 +96,7 @@ fn check_writer(shard: ShardId, changes: &[Change], state: &State) -> Result<(),
         let (Change::Registered(entry) | Change::Updated { entry, .. }) = change else { continue };
         let (fence, path) = (state.fence(), entry.path().as_str());
         let right = if path.starts_with(COMPACTED) { fence.compactor } else { fence.writer };
-        if ![NodeId(0), entry.origin].contains(&right.holder) {
+        if !entry.is_object() && ![NodeId(0), entry.origin].contains(&right.holder) {
             let what = format!("node {} registers {path} in shard {shard} under {fence:?}", entry.origin);
             return Err(found("one_writer", what));
         }
@@ -115,10 +117,12 @@ impl Run {
             cluster.sim.host(host.node).deleted = Some(Vec::new());
         }
         let ledger = Rc::new(RefCell::new(Ledger::default()));
-        let observer = Rc::clone(&ledger);
+        let objects = Objects::default();
+        let (observer, holders) = (Rc::clone(&ledger), Rc::clone(&objects.holders));
         cluster.checks.borrow_mut().reads_versions = plan.has(Item::Views);
         cluster.checks.borrow_mut().observer = Some(Box::new(move |shard, changes, state| {
             check_writer(shard, changes, state)?;
+            holders.borrow_mut().insert((shard, state.applied()), state.fence().writer.holder);
             if shard == SHARD { observer.borrow_mut().applied(state) } else { Ok(()) }
         }));
         let paths = PATHS.into_iter().take(plan.files.len()).filter(|_| plan.has(Item::Growing));
@@ -142,6 +146,7 @@ impl Run {
             copies: Copies::default(),
             overlaps: Overlaps::default(),
             registers: Registers::default(),
+            objects,
             queued: Queued::default(),
             works_until: Nanos(0),
             hurries_until: Nanos(0),
@@ -213,6 +218,7 @@ impl Run {
             self.step_files();
             self.step_queue();
             self.step_registers()?;
+            self.step_objects()?;
             self.step_engines()?;
             self.step_readers()?;
             if self.plan.has(Item::Log) {

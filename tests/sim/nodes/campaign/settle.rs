@@ -49,10 +49,12 @@ impl Run {
         self.make_whole()?;
         for shard in self.cluster.shards() {
             self.probe(shard, self.now().plus(WRITES_WITHIN))?;
+            self.probe_objects(shard)?;
         }
         self.until_idle()?;
         self.settle_growing()?;
         let calls = self.check_registers()?;
+        self.check_objects()?;
         self.check_queued()?;
         check_epochs(&self.cluster)?;
         self.tell(format_args!(
@@ -65,6 +67,7 @@ impl Run {
         self.restore_rotten();
         self.cluster.mend()?;
         self.cluster.compare()?;
+        self.read_objects()?;
         if self.markers.is_some() {
             finish(self)?;
         }

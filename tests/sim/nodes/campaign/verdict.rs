@@ -14,7 +14,7 @@ use crate::nodes::tails::found;
 use crate::simulator::twice;
 
 use super::pairs::Table;
-use super::plan::{ALL, Plan, pair_count, pair_of};
+use super::plan::{ALL, Item, Plan, pair_count, pair_of};
 use super::run::Run;
 
 /// Number of seeds of which the quick tier and CI run some.
@@ -48,16 +48,23 @@ pub fn reduce(seed: u64, mut plan: Plan, checker: &str) -> Plan {
     }
 }
 
+/// Returns the items that an environment variable names.
+fn items_of(variable: &str) -> Option<Vec<Item>> {
+    let names = env::var(variable).ok().filter(|names| names != "all")?;
+    let item = |name: &str| ALL.iter().copied().find(|item| format!("{item:?}") == name);
+    let known =
+        |name| item(name).unwrap_or_else(|| panic!("{variable} has {name:?}: give all, or some of {ALL:?}"));
+    Some(names.split(',').filter(|name| !name.is_empty()).map(known).collect())
+}
+
 /// Runs the seeds. A seed that fails is reduced, unless the variable `ONLY` has chosen its items.
 fn campaign(all: Seeds, table: &Mutex<Table>) {
-    let only = env::var("ONLY").ok().filter(|names| names != "all").map(|names| {
-        let item = |name: &str| ALL.iter().copied().find(|item| format!("{item:?}") == name);
-        let known =
-            |name| item(name).unwrap_or_else(|| panic!("ONLY has {name:?}: give all, or some of {ALL:?}"));
-        names.split(',').filter(|name| !name.is_empty()).map(known).collect::<Vec<_>>()
-    });
+    let (only, with) = (items_of("ONLY"), items_of("WITH").unwrap_or_default());
     seeds::campaign(all.clone(), |seed| {
         let plan = Plan::drawn(seed).only(|item| only.as_ref().is_none_or(|only| only.contains(&item)));
+        if !with.iter().all(|item| plan.has(*item)) {
+            return Ok(());
+        }
         let (begun, (run, played)) = (Instant::now(), play(seed, plan.clone()));
         eprintln!(
             "seed {seed}, {} s simulated in {:.1?}: {plan}",
@@ -97,6 +104,14 @@ fn every_promise_holds_whatever_the_seed_draws_second_half() {
     campaign(Seeds::two_of(1..=SEEDS).part(1, 2), &Mutex::new(Table::new()));
 }
 
+/// The seeds of the quick tier draw no objects.
+#[test]
+fn objects_keep_their_promises_through_kills() {
+    let plan = Plan::drawn(11).only(|item| [Item::Objects, Item::Kill].contains(&item));
+    assert_eq!(plan.to_string(), "Objects,Kill");
+    assert_eq!(play(11, plan).1, Ok(()));
+}
+
 #[test]
 #[ignore = "long tier"]
 fn long_every_pair_of_features_faults_and_commands_overlaps() {
@@ -104,14 +119,15 @@ fn long_every_pair_of_features_faults_and_commands_overlaps() {
     let (table, mut next) = (Mutex::new(Table::new()), all.selected().last().map_or(0, |last| last + 1));
     let mut is_passed = on_all_cores(&all, &table);
     let empty_cells = || table.lock().expect("no panic has the table").empty_cells();
+    let is_complete = all.is_complete() && items_of("WITH").is_none();
     // The two events of a seed may miss each other, for example if a command is refused at once.
-    for _ in (0..RETRIES).filter(|_| all.is_complete()) {
+    for _ in (0..RETRIES).filter(|_| is_complete) {
         let (empty, later) = (empty_cells(), next..next + pair_count());
         let is_due = |(one, other)| empty.contains(&(one, other)) || empty.contains(&(other, one));
         is_passed &= on_all_cores(&Seeds::recorded(later.filter(|seed| is_due(pair_of(*seed)))), &table);
         next += pair_count();
     }
-    if all.is_complete() {
+    if is_complete {
         eprintln!(
             "runs in which two items have overlapped:\n{}",
             table.lock().expect("no panic has the table")
@@ -123,7 +139,7 @@ fn long_every_pair_of_features_faults_and_commands_overlaps() {
 
 #[test]
 fn the_same_seed_gives_the_same_run() {
-    for seed in Seeds::one_of([2, 5, 9]) {
+    for seed in Seeds::one_of([2, 5, 9, 11]) {
         // A failing seed must be reproducible too.
         twice(seed, |seed| play(seed, Plan::drawn(seed)).0.cluster.digest());
     }
