@@ -35,7 +35,9 @@ impl Store {
     /// Tells the trash why a version is going to be removed. The call does no I/O. Without it, the trash knows only
     /// what the store's record tells.
     pub fn expect_in_trash(&self, note: TrashNote) {
-        if let Some((trash, shard)) = &self.0.trash {
+        if let Some((trash, shard)) = &self.0.trash
+            && !self.0.handover.untrashed.borrow().contains(&note.version.id)
+        {
             trash.index().lock().expect(*shard, note);
         }
     }
@@ -97,6 +99,8 @@ impl Inner {
         let Some((trash, shard)) = &self.trash else { return };
         if is_put_file(record.path.as_str()) {
             self.handover.untrashed.borrow_mut().insert(record.id);
+        }
+        if self.handover.untrashed.borrow().contains(&record.id) {
             return;
         }
         let mut table = trash.index().lock();
@@ -177,7 +181,7 @@ impl Inner {
             table.bins.get(shard).into_iter().flat_map(|bin| bin.items.range(SegmentVersion::all_of(id)));
         let expected = items.filter(|(_, (_, state))| *state == TrashState::Expected);
         for version in expected.map(|(version, _)| *version).collect::<Vec<_>>() {
-            if was_open && !self.handover.untrashed.borrow().contains(&id) {
+            if was_open {
                 let loss = Loss::Failure("the node may not link its engine's files".to_owned());
                 table.lose(*shard, version, loss, Core::current().wall());
             } else {

@@ -185,11 +185,11 @@ impl Inner {
             self.store.skip_trash(entry.id, true);
         }
         let mut awaited = self.replication.awaited.borrow_mut();
-        // The object goes before it has landed, so the trash gets the content under its former name.
-        awaited
-            .remove(entry.id, entry.root)
-            .into_iter()
-            .for_each(|donor| self.store.skip_trash(donor, false));
+        let donors = awaited.remove(entry.id, entry.root);
+        if !is_displaced {
+            // The object is deleted before it has landed, so the trash gets the content under its former name.
+            donors.into_iter().for_each(|donor| self.store.skip_trash(donor, false));
+        }
         let Some(content) = awaited.add_donor(entry.id, entry.root) else { return };
         if !entry.is_hidden() {
             content.former = content.former.into_iter().chain([entry.id]).min();

@@ -182,6 +182,10 @@ fn the_trash_gets_neither_the_source_of_a_rename_nor_a_hidden_name() {
         let trashed = paths.iter().filter_map(|path| scene.cluster.sim.host(NODE).disk.file(path));
         let trashed = Vec::from_iter(trashed.filter(|bytes| scene.contents.contains(bytes)));
         assert!(trashed == [scene.contents[5].clone()], "only the deleted file belongs there: {paths:#?}");
+        let notes =
+            scene.cluster.sim.host(NODE).disk.file(&format!("{ROOT}/shard-0000/.ringway/trash/notes"));
+        let notes = String::from_utf8_lossy(&notes.expect("it exists")).into_owned();
+        assert_eq!(Vec::from_iter(BEFORE.into_iter().filter(|path| notes.contains(path))), ["copied"]);
         Ok(())
     });
 }
