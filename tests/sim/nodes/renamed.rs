@@ -96,6 +96,7 @@ impl Scene {
                 return Ok(());
             }
             self.commit(Batch::new().delete("nothing"))?;
+            self.cluster.go_on(millis(10))?;
         }
         panic!("no snapshot is written");
     }
@@ -133,11 +134,13 @@ fn renamed_files_outlive_a_power_cut_at_each_step_of_their_landing() {
             let counted = Rc::clone(&left);
             scene.cluster.shard(NODE, SHARD).expect("it runs").store().watch(move |step, side| {
                 counted.set(counted.get().saturating_sub(u64::from((step, side) == edge)));
-                if counted.get() == 0 { Verdict::Stop } else { Verdict::Go }
+                // A stopped write keeps its permit, for which a snapshot would wait.
+                let may_stop = step != Step::Written || edge.0 == step;
+                if counted.get() == 0 && may_stop { Verdict::Stop } else { Verdict::Go }
             });
             scene.change()?;
             scene.cluster.until(secs(1), |_| left.get() == 0)?;
-            let is_replayed = scene.cluster.sim.draw(2) == 0;
+            let is_replayed = scene.cluster.sim.draw(2) == 0 || edge.0 == Step::Written;
             if !is_replayed {
                 scene.pass_snapshot()?;
             }
@@ -178,6 +181,7 @@ fn the_trash_gets_neither_the_source_of_a_rename_nor_a_hidden_name() {
         let mut scene = Scene::new(seed, 1)?;
         scene.change()?;
         scene.check(true)?;
+        scene.cluster.go_on(secs(2))?;
         let paths = scene.cluster.sim.host(NODE).disk.paths(&format!("{ROOT}/shard-0000/.ringway/trash"));
         let trashed = paths.iter().filter_map(|path| scene.cluster.sim.host(NODE).disk.file(path));
         let trashed = Vec::from_iter(trashed.filter(|bytes| scene.contents.contains(bytes)));
