@@ -5,7 +5,8 @@ use std::os::unix::fs::MetadataExt;
 use std::time::Duration;
 
 use ringway::engine::{
-    ChangeOptions, DirectoryAdapter, Durability, RecoverRequest, SealRule, block_on, recover,
+    ChangeOptions, DirectoryAdapter, Durability, RecoverRequest, SealRule, TrashRules, TrashSelection,
+    TrashSource, block_on, recover,
 };
 use ringway::testing::TestCluster;
 use ringway::{Batch, Shard};
@@ -109,4 +110,21 @@ fn slow_a_put_that_the_disk_refuses_after_its_upload_leaves_no_pin() {
     fs::remove_dir(private.join("digests")).expect("removed");
     shard.within(Duration::from_secs(1)).put("a", vec![7; 1_100_000]).wait().expect_err("it cannot land");
     until("the file goes", || fs::read_dir(private.join("pins")).expect("it exists").count() == 0);
+}
+
+/// The source of a rename was once listed as a deletion, and quick puts left versions without a path.
+#[test]
+fn the_trash_lists_deleted_objects_by_their_paths_and_no_source_of_a_rename() {
+    let mut rules = TrashRules::default();
+    rules.free_percent = 0;
+    let cluster = TestCluster::with(1, |builder| builder.trash(rules));
+    let shard = cluster.shard(1).within(PATIENCE);
+    (0..20).for_each(|round| drop(shard.put("quick", format!("{round}")).wait().expect("committed")));
+    land(&shard, Batch::new().put("old", LARGE));
+    land(&shard, Batch::new().rename("old", "new"));
+    let reader = shard.get("new").wait().expect("it exists");
+    land(&shard, Batch::new().delete("new").put("new/file", "x"));
+    assert!(reader.read(..).wait().expect("the file is kept without its name") == LARGE);
+    let listed = cluster.engine(1).trashed(shard.id(), &TrashSelection::default()).expect("it answers").files;
+    assert_eq!(Vec::from_iter(listed.iter().map(|file| file.name()).filter(|name| name != "quick")), ["new"]);
 }
