@@ -38,6 +38,8 @@ pub struct Copies {
     members_at: LogIndex,
     /// Nodes that have ever lost files, with the time of the last loss.
     damaged: BTreeMap<NodeId, Nanos>,
+    /// Contents whose files a fault has removed. One such fault may strike all nodes.
+    pub removed: BTreeSet<(NodeId, Digest)>,
     /// Ids that each content of an object has had, the oldest first.
     heirs: BTreeMap<(ShardId, Digest), Vec<SegmentId>>,
     /// Objects that were named or acknowledged since the last step.
@@ -73,8 +75,9 @@ impl Copies {
         self.due(shard).iter().any(|(_, one)| one.0 == id)
     }
 
-    pub fn has_lost_since(&self, node: NodeId, time: Nanos) -> bool {
-        self.damaged.get(&node) >= Some(&time)
+    /// Returns whether a fault may have taken from a node a content that exists since this time.
+    pub fn may_have_lost(&self, node: NodeId, root: Digest, time: Nanos) -> bool {
+        self.damaged.get(&node) >= Some(&time) || self.removed.contains(&(node, root))
     }
 
     /// Returns the paths of the excused files.

@@ -84,6 +84,7 @@ impl Run {
         });
         let lost: Vec<_> = lost.take(most).collect();
         for entry in &lost {
+            self.copies.removed.insert((node, entry.root));
             disk.remove(&file(shard, entry.path().as_str()));
             self.cluster.checks.borrow_mut().overlaid.insert((node, shard.group(), entry.id));
         }

@@ -41,7 +41,7 @@ impl Run {
             let since = self.objects.voters.iter().filter(|((of, _), at)| *of == shard && *at >= put_at);
             let voters = since.map(|((_, count), _)| *count).min().unwrap_or(1);
             let has = |node: &NodeId| {
-                self.copies.has_lost_since(*node, *put_at)
+                self.copies.may_have_lost(*node, segment.1, *put_at)
                     || self.may_have_logged(*node, shard, path, segment)
                     || self.best_copies(shard, &[*node], std::slice::from_ref(one), true) != [Best::None]
             };
