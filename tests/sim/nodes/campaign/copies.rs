@@ -107,7 +107,7 @@ impl Run {
             let deleted = self.cluster.sim.host(node).deleted.replace(Vec::new()).unwrap_or_default();
             let mut lost: BTreeMap<ShardId, BTreeSet<Digest>> = BTreeMap::new();
             let cuts = self.cluster.shape.cut_shard().map(|shard| shard.group().folder());
-            let counts = |name: &str| is_copy(name) && cuts.as_ref().is_none_or(|cuts| !name.contains(cuts));
+            let counts = |name: &str| was_copy(name) && cuts.as_ref().is_none_or(|cuts| !name.contains(cuts));
             for (name, mut content) in deleted.into_iter().filter(|(name, _)| counts(name)) {
                 let shard =
                     self.cluster.shards().into_iter().find(|shard| name.contains(&shard.group().folder()));
@@ -347,6 +347,11 @@ impl Run {
 
 fn is_copy(name: &str) -> bool {
     !name.ends_with('/') && PLACES.iter().any(|place| name.contains(place)) && !name.contains("/trash/")
+}
+
+/// Returns whether a deleted file was a copy. A removed or replaced replica moves to the staging folder first.
+fn was_copy(name: &str) -> bool {
+    is_copy(name) || name.contains("/staging/gone-") || name.contains("/staging/swap-")
 }
 
 /// Returns whether a file may be the copy of a segment. The equal content of another segment repairs nothing.
