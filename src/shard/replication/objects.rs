@@ -157,7 +157,8 @@ impl Inner {
         if self.group().machine().borrow().entry(&id).is_none() {
             return self.remove(id);
         }
-        if !self.lacks(id) {
+        // A walk through the manifest may have seen the landed file first, and reports nothing.
+        if !self.lacks(id) && matches!(done, Ok(None | Some(Fetched::Held)) | Err(_)) {
             return; // a fetch was faster
         }
         match done {
