@@ -59,7 +59,8 @@ impl Driver {
         let (Ok(Body::Chunk(_)), Some(payload)) = (message.decode(), &message.payload) else {
             return Err(Failure::Corrupt);
         };
-        fetcher.count_bytes(source, payload.filled().len() as u64);
+        // The shard's own counter tells the progress of landings.
+        fetcher.stats.peers.count(source, |peer| peer.bytes_fetched.add(payload.filled().len() as u64));
         if let Err(error) = list.check(fetcher.store.kernel(), index, payload.filled()) {
             fetcher.count_damaged((want.id, source), &error);
             return Err(Failure::Corrupt);
