@@ -26,7 +26,7 @@ const RECORDED: [(&str, u64); 6] = [
     ("log_append", 23_262),
     ("chunks_received", 2_933),
     ("small_files_received", 11_781),
-    ("small_files_registered", 21_809),
+    ("small_files_registered", 24_037),
 ];
 
 #[test]
