@@ -1,5 +1,6 @@
 //! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, 10 is
-//! 06f6ee4, and 11 is 5608c47. Every root opens with all of its content, and its nodes continue from their last state.
+//! 06f6ee4, 11 is 5608c47, and 12 is c93a4c8. Every root opens with all of its content, and its nodes continue from
+//! their last state.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -21,7 +22,7 @@ use crate::nodes::patient;
 use support::ports;
 use support::wait::{NEVER, PATIENCE, until};
 
-const ONE: [&[u8]; 7] = [
+const ONE: [&[u8]; 8] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
@@ -29,8 +30,9 @@ const ONE: [&[u8]; 7] = [
     include_bytes!("roots/9/one.roots"),
     include_bytes!("roots/10/one.roots"),
     include_bytes!("roots/11/one.roots"),
+    include_bytes!("roots/12/one.roots"),
 ];
-const THREE: [&[u8]; 7] = [
+const THREE: [&[u8]; 8] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
@@ -38,8 +40,9 @@ const THREE: [&[u8]; 7] = [
     include_bytes!("roots/9/three.roots"),
     include_bytes!("roots/10/three.roots"),
     include_bytes!("roots/11/three.roots"),
+    include_bytes!("roots/12/three.roots"),
 ];
-const PULL: [&[u8]; 7] = [
+const PULL: [&[u8]; 8] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
@@ -47,12 +50,14 @@ const PULL: [&[u8]; 7] = [
     include_bytes!("roots/9/pull.roots"),
     include_bytes!("roots/10/pull.roots"),
     include_bytes!("roots/11/pull.roots"),
+    include_bytes!("roots/12/pull.roots"),
 ];
-const UNFLUSHED: [&[u8]; 4] = [
+const UNFLUSHED: [&[u8]; 5] = [
     include_bytes!("roots/8/unflushed.roots"),
     include_bytes!("roots/9/unflushed.roots"),
     include_bytes!("roots/10/unflushed.roots"),
     include_bytes!("roots/11/unflushed.roots"),
+    include_bytes!("roots/12/unflushed.roots"),
 ];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.
