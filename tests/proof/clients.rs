@@ -169,7 +169,10 @@ impl Client<'_> {
                 Err(ChangeError::ConditionFailed { .. }) => return Some(None),
                 // The node has not learned the level yet.
                 Err(ChangeError::LevelTooLow) => return None,
-                Err(error) if error.is_retryable() && !has_token && !has_receipts => return None,
+                // A change without a token or a condition leaves no receipt. Its repetition could undo a deletion.
+                Err(error) if error.is_retryable() && !has_token && (!has_receipts || old.is_none()) => {
+                    return None;
+                }
                 Err(error) if error.is_retryable() => {}
                 // An earlier attempt was applied, and another swap has deleted its file.
                 Err(ChangeError::File { .. }) if attempt > 1 => return None,
