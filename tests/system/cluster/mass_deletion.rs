@@ -14,7 +14,12 @@ use support::wait::until;
 /// Creates a cluster whose first node watches the directory of its only shard.
 pub(super) fn watched(root: &Path, nodes: u64, more: &str) -> Vec<Running> {
     let source = root.with_extension("import");
-    (0..6).for_each(|number| write(&source, &old(number), &content(number, 30_000)));
+    // A file that is newer than the deleted ones would count as the result of their compaction.
+    let now = SystemTime::now();
+    for number in 0..6 {
+        write(&source, &old(number), &content(number, 30_000));
+        fs::File::open(source.join(old(number))).and_then(|file| file.set_modified(now)).expect("dated");
+    }
     let (count, source) = (nodes.to_string(), source.to_str().expect("utf-8"));
     assert!(up(root, &["--nodes", &count, "--shards", "1", "--import", source]).status.success());
     let text = fs::read_to_string(config(root, 1)).expect("there");
