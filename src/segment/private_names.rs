@@ -6,6 +6,7 @@ use std::fmt;
 use crate::ids::{Digest, LogIndex, SegmentId, hex_decode, hex_encode};
 
 use super::disk::identity::Identity;
+use super::path::RelativePath;
 
 /// Version of a segment that a private file belongs to.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -212,9 +213,19 @@ pub(super) fn staging_name(bytes: &[u8]) -> Option<StagingName> {
 
 /// Returns the name of a pin whose segment has no id yet. One file may be digested twice, under two of its names or for
 /// two registrations. Each digest has its own pin, so that none ends with another one.
-pub(super) fn draft_name(identity: &Identity, number: u32) -> String {
+pub(super) fn draft_name(identity: &Identity, number: u32, path: &RelativePath) -> String {
     let Identity { device, inode, modified, .. } = identity;
-    format!("{DRAFT}{device:x}-{inode:x}-{:x}-{number:x}", modified.0)
+    format!("{DRAFT}{device:x}-{inode:x}-{:x}-{number:x}-{}", modified.0, path_mark(path))
+}
+
+/// Returns whether a draft may have been made for this path. Former releases do not mark the path in the name.
+pub(super) fn may_be_draft_for(name: &str, path: &RelativePath) -> bool {
+    name.strip_prefix(DRAFT)
+        .is_some_and(|parts| parts.split('-').nth(4).is_none_or(|mark| mark == path_mark(path)))
+}
+
+fn path_mark(path: &RelativePath) -> String {
+    format!("{:x}", crc32fast::hash(path.as_str().as_bytes()))
 }
 
 /// Returns whether a name in `pins/` belongs to a draft of this file. The device number in the name may be that of an
@@ -288,8 +299,11 @@ mod tests {
     #[test]
     fn a_draft_matches_its_file_whatever_the_device_number_is() {
         let file = Identity { device: 0x7_0000_0001, inode: 0xabc, bytes: 77, modified: UnixNanos(5) };
-        let name = draft_name(&file, 3);
-        assert_eq!(name, "draft-700000001-abc-5-3", "as released builds write it");
+        let [path, other] = ["a", "b"].map(|path| RelativePath::parse(path).expect("it is a path"));
+        let (name, released) = (draft_name(&file, 3, &path), "draft-700000001-abc-5-3");
+        assert_eq!(name, format!("{released}-e8b7be43"), "released builds read the first numbers");
+        assert!(may_be_draft_for(&name, &path) && !may_be_draft_for(&name, &other));
+        assert!(may_be_draft_for(released, &other) && is_draft_of(released, &file));
         assert!(is_draft_of(&name, &file) && is_draft_of(&name, &Identity { device: 8, ..file }));
         for other in [Identity { inode: 0xab, ..file }, Identity { modified: UnixNanos(0x53), ..file }] {
             assert!(!is_draft_of(&name, &other), "{other}");

@@ -216,7 +216,7 @@ impl Inner {
         }
         // The process that has put the file there may not have made it durable.
         file.0.sync_segment().await.map_err(failed(Doing::SyncData, path))?;
-        let (pins, draft) = (&self.folders.pins, draft_name(found, 0));
+        let (pins, draft) = (&self.folders.pins, draft_name(found, 0, path));
         pins.remove(&draft).await.map_err(failed(Doing::Unlink, &draft))?;
         if folder.link(path.name(), pins, &draft).await.is_err() {
             return Ok(true); // the pin has the same content, and stays

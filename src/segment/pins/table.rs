@@ -209,7 +209,7 @@ impl Store {
         let pins = &self.0.folders.pins;
         let mut linked = None;
         for number in 0..DRAFTS_OF_FILE_MAX {
-            let name = draft_name(identity, number);
+            let name = draft_name(identity, number, path);
             if !self.0.note_draft(&name, Some(path)) {
                 continue; // the name belongs to another digest of the same file
             }

@@ -16,7 +16,7 @@ use crate::segment::file::hash::identity_of;
 use crate::segment::file::stat::{absent, look_at};
 use crate::segment::inventory::record::Record;
 use crate::segment::path::{RelativePath, is_put_file};
-use crate::segment::private_names::{SegmentVersion, is_draft, is_draft_of, is_taken};
+use crate::segment::private_names::{SegmentVersion, is_draft, is_draft_of, is_taken, may_be_draft_for};
 use crate::segment::store::{Inner, Store, Want};
 
 /// File that was digested and is kept until its segment has an id.
@@ -169,7 +169,8 @@ impl Inner {
         self.list_pins().await?;
         // Another path may have equal content, and needs its own draft.
         let may_be_its = |(name, path): (&String, &Option<RelativePath>)| {
-            (!is_taken(name) && path.as_ref().is_none_or(|path| *path == want.path)).then(|| name.clone())
+            (may_be_draft_for(name, &want.path) && path.as_ref().is_none_or(|path| *path == want.path))
+                .then(|| name.clone())
         };
         let names = self.draft_names.borrow().iter().filter_map(may_be_its).collect();
         self.find_among(names, want).await

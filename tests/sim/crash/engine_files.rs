@@ -361,6 +361,20 @@ fn two_registrations_of_one_file_keep_it_independently() {
     assert_eq!(pins(&sim, node), 1);
 }
 
+/// Regression test: after a restart, a segment took the draft of another path with equal content. It counted as held,
+/// and never got its name.
+#[test]
+fn a_draft_of_an_earlier_process_serves_only_its_own_path() {
+    let (mut sim, node, core, store) = origin(12);
+    let made = digested(&mut sim, node, &core, &store, 1);
+    let (core, store, _) = reopened(&mut sim, node, store);
+    let other = Want { id: id(2), path: path("other"), ..made.want.clone() };
+    sim.block_on(&core, async move {
+        assert!(store.pin(&other).await.expect_err("it has to be fetched").is_gone());
+        store.pin(&made.want).await.expect("its draft is there");
+    });
+}
+
 /// Regression test: a draft that could not be opened counted as missing. So the node tried to fetch the segment from
 /// nodes that waited for it here, and unclaimed drafts were removed.
 #[test]
