@@ -5,6 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use ringway::engine::cuts::{At, CUTS_FOLDER, CutRequest, Disk, Kind};
 use ringway::engine::{LeaseKind, Problem, ProblemKind};
 use ringway::ids::{Nanos, NodeId};
+use ringway::manifest::Entry;
+use ringway::segment::SegmentVersion;
 
 use crate::nodes::checks::Found;
 use crate::nodes::cluster::Cluster;
@@ -169,11 +171,18 @@ impl Markers {
             return Some(format!("lacks {}", one.path().as_str()));
         }
         // After a power cut, the origin of a segment may have only its pin.
-        let read = |path: &str| self.sites.keys().find_map(|node| cluster.sim.host(*node).disk.file(path));
+        let read = |one: &Entry| {
+            let pin = format!("pins/{}", SegmentVersion { id: one.id, root: one.root });
+            [At::Directory(one.path().as_str()), At::Private(&pin)]
+                .into_iter()
+                .find_map(|at| files.host().disk.file(&files.path(at)))
+        };
         // The head names the last record, and each other record is named in the bytes of its successor.
         let heads = Vec::from_iter(listed.iter().filter(|path| path.contains("/head-")));
         let records = Vec::from_iter(
-            listed.iter().filter_map(|path| Some((path.split_once("/record-")?.1, read(path)?))),
+            state
+                .entries(None)
+                .filter_map(|one| Some((one.path().as_str().split_once("/record-")?.1, read(one)?))),
         );
         let words = BTreeSet::from_iter(records.iter().flat_map(|(_, bytes)| bytes.windows(8)));
         let is_named = |id: &str| {
