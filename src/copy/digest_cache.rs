@@ -12,6 +12,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::digesting::FileDigest;
+use super::survey::Seen;
 use crate::digest::ChunkList;
 use crate::ids::{Digest, UnixNanos};
 use crate::limits::{PATH_BYTES_MAX, SEGMENT_CHUNKS_MAX};
@@ -81,6 +82,16 @@ impl Cache {
     /// Returns whether the cache has no digest.
     pub(crate) fn is_empty(&self) -> bool {
         self.0.is_empty()
+    }
+
+    /// Returns whether the cache has lasting digests of exactly these files, which are sorted by path.
+    pub(crate) fn has_exactly(&self, files: &[Seen]) -> bool {
+        self.0.len() == files.len()
+            && self
+                .0
+                .iter()
+                .zip(files)
+                .all(|((path, known), seen)| *path == seen.path && known.lasts && known.stamp == seen.stamp)
     }
 
     /// Writes the digests that last to a new file, then renames that over the old one.

@@ -11,7 +11,7 @@ use super::digest_cache::{Cache, Magic};
 use super::digesting::{FileDigest, digest_file};
 use super::left_out::{LeftOutReason, Omitted};
 use super::serve::ServeError;
-use super::survey::{Rules, Seen, survey};
+use super::survey::{Rules, Seen, Survey, survey};
 use crate::copy::archive::entry::{Entries, attributes_of};
 use crate::segment::{Attributes, is_inside_link};
 use crate::transfer::{Served, ServedFiles};
@@ -82,7 +82,7 @@ impl Scanner {
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
     ) -> Result<Option<Scan>, ServeError> {
-        self.rescan(is_over, tell).map(|done| done.map(|done| self.publish(done)))
+        Ok(self.rescan(self.survey()?, is_over, tell).map(|done| self.publish(done)))
     }
 
     /// Scans as [`Self::scan`] does. The inner option is `None` if nothing changed since the previous scan.
@@ -91,17 +91,29 @@ impl Scanner {
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
     ) -> Result<Option<Option<Scan>>, ServeError> {
-        let done = self.rescan(is_over, tell)?;
+        let survey = self.survey()?;
+        if self.known.has_exactly(&survey.files)
+            && (&survey.left_out, &survey.entries) == (&self.left_out, &self.entries)
+        {
+            return Ok(Some(None));
+        }
+        let done = self.rescan(survey, is_over, tell);
         Ok(done.map(|done| done.is_new.then(|| self.publish(done))))
+    }
+
+    fn survey(&self) -> Result<Survey, ServeError> {
+        let mut survey = survey(&self.root, Rules::Served).map_err(|why| unreadable(&self.root, &why))?;
+        survey.left_out.sort_by(|one, other| one.path.cmp(&other.path));
+        Ok(survey)
     }
 
     /// Digests new and changed files, and takes all other digests from the previous scan.
     fn rescan(
         &mut self,
+        survey: Survey,
         is_over: &(dyn Fn() -> bool + Sync),
         tell: Tell<'_>,
-    ) -> Result<Option<Done>, ServeError> {
-        let survey = survey(&self.root, Rules::Served).map_err(|why| unreadable(&self.root, &why))?;
+    ) -> Option<Done> {
         let old = Mutex::new(std::mem::take(&mut self.known));
         let done = Mutex::new(Done { progress: progress(&survey.files), ..Done::default() });
         let next = AtomicUsize::new(0);
@@ -128,14 +140,14 @@ impl Scanner {
             gone.extend(std::mem::take(&mut done.known));
             self.known = gone;
             self.save();
-            return Ok(None);
+            return None;
         }
         done.left_out.extend(survey.left_out);
         done.left_out.sort_by(|one, other| one.path.cmp(&other.path));
         done.is_new |= !gone.is_empty() || done.left_out != self.left_out || survey.entries != self.entries;
         self.entries = survey.entries;
         self.known = std::mem::take(&mut done.known);
-        Ok(Some(done))
+        Some(done)
     }
 
     /// Creates a new list, and keeps the digests for the next start.
