@@ -82,6 +82,7 @@ pub use staging::handle::{Landing, VerifiedChunk, WithBuffer};
 pub use staging::read_partial::{NotReady, Partial};
 pub use staging::shared_file::{Lent, LentFile, Outline};
 pub use staging::staging_file::Staging;
+pub use staging::unnamed::WholeSegment;
 pub use staging::writer::{ChunkSink, ChunkWriter};
 pub use step::Step;
 pub use store::{Held, Paths, Store, StoreOptions, Want};

@@ -10,10 +10,10 @@ use futures_util::future::{join_all, try_join};
 
 use crate::broken::{self, Broken};
 use crate::config::Work;
-use crate::digest::{ChunkList, VerifiedChunks, chunk_digests};
+use crate::digest::{ChunkList, chunk_digests};
 use crate::ids::{Digest, NodeId, SegmentId};
 use crate::limits::{CHUNK_BYTES, CHUNK_LEAVES, INLINE_CHANGES_MAX, LEAF_BYTES};
-use crate::segment::{self, Landing, VerifiedChunk};
+use crate::segment::{self, Landing, VerifiedChunk, WholeSegment};
 use crate::transport::Peer;
 use crate::uring::{Buffer, join_in_groups, yield_now};
 use crate::wire::Body;
@@ -55,14 +55,6 @@ impl IntoIterator for Batches {
 
 /// Result of each segment.
 pub type Outcomes = Vec<(SegmentId, Result<Fetched, Failure>)>;
-
-/// Segment whose content has arrived and matches the manifest.
-struct Verified {
-    want: segment::Want,
-    chunks: VerifiedChunks,
-    digest: Digest,
-    content: Buffer,
-}
 
 impl Fetcher {
     /// Whether a segment is fetched together with others.
@@ -172,7 +164,7 @@ impl Fetcher {
         wants: Vec<segment::Want>,
         came: Vec<Result<Buffer, Failure>>,
         source: NodeId,
-    ) -> Vec<(SegmentId, Result<Verified, Failure>)> {
+    ) -> Vec<(SegmentId, Result<WholeSegment, Failure>)> {
         let contents: Vec<&[u8]> = came.iter().flatten().map(Buffer::filled).collect();
         let mut digests = vec![Digest::default(); contents.len()];
         chunk_digests(self.store.kernel(), &contents, &mut digests);
@@ -197,10 +189,10 @@ impl Fetcher {
         digest: Digest,
         content: Buffer,
         source: NodeId,
-    ) -> Result<Verified, Failure> {
+    ) -> Result<WholeSegment, Failure> {
         let list = ChunkList { len: want.len, chunks: vec![digest] };
         match list.verify(want.root) {
-            Ok(chunks) => Ok(Verified { want, chunks, digest, content }),
+            Ok(chunks) => Ok(WholeSegment { want, chunks, digest, content }),
             Err(error) => {
                 self.stats.bytes_refetched.add(want.len);
                 self.count_damaged((want.id, source), &error);
@@ -242,7 +234,7 @@ impl Fetcher {
             }
             match (ChunkList { len: want.len, chunks: vec![digest] }).verify(want.root) {
                 Ok(chunks) => {
-                    verified.push(Verified { want, chunks, digest, content });
+                    verified.push(WholeSegment { want, chunks, digest, content });
                 }
                 Err(_) => done.push((want.id, Err(Failure::Corrupt))),
             }
@@ -252,8 +244,23 @@ impl Fetcher {
     }
 
     /// Stages, writes and lands the verified segments.
-    async fn land_together(&self, verified: Vec<Verified>, done: &mut Outcomes) {
-        let begin = async |one: Verified| (one.want.id, self.begin(one).await);
+    async fn land_together(&self, verified: Vec<WholeSegment>, done: &mut Outcomes) {
+        let (mut complete, rest) = self.store.stage_unnamed(verified).await;
+        self.stage_named(rest, &mut complete, done).await;
+        if !complete.is_empty() {
+            let ids: Vec<SegmentId> = complete.iter().map(|landing| landing.want().id).collect();
+            done.extend(ids.into_iter().zip(self.lander.land(complete).await));
+        }
+    }
+
+    /// Writes segments to files in `staging/`, and adds each one to `complete` or to `done`.
+    async fn stage_named(
+        &self,
+        verified: Vec<WholeSegment>,
+        complete: &mut Vec<Landing>,
+        done: &mut Outcomes,
+    ) {
+        let begin = async |one: WholeSegment| (one.want.id, self.begin(one).await);
         let (mut landings, mut chunks) = (Vec::new(), Vec::new());
         for (id, begun) in join_in_groups(verified.into_iter().map(begin)).await {
             match begun {
@@ -268,7 +275,7 @@ impl Fetcher {
             return;
         }
         let written = self.store.write_together(landings.iter().zip(chunks).collect()).await;
-        let mut complete = Vec::with_capacity(landings.len());
+        complete.reserve(landings.len());
         for (landing, written) in landings.into_iter().zip(written) {
             match written {
                 Ok(()) => complete.push(landing),
@@ -278,15 +285,11 @@ impl Fetcher {
                 }
             }
         }
-        if !complete.is_empty() {
-            let ids: Vec<SegmentId> = complete.iter().map(|landing| landing.want().id).collect();
-            done.extend(ids.into_iter().zip(self.lander.land(complete).await));
-        }
     }
 
     /// Begins to stage a segment. Returns `None` if the segment is held by now.
-    async fn begin(&self, verified: Verified) -> Result<Option<(Landing, VerifiedChunk)>, Failure> {
-        let Verified { want, chunks, digest, content } = verified;
+    async fn begin(&self, verified: WholeSegment) -> Result<Option<(Landing, VerifiedChunk)>, Failure> {
+        let WholeSegment { want, chunks, digest, content } = verified;
         let id = want.id;
         let landing = match self.store.begin(want, chunks).await {
             Ok(landing) => landing,

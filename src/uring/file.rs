@@ -436,6 +436,18 @@ impl Dir {
         Ok(File::new(handle, direct))
     }
 
+    /// Creates a file without a name that has the buffer's content, and these permission bits less the umask. The file
+    /// ends with its last descriptor, unless `File::link` has named it.
+    pub async fn create_unnamed(&self, mode: u32, buffer: Buffer) -> (Result<File, Errno>, Buffer) {
+        let (result, buffer) = submit(Op::CreateUnnamed { dir: Rc::clone(&self.0), mode, buffer }).await;
+        let file = result.map(|outcome| {
+            let handle = Handle::new(&Core::current(), outcome.descriptor().expect("a new file has one"));
+            handle.is_created.set(true);
+            File(Rc::new(handle))
+        });
+        (file, buffer.expect("the ring gives the buffer back with the last completion"))
+    }
+
     /// Opens a directory beneath this one by relative path.
     ///
     /// # Errors

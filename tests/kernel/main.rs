@@ -21,6 +21,7 @@ mod segments;
 mod sockets;
 mod tls;
 mod transport;
+mod unnamed;
 mod waits;
 
 use std::cell::RefCell;

@@ -11,7 +11,7 @@ use ringway::uring::{Buffer, WriteScheduler};
 
 use super::{on_core, scratch, skip};
 
-fn segment(index: u64, name: &str, bytes: &[u8]) -> (Want, VerifiedChunks) {
+pub fn segment(index: u64, name: &str, bytes: &[u8]) -> (Want, VerifiedChunks) {
     let mut hasher = TreeHasher::new(Kernel::Ring);
     hasher.update(bytes);
     let tree = hasher.finish();
@@ -26,9 +26,9 @@ fn content(len: usize, salt: u8) -> Vec<u8> {
     (0..len).map(|at| (at / 251) as u8 ^ (at % 251) as u8 ^ salt).collect()
 }
 
-async fn open(root: &Path, ownership: Ownership) -> Store {
+pub fn options(root: &Path, ownership: Ownership) -> StoreOptions {
     let path = |path: &Path| path.to_str().expect("a plain path").to_owned();
-    let options = StoreOptions {
+    StoreOptions {
         segments_root: path(&root.join("segments")),
         private: path(root),
         ownership,
@@ -41,8 +41,12 @@ async fn open(root: &Path, ownership: Ownership) -> Store {
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,
-    };
-    Store::open(options).await.expect("a sound disk").0
+        unnamed: None,
+    }
+}
+
+async fn open(root: &Path, ownership: Ownership) -> Store {
+    Store::open(options(root, ownership)).await.expect("a sound disk").0
 }
 
 async fn land(store: &Store, want: &Want, chunks: &VerifiedChunks, bytes: &[u8]) {

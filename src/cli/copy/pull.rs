@@ -84,20 +84,22 @@ pub(crate) fn run(args: Pull, output: Output, quiet: bool) -> Result<(), Failure
     let (bar, waits, busy) = (bar(quiet), AtomicBool::new(false), AtomicBool::new(false));
     let (shown, has_begun) = (bar.clone(), AtomicBool::new(false));
     let tell = move |progress: PullProgress| {
-        shown.set_length(progress.bytes);
-        shown.set_position(progress.bytes_done);
-        if progress.bytes > 0 && !has_begun.swap(true, Ordering::Relaxed) {
-            // Files that existed before say nothing about the transfer rate.
-            shown.reset_eta();
-        }
-        let message = format!("{}/{} files", progress.segments_done, progress.segments);
-        shown.set_message(match progress {
-            PullProgress { waits_for_space: true, .. } if args.wait_for_space => {
-                "disk full, waiting".to_owned()
+        if !shown.is_hidden() {
+            shown.set_length(progress.bytes);
+            shown.set_position(progress.bytes_done);
+            if progress.bytes > 0 && !has_begun.swap(true, Ordering::Relaxed) {
+                // Files that existed before say nothing about the transfer rate.
+                shown.reset_eta();
             }
-            PullProgress { waits_for_source: true, .. } => "source busy, waiting".to_owned(),
-            _ => message,
-        });
+            let message = format!("{}/{} files", progress.segments_done, progress.segments);
+            shown.set_message(match progress {
+                PullProgress { waits_for_space: true, .. } if args.wait_for_space => {
+                    "disk full, waiting".to_owned()
+                }
+                PullProgress { waits_for_source: true, .. } => "source busy, waiting".to_owned(),
+                _ => message,
+            });
+        }
         if args.wait_for_space && progress.waits_for_space && !waits.swap(true, Ordering::Relaxed) {
             tracing::warn!("the disk is full; waiting for room");
         }

@@ -15,7 +15,7 @@ use super::blocking::{Job, Reply};
 use super::entry::{RESOLVE, open_flags};
 use super::finish::{opened, stat};
 use super::helper::Work;
-use super::sys;
+use super::{sys, unnamed};
 
 /// System call for a helper thread. It names descriptors by number, because the ring keeps the operation that holds
 /// them.
@@ -24,6 +24,7 @@ pub(super) enum Call {
     Job(Job),
     OpenRoot(CName),
     Open(i32, CName, OpenOptions),
+    CreateUnnamed(i32, u32, Memory),
     Close(i32),
     Read(i32, Memory, u64),
     Write(i32, Memory, u64),
@@ -75,6 +76,10 @@ impl Call {
         Some(match op {
             Op::OpenRoot { path } => Self::OpenRoot(path.clone()),
             Op::Open { dir, path, options } => Self::Open(dir.raw(), path.clone(), *options),
+            Op::CreateUnnamed { dir, mode, buffer } => {
+                let content = 0..buffer.filled().len();
+                Self::CreateUnnamed(dir.raw(), *mode, Memory::of(buffer, &content))
+            }
             Op::Close { raw, .. } => Self::Close(*raw),
             Op::Read { file, buffer, span, offset } => {
                 Self::Read(file.raw(), Memory::of(buffer, span), *offset)
@@ -150,6 +155,9 @@ impl Work for Call {
                     .map_err(errno)
             }
             Self::Open(dir, path, options) => open(dir, &path, options, 0).map(Reply::Opened),
+            Self::CreateUnnamed(dir, mode, mut memory) => {
+                unnamed::create(dir, mode, memory.bytes()).map(Reply::Opened)
+            }
             Self::Close(raw) => {
                 sys::close(raw);
                 Ok(Reply::Done)

@@ -96,6 +96,7 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         },
         Op::OpenRoot { .. }
         | Op::Close { .. }
+        | Op::CreateUnnamed { .. }
         | Op::Read { .. }
         | Op::Write { .. }
         | Op::Sync { .. }
@@ -196,6 +197,7 @@ pub(super) fn entry(flight: &mut Flight, registered: &Registration, abilities: A
         | Op::MakeDir { .. } => names(op, kept),
         Op::Create { .. }
         | Op::Link { .. }
+        | Op::CreateUnnamed { .. }
         | Op::SyncAll { .. }
         | Op::ReadSmall { .. }
         | Op::SetMode { .. }

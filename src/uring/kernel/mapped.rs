@@ -62,7 +62,7 @@ pub(crate) fn is_on_plain_disk(file: &File) -> bool {
     magic(file).is_ok_and(|magic| ON_DISK.contains(&magic))
 }
 
-fn magic(file: &File) -> io::Result<u32> {
+pub(super) fn magic(file: &File) -> io::Result<u32> {
     // The field's type differs from architecture to architecture; the magic numbers have 32 bits.
     Ok(rustix::fs::fstatfs(file)?.f_type as u32)
 }

@@ -34,6 +34,7 @@ mod sync_all;
 mod sys;
 mod terminal;
 mod thread_ring;
+mod unnamed;
 mod waits;
 mod wake;
 
@@ -49,6 +50,7 @@ pub use sys::boot_time;
 pub(crate) use sys::run_on_cpu;
 pub use terminal::ignore_terminal_stops;
 pub use thread_ring::ThreadRing;
+pub use unnamed::LinkFlush;
 
 use super::ring::Ring;
 

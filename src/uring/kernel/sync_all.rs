@@ -97,7 +97,7 @@ fn is_filtered(errno: Errno) -> bool {
 }
 
 /// Returns whether the ext4 on a device is known to have a journal.
-fn has_journal(device: u64) -> bool {
+pub(super) fn has_journal(device: u64) -> bool {
     let task = || {
         let link = std::fs::read_link(format!("/sys/dev/block/{}:{}", device >> 32, device as u32)).ok()?;
         std::fs::read_to_string(format!("/sys/fs/ext4/{}/journal_task", link.file_name()?.display())).ok()
