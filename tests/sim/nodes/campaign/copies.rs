@@ -127,6 +127,8 @@ impl Run {
             }
         }
         for (shard, id) in std::mem::take(&mut self.copies.named) {
+            // A voter may have left in the same step.
+            self.count_voters(shard);
             let mut due = self.copies.due(shard);
             due.retain(|(_, one)| one.0 == id);
             self.check_majority(shard, &due, "a name is committed")?;

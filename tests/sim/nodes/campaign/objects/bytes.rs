@@ -13,7 +13,7 @@ use super::writes::REGISTERED;
 
 impl Run {
     /// Notes the number of a shard's voters.
-    pub(super) fn count_voters(&mut self, shard: ShardId) {
+    pub fn count_voters(&mut self, shard: ShardId) {
         let leader = self.cluster.leader_of(shard.group());
         let view = leader.and_then(|node| self.cluster.view(node, shard.group()));
         for set in view.into_iter().flat_map(|view| view.sets) {
