@@ -19,7 +19,7 @@ use crate::host::digests::kernel;
 use crate::ids::{Digest, LogIndex, SegmentId};
 use crate::limits::PAGE_ENTRIES_MAX;
 use crate::segment::{DiskError, Ownership, PRIVATE_FOLDER, RelativePath, Store, StoreOptions, Want};
-use crate::uring::{LinkFlush, WriteScheduler};
+use crate::uring::{FirstName, WriteScheduler};
 
 /// A place of the destination, compared with the list.
 pub(crate) struct Destination {
@@ -189,7 +189,7 @@ pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,
-        unnamed: LinkFlush::of(&root.join(PRIVATE_FOLDER)),
+        whole_files: Some(FirstName::of(&root.join(PRIVATE_FOLDER))),
     };
     let (store, recovery) = Store::open(store)
         .await

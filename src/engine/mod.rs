@@ -54,6 +54,8 @@ pub use crate::handles::view::View;
 pub use crate::host::digests::{flat_digest, tree_digest};
 pub use crate::host::doctor::{CheckStatus, DoctorError, HostCheck};
 #[doc(hidden)]
+pub use crate::host::imported::ImportWriter;
+#[doc(hidden)]
 pub use crate::host::outline::{Outline, Shape};
 pub use crate::host::placer::{FilePlacer, PlaceError, Placed};
 pub use crate::host::random::{new_cluster_id, new_secret};

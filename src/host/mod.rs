@@ -10,6 +10,7 @@ pub(crate) mod capabilities;
 pub(crate) mod digests;
 pub(crate) mod doctor;
 pub(crate) mod file_owners;
+pub(crate) mod imported;
 pub(crate) mod outline;
 pub(crate) mod placer;
 pub(crate) mod random;

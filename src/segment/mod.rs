@@ -69,6 +69,7 @@ pub use path::{
     CUT_OUTDATED, CUTS_FOLDER, PRIVATE_FOLDER, PathRefused, RelativePath, is_cut_file, is_inside_link,
     is_put_file,
 };
+pub use pins::imported::{IMPORTED_BYTES_MIN, IMPORTED_FOLDER, imported_name};
 pub use pins::inline::{Keeping, SmallFile};
 pub use pins::table::{DigestError, Digested, PinError};
 pub use private_names::{SegmentVersion, captured_name};
@@ -82,7 +83,7 @@ pub use staging::handle::{Landing, VerifiedChunk, WithBuffer};
 pub use staging::read_partial::{NotReady, Partial};
 pub use staging::shared_file::{Lent, LentFile, Outline};
 pub use staging::staging_file::Staging;
-pub use staging::unnamed::WholeSegment;
+pub use staging::whole::WholeSegment;
 pub use staging::writer::{ChunkSink, ChunkWriter};
 pub use step::Step;
 pub use store::{Held, Paths, Store, StoreOptions, Want};

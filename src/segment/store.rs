@@ -13,7 +13,7 @@ use std::rc::{Rc, Weak};
 use crate::digest::Kernel;
 use crate::ids::{Digest, SegmentId, ShardId};
 use crate::limits::{PAGE_ENTRIES_MAX, SEGMENT_BYTES_DIRECT_MIN};
-use crate::uring::{Dir, Errno, File, LinkFlush, Notify, OpenOptions, WriteScheduler};
+use crate::uring::{Dir, Errno, File, FirstName, Notify, OpenOptions, WriteScheduler};
 
 use super::attributes::AttributeSource;
 use super::disk::folder_sync::FolderSync;
@@ -67,8 +67,8 @@ pub struct StoreOptions {
     pub may_have_engine: bool,
     /// Whether a version that loses its name to a newer one is kept until `Store::remove` is called for it.
     pub keeps_replaced: bool,
-    /// Lets small new segments be staged without a name, in a store whose names no engine owns.
-    pub unnamed: Option<LinkFlush>,
+    /// Lets one job create and write each small new segment, in a store whose names no engine owns.
+    pub whole_files: Option<FirstName>,
 }
 
 /// Version of a segment that is wanted on this node, as the manifest describes it.

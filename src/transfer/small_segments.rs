@@ -245,7 +245,7 @@ impl Fetcher {
 
     /// Stages, writes and lands the verified segments.
     async fn land_together(&self, verified: Vec<WholeSegment>, done: &mut Outcomes) {
-        let (mut complete, rest) = self.store.stage_unnamed(verified).await;
+        let (mut complete, rest) = self.store.stage_whole(verified).await;
         self.stage_named(rest, &mut complete, done).await;
         if !complete.is_empty() {
             let ids: Vec<SegmentId> = complete.iter().map(|landing| landing.want().id).collect();

@@ -436,10 +436,16 @@ impl Dir {
         Ok(File::new(handle, direct))
     }
 
-    /// Creates a file without a name that has the buffer's content, and these permission bits less the umask. The file
-    /// ends with its last descriptor, unless `File::link` has named it.
-    pub async fn create_unnamed(&self, mode: u32, buffer: Buffer) -> (Result<File, Errno>, Buffer) {
-        let (result, buffer) = submit(Op::CreateUnnamed { dir: Rc::clone(&self.0), mode, buffer }).await;
+    /// Creates a file that has the buffer's content, and these permission bits less the umask. A failed call may leave
+    /// the name. A file without a name ends with its last descriptor, unless `File::link` has given it one.
+    pub async fn create_whole(
+        &self,
+        name: Option<&str>,
+        mode: u32,
+        buffer: Buffer,
+    ) -> (Result<File, Errno>, Buffer) {
+        let Ok(name) = name.map(component).transpose() else { return (Err(Errno::INVALID), buffer) };
+        let (result, buffer) = submit(Op::CreateWhole { dir: Rc::clone(&self.0), name, mode, buffer }).await;
         let file = result.map(|outcome| {
             let handle = Handle::new(&Core::current(), outcome.descriptor().expect("a new file has one"));
             handle.is_created.set(true);

@@ -14,7 +14,7 @@ pub struct Handle {
     aside: Cell<bool>,
     /// Whether the descriptor was opened for direct I/O.
     pub(super) direct: Cell<bool>,
-    /// Whether `Op::Create` or `Op::CreateUnnamed` has made the file.
+    /// Whether `Op::Create` or `Op::CreateWhole` has made the file.
     pub(super) is_created: Cell<bool>,
     /// Device of the file, once a stat has told it.
     pub(super) device: Cell<Option<u64>>,

@@ -63,7 +63,7 @@ pub use handle::Handle;
 pub use host::{HostError, Pinned, block_on, pinned, run};
 pub use join::join_in_groups;
 pub use kernel::{
-    KernelOptions, KernelRing, LinkFlush, ProcessGroup, RingError, ThreadRing, boot_time,
+    FirstName, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,
     ignore_terminal_stops, open_ring, raise_open_files, sync_together,
 };
 pub(crate) use kernel::{flush_mappings, is_on_plain_disk};

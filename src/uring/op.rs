@@ -57,8 +57,9 @@ pub enum Op {
     /// Creates a file with a mode, to read and write, if the name is free. Where the file system preallocates, the
     /// file gets blocks for `room` bytes, which become its size. A failed request leaves no name. -> `Opened`
     Create { dir: Rc<Handle>, name: CName, direct: bool, room: u64, mode: u32 },
-    /// Creates a file without a name that has the buffer's content. `Link` can name it. -> `Opened`, buffer
-    CreateUnnamed { dir: Rc<Handle>, mode: u32, buffer: Buffer },
+    /// Creates a file that has the buffer's content, with a free name or with none. A failed request may leave the name.
+    /// -> `Opened`, buffer
+    CreateWhole { dir: Rc<Handle>, name: Option<CName>, mode: u32, buffer: Buffer },
     /// Closes a descriptor that nothing else refers to. With `aside`, a kernel thread does it, as it may take long.
     /// -> `Done`
     Close { raw: i32, aside: bool },
@@ -375,7 +376,7 @@ impl Op {
         match self {
             Self::Create { .. }
             | Self::Link { .. }
-            | Self::CreateUnnamed { .. }
+            | Self::CreateWhole { .. }
             | Self::ReadSmall { .. }
             | Self::Rename { taken: Taken::Kept, .. } => true,
             Self::SetMode { file, .. } | Self::SetAttributes { file, .. } => file.is_created.get(),
@@ -392,7 +393,7 @@ impl Op {
         match self {
             Self::Read { buffer, .. }
             | Self::Write { buffer, .. }
-            | Self::CreateUnnamed { buffer, .. }
+            | Self::CreateWhole { buffer, .. }
             | Self::Receive { buffer, .. }
             | Self::Send { buffer, .. }
             | Self::SendZeroCopy { buffer, .. } => Some(buffer),

@@ -21,8 +21,8 @@ mod segments;
 mod sockets;
 mod tls;
 mod transport;
-mod unnamed;
 mod waits;
+mod whole_files;
 
 use std::cell::RefCell;
 use std::future::Future;

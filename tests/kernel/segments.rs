@@ -1,9 +1,11 @@
 //! Tests segments on a real file system: landing, sharing, replacing, reopening, pinning and removing them.
 
-use std::os::unix::fs::MetadataExt;
+use std::io::Write;
+use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use ringway::digest::{ChunkList, Kernel, TreeHasher, VerifiedChunks};
+use ringway::engine::ImportWriter;
 use ringway::ids::{LogIndex, SegmentId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Gone, Health, Ownership, RelativePath, Shared, Sharing, Store, StoreOptions, Want};
@@ -41,7 +43,7 @@ pub fn options(root: &Path, ownership: Ownership) -> StoreOptions {
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,
-        unnamed: None,
+        whole_files: None,
     }
 }
 
@@ -108,6 +110,31 @@ fn segments_land_on_a_real_disk_and_are_held_when_the_store_is_opened_again() {
         assert_eq!(read(&store, newer.id).await, bytes);
         assert_eq!(store.remove(newer.id).await, Ok(Gone::File));
         assert!(!root.join("segments/b/again.seg").exists());
+    });
+}
+
+#[test]
+fn an_imported_file_is_not_read_for_its_digest_unless_it_has_changed() {
+    let folder = scratch();
+    let (root, bytes) = (folder.path().to_owned(), content(2 * CHUNK_BYTES + 77, 3));
+    std::fs::create_dir(root.join("segments")).expect("an empty folder");
+    let file = std::fs::File::create(root.join("segments/x")).expect("room for it");
+    let mut writer = ImportWriter::new(&file, bytes.len() as u64).expect("it is large");
+    writer.write_all(&bytes).expect("room for it");
+    let writer = writer.into_inner().ok().expect("room for it");
+    // Only a read would find this change.
+    file.write_all_at(b"other", 5).expect("room for it");
+    if file.metadata().expect("it is open").created().is_err() {
+        return skip("birth times on the build's file system");
+    }
+    writer.leave_list(&root.join("segments")).expect("room for it");
+    on_core(|_| async move {
+        let (store, (want, chunks)) = (open(&root, Ownership::Engine).await, segment(1, "x", &bytes));
+        assert_eq!(store.digest_file(&want.path).await.expect("it is sealed").chunks, chunks);
+        let (_, read) = segment(1, "x", &std::fs::read(root.join("segments/x")).expect("it is there"));
+        assert_eq!(store.digest_with(&want.path, true).await.expect("it is sealed").chunks, read);
+        file.set_modified(std::time::UNIX_EPOCH).expect("it is ours");
+        assert_eq!(store.digest_file(&want.path).await.expect("it is sealed").chunks, read);
     });
 }
 

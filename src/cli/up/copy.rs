@@ -1,17 +1,17 @@
 //! Copies files durably into node 1: writes each file under a temporary name, syncs it and renames it.
 //!
 //! Hard links were rejected, because later changes of the source file would reach a sealed segment. On file systems
-//! that share extents (XFS, btrfs), copy_file_range(2) under `io::copy` shares them.
+//! that share extents (XFS, btrfs), the copy shares them. Elsewhere a large file is hashed as it is written.
 
 use std::collections::BTreeSet;
 use std::fs::{self, File};
-use std::io::{self, BufReader, Read};
+use std::io::{self, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use indicatif::ProgressBar;
-use ringway::engine::sync_together;
+use ringway::engine::{ImportWriter, sync_together};
 use serde::{Deserialize, Serialize};
 
 use super::import::{From, Item};
@@ -68,7 +68,12 @@ impl Pending {
     }
 
     /// Removes the list after all files were registered.
-    pub(super) fn clear(self) -> Result<(), Failure> {
+    pub(super) fn clear(self, plan: &Plan) -> Result<(), Failure> {
+        for shard in BTreeSet::from_iter(self.all.iter().map(|placed| placed.shard)) {
+            let segments = plan.segments(shard);
+            ImportWriter::remove_lists(&segments)
+                .map_err(|error| Failure::from(error).at(segments.display()))?;
+        }
         match fs::remove_file(&self.file) {
             Err(error) if error.kind() != io::ErrorKind::NotFound => {
                 Err(Failure::from(error).at(self.file.display()))
@@ -186,7 +191,7 @@ fn copy_all(
 /// Writes files under temporary names, syncs them together, and renames them.
 fn copy(group: &[(&Item, PathBuf)], staging: &Path) -> Result<(), Failure> {
     let named = || group.iter().enumerate().map(|(at, (item, to))| (item, staging.join(at.to_string()), to));
-    let files = named().map(|(item, new, _)| write(item, &new).map_err(|error| error.at(&item.path)));
+    let files = named().map(|(item, new, to)| write(item, &new, to).map_err(|error| error.at(&item.path)));
     sync_together(&files.collect::<Result<Vec<_>, _>>()?)
         .map_err(|error| Failure::from(error).at(staging.display()))?;
     named().try_for_each(|(item, new, to)| {
@@ -195,15 +200,41 @@ fn copy(group: &[(&Item, PathBuf)], staging: &Path) -> Result<(), Failure> {
     })
 }
 
-fn write(item: &Item, new: &Path) -> Result<File, Failure> {
-    let mut file = File::create(new)?;
+fn write(item: &Item, new: &Path, to: &Path) -> Result<File, Failure> {
+    // An interrupted import may have left a list for the inode with this name.
+    let file = match File::create_new(new) {
+        Err(error) if error.kind() == io::ErrorKind::AlreadyExists => {
+            fs::remove_file(new).and_then(|()| File::create_new(new))
+        }
+        created => created,
+    }?;
+    let mut writer = ImportWriter::new(&file, item.bytes);
+    match &mut writer {
+        Some(writer) => fill(item, &file, writer)?,
+        None => fill(item, &file, &mut &file)?,
+    }
+    let writer = writer.map(|writer| writer.into_inner().map_err(io::Error::from)).transpose()?;
+    file.set_modified(item.modified)?;
+    if let Some((writer, segments)) = writer.zip(to.ancestors().nth(item.path.split('/').count()))
+        && let Err(error) = writer.leave_list(segments)
+    {
+        tracing::debug!(%error, path = item.path, "the node reads the file for its digest");
+    }
+    Ok(file)
+}
+
+/// Gives an empty file an item's content: by shared extents, or else through `writer`.
+fn fill(item: &Item, file: &File, writer: &mut impl Write) -> Result<(), Failure> {
     let written = match &item.from {
-        From::Sample(sample) => sample.write(&mut file).map(|()| item.bytes)?,
+        From::Sample(sample) => sample.write(writer).map(|()| item.bytes)?,
         From::File(dir, found) => {
             let changed = || Failure::failed("changed while it was imported; import files that are sealed");
             let source = found.open(dir)?.ok_or_else(changed)?;
-            // Reads at most one byte more than expected, because a growing file has no end.
-            let written = io::copy(&mut (&source).take(item.bytes.saturating_add(1)), &mut file)?;
+            let written = match rustix::fs::ioctl_ficlone(file, &source) {
+                Ok(()) => file.metadata()?.len(),
+                // Reads at most one byte more than expected, because a growing file has no end.
+                Err(_) => io::copy(&mut (&source).take(item.bytes.saturating_add(1)), writer)?,
+            };
             if !found.is(&source.metadata()?) {
                 return Err(changed());
             }
@@ -213,8 +244,7 @@ fn write(item: &Item, new: &Path) -> Result<File, Failure> {
     if written != item.bytes {
         return Err(Failure::failed(format!("{written} bytes were read of {}", item.bytes)));
     }
-    file.set_modified(item.modified)?;
-    Ok(file)
+    Ok(())
 }
 
 /// Makes the names of all files and new folders durable.

@@ -155,7 +155,7 @@ impl RunningCluster<'_> {
         })?;
         bar.set_message("registering");
         register(self.plan, items, &pending.all, self.stop)?;
-        pending.clear()?;
+        pending.clear(self.plan)?;
         bar.set_message("replicating");
         let cut = if self.plan.is_live { self.first_cut(&watch)? } else { None };
         let whole = self.plan.nodes.len() as u64 - 1;

@@ -185,7 +185,7 @@ fn store_options(parts: &CoreParts, segments: &Path, hooks: &Hooks) -> Result<St
         looks_first: hooks.looks_first(),
         may_have_engine: parts.may_have_engine,
         keeps_replaced: true,
-        unnamed: None,
+        whole_files: None,
     })
 }
 

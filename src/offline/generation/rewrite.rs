@@ -82,7 +82,7 @@ pub(super) fn stopped_store_options(config: &NodeConfig, shard: ShardId) -> Resu
         looks_first: usize::MAX,
         may_have_engine: true,
         keeps_replaced: true,
-        unnamed: None,
+        whole_files: None,
     })
 }
 

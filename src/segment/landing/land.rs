@@ -255,7 +255,7 @@ impl Inner {
                 if flight.attributes.is_none() {
                     self.set_mode((&flight.staging.file, flight.mode), folder, want).await;
                 }
-                if !flight.staging.link_unnamed(folder).await? {
+                if !flight.staging.is_unnamed || !flight.staging.link_unnamed(folder).await? {
                     let ours = flight.record().identity;
                     self.give_name((want.version(), &ours), folder, &want.path).await?;
                 }
@@ -282,10 +282,7 @@ impl Inner {
         let durable = by_folder(flights).map(async |(folder, flights)| {
             // The descriptor is older than the renames, and no other flush takes its report of an error.
             let dir = flights[0].folder.clone().expect("the folder was opened or the flight has failed");
-            let linked = flights.iter().filter(|flight| flight.staging.needs_link_flush());
-            let files = join_in_groups(linked.map(|flight| flight.staging.file.sync_with_attributes()));
-            let (names, files) = join(dir.sync_segments(), files).await;
-            let synced = match files.into_iter().fold(names, Result::and) {
+            let synced = match dir.sync_segments().await {
                 Ok(()) => self.sync_above(&folder).await,
                 Err(errno) => Err(failed(Doing::SyncFolder, &folder)(errno)),
             };

@@ -2,6 +2,7 @@
 
 pub(super) mod checkpoint_files;
 mod full;
+pub(super) mod imported;
 pub(super) mod inline;
 pub(super) mod listing;
 mod private_files;

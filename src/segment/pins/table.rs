@@ -21,6 +21,7 @@ use crate::segment::file::hash::identity_of;
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::path::{RelativePath, is_put_file};
+use crate::segment::pins::imported::IMPORTED_BYTES_MIN;
 use crate::segment::pins::unregistered::UnregisteredFile;
 use crate::segment::private_names::{SegmentVersion, draft_name};
 use crate::segment::store::{Inner, Store, Want};
@@ -247,15 +248,22 @@ impl Store {
             found => Err(DigestError::Changed { expected, found }),
         };
         unchanged().await?;
-        let digesting =
-            self.0.tree_and_flat((file.clone(), direct), path.as_str(), expected.bytes, with_flat);
-        let (tree, flat) = digesting.await?;
+        let digests = if !with_flat
+            && expected.bytes >= IMPORTED_BYTES_MIN
+            && let Some(chunks) = Box::pin(self.0.imported_list(file)).await
+        {
+            (chunks, None)
+        } else {
+            let digesting =
+                self.0.tree_and_flat((file.clone(), direct), path.as_str(), expected.bytes, with_flat);
+            let (tree, flat) = digesting.await?;
+            let root = tree.root;
+            (ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root"), flat)
+        };
         unchanged().await?;
         // A registered file has to survive a power cut here, although the engine may not have synced it.
         self.0.sync_draft(file, path).await?;
-        let root = tree.root;
-        let chunks = ChunkList::from(tree).verify(root).expect("a tree's list hashes to its root");
-        Ok((chunks, flat))
+        Ok(digests)
     }
 }
 

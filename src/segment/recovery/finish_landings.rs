@@ -6,13 +6,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use futures_util::stream::{self, StreamExt, TryStreamExt};
+use futures_util::stream::{self, StreamExt};
 
 use crate::ids::SegmentId;
-use crate::limits::STORE_OPERATIONS_MAX;
-use crate::uring::{Core, LinkFlush, Priority};
+use crate::limits::{SEGMENT_BYTES_DIRECT_MIN, STORE_OPERATIONS_MAX};
+use crate::uring::{Core, Priority};
 
-use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::disk_error::DiskError;
 use crate::segment::file::stat::Folders;
 use crate::segment::inventory::record::{Change, Record};
 use crate::segment::path::RelativePath;
@@ -97,24 +97,16 @@ impl Inner {
         for path in folders.into_values() {
             self.keep_name(path).await?;
         }
-        if self.options.unnamed == Some(LinkFlush::FolderAndFile) {
-            let flushes = stream::iter(landed).map(|record| self.keep_links(record));
-            flushes.buffer_unordered(STORE_OPERATIONS_MAX).try_collect::<()>().await?;
-        }
         self.inventory.settle(landed).await
-    }
-
-    /// Makes a file's count of links durable. It was zero at the last flush if the file was staged without a name.
-    async fn keep_links(&self, record: &Record) -> Result<(), DiskError> {
-        let Some((file, _)) = self.open_named(&record.path, record.len, true).await? else { return Ok(()) };
-        file.sync_with_attributes().await.map_err(failed(Doing::SyncData, &record.path))
     }
 
     /// Returns the record of the file that an intent has brought under its name. Returns `None` if that file is not
     /// there.
     async fn landed_by(&self, intent: Record, folders: &Folders) -> Result<Option<Record>, DiskError> {
         let Some(found) = self.look_at_path(&intent.path, folders).await? else { return Ok(None) };
-        if found == intent.identity {
+        // The inode of a file that ended without a name may be another file's by now, even with the same time.
+        let may_be_other = self.options.whole_files.is_some() && intent.len < SEGMENT_BYTES_DIRECT_MIN;
+        if found == intent.identity && !may_be_other {
             return Ok(Some(intent));
         }
         if (found.inode, found.bytes) != (intent.identity.inode, intent.identity.bytes) {

@@ -8,5 +8,5 @@ pub(super) mod handle;
 pub(super) mod read_partial;
 pub(super) mod shared_file;
 pub(super) mod staging_file;
-pub(super) mod unnamed;
+pub(super) mod whole;
 pub(super) mod writer;

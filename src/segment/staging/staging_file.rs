@@ -10,7 +10,7 @@ use std::task::{Context, Poll};
 use crate::digest::{VerifiedChunks, chunk_offset};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT};
-use crate::uring::{Buffer, Core, Errno, File, LinkFlush, Notify, Priority};
+use crate::uring::{Buffer, Core, Errno, File, Notify, Priority};
 
 use crate::segment::disk::bytes::{write_all, write_file};
 use crate::segment::disk::identity::Identity;
@@ -32,8 +32,8 @@ pub struct Staging {
     pub(in crate::segment) chunks: VerifiedChunks,
     pub(in crate::segment) file: File,
     pub(in crate::segment) direct: bool,
-    /// Flushes that the file's first name needs, if the file was created without one.
-    pub(in crate::segment) unnamed: Option<LinkFlush>,
+    /// Whether the file was created without a name.
+    pub(in crate::segment) is_unnamed: bool,
     pub(in crate::segment) state: RefCell<Progress>,
     pub(in crate::segment) is_ruined: Cell<bool>,
     /// Whether the fully written file has exactly the segment's length, so that nothing has to be cut off.
@@ -86,7 +86,7 @@ impl Staging {
             chunks,
             file,
             direct,
-            unnamed: None,
+            is_unnamed: false,
             state: RefCell::new(Progress { written, writing: Vec::new(), kept: Some(0) }),
             is_ruined: Cell::new(false),
             is_exact: Cell::new(false),

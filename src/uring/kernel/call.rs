@@ -15,7 +15,7 @@ use super::blocking::{Job, Reply};
 use super::entry::{RESOLVE, open_flags};
 use super::finish::{opened, stat};
 use super::helper::Work;
-use super::{sys, unnamed};
+use super::{sys, whole_file};
 
 /// System call for a helper thread. It names descriptors by number, because the ring keeps the operation that holds
 /// them.
@@ -24,7 +24,7 @@ pub(super) enum Call {
     Job(Job),
     OpenRoot(CName),
     Open(i32, CName, OpenOptions),
-    CreateUnnamed(i32, u32, Memory),
+    CreateWhole(i32, Option<CName>, u32, Memory),
     Close(i32),
     Read(i32, Memory, u64),
     Write(i32, Memory, u64),
@@ -76,9 +76,9 @@ impl Call {
         Some(match op {
             Op::OpenRoot { path } => Self::OpenRoot(path.clone()),
             Op::Open { dir, path, options } => Self::Open(dir.raw(), path.clone(), *options),
-            Op::CreateUnnamed { dir, mode, buffer } => {
+            Op::CreateWhole { dir, name, mode, buffer } => {
                 let content = 0..buffer.filled().len();
-                Self::CreateUnnamed(dir.raw(), *mode, Memory::of(buffer, &content))
+                Self::CreateWhole(dir.raw(), name.clone(), *mode, Memory::of(buffer, &content))
             }
             Op::Close { raw, .. } => Self::Close(*raw),
             Op::Read { file, buffer, span, offset } => {
@@ -155,8 +155,8 @@ impl Work for Call {
                     .map_err(errno)
             }
             Self::Open(dir, path, options) => open(dir, &path, options, 0).map(Reply::Opened),
-            Self::CreateUnnamed(dir, mode, mut memory) => {
-                unnamed::create(dir, mode, memory.bytes()).map(Reply::Opened)
+            Self::CreateWhole(dir, name, mode, mut memory) => {
+                whole_file::create(dir, name.as_deref(), mode, memory.bytes()).map(Reply::Opened)
             }
             Self::Close(raw) => {
                 sys::close(raw);

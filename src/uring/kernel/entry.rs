@@ -96,7 +96,7 @@ pub(super) fn route(op: &Op, abilities: Abilities) -> Route {
         },
         Op::OpenRoot { .. }
         | Op::Close { .. }
-        | Op::CreateUnnamed { .. }
+        | Op::CreateWhole { .. }
         | Op::Read { .. }
         | Op::Write { .. }
         | Op::Sync { .. }
@@ -197,7 +197,7 @@ pub(super) fn entry(flight: &mut Flight, registered: &Registration, abilities: A
         | Op::MakeDir { .. } => names(op, kept),
         Op::Create { .. }
         | Op::Link { .. }
-        | Op::CreateUnnamed { .. }
+        | Op::CreateWhole { .. }
         | Op::SyncAll { .. }
         | Op::ReadSmall { .. }
         | Op::SetMode { .. }

@@ -51,7 +51,7 @@ pub(super) fn outcome(flight: &Flight, result: i32, is_notification: bool) -> Re
         | Op::MakeDir { .. }
         | Op::Room { .. } => value(result).map(|_| Outcome::Done),
         Op::Create { .. }
-        | Op::CreateUnnamed { .. }
+        | Op::CreateWhole { .. }
         | Op::SetMode { .. }
         | Op::SetAttributes { .. }
         | Op::StatNames { .. }

@@ -34,9 +34,9 @@ mod sync_all;
 mod sys;
 mod terminal;
 mod thread_ring;
-mod unnamed;
 mod waits;
 mod wake;
+mod whole_file;
 
 pub(super) use allocator::trim_heaps;
 pub use descriptors::raise_open_files;
@@ -50,7 +50,7 @@ pub use sys::boot_time;
 pub(crate) use sys::run_on_cpu;
 pub use terminal::ignore_terminal_stops;
 pub use thread_ring::ThreadRing;
-pub use unnamed::LinkFlush;
+pub use whole_file::FirstName;
 
 use super::ring::Ring;
 

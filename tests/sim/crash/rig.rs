@@ -128,7 +128,7 @@ pub fn options(ownership: Ownership, boot: u8) -> StoreOptions {
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,
-        unnamed: None,
+        whole_files: None,
     }
 }
 

@@ -94,7 +94,7 @@ fn dest_options() -> StoreOptions {
         looks_first: usize::MAX,
         may_have_engine: false,
         keeps_replaced: false,
-        unnamed: None,
+        whole_files: None,
     }
 }
 

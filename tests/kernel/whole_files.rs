@@ -1,32 +1,29 @@
-//! Tests small segments that are staged without a name, on the file system of the build.
+//! Tests small segments that are staged by one job, on the file system of the build.
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
 use ringway::segment::{Ownership, Store, StoreOptions, WholeSegment};
-use ringway::uring::{Buffer, LinkFlush};
+use ringway::uring::{Buffer, FirstName};
 
 use super::segments::{options, segment};
-use super::{on_core, scratch, skip};
+use super::{on_core, scratch};
 
 fn whole(index: u64, name: &str, bytes: &[u8]) -> WholeSegment {
     let (want, chunks) = segment(index, name, bytes);
     WholeSegment { want, digest: chunks.digests()[0], chunks, content: Buffer::from_bytes(bytes) }
 }
 
-/// Runs a scene with each kind of flush. No scene leaves a staged file.
-fn with_store(scene: impl AsyncFn(Store, &Path) + Copy + 'static) {
-    for flush in [LinkFlush::Folder, LinkFlush::FolderAndFile] {
+/// Runs a scene with each first name. No scene leaves a staged file.
+fn with_store(scene: impl AsyncFn(Store, &Path, FirstName) + Copy + 'static) {
+    for first in [FirstName::Temporary, FirstName::Final] {
         let folder = scratch();
         let root = folder.path().to_owned();
-        if LinkFlush::of(&root.join("not/yet")).is_none() {
-            return skip("ext4 or XFS as the build's file system");
-        }
         fs::create_dir(root.join("segments")).expect("an empty folder");
         on_core(|_| async move {
-            let options = StoreOptions { unnamed: Some(flush), ..options(&root, Ownership::Ours) };
-            scene(Store::open(options).await.expect("a sound disk").0, &root).await;
+            let options = StoreOptions { whole_files: Some(first), ..options(&root, Ownership::Ours) };
+            scene(Store::open(options).await.expect("a sound disk").0, &root, first).await;
             assert_eq!(staged(&root), 0);
         });
     }
@@ -37,12 +34,17 @@ fn staged(root: &Path) -> usize {
 }
 
 #[test]
-fn a_small_new_file_has_no_name_before_its_final_one() {
-    with_store(async |store, root| {
+fn only_small_new_files_with_the_right_content_are_staged_whole() {
+    with_store(async |store, root, first| {
         let all = || (1..=20).map(|at| whole(at, &format!("a/{at}"), &[at as u8; 4097])).collect();
-        drop(store.stage_unnamed(all()).await);
-        let (landings, rest) = store.stage_unnamed(all()).await;
-        assert_eq!((landings.len(), rest.len(), staged(root)), (20, 0, 0));
+        if first == FirstName::Final {
+            drop(store.stage_whole(all()).await);
+        }
+        let (landings, rest) = store.stage_whole(all()).await;
+        assert_eq!(
+            (landings.len(), rest.len(), staged(root)),
+            (20, 0, if first == FirstName::Final { 0 } else { 20 })
+        );
         assert!(store.land_all(landings).await.iter().all(Result::is_ok));
         for at in 1..=20 {
             let path = root.join(format!("segments/a/{at}"));
@@ -51,19 +53,24 @@ fn a_small_new_file_has_no_name_before_its_final_one() {
         }
         let damaged = WholeSegment { digest: whole(1, "x", b"b").digest, ..whole(23, "damaged", b"a") };
         let others = vec![whole(21, "a/1", b"an update"), whole(22, "large", &vec![1; 1 << 16]), damaged];
-        let (landings, rest) = store.stage_unnamed(others).await;
+        let (landings, rest) = store.stage_whole(others).await;
         assert_eq!((landings.len(), rest.len()), (0, 3));
     });
 }
 
 #[test]
 fn a_file_that_takes_the_name_meanwhile_goes_to_the_quarantine() {
-    with_store(async |store, root| {
-        let (mut landings, _) = store.stage_unnamed(vec![whole(1, "a", b"ours")]).await;
+    with_store(async |store, root, _| {
+        let (mut landings, _) = store.stage_whole(vec![whole(1, "a", b"ours")]).await;
         fs::write(root.join("segments/a"), "theirs").expect("room for it");
         landings.remove(0).land().await.expect("a sound disk");
         assert_eq!(fs::read(root.join("segments/a")).expect("it has landed"), b"ours");
         let aside = support::binary::files(&root.join(".ringway/quarantine"));
         assert!(aside.values().any(|bytes| bytes == b"theirs"), "{aside:?}");
     });
+}
+
+#[test]
+fn a_file_system_without_a_journal_gets_temporary_names() {
+    assert_eq!(FirstName::of(Path::new("/dev/shm/not/yet")), FirstName::Temporary);
 }

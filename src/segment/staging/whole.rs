@@ -1,4 +1,4 @@
-//! Stages small new segments in files without a name, which saves two of three changes of a folder. Such a file ends
+//! Stages each small new segment by one job. Where it can, the file has no name before its final one. Such a file ends
 //! with its process, so its content is fetched again after a crash. See kernel-notes/unnamed-files.md.
 
 use std::rc::Rc;
@@ -6,7 +6,7 @@ use std::rc::Rc;
 use crate::digest::VerifiedChunks;
 use crate::ids::Digest;
 use crate::limits::{LANDINGS_MAX, SEGMENT_BYTES_DIRECT_MIN};
-use crate::uring::{Buffer, Dir, LinkFlush, join_in_groups};
+use crate::uring::{Buffer, Core, Dir, FirstName, Priority, join_in_groups};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::private_names::SegmentVersion;
@@ -28,12 +28,16 @@ pub struct WholeSegment {
 }
 
 impl Store {
-    /// Stages segments completely in unnamed files. Also returns the segments that cannot be staged so. They are left
-    /// to [`Store::begin`], which reports the errors.
-    pub async fn stage_unnamed(&self, segments: Vec<WholeSegment>) -> (Vec<Landing>, Vec<WholeSegment>) {
-        if self.0.options.unnamed.is_none() || self.0.links_refused.get() {
+    /// Stages segments completely. Also returns the segments that are left to [`Store::begin`], which reports the
+    /// errors. The call continues to its end with the claims, even if the caller drops the future.
+    pub async fn stage_whole(&self, segments: Vec<WholeSegment>) -> (Vec<Landing>, Vec<WholeSegment>) {
+        if self.0.options.whole_files.is_none() {
             return (Vec::new(), segments);
         }
+        Core::current().spawn(Priority::Bulk, self.clone().stage_all(segments)).await.unwrap_or_default()
+    }
+
+    async fn stage_all(self, segments: Vec<WholeSegment>) -> (Vec<Landing>, Vec<WholeSegment>) {
         let (fitting, mut rest): (Vec<_>, Vec<_>) =
             segments.into_iter().partition(|one| self.0.is_small_and_new(one));
         let mut landings = Vec::with_capacity(fitting.len());
@@ -55,11 +59,16 @@ impl Store {
         let Some(claim) = claims.try_lock(&id).filter(|_| claims.len() <= LANDINGS_MAX) else {
             return Err(Box::new(one));
         };
+        let is_unnamed = self.0.options.whole_files == Some(FirstName::Final) && !self.0.links_refused.get();
+        let name = (!is_unnamed).then(|| {
+            self.0.staged.borrow_mut().insert(one.want.version());
+            one.want.version().to_string()
+        });
         let (created, content) =
-            self.0.folders.staging.create_unnamed(self.0.staged_mode(id), one.content).await;
+            self.0.folders.staging.create_whole(name.as_deref(), self.0.staged_mode(id), one.content).await;
         let Ok(file) = created else { return Err(Box::new(WholeSegment { content, ..one })) };
         let mut staging = Staging::new(Rc::clone(&self.0), one.want, one.chunks, (file, false), claim);
-        staging.unnamed = self.0.options.unnamed;
+        staging.is_unnamed = is_unnamed;
         staging.is_exact.set(true);
         staging.state.get_mut().written.insert(0);
         Ok(Landing(Rc::new(staging)))
@@ -82,9 +91,6 @@ impl Staging {
     /// Gives an unnamed file its final name. Returns false if the file has its name in `staging/` instead, from which
     /// it can replace another file.
     pub(in crate::segment) async fn link_unnamed(&self, folder: &Dir) -> Result<bool, DiskError> {
-        if self.unnamed.is_none() {
-            return Ok(false);
-        }
         if self.file.link(folder, self.want.path.name()).await.is_ok() {
             return Ok(true);
         }
@@ -95,10 +101,5 @@ impl Staging {
             self.store.links_refused.set(true);
         }
         linked.map(|()| false).map_err(failed(Doing::Link, &self.want.path))
-    }
-
-    /// Returns whether the file has to be flushed again when it has its name.
-    pub(in crate::segment) fn needs_link_flush(&self) -> bool {
-        self.unnamed == Some(LinkFlush::FolderAndFile)
     }
 }
