@@ -57,7 +57,7 @@ pub enum Op {
     /// Creates a file with a mode, to read and write, if the name is free. Where the file system preallocates, the
     /// file gets blocks for `room` bytes, which become its size. A failed request leaves no name. -> `Opened`
     Create { dir: Rc<Handle>, name: CName, direct: bool, room: u64, mode: u32 },
-    /// Creates a file that has the buffer's content, with a free name or with none. A failed request may leave the name.
+    /// Creates a file that has the buffer's content, with a free name or with none. A failure may leave the name.
     /// -> `Opened`, buffer
     CreateWhole { dir: Rc<Handle>, name: Option<CName>, mode: u32, buffer: Buffer },
     /// Closes a descriptor that nothing else refers to. With `aside`, a kernel thread does it, as it may take long.
