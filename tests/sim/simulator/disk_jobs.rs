@@ -1,5 +1,7 @@
 //! Disk operations: the time at which they complete, and their effects.
 
+use std::sync::LazyLock;
+
 use ringway::ids::{Nanos, UnixNanos};
 use ringway::limits::IO_ALIGNMENT;
 use ringway::uring::{Errno, Mapping, OpenOptions, Outcome, Taken};
@@ -10,6 +12,8 @@ use super::job::{Job, OpKind, Request};
 use super::node::{Node, Target};
 use super::rng::Rng;
 use super::world::{Event, World};
+
+static TRACED_PATH: LazyLock<Option<String>> = LazyLock::new(|| std::env::var("TRACE_PATH").ok());
 
 /// Context of one operation.
 struct Run<'a> {
@@ -73,8 +77,30 @@ impl World {
         self.finish(job, result);
     }
 
-    /// Executes an operation.
+    /// Executes an operation, and prints it if one of its paths contains the text of `TRACE_PATH`.
     pub(super) fn run_disk(&mut self, job: &mut Job, fault: Option<Fault>) -> Result<Outcome, Errno> {
+        let Some(text) = TRACED_PATH.as_ref() else { return self.execute(job, fault) };
+        let node = self.node(job.key.node);
+        let path = |dir, name| {
+            let folder = node.descriptors.get(dir).map_or("", |descriptor| &descriptor.path);
+            format!("{folder}/{}", String::from_utf8_lossy(name))
+        };
+        let paths = match &job.request {
+            Request::Rename { from_dir, from, to_dir, to, .. }
+            | Request::Link { from_dir, from, to_dir, to } => {
+                format!("{} {}", path(from_dir, from), path(to_dir, to))
+            }
+            _ => node.path_of(job),
+        };
+        let result = self.execute(job, fault);
+        if paths.contains(text) {
+            let (millis, node, errno) = (self.now.0 / 1_000_000, job.key.node, result.as_ref().err());
+            eprintln!("{millis} ms: n{node} {:?} {paths} {errno:?}", job.kind);
+        }
+        result
+    }
+
+    fn execute(&mut self, job: &mut Job, fault: Option<Fault>) -> Result<Outcome, Errno> {
         let now = self.wall(job.key.node);
         let Self { nodes, rng, .. } = self;
         let Some(node) = nodes.get_mut(&job.key.node) else { unreachable!("a core has a node") };
