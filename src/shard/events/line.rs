@@ -126,6 +126,8 @@ pub(in crate::shard) struct EventLog {
     /// Changes of segments on this node that are held back while the manifest is behind.
     later: Vec<(SegmentId, Local)>,
     told: EmittedInstalls,
+    /// Whether the start has yet to look for held segments without an event. The log is applied before that.
+    is_look_due: bool,
     /// Installed watermark when an earlier start wrote its last event.
     installed: LogIndex,
     /// Segments that are damaged.
@@ -153,6 +155,7 @@ impl EventLog {
             repeats: false,
             later: Vec::new(),
             told: EmittedInstalls { to: told_to, ids: BTreeSet::new() },
+            is_look_due: found.is_some(),
             installed: kept.installed,
             damaged: BTreeSet::new(),
             unavailable: BTreeSet::new(),
@@ -180,6 +183,7 @@ impl EventLog {
             // No consumer has a place in the line yet. A new consumer walks the manifest first.
             None => self.told.all_to(index),
         }
+        self.is_look_due = false;
         self.progress.reach(index);
     }
 
@@ -193,7 +197,7 @@ impl EventLog {
             if applied.is_some_and(|applied| before > applied) {
                 self.leave_gap(before);
             }
-            if self.later.is_empty() {
+            if self.later.is_empty() && !self.is_look_due {
                 // From now on each entry is applied only once, so no segment before it comes up again.
                 self.told.all_to(before);
             }

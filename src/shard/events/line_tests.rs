@@ -168,6 +168,17 @@ fn unreported_installations_are_reported_after_a_kill() {
     assert_eq!(told(&mut EventLog::new(2, kept)), [""; 0], "before the first file was begun");
 }
 
+/// A segment of the snapshot had landed just before a kill. A new entry that the start applied hid it from the look.
+#[test]
+fn entries_that_a_start_applies_hide_no_unreported_installation() {
+    let mut line = EventLog::new(2, found(5, 3, false));
+    line.begin(LogIndex(4));
+    line.manifest_is_at(LogIndex(4));
+    line.change_here(&entry(), Local::Held);
+    write(&mut line);
+    assert_eq!(words(&line, after(1, 5)), Ok(Some(vec!["installed"])));
+}
+
 #[test]
 fn a_segment_held_before_its_entry_is_applied_is_reported_with_that_entry() {
     let entry = entry();
