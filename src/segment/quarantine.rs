@@ -141,7 +141,8 @@ impl Store {
         if self.0.inventory.table().known(id).is_none_or(|(now, _)| *now != record) {
             return Ok(Gone::Unknown); // the record was replaced while this call waited for the name's lock
         }
-        if why.is_none() && super::is_cut_file(record.path.as_str()) && !self.0.is_registered_again(&record) {
+        let is_hidden = super::is_cut_file(record.path.as_str()) || is_put_file(record.path.as_str());
+        if why.is_none() && is_hidden && !self.0.is_registered_again(&record) {
             self.0.remove_spoilt(&record).await?;
         }
         if why.is_none() {
@@ -218,7 +219,7 @@ impl Inner {
         Ok(Gone::File)
     }
 
-    /// Unlinks a piece of a cut that has changed. It is a link to an engine's file, and would keep that file's space.
+    /// Unlinks a hidden file that has changed: a piece of a cut, or the content of a put. Nobody else frees its space.
     async fn remove_spoilt(&self, record: &Record) -> Result<(), DiskError> {
         let Ok(folder) = self.folder_of(&record.path).await else { return Ok(()) };
         if let Some(found) = look_at(&folder, record.path.name(), record.path.as_str()).await?

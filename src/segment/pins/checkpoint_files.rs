@@ -101,8 +101,10 @@ impl Inner {
         is_recorded || self.is_landing(path, found)
     }
 
-    /// Returns whether no file has a segment's name. A file that the engine has put there since is left to the engine.
-    pub(in crate::segment) async fn is_name_free(&self, want: &Want) -> Result<bool, DiskError> {
-        Ok(self.look_at_path(&want.path, &Folders::default()).await?.is_none())
+    /// Returns whether a segment's name is free, or has this file from an attempt that failed. A file that the engine
+    /// has put there since is left to the engine.
+    pub(in crate::segment) async fn may_name(&self, want: &Want, file: &Identity) -> Result<bool, DiskError> {
+        let found = self.look_at_path(&want.path, &Folders::default()).await?;
+        Ok(found.is_none_or(|found| found == *file && self.is_landing(&want.path, file)))
     }
 }

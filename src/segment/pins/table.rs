@@ -149,7 +149,7 @@ impl Store {
             Some(older) if draft.name.is_some() => {
                 Box::pin(self.0.land_draft(want, draft, Some(&older))).await
             }
-            None if draft.is_taken() && Box::pin(self.0.is_name_free(want)).await? => {
+            None if draft.is_taken() && Box::pin(self.0.may_name(want, &draft.identity)).await? => {
                 Box::pin(self.0.land_draft(want, draft, None)).await
             }
             Some(_) | None => self.0.settle_pin(want, draft).await,

@@ -7,11 +7,12 @@ use std::rc::Rc;
 use ringway::ids::{LogIndex, NodeId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{DigestError, Ownership, PinError, Store, captured_name};
+use ringway::uring::Errno;
 
 use super::engine_files::{pins, planted};
 use super::held::bytes;
 use crate::crash::rig::{PRIVATE, Segment, id, land, open, replica, segment};
-use crate::simulator::{Crash, Fault, How, Rule, Sim};
+use crate::simulator::{Crash, Fault, How, OpKind, Rule, Sim};
 
 /// Puts a segment's content where a checkpoint stores captured files.
 fn captured(sim: &mut Sim, node: NodeId, made: &Segment) -> String {
@@ -155,4 +156,37 @@ fn a_checkpoint_that_comes_late_does_not_take_the_newer_ones_name() {
         "it is the older one's"
     );
     assert_eq!(pins(&sim, node), 1, "the newer one's");
+}
+
+/// The flush of the folder failed after the file had its name. The next attempt took the file for one of the engine,
+/// which outlives its segment.
+#[test]
+fn a_captured_file_stays_ours_after_a_failed_flush() {
+    let (mut sim, node, core, store) = replica(4);
+    let made = segment(2, "db/state", 70_000);
+    let (name, want) = (captured(&mut sim, node, &made), made.want.clone());
+    sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("/db"));
+    sim.block_on(&core, async move {
+        store.digest_taken(&want.path, &name, false).await.expect("it does not change");
+        store.pin(&want).await.expect_err("the flush fails");
+        store.pin(&want).await.expect("the disk works again");
+        assert_eq!(store.record(want.id).map(|record| record.owner), Some(Ownership::Ours));
+    });
+    assert!(sim.host(node).disk.file(&made.file()).as_deref() == Some(&made.bytes[..]));
+    for folder in ["staging", "quarantine"] {
+        assert_eq!(left(&mut sim, node, folder), [""; 0], "{folder}");
+    }
+}
+
+/// A changed file under the hidden name of a put was left to an engine, which does not know that name.
+#[test]
+fn the_hidden_file_of_a_put_goes_with_its_segment_although_it_has_changed() {
+    let (mut sim, node, core, store) = replica(5);
+    sim.host(node).disk.plant_dir("/data/segments/.ringway-puts");
+    let made = planted(&mut sim, node, 1, ".ringway-puts/01");
+    let (ours, want) = (store.clone(), made.want.clone());
+    sim.block_on(&core, async move { ours.pin(&want).await.expect("sealed") });
+    sim.host(node).disk.overwrite(&made.file(), b"other");
+    sim.block_on(&core, async move { store.remove(id(1)).await.expect("sound") });
+    assert_eq!(sim.host(node).disk.file(&made.file()), None);
 }
