@@ -72,6 +72,8 @@ pub use path::{
 pub use pins::imported::{IMPORTED_BYTES_MIN, IMPORTED_FOLDER, imported_name};
 pub use pins::inline::{Keeping, SmallFile};
 pub use pins::table::{DigestError, Digested, PinError};
+#[cfg(feature = "sim")]
+pub use private_names::may_be_draft_for;
 pub use private_names::{SegmentVersion, captured_name};
 pub use quarantine::{Gone, Health, Why};
 pub use recovery::forget::forget;

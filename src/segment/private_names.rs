@@ -219,7 +219,8 @@ pub(super) fn draft_name(identity: &Identity, number: u32, path: &RelativePath) 
 }
 
 /// Returns whether a draft may have been made for this path. Former releases do not mark the path in the name.
-pub(super) fn may_be_draft_for(name: &str, path: &RelativePath) -> bool {
+#[must_use]
+pub fn may_be_draft_for(name: &str, path: &RelativePath) -> bool {
     name.strip_prefix(DRAFT)
         .is_some_and(|parts| parts.split('-').nth(4).is_none_or(|mark| mark == path_mark(path)))
 }

@@ -9,7 +9,7 @@ use ringway::cluster::ReplicaState;
 use ringway::ids::{Digest, GroupId, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 use ringway::manifest::is_hidden;
-use ringway::segment::SegmentVersion;
+use ringway::segment::{RelativePath, SegmentVersion, may_be_draft_for};
 
 use crate::nodes::checks::{Found, OBJECTS};
 use crate::nodes::host::ROOT;
@@ -358,8 +358,11 @@ fn was_copy(name: &str) -> bool {
 
 /// Returns whether a file may be the copy of a segment. The equal content of another segment repairs nothing.
 fn belongs(name: &str, path: &str, (id, root, bytes): &Segment) -> bool {
-    match (name.split_once("/segments/"), name.rsplit('/').next().and_then(SegmentVersion::parse)) {
+    let last = name.rsplit('/').next().unwrap_or(name);
+    let is_for_other = || RelativePath::parse(path).is_ok_and(|path| !may_be_draft_for(last, &path));
+    match (name.split_once("/segments/"), SegmentVersion::parse(last)) {
         (Some((_, own)), _) => own == path,
+        (None, None) if last.starts_with("draft-") && is_for_other() => false,
         // The folder of growing files has empty markers.
         (None, pin) => pin.map_or(*bytes > 0, |pin| (pin.id, pin.root) == (*id, *root)),
     }
