@@ -9,6 +9,7 @@ use std::process::Command;
 use ringway::digest::{Kernel, TreeHasher};
 use ringway::ids::{LogIndex, SessionId, UnixNanos};
 use ringway::manifest::{Batch, Command as ManifestCommand, Operation, State};
+use ringway::uring::FirstName;
 
 use crate::raft::log_entries;
 use crate::transfer::Rig;
@@ -20,12 +21,13 @@ mod segments;
 /// Compiler with which the numbers were recorded. Another one makes other code.
 const COMPILER: &str = "1.95";
 /// Paths, and the instructions of the product's code in thousands.
-const RECORDED: [(&str, u64); 6] = [
+const RECORDED: [(&str, u64); 7] = [
     ("digest", 31_948),
     ("apply", 34_151),
     ("log_append", 23_262),
     ("chunks_received", 2_933),
     ("small_files_received", 11_781),
+    ("small_files_pulled", 11_176),
     ("small_files_registered", 24_037),
 ];
 
@@ -70,7 +72,17 @@ fn chunks_received() {
 
 #[test]
 fn small_files_received() {
+    receive_small_files(None);
+}
+
+#[test]
+fn small_files_pulled() {
+    receive_small_files(Some(FirstName::Final));
+}
+
+fn receive_small_files(whole_files: Option<FirstName>) {
     let mut rig = Rig::lossless(3, &[4096; 200]);
+    rig.whole_files = whole_files;
     let target = rig.start_target();
     rig.finish(&target);
     assert_eq!(target.stats.bytes_fetched.get(), 200 * 4096);

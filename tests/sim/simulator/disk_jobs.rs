@@ -80,18 +80,7 @@ impl World {
     /// Executes an operation, and prints it if one of its paths contains the text of `TRACE_PATH`.
     pub(super) fn run_disk(&mut self, job: &mut Job, fault: Option<Fault>) -> Result<Outcome, Errno> {
         let Some(text) = TRACED_PATH.as_ref() else { return self.execute(job, fault) };
-        let node = self.node(job.key.node);
-        let path = |dir, name| {
-            let folder = node.descriptors.get(dir).map_or("", |descriptor| &descriptor.path);
-            format!("{folder}/{}", String::from_utf8_lossy(name))
-        };
-        let paths = match &job.request {
-            Request::Rename { from_dir, from, to_dir, to, .. }
-            | Request::Link { from_dir, from, to_dir, to } => {
-                format!("{} {}", path(from_dir, from), path(to_dir, to))
-            }
-            _ => node.path_of(job),
-        };
+        let paths = self.node(job.key.node).path_of(job);
         let result = self.execute(job, fault);
         if paths.contains(text) {
             let (millis, node, errno) = (self.now.0 / 1_000_000, job.key.node, result.as_ref().err());
@@ -239,6 +228,11 @@ impl Run<'_> {
                     return Err(errno);
                 }
                 (inode, *options, self.node.path_of(job))
+            }
+            Request::CreateWhole { dir, name } => {
+                let (at, Self { node, rng, now }) = (self.node.inode(*dir)?, &mut *self);
+                let inode = node.disk.create_whole(at, name.as_deref(), job.data(), *now, rng)?;
+                (inode, OpenOptions { write: true, ..OpenOptions::default() }, self.node.path_of(job))
             }
             other => unreachable!("an open: {other:?}"),
         };

@@ -28,6 +28,7 @@ pub type Path = Vec<u8>;
 pub enum Request {
     OpenRoot { path: Path },
     Open { dir: i32, path: Path, options: OpenOptions, room: u64 },
+    CreateWhole { dir: i32, name: Option<Path> },
     Close { raw: i32 },
     Read { file: i32, offset: u64 },
     Write { file: i32, offset: u64 },
@@ -176,6 +177,11 @@ fn names(op: Op) -> Parts {
                 OpenOptions { write: true, create: true, exclusive: true, direct, ..OpenOptions::default() };
             let request = Request::Open { dir: dir.raw(), path: bytes(name), options, room };
             (OpKind::Open, request, vec![dir], None)
+        }
+        Op::CreateWhole { dir, name, mode: _, buffer } => {
+            let (request, span) =
+                (Request::CreateWhole { dir: dir.raw(), name: name.map(bytes) }, 0..buffer.filled().len());
+            (OpKind::Open, request, vec![dir], Some((buffer, span)))
         }
         Op::StatName { dir, name } => {
             (OpKind::StatName, Request::StatName { dir: dir.raw(), name: bytes(name) }, vec![dir], None)

@@ -123,6 +123,7 @@ impl Node {
             Request::OpenRoot { path } => String::from_utf8_lossy(path).into_owned(),
             Request::Open { dir, path, .. } if path == b"." => base(dir).to_owned(),
             Request::Open { dir, path, .. } => below(dir, path),
+            Request::CreateWhole { dir, name } => below(dir, name.as_deref().unwrap_or_default()),
             Request::StatName { dir, name }
             | Request::Unlink { dir, name }
             | Request::RemoveDir { dir, name }

@@ -15,6 +15,7 @@ mod sessions;
 mod shares;
 mod teller;
 mod together;
+mod whole;
 
 use std::net::SocketAddr;
 use std::rc::Rc;
@@ -30,7 +31,7 @@ use ringway::transfer::{
     Want, serve,
 };
 use ringway::transport::{Peer, Stream, Transport, TransportOptions};
-use ringway::uring::{Core, Dir, Notify, OpenOptions, Priority, WriteScheduler};
+use ringway::uring::{Core, Dir, FirstName, Notify, OpenOptions, Priority, WriteScheduler};
 use ringway::wire::{Body, Class, Fetch, Purpose, Refusal};
 
 use crate::simulator::{Chance, NetOptions, Sim, SimOptions};
@@ -60,6 +61,8 @@ pub struct Rig {
     pub work: fn(usize) -> Work,
     /// Whether the target links content that it already holds.
     pub links: bool,
+    /// Way in which the target stages small new files, if it does so as a pull does.
+    pub whole_files: Option<FirstName>,
 }
 
 /// Returns a pace without a limit.
@@ -171,7 +174,7 @@ impl Rig {
         sim.host(target).disk.plant_dir("/data/dest");
         let limits = [Limits::new(&Rates::default(), 1), Limits::new(&Rates::default(), 1)];
         let work = |_| Work::Live;
-        let mut rig = Self { sim, source, target, samples, limits, work, links: false };
+        let mut rig = Self { sim, source, target, samples, limits, work, links: false, whole_files: None };
         rig.start_source();
         rig
     }
@@ -302,9 +305,9 @@ impl Rig {
         let transport = transport(&core, NodeId(2));
         let wants: Vec<Want> = (0..self.samples.len()).map(|index| self.want(index)).collect();
         let pacer = self.limits[1].pacer(ShardId(0), Direction::Receive);
-        let links = self.links;
+        let (links, options) = (self.links, StoreOptions { whole_files: self.whole_files, ..dest_options() });
         self.sim.block_on(&core, async move {
-            let (store, _) = Store::open(dest_options()).await.expect("it recovers");
+            let (store, _) = Store::open(options).await.expect("it recovers");
             let (store, stats) = (Rc::new(store), Rc::new(TransferStats::default()));
             let fetcher = Fetcher::new(transport, Rc::clone(&store), GROUP, Rc::clone(&stats));
             let fetcher = fetcher.with_helpers(helpers).with_pacer(pacer);
@@ -334,6 +337,11 @@ impl Rig {
     pub fn finish(&mut self, target: &Target) {
         let driver = Rc::clone(&target.driver);
         self.sim.run_until(move || driver.with_plan(|plan| plan.is_empty()), LONG);
+        self.compare();
+    }
+
+    /// Checks that the target's disk has all samples.
+    pub fn compare(&mut self) {
         for sample in &self.samples {
             let found = self.sim.host(self.target).disk.file(&format!("/data/dest/{}", sample.path));
             assert!(found.as_ref() == Some(&sample.bytes), "{} differs or is absent", sample.path);

@@ -50,6 +50,33 @@ impl Disk {
         }
     }
 
+    /// Creates a file with its content, which is not flushed. Without a name, it can be linked as after O_TMPFILE.
+    ///
+    /// # Errors
+    /// Those of open(2), or the disk is full. A file with a name then stays empty.
+    pub fn create_whole(
+        &mut self,
+        dir: Inode,
+        name: Option<&[u8]>,
+        bytes: &[u8],
+        now: UnixNanos,
+        rng: &mut Rng,
+    ) -> Result<Inode, Errno> {
+        let options = OpenOptions { write: true, create: true, exclusive: true, ..OpenOptions::default() };
+        let device = self.meta(dir).device;
+        let inode = match name {
+            Some(name) => self.open(dir, name, options, now, rng)?,
+            None => self.make(Body::File(Content::default()), device, now, rng),
+        };
+        if self.content(inode)?.more_room(0, bytes.len()) > self.available(device) {
+            self.release(inode);
+            return Err(Errno::NO_SPACE);
+        }
+        self.meta_mut(inode).is_linkable = name.is_none();
+        self.alter(inode, now, |content| content.write(0, bytes, false, rng))?;
+        Ok(inode)
+    }
+
     /// Records a change of a directory and counts the links that the change makes and breaks. Returns the number of the
     /// change.
     pub(super) fn edit(
@@ -117,7 +144,7 @@ impl Disk {
     pub fn link_inode(&mut self, inode: Inode, to: (Inode, &[u8]), rng: &mut Rng) -> Result<(), Errno> {
         match self.lookup(to.0, to.1) {
             Ok(_) => return Err(Errno::EXISTS),
-            Err(Errno::NOT_FOUND) if self.meta(inode).links > 0 => {}
+            Err(Errno::NOT_FOUND) if self.meta(inode).links > 0 || self.meta(inode).is_linkable => {}
             Err(errno) => return Err(errno),
         }
         if self.is_dir(inode) {
@@ -129,6 +156,7 @@ impl Disk {
         if self.meta(inode).links >= self.options.links_max {
             return Err(Errno::TOO_MANY_LINKS);
         }
+        self.meta_mut(inode).is_linkable = false;
         self.edit(to.0, vec![(to.1.to_vec(), Some(inode))], None, rng);
         Ok(())
     }

@@ -53,6 +53,8 @@ pub struct Meta {
     pub mode: u32,
     /// Whether the inode's blocks count as used space.
     pub takes_room: bool,
+    /// Whether the file was created without a name, and has had none since.
+    pub(super) is_linkable: bool,
     /// Holder of the lock: the number of a process and its descriptor.
     pub lock: Option<(u32, i32)>,
 }
@@ -357,7 +359,19 @@ impl Meta {
         let mode = if matches!(body, Body::Directory(_)) { 0o700 } else { 0o600 };
         let modified = (now, now);
         let (links, durable_links, pending_links, opens) = (0, 0, 0, 0);
-        let (takes_room, lock) = (true, None);
-        Self { body, device, links, durable_links, pending_links, opens, modified, mode, takes_room, lock }
+        let (takes_room, is_linkable, lock) = (true, false, None);
+        Self {
+            body,
+            device,
+            links,
+            durable_links,
+            pending_links,
+            opens,
+            modified,
+            mode,
+            takes_room,
+            is_linkable,
+            lock,
+        }
     }
 }
