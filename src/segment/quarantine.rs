@@ -141,11 +141,8 @@ impl Store {
         if self.0.inventory.table().known(id).is_none_or(|(now, _)| *now != record) {
             return Ok(Gone::Unknown); // the record was replaced while this call waited for the name's lock
         }
-        let is_hidden = super::is_cut_file(record.path.as_str()) || is_put_file(record.path.as_str());
-        if why.is_none() && is_hidden && !self.0.is_registered_again(&record) {
-            self.0.remove_spoilt(&record).await?;
-        }
         if why.is_none() {
+            self.0.remove_spoilt(&record).await?;
             self.0.expect_record(&record, TrashCause::Deleted);
         }
         self.0.inventory.set_standing(id, RecordState::Suspect);
@@ -220,7 +217,11 @@ impl Inner {
     }
 
     /// Unlinks a hidden file that has changed: a piece of a cut, or the content of a put. Nobody else frees its space.
-    async fn remove_spoilt(&self, record: &Record) -> Result<(), DiskError> {
+    pub(super) async fn remove_spoilt(&self, record: &Record) -> Result<(), DiskError> {
+        let is_hidden = super::is_cut_file(record.path.as_str()) || is_put_file(record.path.as_str());
+        if !is_hidden || self.is_registered_again(record) {
+            return Ok(());
+        }
         let Ok(folder) = self.folder_of(&record.path).await else { return Ok(()) };
         if let Some(found) = look_at(&folder, record.path.name(), record.path.as_str()).await?
             && found != record.identity

@@ -165,6 +165,9 @@ impl Inner {
                 // The record does not count any more, but lets `ringway verify` name the file.
                 return self.drop_private(record.version()).await;
             }
+            if let (Some(record), Why::Content { .. }) = (record, why) {
+                self.remove_spoilt(record).await?;
+            }
         }
         match record {
             Some(record) => self.forget(record).await,

@@ -4,14 +4,14 @@
 use std::cell::Cell;
 use std::rc::Rc;
 
-use ringway::ids::{LogIndex, NodeId};
+use ringway::ids::{LogIndex, Nanos, NodeId};
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{DigestError, Ownership, PinError, Store, captured_name};
 use ringway::uring::Errno;
 
 use super::engine_files::{pins, planted};
 use super::held::bytes;
-use crate::crash::rig::{PRIVATE, Segment, id, land, open, replica, segment};
+use crate::crash::rig::{PRIVATE, Segment, id, land, open, reopened, replica, segment};
 use crate::simulator::{Crash, Fault, How, OpKind, Rule, Sim};
 
 /// Puts a segment's content where a checkpoint stores captured files.
@@ -178,15 +178,26 @@ fn a_captured_file_stays_ours_after_a_failed_flush() {
     }
 }
 
-/// A changed file under the hidden name of a put was left to an engine, which does not know that name.
+/// A changed file under a hidden name was left to an engine, which does not know that name. A start dropped its record.
 #[test]
-fn the_hidden_file_of_a_put_goes_with_its_segment_although_it_has_changed() {
-    let (mut sim, node, core, store) = replica(5);
-    sim.host(node).disk.plant_dir("/data/segments/.ringway-puts");
-    let made = planted(&mut sim, node, 1, ".ringway-puts/01");
-    let (ours, want) = (store.clone(), made.want.clone());
-    sim.block_on(&core, async move { ours.pin(&want).await.expect("sealed") });
-    sim.host(node).disk.overwrite(&made.file(), b"other");
-    sim.block_on(&core, async move { store.remove(id(1)).await.expect("sound") });
-    assert_eq!(sim.host(node).disk.file(&made.file()), None);
+fn a_hidden_file_goes_with_its_segment_although_it_has_changed() {
+    for folder in [".ringway-puts", ".ringway-cuts"] {
+        for restarts in [false, true] {
+            let (mut sim, node, mut core, mut store) = replica(5);
+            sim.host(node).disk.plant_dir(&format!("/data/segments/{folder}"));
+            let made = planted(&mut sim, node, 1, &format!("{folder}/01"));
+            let (ours, want) = (store.clone(), made.want.clone());
+            sim.block_on(&core, async move { ours.pin(&want).await.expect("sealed") });
+            sim.run_for(Nanos::from_secs(5));
+            sim.host(node).disk.overwrite(&made.file(), b"other");
+            if restarts {
+                (core, store, _) = reopened(&mut sim, node, store);
+            }
+            sim.block_on(&core, async move {
+                store.reconcile([]).await.expect("sound");
+                store.remove(id(1)).await.expect("sound");
+            });
+            assert_eq!(sim.host(node).disk.file(&made.file()), None, "{folder}, {restarts}");
+        }
+    }
 }
