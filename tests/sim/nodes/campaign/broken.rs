@@ -70,9 +70,9 @@ faults! {
     a_false_acknowledgement_after_a_cut_is_found:
         "acknowledged_records", TailCutUncounted, 12561, [Growing, Cut, Race, Partition];
     a_lost_folder_that_still_promises_is_found: "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
-    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
+    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 1668, [Growing, Kill, Race];
     an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 816, [Growing, Partition, Race];
+        "late_acknowledgement", TailAcknowledgedAlone, 377, [Growing, Partition, Race];
     a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 15899, [Growing, Seal, Race, Partition];
     voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
@@ -89,7 +89,7 @@ faults! {
     a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
-    a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 34, [Markers, HandOver];
+    a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
     a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
     a_source_that_goes_before_its_renamed_file_has_landed_is_found:
         "named_bytes", ObjectSourceDropped, 11, [Objects];
