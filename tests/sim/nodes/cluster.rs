@@ -90,17 +90,16 @@ impl Cluster {
         matches!(self.founding, Founding::Done)
     }
 
-    /// Returns a node that reports itself as the leader of a group.
+    /// Returns the leader of a group with the highest term. A paused node may still report an earlier term as its own.
     pub fn leader_of(&self, group: GroupId) -> Option<NodeId> {
-        let leads = |host: &Host| {
-            let probes = host.probes.borrow();
-            let role = match group.shard() {
-                None => probes.iter().find_map(|probe| Some(probe.cluster()?.watermarks().role)),
-                Some(id) => host.shard(id).map(|shard| shard.group().watermarks().role),
-            };
-            role == Some(GroupRole::Leader)
+        let led_term = |host: &Host| {
+            let marks = match group.shard() {
+                None => host.probes.borrow().iter().find_map(|probe| Some(probe.cluster()?.watermarks())),
+                Some(id) => host.shard(id).map(|shard| shard.group().watermarks()),
+            }?;
+            (marks.role == GroupRole::Leader).then_some((marks.term, host.node))
         };
-        self.hosts.iter().find(|host| leads(host)).map(|host| host.node)
+        self.hosts.iter().filter_map(led_term).max().map(|(_, node)| node)
     }
 
     /// Returns the newest state of the cluster that a running node has.
