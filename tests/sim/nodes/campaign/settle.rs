@@ -61,9 +61,11 @@ impl Run {
             "{calls} calls are linearizable, {} deletions were checked",
             self.copies.checked
         ));
+        let sealers = self.sealers();
         self.cluster.shards().into_iter().try_for_each(|shard| self.delete_lost(shard))?;
         self.soon(|run| Ok(run.cluster.shards().into_iter().find_map(|shard| run.missing_file(shard))))?;
         self.remove_unregistered();
+        self.remove_deleted(&sealers);
         self.restore_rotten();
         self.cluster.mend()?;
         self.cluster.compare()?;

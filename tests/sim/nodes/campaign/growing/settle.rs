@@ -40,6 +40,25 @@ impl Run {
         self.soon(|run| Ok(run.other_content()?.or(run.ended_copy()?)))
     }
 
+    /// Returns the sealed files, each with the node whose engine owns it.
+    pub fn sealers(&self) -> Vec<(&'static str, NodeId)> {
+        let ledger = self.ledger.borrow();
+        self.paths()
+            .into_iter()
+            .filter_map(|path| Some((path, ledger.sealed_by(ledger.present(path))?)))
+            .collect()
+    }
+
+    /// Lets the engines remove their sealed files that were deleted since. Ringway leaves an engine's file to it.
+    pub fn remove_deleted(&mut self, sealers: &[(&str, NodeId)]) {
+        for (path, node) in sealers.iter().filter(|(path, _)| self.copies.root(SHARD, path).is_none()) {
+            let (name, disk) = (file_at(path), &mut self.cluster.sim.host(*node).disk);
+            if disk.absolute(name.as_bytes()).is_ok() {
+                disk.remove(&name);
+            }
+        }
+    }
+
     /// Finds a holder that lacks acknowledged bytes of a growing file.
     pub fn lacking_copy(&mut self) -> Result<Option<Found>, Found> {
         for path in self.growing().into_iter().filter(|path| path.starts_with(LOG)) {
