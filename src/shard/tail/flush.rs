@@ -12,6 +12,9 @@ use crate::uring::{Buffer, Core, Errno, File, OpenOptions, yield_now};
 use crate::shard::tail::folder::MARKER;
 use crate::shard::tail::state::Tail;
 
+/// Ending of a first record that has not got its name yet.
+pub(super) const UNFINISHED: &str = ".record.new";
+
 impl Tail {
     /// Writes the bytes to the copy's file that a start has found in the record. The copy has no file until this has
     /// succeeded. The next flush makes the bytes durable there. The caller has the turn.
@@ -286,6 +289,9 @@ impl Tail {
 
     /// Removes the files of a tail that has ended. The caller has the turn.
     pub(super) async fn remove_files(&self) -> Result<(), Errno> {
+        if !self.state.borrow().has_record() {
+            self.folder.remove(&format!("{}{UNFINISHED}", self.name)).await?;
+        }
         self.folder.remove(&format!("{}{MARKER}", self.name)).await?;
         self.folder.remove(&self.data()).await?;
         self.folder.remove(&format!("{}.record", self.name)).await?;

@@ -11,6 +11,7 @@ use crate::tail::{History, JOURNAL_START, Journal, Listing, TailRecord};
 use crate::uring::{Buffer, Dir, Errno, OpenOptions, Priority, timeout};
 
 use crate::shard::context::Inner;
+use crate::shard::tail::flush::UNFINISHED;
 use crate::shard::tail::folder::MARKER;
 use crate::shard::tail::state::{AGAIN, Tail, Tails};
 
@@ -70,6 +71,11 @@ impl Inner {
                 Err(errno) => return vec![problem("", errno)],
             };
             let names = names.iter().filter_map(|name| std::str::from_utf8(&name.bytes).ok());
+            for name in names.clone().filter(|name| name.ends_with(UNFINISHED)) {
+                if let Err(errno) = folder.remove(name).await {
+                    tracing::warn!(shard = %self.id, name, %errno, "an unfinished record stays until the next start");
+                }
+            }
             let names = names.filter_map(|name| {
                 [".record", ".data", MARKER].iter().find_map(|end| name.strip_suffix(end))
             });

@@ -284,6 +284,10 @@ impl Inner {
         if tail.state.borrow().copy.clone().promise(ballot).is_err() {
             return Ok(Answer::of(tail, TailAnswer::Superseded));
         }
+        if !tail.state.borrow().has_record() {
+            // The record comes before the copy, because a start takes a copy without a record for a loss.
+            self.promise(tail, ballot).await?;
+        }
         tail.end_writer(ballot.epoch);
         tail.restore().await?;
         tail.claim_only_what_is_there().await?;

@@ -4,6 +4,7 @@
 mod copies;
 mod deleted;
 mod fenced;
+mod interrupted;
 mod kept;
 mod listed;
 mod owned;

@@ -1,0 +1,79 @@
+//! A replica whose disk refuses every step from some point on, while it gets a new copy and removes it again.
+
+use ringway::engine::TailOptions;
+use ringway::uring::Errno;
+use support::seeds::Seeds;
+
+use crate::nodes::host::ROOT;
+use crate::nodes::{millis, secs, seeds};
+use crate::simulator::{Fault, How, Rule};
+
+use super::{PATH, Tails, file_at, tails_folder};
+
+/// A replica that had missed the opening created its copy before the record. Its next start took that for a loss. The
+/// node then counted for no file that it lacked, so one lost disk of another node stopped such a file.
+#[test]
+fn a_kill_at_any_step_of_a_copy_is_no_loss() {
+    each_step(Some(How::Kill));
+}
+
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_power_cut_at_any_step_of_a_copy_is_no_loss() {
+    each_step(Some(How::PowerCut));
+}
+
+/// The unfinished record stayed for ever.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_full_disk_at_any_step_of_a_copy_leaves_no_file() {
+    each_step(None);
+}
+
+fn each_step(crash: Option<How>) {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, [writer, other, late]) = Tails::written(seed)?;
+        tails.closed()?;
+        let (shard, mut cluster) = (tails.shard(writer), tails.cluster);
+        cluster.answer_of(shard.remove_tail(PATH, secs(5)))?.expect("all nodes run");
+        cluster.go_on(secs(1))?;
+        // A node that notes a loss draws a new id.
+        let id_path = format!("{ROOT}/shard-0000/tails-id");
+
+        let mut wrong = Vec::new();
+        for step in 0.. {
+            let path = format!("missed-{step}");
+            let id = cluster.sim.host(late).disk.file(&id_path).expect("the node has had a copy");
+            cluster.kill(late, secs(1));
+            cluster.sim.partition(&[late], &[writer, other]);
+            let tail = cluster.answer_of(shard.open_tail(&path, TailOptions::default()))?.expect("two run");
+            cluster.sim.host(writer).disk.append(&file_at(&path), b"bytes");
+            tail.advance(5);
+            cluster.go_on(secs(2))?;
+            let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on_durable_steps().path(&tails_folder());
+            let fault = cluster.sim.fault(late, full.skip(step).times(u64::MAX));
+            cluster.sim.heal();
+            let copies = cluster.answer_of(tail.wait_durable(3, secs(3)))?;
+            cluster.answer_of(shard.remove_tail(&path, secs(5)))?.expect("all nodes run");
+            cluster.go_on(millis(300))?;
+            if cluster.sim.hits(late, fault) == 0 {
+                assert_eq!(copies, Ok(3), "step {step} is beyond the last one");
+                break;
+            }
+            match crash {
+                Some(How::Kill) => cluster.kill(late, millis(100)),
+                Some(How::PowerCut) => cluster.power_cut(late, millis(100)),
+                None => {}
+            }
+            cluster.sim.clear_faults(late);
+            cluster.go_on(secs(3))?;
+            let host = cluster.sim.host(late);
+            let mut left = host.disk.paths(&tails_folder());
+            left.retain(|name| !name.ends_with("tails-id") && !name.ends_with('/'));
+            let is_lost = host.disk.file(&id_path).as_ref() != Some(&id);
+            wrong.extend((is_lost || !left.is_empty()).then_some((step, is_lost, left.len())));
+        }
+        assert_eq!(wrong, [], "steps, with whether a loss is noted, and the number of files left");
+        Ok(())
+    });
+}
