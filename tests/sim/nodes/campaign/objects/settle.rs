@@ -24,9 +24,11 @@ impl Run {
             if run.objects.history(shard).is_acknowledged(&path) || !run.is_writable(shard) {
                 return Ok(None);
             }
-            if run.objects.writes.is_empty() {
+            // A node that cannot reach the majority must not use up the time of the others.
+            let node = run.any_writer(shard);
+            if run.objects.writes.iter().all(|write| write.node != node) {
                 let steps = vec![Step::Put(path.clone(), run.new_body(2 * INLINE_FILE_BYTES_MAX as usize))];
-                run.begin_write(run.any_writer(shard), shard, Request { condition: None, steps });
+                run.begin_write(node, shard, Request { condition: None, steps });
             }
             Ok(Some(found("takes_writes", format!("shard {shard} takes no large put"))))
         })

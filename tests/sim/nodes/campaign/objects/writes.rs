@@ -47,7 +47,7 @@ pub struct Objects {
 }
 
 pub(super) struct Write {
-    node: NodeId,
+    pub(super) node: NodeId,
     shard: ShardId,
     request: Request,
     token: Option<String>,
