@@ -46,7 +46,7 @@ fn the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor() {
 
 #[test]
 fn the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
-    is_found_from(121, Broken::LogLossForgotten, 211);
+    is_found_from(121, Broken::LogLossForgotten, 223);
 }
 
 #[test]
