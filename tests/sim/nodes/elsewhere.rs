@@ -168,7 +168,7 @@ impl Cluster {
         content.clone().read(0, &mut half, false).ok()?;
         drop(host);
         let until = self.sim.now().plus(READING_TIME);
-        let was_rotten = self.ledger.rotten_files.contains(&(node, inode));
+        let was_rotten = self.ledger.rotten_files.contains(&(node, self.sim.host(node).disk.serial(inode)));
         self.ledger.readings.push(Reading {
             node,
             power_cuts,
@@ -194,7 +194,7 @@ impl Cluster {
             if self.sim.host(node).power_cuts != power_cuts {
                 continue; // the reader ended with the power cut
             }
-            let mut bytes = half;
+            let (mut bytes, serial) = (half, self.sim.host(node).disk.serial(inode));
             {
                 let mut host = self.sim.host(node);
                 let (from, mut content) =
@@ -207,7 +207,7 @@ impl Cluster {
                 }
             }
             self.ledger.read += 1;
-            if root_of(&bytes) != root && !was_rotten && !self.ledger.rotten_files.contains(&(node, inode)) {
+            if root_of(&bytes) != root && !was_rotten && !self.ledger.rotten_files.contains(&(node, serial)) {
                 let what = format!("{node}: a reader of {path} in shard {shard} has not read what it opened");
                 self.checks.borrow_mut().hold("no_unverified_byte", Err(Violation(what)));
             }

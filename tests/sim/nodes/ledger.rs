@@ -60,7 +60,7 @@ pub struct Ledger {
     pub refused: BTreeMap<(NodeId, String), u64>,
     /// Rotten files that no reader has noticed: node, shard and path.
     pub rotten: BTreeSet<(NodeId, ShardId, String)>,
-    /// Rotten files by their inodes, because a linked file has several names.
+    /// Rotten files by their serial numbers, because a linked file has several names.
     pub rotten_files: BTreeSet<(NodeId, u64)>,
     /// Files that were overwritten with a content that is not registered: node, shard and path.
     pub overwritten: BTreeSet<(NodeId, ShardId, String)>,
@@ -109,7 +109,7 @@ impl Ledger {
         let place = (node, shard, path.to_owned());
         self.rotten.contains(&place)
             || self.overwritten.contains(&place)
-            || inode.is_ok_and(|inode| self.rotten_files.contains(&(node, inode)))
+            || inode.is_ok_and(|inode| self.rotten_files.contains(&(node, disk.serial(inode))))
     }
 }
 

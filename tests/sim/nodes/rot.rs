@@ -3,12 +3,12 @@
 
 use ringway::broken::Broken;
 use ringway::engine::{Change, ChangeOptions, EventKind, NewSegment};
-use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::ids::{Nanos, NodeId, ShardId, UnixNanos};
 use ringway::limits::INLINE_CHANGES_MAX;
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::simulator::{Fault, Loss, OpKind, Rule, SimOptions};
+use crate::simulator::{Fault, Loss, OpKind, Rng, Rule, SimOptions};
 
 use super::broken::found_by;
 use super::checks::Found;
@@ -104,8 +104,12 @@ impl Cluster {
         }
         let what = self.damage(node, &name)?;
         self.ledger.rotten.extend(names.into_iter().map(|(shard, path)| (node, shard, path)));
-        self.ledger.rotten_files.insert((node, inode));
+        self.note_rotten(node, inode);
         Some(what)
+    }
+
+    fn note_rotten(&mut self, node: NodeId, inode: u64) {
+        self.ledger.rotten_files.insert((node, self.sim.host(node).disk.serial(inode)));
     }
 
     /// Damages the first, a middle or the last block of a file.
@@ -224,6 +228,22 @@ fn damaged(seed: u64) -> Result<(), Found> {
 fn a_scrub_that_passes_over_damage_is_found_and_a_sound_one_repairs_it() {
     found_by("no_unverified_byte", Broken::DamagePassedOver, 1, damaged);
     seeds::campaign(Seeds::one_of(1..=20), damaged);
+}
+
+/// The checkers would miss a good copy, and would excuse wrong bytes in it.
+#[test]
+fn a_file_that_gets_the_inode_of_a_rotten_one_counts_as_sound() {
+    let (mut cluster, node, shard) = (founded(1).expect("it is founded"), NodeId(1), ShardId(0));
+    let inode = cluster.sim.host(node).disk.plant_file(&file(shard, "old"), b"old");
+    cluster.note_rotten(node, inode);
+    let (disk, mut rng) = (&mut cluster.sim.host(node).disk, Rng::new(1));
+    assert!(cluster.ledger.is_rotten(disk, node, shard, "old"));
+    disk.remove(&file(shard, "old"));
+    let folder = disk.plant_dir(&file(shard, ""));
+    let heir = (0..1000).map(|number| format!("new-{number}")).find(|name| {
+        disk.create_whole(folder, Some(name.as_bytes()), b"new", UnixNanos(1), &mut rng) == Ok(inode)
+    });
+    assert!(!cluster.ledger.is_rotten(disk, node, shard, &heir.expect("inodes are reused")));
 }
 
 /// Nobody opens the file, and the node still notices that it is gone.

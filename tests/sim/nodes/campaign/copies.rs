@@ -330,7 +330,7 @@ impl Run {
                     one.2 == bytes && **best < Best::Good && (may_be_source || belongs(name, path, one))
                 });
                 for ((path, (_, wanted, _)), best) in open {
-                    if self.cluster.ledger.rotten_files.contains(&(*node, inode)) {
+                    if self.cluster.ledger.rotten_files.contains(&(*node, disk.serial(inode))) {
                         // A rotten object may have got another name since.
                         let is_its = path.starts_with(OBJECTS)
                             || self.cluster.ledger.rotten.contains(&(*node, shard, path.clone()));

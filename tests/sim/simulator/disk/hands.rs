@@ -105,6 +105,12 @@ impl Disk {
         Some(bytes)
     }
 
+    /// Returns a number that only this file ever has. A later file may get its inode.
+    #[must_use]
+    pub fn serial(&self, inode: u64) -> u64 {
+        self.meta(inode).serial
+    }
+
     /// Returns all paths below a directory, sorted. Directories end in `/`.
     #[must_use]
     pub fn paths(&self, root: &str) -> Vec<String> {

@@ -1,6 +1,7 @@
 //! Inodes, and the resolution of paths as openat2(2) does it with RESOLVE_BENEATH | RESOLVE_NO_SYMLINKS.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ringway::ids::UnixNanos;
 use ringway::uring::{Errno, FileKind, Name, Space, Stat};
@@ -37,6 +38,8 @@ pub enum Body {
 pub struct Meta {
     /// Kind and content.
     pub body: Body,
+    /// Unique among all files of all disks. Its value differs from run to run.
+    pub serial: u64,
     /// Number of the file system that has the inode. One disk may have several.
     pub device: u64,
     /// Number of visible names.
@@ -356,11 +359,13 @@ impl Disk {
 
 impl Meta {
     pub(super) fn new(body: Body, device: u64, now: UnixNanos) -> Self {
+        static CREATED: AtomicU64 = AtomicU64::new(0);
         let mode = if matches!(body, Body::Directory(_)) { 0o700 } else { 0o600 };
         let modified = (now, now);
         let (links, durable_links, pending_links, opens) = (0, 0, 0, 0);
         let (takes_room, is_linkable, lock) = (true, false, None);
         Self {
+            serial: CREATED.fetch_add(1, Ordering::Relaxed),
             body,
             device,
             links,
