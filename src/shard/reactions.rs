@@ -91,8 +91,13 @@ impl Inner {
 
     /// Reacts to a segment that was installed here.
     pub(super) fn landed(self: &Rc<Self>, id: SegmentId) {
-        self.remove_superseded(id);
         self.repaired(id);
+        self.count_as_held(id);
+    }
+
+    /// Ends every wait for a segment that the store holds now.
+    pub(super) fn count_as_held(self: &Rc<Self>, id: SegmentId) {
+        self.remove_superseded(id);
         self.replication.installed.borrow_mut().settled(id);
         if let Some(group) = self.group.get() {
             let machine = group.machine();

@@ -141,10 +141,8 @@ impl Inner {
         match self.store.recognise_suspect(id).await {
             Ok(true) => {
                 tracing::debug!(segment = %id, "the metadata of a file has changed, and not its content");
-                // A consumer that has walked through the segments meanwhile has not seen this one.
-                if let Some(entry) = self.group().machine().borrow().entry(&id) {
-                    self.events.log.borrow_mut().change_here(entry, Local::Landed);
-                }
+                // An entry or a walk may have found the segment missing meanwhile, and has begun no fetch.
+                self.count_as_held(id);
             }
             Ok(false) => self.heal(id, 0).await,
             Err(error) => {

@@ -1,14 +1,14 @@
 //! A replica whose disk refuses every step from some point on, while it gets a new copy and removes it again.
 
-use ringway::engine::TailOptions;
+use ringway::engine::{ChangeOptions, NewSegment, TailOptions};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
 use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
-use crate::simulator::{Fault, How, Rule};
+use crate::simulator::{Fault, How, OpKind, Rule};
 
-use super::{PATH, Tails, file_at, tails_folder};
+use super::{PATH, Tails, file, file_at, tails_folder};
 
 /// A replica that had missed the opening created its copy before the record. Its next start took that for a loss. The
 /// node then counted for no file that it lacked, so one lost disk of another node stopped such a file.
@@ -28,6 +28,42 @@ fn slow_a_power_cut_at_any_step_of_a_copy_is_no_loss() {
 #[ignore = "CI tier"]
 fn slow_a_full_disk_at_any_step_of_a_copy_leaves_no_file() {
     each_step(None);
+}
+
+/// The node applied the seal again while the file waited to be hashed. The segment then counted as missing for ever,
+/// without a problem, and the copy stayed.
+#[test]
+fn a_touched_segment_that_proves_sound_is_installed_and_ends_its_copy() {
+    seeds::campaign(Seeds::one_of(1..=6), |seed| {
+        let (mut tails, [writer, replica, other]) = Tails::written(seed)?;
+        let tail = tails.appender.take().expect("somebody appends").tail;
+        let cluster = &mut tails.cluster;
+        assert_eq!(cluster.answer_of(tail.wait_durable(3, secs(5)))?, Ok(3));
+        let refusal = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Unlink).path(&tails_folder());
+        cluster.sim.fault(replica, refusal.times(u64::MAX));
+        let sealing = tail.seal(NewSegment::at(PATH), ChangeOptions::default());
+        let index = cluster.answer_of(sealing)?.expect("all nodes run").index;
+        cluster.go_on(millis(10))?;
+        // The replica keeps the segment, and forgets that the seal is committed.
+        cluster.sim.partition(&[replica], &[writer, other]);
+        cluster.power_cut(replica, millis(100));
+        cluster.sim.clear_faults(replica);
+        let sealed = cluster.sim.host(replica).disk.file(&file()).expect("the segment has landed");
+        // A node looks at its files once a minute, and hashes none that has just changed.
+        for second in 0..70 {
+            cluster.go_on(secs(1))?;
+            cluster.sim.host(replica).disk.overwrite(&file(), &sealed);
+            if second == 64 {
+                cluster.sim.heal();
+            }
+        }
+        let installed = tails.shard(replica).wait_installed(index, secs(10));
+        tails.cluster.answer_of(installed)?.expect("the segment counts");
+        tails.cluster.go_on(secs(1))?;
+        let names = tails.cluster.sim.host(replica).disk.paths(&tails_folder());
+        assert_eq!(names.iter().find(|name| name.ends_with(".record")), None);
+        Ok(())
+    });
 }
 
 fn each_step(crash: Option<How>) {
