@@ -66,7 +66,7 @@ pub use kernel::{
     FirstName, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,
     ignore_terminal_stops, open_ring, raise_open_files, sync_together,
 };
-pub(crate) use kernel::{flush_mappings, is_on_plain_disk};
+pub(crate) use kernel::{flush_mappings, has_journal, is_on_plain_disk};
 pub use mailbox::{MailReceiver, MailSender, SendError, mailbox};
 pub use map::Mapping;
 pub use op::{

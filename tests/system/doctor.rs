@@ -23,7 +23,7 @@ fn a_host_is_checked_and_nothing_is_left_in_the_directory() {
             .unwrap_or_else(|| panic!("no {name} in {report}"));
         assert!(check["found"].as_str().is_some_and(|found| !found.is_empty()), "{check}");
     }
-    for check in checks {
+    for check in checks.iter().filter(|check| check["name"] != "power cuts") {
         let is_good = check["standing"] != "slower";
         assert_eq!(
             check["change"].as_str().map(str::is_empty),
@@ -45,7 +45,7 @@ fn a_path_that_is_no_directory_is_an_error_that_names_it() {
 #[test]
 fn direct_io_that_is_accepted_but_ignored_is_reported() {
     for (make, options) in [("mkfs.ext4", "loop,data=journal"), ("mkfs.btrfs", "loop")] {
-        match direct_io_on(make, options) {
+        match check_on("direct I/O", &[make], options) {
             Some(check) => {
                 let found = check["found"].as_str().unwrap_or_default();
                 assert!(check["standing"] == "slower" && found.contains("accepted and not done"), "{check}");
@@ -55,14 +55,27 @@ fn direct_io_that_is_accepted_but_ignored_is_reported() {
     }
 }
 
-/// Returns the result of `doctor` for direct I/O on a new file system, or none if it cannot be created here.
-fn direct_io_on(make: &str, options: &str) -> Option<serde_json::Value> {
+#[test]
+fn ext4_without_a_journal_is_reported() {
+    for (feature, standing) in [("has_journal", "good"), ("^has_journal", "unknown")] {
+        match check_on("power cuts", &["mkfs.ext4", "-O", feature], "loop") {
+            Some(check) => {
+                assert_eq!(check["standing"], standing, "{check}");
+                assert_eq!(check["change"] == "", standing == "good", "{check}");
+            }
+            None => println!("skipped: mkfs.ext4 is missing, or its image cannot be mounted here"),
+        }
+    }
+}
+
+/// Returns a check of `doctor` on a new file system, or none if that cannot be created here.
+fn check_on(name: &str, make: &[&str], options: &str) -> Option<serde_json::Value> {
     let dir = tempfile::tempdir().expect("a directory");
     let (image, mount) = (dir.path().join("image"), dir.path().join("mount"));
     fs::create_dir(&mount).expect("made");
     fs::File::create(&image).and_then(|file| file.set_len(512 << 20)).expect("made");
     let succeeds = |command: &mut Command| command.output().is_ok_and(|done| done.status.success());
-    let is_mounted = succeeds(Command::new(make).arg("-q").arg(&image))
+    let is_mounted = succeeds(Command::new(make[0]).args(&make[1..]).arg("-q").arg(&image))
         && succeeds(Command::new("mount").args(["-o", options]).arg(&image).arg(&mount));
     is_mounted.then(|| {
         let done =
@@ -70,6 +83,6 @@ fn direct_io_on(make: &str, options: &str) -> Option<serde_json::Value> {
         assert!(succeeds(Command::new("umount").arg(&mount)));
         let report = json(&done);
         let checks = report["checks"].as_array().expect("a list");
-        checks.iter().find(|check| check["name"] == "direct I/O").expect("it is tried").clone()
+        checks.iter().find(|check| check["name"] == name).expect("it is tried").clone()
     })
 }

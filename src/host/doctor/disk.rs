@@ -7,7 +7,7 @@ use rustix::fs::{FsWord, IFlags, fstatfs, ioctl_getflags};
 use super::check::{CheckStatus, HostCheck};
 use crate::ids::Nanos;
 use crate::limits::CHUNK_BYTES;
-use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
+use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions, has_journal};
 
 /// Size of the trial file in bytes.
 const TRIAL_BYTES: u64 = 64 << 20;
@@ -26,10 +26,14 @@ const PLAIN: OpenOptions =
 /// Checks the file system of the directory `path`. The trial files are removed in every case.
 pub(super) async fn checks(path: &Path) -> Result<Vec<HostCheck>, Errno> {
     let dir = Dir::open_root(path.to_str().ok_or(Errno::INVALID)?).await?;
+    let remove_trials = async || {
+        for name in [NAME, COPY] {
+            let _never_made = dir.unlink(name).await;
+        }
+    };
+    remove_trials().await;
     let tried = tried(&dir, &path.join(NAME)).await;
-    for name in [NAME, COPY] {
-        let _never_made = dir.unlink(name).await;
-    }
+    remove_trials().await;
     tried
 }
 
@@ -49,6 +53,7 @@ async fn tried(dir: &Dir, trial: &Path) -> Result<Vec<HostCheck>, Errno> {
     };
     let mut checks = vec![room(dir).await?, preallocation(allocated), path(way, rate)];
     checks.push(syncs(&plain).await?);
+    checks.extend(has_journal(plain.stat().await?.device).map(power_cuts));
     checks.push(residency(&plain).await);
     let copy = dir.open(COPY, PLAIN).await?;
     checks.push(reflink(plain.reflink_to(&copy).await));
@@ -158,6 +163,15 @@ async fn syncs(file: &File) -> Result<HostCheck, Errno> {
     Ok(HostCheck { standing: CheckStatus::Slower, ..check }.change(
         "put the log on a disk with a write cache that survives a power cut: each commit waits for it",
     ))
+}
+
+fn power_cuts(is_journaled: bool) -> HostCheck {
+    let name = "power cuts";
+    if is_journaled {
+        return HostCheck::good(name, "ext4 has a journal");
+    }
+    let found = "ext4 has no journal, so e2fsck may bring deleted names back with other content";
+    HostCheck::new(name, CheckStatus::Unknown, found).change("add a journal: `tune2fs -O has_journal DEVICE`")
 }
 
 async fn residency(file: &File) -> HostCheck {

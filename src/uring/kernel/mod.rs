@@ -45,6 +45,7 @@ pub(crate) use mapped::{flush_mappings, is_on_plain_disk};
 pub use process_group::ProcessGroup;
 pub use ring::KernelRing;
 pub use setup::KernelOptions;
+pub(crate) use sync_all::has_journal;
 pub use sync_all::sync_together;
 pub use sys::boot_time;
 pub(crate) use sys::run_on_cpu;

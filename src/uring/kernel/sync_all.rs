@@ -72,7 +72,7 @@ fn sync_file_system(device: u64, mut files: Vec<(i32, &mut Synced)>) {
     if let Err(errno) = fs::syncfs(borrowed(files[0].0)).map_err(errno) {
         // An error of content stays with its file, and one of metadata stops a journal. So each file's own flush tells.
         // Without a journal, this was the only report of a lost inode.
-        if kind == EXT4 && !is_filtered(errno) && !has_journal(device) {
+        if kind == EXT4 && !is_filtered(errno) && has_journal(device) != Some(true) {
             files.into_iter().for_each(|(_, result)| *result = Some(Err(errno)));
         }
         return;
@@ -96,13 +96,11 @@ fn is_filtered(errno: Errno) -> bool {
     matches!(errno.0, libc::ENOSYS | libc::EPERM)
 }
 
-/// Returns whether the ext4 on a device is known to have a journal.
-pub(super) fn has_journal(device: u64) -> bool {
-    let task = || {
-        let link = std::fs::read_link(format!("/sys/dev/block/{}:{}", device >> 32, device as u32)).ok()?;
-        std::fs::read_to_string(format!("/sys/fs/ext4/{}/journal_task", link.file_name()?.display())).ok()
-    };
-    task().is_some_and(|task| task.trim().parse::<u32>().is_ok())
+/// Returns whether the ext4 on a device has a journal. Returns `None` for other file systems, and without sysfs.
+pub(crate) fn has_journal(device: u64) -> Option<bool> {
+    let link = std::fs::read_link(format!("/sys/dev/block/{}:{}", device >> 32, device as u32)).ok()?;
+    let task = std::fs::read_to_string(format!("/sys/fs/ext4/{}/journal_task", link.file_name()?.display()));
+    Some(task.ok()?.trim().parse::<u32>().is_ok())
 }
 
 /// Returns false for a file on the realtime device of XFS, which has a cache of its own.

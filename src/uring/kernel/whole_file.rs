@@ -39,7 +39,7 @@ fn has_durable_links(folder: &Path) -> Option<bool> {
     let folder = File::open(folder.ancestors().find(|above| above.is_dir())?).ok()?;
     let raw = folder.as_raw_fd();
     let is_journaled = match magic(&folder).ok()? {
-        EXT4 => has_journal(stat(&sys::facts(raw).ok()?).device),
+        EXT4 => has_journal(stat(&sys::facts(raw).ok()?).device)?,
         other => other == XFS,
     };
     // The kernel finds the new name taken only if the process may link by a descriptor.
