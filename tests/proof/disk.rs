@@ -65,6 +65,11 @@ impl Disk {
         fs::write(&path, now().to_string()).and_then(|()| File::open(&path)?.sync_all()).expect("a flush");
     }
 
+    /// Erases the blocks of deleted folders, whose names e2fsck could bring back (kernel-notes/fsync-and-rename.md).
+    pub fn erase_free_blocks(&self) {
+        run(tool("fstrim").arg(&self.at));
+    }
+
     /// Stops the file system at once. The page cache and the journal's unwritten part are lost.
     #[expect(unsafe_code, reason = "the standard library has no ioctl")]
     pub fn cut_power(&self) {

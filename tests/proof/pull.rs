@@ -82,6 +82,9 @@ pub fn run(options: &Options, dir: &Path, history: &Shared, chance: &mut Chance)
             }
             fs::remove_dir_all(&dest).expect("the pull has made the folder");
             host::run(tool("sync -f").arg(&disk.at));
+            if format == Format::Ext4WithoutJournal {
+                disk.erase_free_blocks();
+            }
         }
     }
 }
