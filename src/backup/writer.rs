@@ -108,6 +108,8 @@ impl Writer {
         new.iter().for_each(|entry| self.backups.forget_damage(&entry.sha256));
         let folder = self.backups.dir.join(DOCUMENTS);
         let (unfinished, path) = (folder.join("new"), self.backups.document_path(name));
+        // After a power cut, the name may be a link to the document before.
+        let _is_absent = fs::remove_file(&unfinished);
         let written = write_json(&unfinished, document).and_then(|()| fs::rename(&unfinished, &path));
         if written.is_err() {
             let _replaced_by_the_next_backup = fs::remove_file(&unfinished);

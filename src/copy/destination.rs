@@ -201,7 +201,7 @@ pub(crate) async fn open_store(place: &Place, boot: [u8; 16]) -> Result<Rc<Store
     store.follow_umask(umask()).await;
     if !place.prefix.is_empty() {
         let part = root.join(PRIVATE_FOLDER).join(PART);
-        fs::write(part, "").map_err(|error| bad(&error))?;
+        fs::File::options().append(true).create(true).open(part).map_err(|error| bad(&error))?;
     }
     store.recognise_recorded().await.map_err(|error| refused(&error))?;
     Ok(Rc::new(store))

@@ -100,6 +100,8 @@ impl Cache {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
         }
         let new = path.with_extension("new");
+        // After a power cut, the name may be a link to another file.
+        let _is_absent = fs::remove_file(&new);
         let mut file = fs::File::create(&new)?;
         file.write_all(&self.encode(magic).map_err(|error| io::Error::other(error.to_string()))?)?;
         file.sync_all()?;

@@ -15,6 +15,7 @@ mod host;
 mod http;
 mod metrics;
 pub(crate) mod names;
+pub(crate) mod new_file;
 pub(crate) mod overview;
 mod page;
 pub(crate) mod recent;

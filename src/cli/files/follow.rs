@@ -17,6 +17,7 @@ use crate::cli::client::endpoint::write_client;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::log;
 use crate::cli::process::output::bytes as size;
+use crate::daemon::new_file::write_anew;
 use crate::daemon::{TailBody, TailHead};
 
 /// Time for which the node waits for bytes.
@@ -149,9 +150,7 @@ impl Copy {
         let mut new = path.clone().into_os_string();
         new.push(".new");
         let write = || {
-            let mut file = File::create(&new)?;
-            writeln!(file, "{place}")?;
-            file.sync_data()?;
+            write_anew(new.as_ref(), format!("{place}\n").as_bytes(), 0o666)?.sync_data()?;
             fs::rename(&new, path)
         };
         write().map_err(|error: io::Error| failed(&error, path))

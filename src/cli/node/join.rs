@@ -3,10 +3,9 @@
 //! A seed suggests the next free number, and the cluster's log decides which node gets it. A node that loses the number
 //! to another one discards the state that it has made under that number, and asks again.
 
-use std::fs::{self, File, OpenOptions};
-use std::io::{self, Write};
+use std::fs::{self, File};
+use std::io;
 use std::net::SocketAddr;
-use std::os::unix::fs::OpenOptionsExt;
 use std::path::{self, Path, PathBuf};
 use std::sync::atomic::Ordering;
 use std::thread::{self, JoinHandle};
@@ -24,6 +23,7 @@ use crate::cli::client::endpoint::client_within;
 use crate::cli::process::exit::{Exit, Failure};
 use crate::cli::process::output::{Output, shell_word};
 use crate::cli::process::stop::stop_signal;
+use crate::daemon::new_file::replace_durably;
 use crate::daemon::{Address, InviteBody, InviteReport, Loaded};
 
 /// Time to wait for the answer of a seed.
@@ -224,15 +224,7 @@ fn at(path: &Path) -> impl FnOnce(io::Error) -> Failure + use<> {
 
 /// Writes a file durably. A process that is killed leaves no part of it under its name.
 fn write(path: &Path, text: &str) -> Result<(), Failure> {
-    let write = || {
-        let new = path.with_extension("new");
-        let mut file = OpenOptions::new().write(true).create(true).truncate(true).mode(0o600).open(&new)?;
-        file.write_all(text.as_bytes())?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        path.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
-    };
-    write().map_err(at(path))
+    replace_durably(path, text.as_bytes(), 0o600).map_err(at(path))
 }
 
 fn config_text(

@@ -1,11 +1,12 @@
 //! Root directory of `ringway up`: its lock, and durable writes of small files.
 
 use std::fs::{self, DirBuilder, File, TryLockError};
-use std::io::{self, Write};
+use std::io;
 use std::os::unix::fs::DirBuilderExt;
 use std::path::{Path, PathBuf};
 
 use crate::cli::process::exit::{Exit, Failure};
+use crate::daemon::new_file::replace_durably;
 
 /// Locked root. No other `ringway up` can use it while this value exists.
 pub(super) struct Root {
@@ -39,16 +40,7 @@ impl Root {
 
 /// Writes a file atomically: after a power cut, it has its whole content or does not exist.
 pub(super) fn write_durably(path: &Path, bytes: &[u8]) -> Result<(), Failure> {
-    let at = |error| Failure::from(error).at(path.display());
-    let new = path.with_extension("new");
-    let write = || {
-        let mut file = File::create(&new)?;
-        file.write_all(bytes)?;
-        file.sync_all()?;
-        fs::rename(&new, path)?;
-        sync_dir(path.parent().unwrap_or(path))
-    };
-    write().map_err(at)
+    replace_durably(path, bytes, 0o666).map_err(|error| Failure::from(error).at(path.display()))
 }
 
 /// Makes the names in a directory durable.

@@ -11,8 +11,8 @@ use ringway::ids::ShardId;
 use serde::{Deserialize, Serialize};
 
 use super::outlines::Outlines;
-use super::replace_durably;
 use crate::daemon::http::Refusal;
+use crate::daemon::new_file::replace_durably;
 
 /// Number of segments in one page of a manifest, and of paths in an answer.
 const PAGE: usize = 1000;
@@ -130,7 +130,7 @@ impl Hold {
             return fs::remove_file(record)
                 .or_else(|error| if error.kind() == io::ErrorKind::NotFound { Ok(()) } else { Err(error) });
         }
-        replace_durably(record, &serde_json::to_vec(self).expect("plain values serialise"))
+        replace_durably(record, &serde_json::to_vec(self).expect("plain values serialise"), 0o666)
     }
 }
 

@@ -29,9 +29,6 @@ mod scan;
 mod watcher;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
-use std::io::{self, Write};
-use std::path::Path;
 
 use ringway::engine::Facts;
 use ringway::ids::Nanos;
@@ -56,14 +53,4 @@ fn facts(of: Facts) -> (u64, u64, i128) {
 /// Returns the folders above a path, the outermost first.
 fn folders(path: &str) -> impl Iterator<Item = &str> {
     path.match_indices('/').map(|(end, _)| &path[..end])
-}
-
-/// Gives a file other content. After a power cut, the file has its former content or this one.
-fn replace_durably(record: &Path, content: &[u8]) -> io::Result<()> {
-    let new = record.with_extension("new");
-    let mut file = File::create(&new)?;
-    file.write_all(content)?;
-    file.sync_all()?;
-    fs::rename(&new, record)?;
-    record.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
 }

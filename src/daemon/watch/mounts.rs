@@ -11,7 +11,8 @@ use std::path::{Path, PathBuf};
 use rustix::fs::{AtFlags, StatxAttributes, StatxFlags, fstatvfs, makedev, statx};
 use serde::{Deserialize, Serialize};
 
-use super::{folders, replace_durably};
+use super::folders;
+use crate::daemon::new_file::replace_durably;
 
 /// Identity of a mounted disk, which outlasts an unmount. The kernel gives the numbers of devices and mounts to the
 /// next disk, so these identify none.
@@ -110,7 +111,11 @@ impl Mounts {
     pub(super) fn store(&mut self) -> io::Result<()> {
         if let Some(mut accepted) = self.accepted.clone().filter(|_| self.is_unstored) {
             accepted.remove("");
-            replace_durably(&self.record, &serde_json::to_vec(&accepted).expect("plain values serialise"))?;
+            replace_durably(
+                &self.record,
+                &serde_json::to_vec(&accepted).expect("plain values serialise"),
+                0o666,
+            )?;
             self.is_unstored = false;
         }
         Ok(())

@@ -18,7 +18,8 @@ use ringway::engine::{
 use ringway::ids::{NodeId, ShardId};
 use serde::{Deserialize, Serialize};
 
-use super::{BARRIER_TIMEOUT, folders, replace_durably};
+use super::{BARRIER_TIMEOUT, folders};
+use crate::daemon::new_file::replace_durably;
 
 /// Shortest pause between two checks of a shard.
 const PAUSE: Duration = Duration::from_secs(1);
@@ -132,7 +133,7 @@ impl Outlines {
         let (mut memory, record) = (self.memory.clone(), self.record());
         change(&mut memory);
         if memory != self.memory {
-            let stored = replace_durably(&record, &serde_json::to_vec(&memory)?);
+            let stored = replace_durably(&record, &serde_json::to_vec(&memory)?, 0o666);
             stored.map_err(|error| format!("{}: {error}", record.display()))?;
             self.memory = memory;
         }

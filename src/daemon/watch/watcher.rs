@@ -24,6 +24,7 @@ use super::own_outline::Compared;
 use super::problems::{EXCLUDE, not_registered, nothing_registered};
 use super::scan::{Modes, Scan, Scanner};
 use super::{BARRIER_TIMEOUT, COMMIT_TIMEOUT, Known, facts, folders};
+use crate::daemon::new_file::write_anew;
 
 /// Interval between two checks of a directory.
 const LOOK_INTERVAL: Duration = Duration::from_secs(1);
@@ -585,7 +586,8 @@ impl Watcher {
             0 if !self.memory.with_extension(GENERATION).exists() => Ok(()),
             generation => fs::write(self.memory.with_extension(GENERATION), generation.to_string()),
         };
-        match fs::write(&new, bytes).and_then(|()| fs::rename(&new, &self.memory)).and_then(note_generation) {
+        let written = write_anew(&new, &bytes, 0o666);
+        match written.and_then(|_| fs::rename(&new, &self.memory)).and_then(note_generation) {
             Ok(()) => self.is_unstored = false,
             Err(error) => {
                 tracing::debug!(%error, "what is registered is not kept; a restart digests it again")

@@ -1,7 +1,7 @@
 //! Reads and writes small files as a whole: maps, chunk lists and the inventory.
 
 use crate::limits::CHUNK_BYTES;
-use crate::uring::{Buffer, Dir, File, OpenOptions};
+use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
 
 use crate::segment::disk_error::{DiskError, Doing, failed, failed_at};
 
@@ -50,6 +50,19 @@ pub(in crate::segment) async fn write_all(
     Ok(())
 }
 
+/// Creates an empty file. A file that has the name loses it, and keeps its content: e2fsck may have brought the name
+/// back as a link to a segment (kernel-notes/fsync-and-rename.md).
+pub(in crate::segment) async fn create_anew(folder: &Dir, name: &str) -> Result<File, DiskError> {
+    let options = OpenOptions { write: true, create: true, exclusive: true, ..OpenOptions::default() };
+    // A third attempt is needed only if another task has created the file meanwhile.
+    loop {
+        match folder.open(name, options).await {
+            Err(Errno::EXISTS) => folder.remove(name).await.map_err(failed(Doing::Create, name))?,
+            created => return created.map_err(failed(Doing::Create, name)),
+        }
+    }
+}
+
 /// Creates a file of exactly these bytes and makes its content durable. The name is durable only once the folder was
 /// synced.
 pub(in crate::segment) async fn write_file(
@@ -57,9 +70,7 @@ pub(in crate::segment) async fn write_file(
     name: &str,
     bytes: &[u8],
 ) -> Result<File, DiskError> {
-    let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
-    let file = folder.open(name, options).await.map_err(failed(Doing::Create, name))?;
-    file.truncate(0).await.map_err(failed(Doing::Truncate, name))?;
+    let file = create_anew(folder, name).await?;
     write_all(&file, name, bytes, 0).await?;
     file.sync_segment().await.map_err(failed(Doing::SyncData, name))?;
     Ok(file)

@@ -11,7 +11,7 @@ use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
 use super::index::{Loss, TrashIndex, TrashState};
 use super::note::{TrashCause, TrashNote};
-use crate::segment::disk::bytes::{read_into, write_all};
+use crate::segment::disk::bytes::{create_anew, read_into, write_all};
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::locks::Locks;
 use crate::segment::path::PRIVATE_FOLDER;
@@ -207,7 +207,7 @@ impl Trash {
         // An empty file is new, or somebody has removed the one before.
         let is_anew = is_stale || end == 0;
         if is_anew {
-            let new = folder.open(NOTES_NEW, options).await.map_err(failed(Doing::Create, NOTES_NEW))?;
+            let new = create_anew(&folder, NOTES_NEW).await?;
             let count = self.write_every_note(shard, &new).await?;
             folder.rename(NOTES_NEW, &folder, NOTES).await.map_err(failed(Doing::Rename, NOTES_NEW))?;
             self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored = count);
@@ -245,9 +245,8 @@ impl Trash {
         file.sync_segment().await.map_err(failed(Doing::SyncData, NOTES))
     }
 
-    /// Replaces the content of a file by all notes of a shard, durably. Returns their number.
+    /// Writes all notes of a shard to an empty file, durably. Returns their number.
     async fn write_every_note(&self, shard: ShardId, file: &File) -> Result<usize, DiskError> {
-        file.truncate(0).await.map_err(failed(Doing::Truncate, NOTES_NEW))?;
         let (mut after, mut end, mut count, mut has_more) = (None, 0, 0, true);
         while has_more {
             let (mut bytes, from) = (Vec::new(), after);

@@ -10,6 +10,7 @@ mod kept;
 mod mapped;
 mod ordinary;
 mod plain;
+mod returned_names;
 mod rig;
 mod without_io_uring;
 
