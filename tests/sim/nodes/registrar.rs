@@ -8,9 +8,9 @@ use ringway::engine::{
 use ringway::ids::{NodeId, ShardId, UnixNanos};
 use support::seeds::Seeds;
 
-use crate::simulator::{Fault, Rule, SimOptions};
+use crate::simulator::{SimOptions, Wall};
 
-use super::broken::found_by;
+use super::broken::{found_by, leader_first, with};
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::{Shape, poll, three};
@@ -26,7 +26,7 @@ pub(super) fn handle(cluster: &Cluster, node: NodeId) -> Shard {
     cluster.host(node).engine().expect("it is up").shard(SHARD).expect("there is one")
 }
 
-fn founded(seed: u64, shape: Shape) -> Result<Cluster, Found> {
+pub(super) fn founded(seed: u64, shape: Shape) -> Result<Cluster, Found> {
     let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
     cluster.working = false;
     cluster.until(secs(20), |cluster| cluster.is_founded())?;
@@ -36,17 +36,28 @@ fn founded(seed: u64, shape: Shape) -> Result<Cluster, Found> {
 /// A drain ended when the leader had answered. The manifest of a node that was behind did not show the change yet.
 fn drained(seed: u64) -> Result<(), Found> {
     let mut cluster = founded(seed, three())?;
-    let node = NodeId(1 + cluster.leader_of(SHARD.group()).expect("there is one").0 % 3);
+    let [leader, node, _] = leader_first(&cluster);
     let shard = handle(&cluster, node);
     for path in ["opens the session", "a"] {
         cluster.seal_bytes(node, SHARD, path.to_owned(), &content(seed, 3000), false);
         cluster.answer_of(shard.enqueue(Change::register(path)))?.expect("it is queued");
-        assert_eq!(cluster.answer_of(shard.drain(secs(20)))?, Ok(0));
+        let mut drain = shard.drain(secs(20));
+        let mut left = None;
+        cluster.until(millis(200), |_| {
+            left = poll(&mut drain);
+            left.is_some()
+        })?;
+        if left.is_none() {
+            cluster.sim.heal();
+            left = Some(cluster.answer_of(drain)?);
+        }
+        assert_eq!(left, Some(Ok(0)));
         let page = cluster.answer_of(shard.segments(None, 9))?.expect("it runs");
         if page.segments.iter().all(|segment| segment.path != path) {
             return Err(Found { checker: "drained", what: format!("node {node} does not list {path:?}") });
         }
-        cluster.sim.fault(node, Rule::new(Fault::Slow(millis(200))).path("raft/log").times(4));
+        // Answers still come on the connection that the node has dialled. Entries wait until the wall is gone.
+        cluster.sim.set_wall(leader, node, Wall::Drops);
     }
     Ok(())
 }
@@ -54,7 +65,10 @@ fn drained(seed: u64) -> Result<(), Found> {
 #[test]
 fn after_a_drain_the_node_lists_what_it_had_queued() {
     seeds::campaign(Seeds::all_of(1..=4), drained);
-    found_by("drained", Broken::DrainEarly, 57, drained);
+    for seed in 1..=4 {
+        let found = with(Broken::DrainEarly, || drained(seed)).expect_err("the node is behind");
+        assert_eq!(found.checker, "drained", "{}", found.what);
+    }
 }
 
 /// Ends a node after its queued change is registered and before the node has recorded this. Another node deletes the
