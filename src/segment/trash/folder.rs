@@ -203,16 +203,17 @@ impl Trash {
         let folder = private.make_dir(TRASH_FOLDER).await.map_err(failed(Doing::Create, TRASH_FOLDER))?;
         let options = OpenOptions { write: true, create: true, ..OpenOptions::default() };
         let file = folder.open(NOTES, options).await.map_err(failed(Doing::Create, NOTES))?;
-        let end = file.stat().await.map_err(failed(Doing::Stat, NOTES))?.bytes;
-        // An empty file is new, or somebody has removed the one before.
-        let is_anew = is_stale || end == 0;
+        let found = file.stat().await.map_err(failed(Doing::Stat, NOTES))?;
+        // An empty file is new, or somebody has removed the one before. A file with a second name may be a segment
+        // (kernel-notes/fsync-and-rename.md).
+        let is_anew = is_stale || found.bytes == 0 || found.links > 1;
         if is_anew {
             let new = create_anew(&folder, NOTES_NEW).await?;
             let count = self.write_every_note(shard, &new).await?;
             folder.rename(NOTES_NEW, &folder, NOTES).await.map_err(failed(Doing::Rename, NOTES_NEW))?;
             self.index().lock().bins.entry(shard).and_modify(|bin| bin.stored = count);
         } else {
-            self.append(shard, unwritten, &file, end).await?;
+            self.append(shard, unwritten, &file, found.bytes).await?;
         }
         if is_anew || !self.0.named.borrow().contains(&shard) {
             folder.sync().await.map_err(failed(Doing::SyncFolder, TRASH_FOLDER))?;

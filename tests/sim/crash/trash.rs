@@ -6,9 +6,9 @@ use ringway::ids::ShardId;
 use ringway::segment::{
     Ownership, Store, StoreOptions, Trash, TrashCause, TrashIndex, TrashNote, TrashRules, TrashState,
 };
-use ringway::uring::{Core, Errno};
+use ringway::uring::{Core, Dir, Errno};
 
-use crate::crash::rig::{PRIVATE, Segment, any_step_fails, host, land, options, segment};
+use crate::crash::rig::{PRIVATE, ROOT, Segment, any_step_fails, host, land, options, segment};
 use crate::simulator::{Crash, Fault, How, Loss, OpKind, Rule, Sim, SimOptions};
 
 const SHARD: ShardId = ShardId(0);
@@ -34,7 +34,7 @@ fn filled(sim: &mut Sim, core: &Core) -> (Store, Trash) {
             land(&store, segment).await;
         }
         // The pin's name is durable, as it is some time after a landing.
-        let pins = ringway::uring::Dir::open_root(&format!("{PRIVATE}/pins")).await;
+        let pins = Dir::open_root(&format!("{PRIVATE}/pins")).await;
         pins.expect("there").sync().await.expect("the disk is sound");
         (store, trash)
     })
@@ -145,4 +145,24 @@ fn removals_that_the_manifest_has_made_together_share_one_flush() {
         remove(store, many).await;
     });
     assert_eq!(trash.index().status().files, 50);
+}
+
+/// Regression test: the notes were appended to the segment. e2fsck leaves such names on ext4 without a journal.
+#[test]
+fn a_segment_that_also_has_the_name_of_the_notes_keeps_its_content() {
+    let (mut sim, node) = host(6, SimOptions::default());
+    let core = sim.core(node, 0);
+    let (store, _) = filled(&mut sim, &core);
+    let (going, staying) = segments();
+    let trash = sim.block_on(&core, async move {
+        drop(store);
+        let (data, private) = (Dir::open_root(ROOT).await, Dir::open_root(PRIVATE).await);
+        let folder = private.expect("there").make_dir("trash").await.expect("the disk is sound");
+        data.expect("there").link("a", &folder, "notes").await.expect("the name is free");
+        let (store, trash) = open().await;
+        remove(store, going).await;
+        trash
+    });
+    assert_eq!(sim.host(node).disk.file(&format!("{ROOT}/a")), Some(staying.bytes.to_vec()));
+    assert_eq!(trash.index().status().files, 3);
 }
