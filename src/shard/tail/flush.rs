@@ -294,6 +294,8 @@ impl Tail {
         }
         self.folder.remove(&format!("{}{MARKER}", self.name)).await?;
         self.folder.remove(&self.data()).await?;
+        // Without a journal, the record could go first. A start would take the files that are left for a loss.
+        self.folder.sync().await?;
         self.folder.remove(&format!("{}.record", self.name)).await?;
         self.folder.sync().await
     }

@@ -4,6 +4,7 @@ use ringway::engine::{ChangeOptions, NewSegment, TailOptions};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
+use crate::nodes::cluster::Cluster;
 use crate::nodes::host::ROOT;
 use crate::nodes::{millis, secs, seeds};
 use crate::simulator::{Fault, How, OpKind, Rule};
@@ -62,6 +63,29 @@ fn a_touched_segment_that_proves_sound_is_installed_and_ends_its_copy() {
         tails.cluster.go_on(secs(1))?;
         let names = tails.cluster.sim.host(replica).disk.paths(&tails_folder());
         assert_eq!(names.iter().find(|name| name.ends_with(".record")), None);
+        Ok(())
+    });
+}
+
+/// Without a journal, the changes of a folder reach the disk in any order. A copy that outlived its record would look
+/// like a loss.
+#[test]
+fn a_record_stays_until_the_removal_of_its_copy_is_durable() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        let (mut tails, [writer, replica, _]) = Tails::written(seed)?;
+        tails.closed()?;
+        let (shard, mut cluster) = (tails.shard(writer), tails.cluster);
+        let has = |cluster: &Cluster, end| {
+            cluster.sim.host(replica).disk.paths(&tails_folder()).iter().any(|name| name.ends_with(end))
+        };
+        assert!(cluster.until(secs(5), |cluster| has(cluster, ".data"))?);
+        let slow = Rule::new(Fault::Slow(millis(200))).on(OpKind::Sync).path(&tails_folder());
+        cluster.sim.fault(replica, slow.times(u64::MAX));
+        let _removal = shard.remove_tail(PATH, secs(5));
+        assert!(cluster.until(secs(5), |cluster| !has(cluster, ".data"))?);
+        cluster.go_on(millis(100))?;
+        assert!(has(&cluster, ".record"), "the folder is not flushed yet");
+        assert!(cluster.until(secs(5), |cluster| !has(cluster, ".record"))?);
         Ok(())
     });
 }
