@@ -2,7 +2,6 @@
 //! of a segment is verified by its digest.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs::File;
 use std::io::Write;
 use std::path::Path;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -24,6 +23,7 @@ use super::source::{BackupSource, HeldShard, SourceFile, SourceVersion};
 use super::writer::{COPIERS, HOLDERS, Writer};
 use crate::digest::TreeAndFlat;
 use crate::host::digests::kernel;
+use crate::host::new_file::create_anew;
 use crate::ids::{Digest, ShardId};
 use crate::limits::CHUNK_BYTES;
 
@@ -365,7 +365,7 @@ fn copy(writer: &Writer, copier: usize, held: &Held<'_>, file: &SourceFile) -> R
     }
     let path = writer.unfinished(copier);
     for _ in 0..ATTEMPTS {
-        let mut new = File::create(&path).map_err(BackupError::disk(&path))?;
+        let mut new = create_anew(&path).map_err(BackupError::disk(&path))?;
         let mut hasher = TreeAndFlat::new(kernel());
         for chunk in 0..u32::try_from(file.bytes.div_ceil(CHUNK_BYTES as u64)).unwrap_or(u32::MAX) {
             let bytes = match held.handle.chunk(file, chunk) {

@@ -4,7 +4,6 @@
 //! had when it held the version. If the file is cut or removed first, the version is useless: the lost bytes may be in
 //! a segment of a later version. The caller then holds the shard again.
 
-use std::fs::File;
 use std::io::Write;
 use std::time::Instant;
 
@@ -15,6 +14,7 @@ use super::source::{BackupSource, HeldShard};
 use super::writer::Writer;
 use crate::digest::TreeAndFlat;
 use crate::host::digests::kernel;
+use crate::host::new_file::create_anew;
 use crate::ids::ShardId;
 use crate::shard::GrowingEnd;
 use crate::tail::TailPlace;
@@ -42,7 +42,7 @@ impl GrowingReader<'_> {
 
     fn write(&mut self, end: &GrowingEnd) -> Result<Result<Entry, String>, BackupError> {
         let path = self.writer.unfinished(self.copier);
-        let mut new = File::create(&path).map_err(BackupError::disk(&path))?;
+        let mut new = create_anew(&path).map_err(BackupError::disk(&path))?;
         let (mut hasher, mut place) = (TreeAndFlat::new(kernel()), TailPlace::default());
         while place.offset < end.place.offset {
             let bytes = match self.next(end, &mut place) {

@@ -18,6 +18,7 @@ use super::writer::flush_path;
 use crate::backup::claims;
 use crate::cuts::saved::is_head;
 use crate::host::digests::open_regular;
+use crate::host::new_file::create_anew;
 use crate::host::outline::Shape;
 use crate::host::placer::{FilePlacer, PlaceError};
 use crate::ids::ShardId;
@@ -237,8 +238,7 @@ impl<'a> Restore<'a> {
             one.split_once("  ").map(|of| of.1).cmp(&other.split_once("  ").map(|of| of.1))
         });
         let (unfinished, path) = (dir.join(SUMS_UNFINISHED), dir.join(SUMS));
-        let _rarely_there = fs::remove_file(&unfinished);
-        let written = File::create_new(&unfinished).and_then(|mut file| {
+        let written = create_anew(&unfinished).and_then(|mut file| {
             file.write_all(sums.concat().as_bytes())?;
             file.sync_all()
         });

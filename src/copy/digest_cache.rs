@@ -14,6 +14,7 @@ use std::sync::Arc;
 use super::digesting::FileDigest;
 use super::survey::Seen;
 use crate::digest::ChunkList;
+use crate::host::new_file::create_anew;
 use crate::ids::{Digest, UnixNanos};
 use crate::limits::{PATH_BYTES_MAX, SEGMENT_CHUNKS_MAX};
 use crate::transfer::Stamp;
@@ -100,9 +101,7 @@ impl Cache {
             fs::DirBuilder::new().recursive(true).mode(0o700).create(parent)?;
         }
         let new = path.with_extension("new");
-        // After a power cut, the name may be a link to another file.
-        let _is_absent = fs::remove_file(&new);
-        let mut file = fs::File::create(&new)?;
+        let mut file = create_anew(&new)?;
         file.write_all(&self.encode(magic).map_err(|error| io::Error::other(error.to_string()))?)?;
         file.sync_all()?;
         fs::rename(&new, path)

@@ -4,6 +4,7 @@
 //! - `run_core` drives a core on the calling thread.
 //! - `digests` hashes files, and `segment_chunks` verifies parts of them.
 //! - `placer` puts restored files into a directory, with the folders and links of an `outline`.
+//! - `new_file` creates a file under a temporary name.
 //! - `file_owners` checks that the process can give files away.
 
 pub(crate) mod capabilities;
@@ -11,6 +12,7 @@ pub(crate) mod digests;
 pub(crate) mod doctor;
 pub(crate) mod file_owners;
 pub(crate) mod imported;
+pub(crate) mod new_file;
 pub(crate) mod outline;
 pub(crate) mod placer;
 pub(crate) mod random;
