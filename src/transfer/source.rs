@@ -17,6 +17,8 @@ pub struct Announced {
     pub incarnation: Incarnation,
     /// Highest index up to which every entry is installed there, superseded or deleted.
     pub installed: LogIndex,
+    /// Highest index that the node has applied.
+    pub applied: LogIndex,
     /// Highest index up to which every entry is installed there except for `exceptions`. At or above `installed`.
     pub held_to: LogIndex,
     /// Log indexes at or below `held_to` with a segment that the node cannot serve now.

@@ -8,7 +8,7 @@ use crate::ids::SegmentId;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 #[non_exhaustive]
 pub enum Absence {
-    /// Every other node of the shard has answered that it lacks the file, or has sent damaged content.
+    /// Every other node of the shard has applied the file's entry, and lacks the file or has sent damaged content.
     Lost,
     /// No node has served the file, although one may have it.
     Unavailable,

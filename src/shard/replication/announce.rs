@@ -50,6 +50,7 @@ impl Shard {
             let announced = Announced {
                 incarnation: told.incarnation,
                 installed: told.installed,
+                applied: told.applied,
                 held_to: told.held_to,
                 exceptions: told.exceptions,
                 load: told.load,

@@ -8,7 +8,7 @@ use crate::config::Work;
 use crate::ids::{Nanos, NodeId, SegmentId};
 use crate::limits::{BACKOFF_MAX, FETCH_ATTEMPTS_MAX, FETCH_QUEUE_MAX};
 use crate::problems::{Problem, ProblemKind};
-use crate::transfer::{Driver, Sources, Trouble};
+use crate::transfer::{Announced, Driver, Sources, Trouble};
 use crate::uring::Core;
 
 use super::absence::Absence;
@@ -114,9 +114,10 @@ impl Inner {
         if sources.nodes().any(|node| !trouble.denied.contains(&node) && sources.offers(node, id)) {
             return None;
         }
-        let denies = |node: NodeId| {
-            trouble.denied.contains(&node) && sources.announced(node).is_none_or(|told| !told.holds(id))
-        };
+        // A node that has not applied the entry denies the segment even if it has the file.
+        let lacks = |told: &Announced| told.applied >= id.index && !told.holds(id);
+        let denies =
+            |node: NodeId| trouble.denied.contains(&node) && sources.announced(node).is_none_or(lacks);
         // A node that is behind may ask for a deleted segment, and may not know all members.
         let is_asked = self.replication.due.get().is_some()
             && (trouble.attempts >= FETCH_ATTEMPTS_MAX || sources.count() == 0);

@@ -9,12 +9,14 @@ use ringway::limits::{ANNOUNCE_EXCEPTIONS_MAX, FETCH_QUEUE_MAX, INLINE_CHANGES_M
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
-use crate::simulator::{Fault, OpKind, Rule, SimOptions};
+use crate::simulator::{Fault, OpKind, Rule, SimOptions, Wall};
 
+use super::broken::leader_first;
 use super::checks::Found;
 use super::cluster::Cluster;
 use super::host::{Shape, three};
 use super::ledger::file;
+use super::registrar::founded;
 use super::returning::{empty, empty_for};
 use super::workload::content;
 use super::{millis, secs, seeds};
@@ -228,6 +230,26 @@ fn a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
         assert!(cluster.until(secs(40), named)?);
         assert_eq!(problems(cluster, OTHER, ProblemKind::FileLost).1, 0);
         assert!(cluster.until(secs(60), |cluster| has(cluster, OTHER, "away") && !named(cluster))?);
+        Ok(())
+    });
+}
+
+/// The origin denied the segment, because it had not applied the entry. So the others advised to delete a sound file.
+#[test]
+fn a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() {
+    seeds::campaign(Seeds::one_of(1..=3), |seed| {
+        // This cluster's level has no call-backs, so the origin gets answers from the leader, and no entries.
+        let cluster = &mut founded(seed, three())?;
+        let [leader, origin, other] = leader_first(cluster);
+        put(cluster, origin, "opens the session", LARGE)?;
+        cluster.sim.set_wall(leader, origin, Wall::Drops);
+        let sealed = seal(cluster, origin, "ahead", LARGE);
+        cluster.answer_of(handle(cluster, origin).enqueue(sealed))?.expect("it is queued");
+        let named = |cluster: &Cluster, kind| problems(cluster, other, kind).0 == ["ahead"];
+        assert!(!cluster.until(secs(20), |cluster| named(cluster, ProblemKind::FileLost))?);
+        assert!(named(cluster, ProblemKind::FileUnavailable));
+        cluster.sim.heal();
+        assert!(cluster.until(secs(60), |cluster| has(cluster, other, "ahead"))?);
         Ok(())
     });
 }
