@@ -114,10 +114,11 @@ impl Inner {
         if sources.nodes().any(|node| !trouble.denied.contains(&node) && sources.offers(node, id)) {
             return None;
         }
-        // A node that has not applied the entry denies the segment even if it has the file.
-        let lacks = |told: &Announced| told.applied >= id.index && !told.holds(id);
+        // A node that has not applied the entry denies the segment even if it has the file. A node that still compares
+        // a snapshot with its files announces none of them.
+        let lacks = |told: &Announced| told.applied >= id.index && told.held_to.0 > 0 && !told.holds(id);
         let denies =
-            |node: NodeId| trouble.denied.contains(&node) && sources.announced(node).is_none_or(lacks);
+            |node: NodeId| trouble.denied.contains(&node) && sources.announced(node).is_some_and(lacks);
         // A node that is behind may ask for a deleted segment, and may not know all members.
         let is_asked = self.replication.due.get().is_some()
             && (trouble.attempts >= FETCH_ATTEMPTS_MAX || sources.count() == 0);
@@ -188,8 +189,8 @@ fn problem(why: Absence, detail: Option<String>) -> Problem {
         ),
         Absence::Unavailable => (
             ProblemKind::FileUnavailable,
-            "start the nodes that are down, and check the network; `ringway cluster` shows them; if all nodes answer, \
-             run `ringway scrub` on the holders",
+            "start the nodes that are down, check the network, and repair or remove nodes that stay behind; `ringway \
+             cluster` shows them; if all nodes answer, run `ringway scrub` on the holders",
         ),
         Absence::Blocked => (
             ProblemKind::FileBlocked,

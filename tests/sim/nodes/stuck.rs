@@ -249,7 +249,10 @@ fn a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() {
         assert!(!cluster.until(secs(20), |cluster| named(cluster, ProblemKind::FileLost))?);
         assert!(named(cluster, ProblemKind::FileUnavailable));
         cluster.sim.heal();
-        assert!(cluster.until(secs(60), |cluster| has(cluster, other, "ahead"))?);
+        cluster.until(secs(60), |cluster| {
+            has(cluster, other, "ahead") || named(cluster, ProblemKind::FileLost)
+        })?;
+        assert!(has(cluster, other, "ahead"));
         Ok(())
     });
 }
