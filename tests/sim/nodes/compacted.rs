@@ -120,6 +120,6 @@ fn a_segment_that_its_source_compacts_away_while_it_is_fetched_leaves_nothing_an
 /// One of these products keeps a removed segment in the fetch plan, the other keeps its staged file.
 #[test]
 fn the_checkers_find_that_something_stays_planned_or_staged() {
-    found_by("gone", Broken::GoneStillWanted, 7, |seed| compacting(seed).map(drop));
+    found_by("gone", Broken::GoneStillWanted, 2, |seed| compacting(seed).map(drop));
     found_by("gone", Broken::GoneStaysStaged, 1, |seed| compacting(seed).map(drop));
 }

@@ -46,7 +46,7 @@ fn the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor() {
 
 #[test]
 fn the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
-    is_found_from(121, Broken::LogLossForgotten, 223);
+    is_found_from(121, Broken::LogLossForgotten, 125);
 }
 
 #[test]
@@ -57,13 +57,13 @@ fn the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
 /// In this product a leader does not tell a member that its log lacks entries which the member had acknowledged.
 #[test]
 fn the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
-    is_found(Broken::ReversionIgnored, 1);
+    is_found(Broken::ReversionIgnored, 5);
 }
 
 /// In this product a node founds a cluster without checking whether one exists.
 #[test]
 fn the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
-    is_found(Broken::FoundedUnheard, 15);
+    is_found(Broken::FoundedUnheard, 11);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
@@ -74,19 +74,19 @@ fn the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
 
 #[test]
 fn the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
-    is_found(Broken::QuorumLossUnprobed, 10);
+    is_found(Broken::QuorumLossUnprobed, 3);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
 #[test]
 fn the_checkers_find_that_a_snapshot_outruns_the_log() {
-    is_found_in(1, Broken::SnapshotOutrunsLog, 10, outruns);
+    is_found_in(1, Broken::SnapshotOutrunsLog, 8, outruns);
 }
 
 /// In this product a leader keeps asking its log for purged entries, and sends the member neither them nor a snapshot.
 #[test]
 fn the_checkers_find_that_a_follower_waits_for_purged_entries() {
-    is_found_in(1, Broken::PurgedAwaited, 20, purged);
+    is_found_in(1, Broken::PurgedAwaited, 2, purged);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
@@ -99,5 +99,5 @@ fn the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
 #[test]
 fn the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
-    is_found_from(121, Broken::NumbersRepeated, 212);
+    is_found_from(121, Broken::NumbersRepeated, 133);
 }

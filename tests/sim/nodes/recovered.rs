@@ -236,13 +236,13 @@ fn a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_nothing(
 /// This product lets an old node join the recovered cluster although only that node has some changes.
 #[test]
 fn the_checkers_find_that_a_node_joins_although_changes_are_lost_by_it() {
-    let (seed, _) = found_by("recovered", Broken::JoinsWithLoss, 1, scene);
+    let (seed, _) = found_by("recovered", Broken::JoinsWithLoss, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }
 
 /// In this product all generations of a cluster have the same id on the wire.
 #[test]
 fn the_checkers_find_that_generations_are_not_told_apart() {
-    let (seed, _) = found_by("recovered", Broken::GenerationUnmarked, 1, scene);
+    let (seed, _) = found_by("recovered", Broken::GenerationUnmarked, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }

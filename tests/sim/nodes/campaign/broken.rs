@@ -64,16 +64,16 @@ faults! {
     a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
     a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     a_compactor_that_writes_through_the_queue_is_found:
-        "one_writer", QueueUnleased, 228, [WriterLease, CompactorLease, Queue];
-    a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 16, [RecoverCluster];
+        "one_writer", QueueUnleased, 300, [WriterLease, CompactorLease, Queue];
+    a_node_that_joins_with_a_loss_is_found: "recovered", JoinsWithLoss, 18, [RecoverCluster];
     old_holders_that_take_writes_are_found: "recovered", GenerationUnconfirmed, 5, [Copies, RecoverShard];
     a_false_acknowledgement_after_a_cut_is_found:
-        "acknowledged_records", TailCutUncounted, 12561, [Growing, Cut, Race, Partition];
+        "acknowledged_records", TailCutUncounted, 14172, [Growing, Cut, Race, Partition];
     a_lost_folder_that_still_promises_is_found: "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
-    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 1668, [Growing, Kill, Race];
+    a_writer_that_begins_without_promises_is_found: "acknowledged_records", TailUnpromised, 206, [Growing, Kill, Race];
     an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 377, [Growing, Partition, Race];
-    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 15899, [Growing, Seal, Race, Partition];
+        "late_acknowledgement", TailAcknowledgedAlone, 622, [Growing, Partition, Race];
+    a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 13455, [Growing, Seal, Race, Partition];
     voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     a_learner_that_leaves_with_a_growing_file_is_found:
@@ -81,15 +81,15 @@ faults! {
     a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
-    a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 1, [];
+    a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 2, [];
     an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
-    a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 22, [Kill];
+    a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
     a_cut_without_a_second_look_is_found: "opens", CutLookedOnce, 83, [Markers, HandOver];
     a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
-    a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
+    a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 3, [Markers, HandOver];
     a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
     a_source_that_goes_before_its_renamed_file_has_landed_is_found:
         "named_bytes", ObjectSourceDropped, 11, [Objects];
