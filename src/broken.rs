@@ -59,12 +59,6 @@ pub enum Broken {
     NewestLossForgotten,
     /// A leader does not tell a member that its log lacks entries which the member had acknowledged.
     ReversionIgnored,
-    /// A leader counts a success that a member sent before it lost its log.
-    LateSuccessCounted,
-    /// A follower passes snapshots and entries to openraft as they come, also while it installs a snapshot.
-    SnapshotsQueued,
-    /// A follower passes a snapshot to openraft before its log is durable, and committed as far as it goes.
-    SnapshotUnprepared,
     /// A node founds a cluster without listening first for members of an existing one.
     FoundedUnheard,
     /// `rejoin` gives the data root a new incarnation, which no group knows.
@@ -85,8 +79,6 @@ pub enum Broken {
     CopiesUnasked,
     /// A holder claims every file that has ever landed on it, also a damaged one.
     LandingsCounted,
-    /// A leader keeps asking its log for purged entries, and sends the member neither the entries nor a snapshot.
-    PurgedAwaited,
     /// The level of the cluster is raised although no member has promised to support it.
     LevelUnpromised,
     /// A node that missed the recovery joins the recovered cluster although some changes exist only on this node.

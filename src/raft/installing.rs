@@ -1,13 +1,8 @@
-//! Tracks the snapshot that is being installed. Meanwhile other snapshots are refused, and so are appends that reach
-//! the snapshot or contradict it.
-//!
-//! openraft queues its commands behind an installation. With entries and a second snapshot in that queue, it would
-//! apply the entries ahead of that snapshot, although it has already forgotten their ids, and panic (D5).
+//! Tracks the snapshot that is being installed, whose position openraft does not show yet. Meanwhile other snapshots
+//! are refused, and so are appends that contradict it. openraft would stop the node on a contradiction.
 
 use std::cell::Cell;
 
-use crate::broken::{self, Broken};
-use crate::ids::LogIndex;
 use crate::wire::CodecError;
 
 use super::plausible::check_history;
@@ -32,13 +27,7 @@ impl Installing {
 
     /// Checks that no snapshot is being installed.
     pub(super) fn check_free(&self) -> Result<(), SnapshotFault> {
-        self.check_before(LogIndex(u64::MAX))
-    }
-
-    /// Checks that an append that ends at `last` stays before the registered snapshot.
-    pub(super) fn check_before(&self, last: LogIndex) -> Result<(), SnapshotFault> {
-        let other = self.0.get().filter(|other| other.index <= last && !broken::is(Broken::SnapshotsQueued));
-        other.map_or(Ok(()), |other| Err(SnapshotFault::Busy { other }))
+        self.0.get().map_or(Ok(()), |other| Err(SnapshotFault::Busy { other }))
     }
 
     /// Checks that committing entries up to `committed` does not contradict the registered snapshot.
@@ -56,7 +45,7 @@ impl Drop for Install<'_> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::ids::Term;
+    use crate::ids::{LogIndex, Term};
 
     fn point(term: u64, index: u64) -> LogPosition {
         LogPosition { term: Term(term), index: LogIndex(index) }
@@ -68,9 +57,6 @@ mod tests {
         let first = installing.begin(point(2, 4)).expect("the first");
         assert_eq!(installing.begin(point(2, 5)).err(), Some(SnapshotFault::Busy { other: point(2, 4) }));
         assert!(installing.check(committed).is_err(), "of another history at entry 4");
-        assert!(
-            installing.check_before(LogIndex(3)).is_ok() && installing.check_before(LogIndex(4)).is_err()
-        );
         drop(first);
         assert_eq!(installing.check(committed), Ok(()));
         installing.begin(point(2, 5)).expect("alone");

@@ -65,7 +65,10 @@ pub(super) fn read_members(
     if sets.is_empty() && nodes.is_empty() {
         return Ok(Membership::default());
     }
-    Membership::new(sets, nodes).map_err(|_| CodecError::Unknown { of: "membership", found: 0 })
+    // An empty set has no majority, so the group could never decide again.
+    let has_voters = !sets.iter().any(BTreeSet::is_empty);
+    let members = Membership::new(sets, nodes).ok().filter(|_| has_voters);
+    members.ok_or(CodecError::Unknown { of: "membership", found: 0 })
 }
 
 pub(super) fn write_point(writer: &mut Writer<'_>, point: LogPosition) {
@@ -138,6 +141,8 @@ mod tests {
         let mut voter_unknown = payload.clone();
         voter_unknown[8] = 9;
         assert!(read(&voter_unknown).is_err());
+        let without_voters = [&[2, 0, 0, 0, 0, 0, 0, 0], &payload[16..]].concat();
+        assert!(read(&without_voters).is_err(), "the first of two sets is empty");
     }
 
     /// A node that had lost its disk found itself in the membership of the log before, and led alone.

@@ -10,6 +10,7 @@ mod address;
 mod beats;
 mod bridge;
 mod call;
+mod edit;
 mod facts;
 mod group;
 mod installing;
@@ -29,6 +30,7 @@ mod serve;
 mod serve_tests;
 mod signs;
 mod snapshot;
+mod stall;
 mod state_store;
 #[cfg(test)]
 mod suite_tests;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::rc::Rc;
 
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, TransferLeaderRequest, VoteRequest, VoteResponse,
+    AppendEntriesRequest, AppendError, AppendResult, TransferLeaderRequest, VoteRequest, VoteResponse,
 };
 use rkyv::util::AlignedVec;
 
@@ -20,7 +20,7 @@ use super::own_log::{Challenge, OwnLog};
 use super::payload::CommandBytes;
 use super::plausible::{candidates, check_order, leaders};
 use super::snapshot::SnapshotHead;
-use super::types::{Entry, LogPosition, RaftId, Types, Vote};
+use super::types::{Entry, LogId, LogPosition, RaftId, Types, Vote};
 
 /// Size of an encoded vote in bytes.
 const VOTE_BYTES: usize = 24;
@@ -138,17 +138,15 @@ pub(super) fn read_append(
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-pub(super) fn write_append_reply(reply: &AppendEntriesResponse<Types>) -> Vec<u8> {
+/// Encodes the answer to an append. openraft takes all entries of an append or none. The wire has no room for its hint
+/// on a conflict, so the leader searches for the common entry.
+pub(super) fn write_append_reply(reply: &AppendResult<Types>) -> Vec<u8> {
     let mut out = Vec::new();
     let mut writer = Writer::new(&mut out);
     match reply {
-        AppendEntriesResponse::Success => writer.u8(0),
-        AppendEntriesResponse::PartialSuccess(last) => {
-            writer.u8(1);
-            write_point(&mut writer, LogPosition::of(last.as_ref()));
-        }
-        AppendEntriesResponse::Conflict => writer.u8(2),
-        AppendEntriesResponse::HigherVote(vote) => {
+        Ok(_) => writer.u8(0),
+        Err(AppendError::Conflict { .. }) => writer.u8(2),
+        Err(AppendError::HigherVote(vote)) => {
             writer.u8(3);
             write_vote(&mut writer, vote);
         }
@@ -156,14 +154,19 @@ pub(super) fn write_append_reply(reply: &AppendEntriesResponse<Types>) -> Vec<u8
     out
 }
 
-pub(super) fn read_append_reply(bytes: &[u8]) -> Result<AppendEntriesResponse<Types>, CodecError> {
+/// Decodes the answer to an append of the entries after `previous` up to `last`.
+pub(super) fn read_append_reply(
+    bytes: &[u8],
+    previous: Option<LogId>,
+    last: Option<LogId>,
+) -> Result<AppendResult<Types>, CodecError> {
     let mut reader = Reader::new(bytes);
-    let reply = match reader.u8()? {
-        0 => AppendEntriesResponse::Success,
-        1 => AppendEntriesResponse::PartialSuccess(read_point(&mut reader)?.log_id()),
-        2 => AppendEntriesResponse::Conflict,
-        3 => AppendEntriesResponse::HigherVote(read_vote(&mut reader)?),
-        other => return Err(CodecError::Unknown { of: "append reply", found: other.into() }),
+    let reply = match (reader.u8()?, previous) {
+        (0, _) => Ok(last),
+        // Every log matches before its first entry.
+        (2, Some(log_id)) => Err(AppendError::Conflict { log_id, hint: None }),
+        (3, _) => Err(AppendError::HigherVote(read_vote(&mut reader)?)),
+        (other, _) => return Err(CodecError::Unknown { of: "append reply", found: other.into() }),
     };
     reader.finish()?;
     Ok(reply)
@@ -174,16 +177,20 @@ pub(super) fn write_vote_request(request: &VoteRequest<Types>) -> Vec<u8> {
     let mut writer = Writer::new(&mut out);
     write_vote(&mut writer, &request.vote);
     write_point(&mut writer, LogPosition::of(request.last_log_id.as_ref()));
-    writer.u8(u8::from(request.leadership_transfer));
+    writer.u8(u8::from(request.leadership_transfer_from.is_some()));
     out
 }
 
-pub(super) fn read_vote_request(bytes: &[u8]) -> Result<VoteRequest<Types>, CodecError> {
+/// Decodes a request for a vote on a node whose own vote is `own`.
+///
+/// The wire only says that a leader has handed over, and openraft wants that leader's vote. The candidate stands in the
+/// term after that leader's, and a term has one leader. So the vote is `own`, or else this node follows another leader.
+pub(super) fn read_vote_request(bytes: &[u8], own: Vote) -> Result<VoteRequest<Types>, CodecError> {
     let mut reader = Reader::new(bytes);
     let vote = candidates(read_vote(&mut reader)?)?;
-    let last_log_id = read_point(&mut reader)?.log_id();
-    let mut request = VoteRequest::new(vote, last_log_id);
-    request.leadership_transfer = truth(&mut reader)?;
+    let mut request = VoteRequest::new(vote, read_point(&mut reader)?.log_id());
+    let is_next_term = vote.leader_id.term.checked_sub(1) == Some(own.leader_id.term);
+    request.leadership_transfer_from = (truth(&mut reader)? && is_next_term).then_some(own);
     reader.finish()?;
     Ok(request)
 }
@@ -450,19 +457,28 @@ mod tests {
     }
 
     #[test]
+    fn a_hand_over_ends_the_lease_of_the_leader_that_made_it_and_of_no_other() {
+        let leader = |term| Vote::new_committed(term, RaftId::of(1));
+        let plain = VoteRequest::new(Vote::new(5, RaftId::of(2)), Some(id(4, 10)));
+        let handed = VoteRequest { leadership_transfer_from: Some(leader(4)), ..plain.clone() };
+        let read = |request, own| read_vote_request(&write_vote_request(request), own).expect("a request");
+        assert_eq!([read(&plain, leader(4)), read(&handed, leader(4))], [plain.clone(), handed.clone()]);
+        for term in [3, 5, 6] {
+            assert_eq!(read(&handed, leader(term)), plain, "term {term}");
+        }
+    }
+
+    #[test]
     fn the_other_calls_and_replies_read_back() {
         for reply in [
-            AppendEntriesResponse::Success,
-            AppendEntriesResponse::PartialSuccess(Some(id(1, 2))),
-            AppendEntriesResponse::PartialSuccess(None),
-            AppendEntriesResponse::Conflict,
-            AppendEntriesResponse::HigherVote(Vote::new(9, RaftId::of(3))),
+            Ok(Some(id(1, 5))),
+            Err(AppendError::Conflict { log_id: id(1, 2), hint: None }),
+            Err(AppendError::HigherVote(Vote::new(9, RaftId::of(3)))),
         ] {
-            assert_eq!(read_append_reply(&write_append_reply(&reply)), Ok(reply));
+            let read = read_append_reply(&write_append_reply(&reply), Some(id(1, 2)), Some(id(1, 5)));
+            assert_eq!(read, Ok(reply));
         }
-        let mut request = VoteRequest::new(Vote::new(5, RaftId::of(2)), Some(id(4, 10)));
-        request.leadership_transfer = true;
-        assert_eq!(read_vote_request(&write_vote_request(&request)), Ok(request));
+        assert!(read_append_reply(&[2], None, None).is_err(), "nothing conflicts with the start of a log");
         let reply = VoteResponse::new(Vote::new(5, RaftId::of(2)), None, true);
         assert_eq!(read_vote_reply(&write_vote_reply(&reply)), Ok(reply));
         let transfer =

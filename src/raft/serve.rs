@@ -10,7 +10,7 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use openraft::Raft;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse};
+use openraft::raft::AppendEntriesRequest;
 use openraft::storage::Snapshot;
 use rkyv::util::AlignedVec;
 
@@ -36,6 +36,7 @@ use super::query::Answer;
 use super::rpc::{self, LOG_LOST, LogVerdict, OfferReply, SnapshotOffer, read_verdict};
 use super::signs::NodeSigns;
 use super::snapshot::{Incoming, SnapshotFault, SnapshotFile, give_up};
+use super::stall::Stall;
 use super::state_store::StateMachineStore;
 use super::types::{LogPosition, Types, Vote};
 
@@ -58,6 +59,7 @@ pub(super) struct Inner<M: Machine> {
     led: Cell<Option<Nanos>>,
     /// Snapshot that is being installed.
     installing: Installing,
+    stall: Stall,
     /// Answers `Call::Level`, in the cluster group.
     pub(super) promise_level: RefCell<Option<PromiseLevel>>,
     /// Takes what `Call::Address` tells.
@@ -113,6 +115,7 @@ impl<M: Machine> Server<M> {
             foreign_told: LogThrottle::default(),
             led: Cell::default(),
             installing: Installing::default(),
+            stall: Stall::default(),
             promise_level: RefCell::default(),
             on_address: RefCell::default(),
             tell_facts: RefCell::default(),
@@ -188,9 +191,9 @@ impl<M: Machine> Server<M> {
                 self.append(request).await
             }
             Call::Vote => {
-                let request = rpc::read_vote_request(argument.bytes()).map_err(misread)?;
+                let request = rpc::read_vote_request(argument.bytes(), self.vote()).map_err(misread)?;
                 own(&request.vote)?;
-                sleep.check_candidate(request.leadership_transfer)?;
+                sleep.check_candidate(request.leadership_transfer_from.is_some())?;
                 let asked = request.vote;
                 let mut reply = raft.vote(request).await.map_err(text)?;
                 if broken::is(Broken::VoteGrantedTwice) {
@@ -199,9 +202,9 @@ impl<M: Machine> Server<M> {
                 Ok(rpc::write_vote_reply(&reply))
             }
             Call::PreVote => {
-                let request = rpc::read_vote_request(argument.bytes()).map_err(misread)?;
+                let request = rpc::read_vote_request(argument.bytes(), self.vote()).map_err(misread)?;
                 self.0.unled.note(own(&request.vote)?);
-                sleep.check_candidate(request.leadership_transfer)?;
+                sleep.check_candidate(request.leadership_transfer_from.is_some())?;
                 raft.pre_vote(request).await.map(|reply| rpc::write_vote_reply(&reply)).map_err(text)
             }
             Call::Transfer => {
@@ -275,9 +278,14 @@ impl<M: Machine> Server<M> {
         // contradicts that snapshot.
         let committed = LogPosition::of(request.leader_commit.as_ref());
         self.0.installing.check(committed).map_err(misread)?;
-        let last = request.entries.last().map(|entry| &entry.log_id).or(request.prev_log_id.as_ref());
-        self.0.installing.check_before(LogPosition::of(last).index).map_err(text)?;
-        let reply = self.0.raft.append_entries(request).await;
+        let reply = if request.entries.is_empty() {
+            // The follower takes the heartbeat all the same, and so starts no election.
+            let reply = self.0.raft.append_entries(request).await;
+            self.0.stall.check()?;
+            reply
+        } else {
+            self.0.stall.watch(self.0.raft.append_entries(request)).await
+        };
         reply.map(|reply| rpc::write_append_reply(&reply)).map_err(text)
     }
 
@@ -376,7 +384,6 @@ impl<M: Machine> Server<M> {
     /// Installs a snapshot that `StateMachineStore::arrive` has checked.
     pub(super) async fn install(&self, offer: SnapshotOffer, file: SnapshotFile) -> Result<Vote, String> {
         let _one = self.0.installing.begin(offer.head.point).map_err(text)?;
-        self.commit_up_to(&offer).await?;
         // openraft answers in the order of its requests, so this includes what earlier appends commit.
         let committed = self.0.raft.with_raft_state(|state| state.local_committed().cloned()).await;
         let committed = LogPosition::of(committed.map_err(text)?.as_ref()).max(self.0.state_store.applied());
@@ -384,19 +391,6 @@ impl<M: Machine> Server<M> {
         let snapshot = Snapshot { meta: offer.head.meta(), snapshot: file };
         let installed = self.0.raft.install_full_snapshot(offer.vote, snapshot).await;
         installed.map(|reply| reply.vote).map_err(text)
-    }
-
-    /// Commits the leader's entries up to its snapshot, and waits until the log is durable. openraft then has no use
-    /// for a snapshot that ends among those entries. It would acknowledge one before their flush, or set its progress
-    /// back and leave the later entries unapplied (D5).
-    async fn commit_up_to(&self, offer: &SnapshotOffer) -> Result<(), String> {
-        if broken::is(Broken::SnapshotUnprepared) || broken::is(Broken::SnapshotsQueued) {
-            return Ok(());
-        }
-        let (vote, leader_commit) = (offer.vote, offer.head.point.log_id());
-        let heartbeat = AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit };
-        // The snapshot of a former leader gets the same refusal afterwards.
-        self.0.raft.append_entries(heartbeat).await.map(drop).map_err(text)
     }
 
     /// Returns the index of the last entry that this node has applied.
@@ -491,11 +485,8 @@ impl<M: Machine> Server<M> {
         // The lost log may have promised this leader's term to be the earliest that it follows: the new one does.
         let heartbeat =
             AppendEntriesRequest { vote, prev_log_id: None, entries: Vec::new(), leader_commit: None };
-        match inner.raft.append_entries(heartbeat).await.map_err(text)? {
-            AppendEntriesResponse::Success | AppendEntriesResponse::PartialSuccess(_) => {}
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => {
-                return Err("another node leads the group".to_owned());
-            }
+        if inner.raft.append_entries(heartbeat).await.map_err(text)?.is_err() {
+            return Err("another node leads the group".to_owned());
         }
         inner.own.admit(position).await.map_err(text)?;
         tracing::warn!(group = %inner.group, %position, "the log begins anew; the node votes when it has this entry");

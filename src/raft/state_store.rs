@@ -11,6 +11,7 @@ use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine, S
 
 use crate::broken::{self, Broken};
 use crate::ids::GroupId;
+use crate::limits::APPEND_ENTRIES_MAX;
 use crate::uring::{Core, Dir, File, Notify, Priority, WriteScheduler, yield_now};
 
 use super::log::Log;
@@ -61,7 +62,7 @@ enum Work<M: Machine> {
     Write(SnapshotHead, Option<M::Frozen>),
 }
 
-type SnapshotOf = Snapshot<super::types::Leader, super::types::RaftId, super::types::Member, SnapshotFile>;
+type SnapshotOf = Snapshot<super::types::Leader, Membership, SnapshotFile>;
 
 impl<M: Machine> StateMachineStore<M> {
     /// Opens the state in the latest snapshot of `dir`, or an empty state if there is none.
@@ -301,7 +302,14 @@ impl<M: Machine> RaftStateMachine<Types> for StateMachineStore<M> {
     where
         S: Stream<Item = Result<EntryResponder<Types>, io::Error>> + Unpin,
     {
+        let mut count = 0_usize;
         while let Some(next) = entries.next().await {
+            // openraft has read all entries of a commit already, so this stream never waits.
+            count += 1;
+            if count.is_multiple_of(APPEND_ENTRIES_MAX) {
+                self.0.changed.notify();
+                yield_now().await;
+            }
             let (entry, responder) = next?;
             let outcome = self.take(entry);
             if let Some(responder) = responder {

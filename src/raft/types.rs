@@ -11,6 +11,7 @@ use openraft::{EntryPayload, RaftTypeConfig};
 
 use crate::ids::{GroupId, Incarnation, LogIndex, NodeId, Term};
 
+use super::edit::Step;
 use super::payload::{CommandBytes, OutcomeBytes};
 use super::runtime::CoreRuntime;
 
@@ -70,11 +71,11 @@ pub(super) type LeaderId = leader_id_std::LeaderId<u64, RaftId>;
 pub(super) type Leader = <LeaderId as RaftLeaderId>::Committed;
 pub(super) type Vote = openraft::impls::Vote<LeaderId>;
 pub(super) type LogId = openraft::LogId<Leader>;
-pub(super) type Payload = EntryPayload<CommandBytes, RaftId, Member>;
+pub(super) type Payload = EntryPayload<CommandBytes, Membership>;
 pub(super) type Entry = openraft::impls::Entry<Leader, Payload>;
 pub(super) type Membership = openraft::Membership<RaftId, Member>;
-pub(super) type StoredMembership = openraft::StoredMembership<Leader, RaftId, Member>;
-pub(super) type SnapshotMeta = openraft::SnapshotMeta<Leader, RaftId, Member>;
+pub(super) type StoredMembership = openraft::StoredMembership<Leader, Membership>;
+pub(super) type SnapshotMeta = openraft::SnapshotMeta<Leader, Membership>;
 
 impl RaftTypeConfig for Types {
     type D = CommandBytes;
@@ -84,6 +85,8 @@ impl RaftTypeConfig for Types {
     type Term = u64;
     type LeaderId = LeaderId;
     type Vote = Vote;
+    type Membership = Membership;
+    type MembershipEdit = Step;
     type Payload = Payload;
     type Entry = Entry;
     type AsyncRuntime = CoreRuntime;

@@ -22,7 +22,7 @@ use crate::raft::serve::Server;
 use crate::raft::state_store::StateMachineStore;
 use crate::raft::types::{LogPosition, Member, RaftId, ReplicaId, Types, Vote};
 use crate::transport::Stream;
-use crate::uring::{Core, Notify, Priority, Task};
+use crate::uring::{Core, Notify, Priority, Task, sleep};
 
 use super::error::{BootstrapError, OpenError};
 use super::options::{GroupConfig, GroupOptions};
@@ -37,6 +37,9 @@ const LEASES_MAX: u64 = 4;
 
 /// Part of `snapshot_log_bytes` that a start may apply again after an orderly stop.
 const REPLAYED_SHARE: u64 = 16;
+
+/// Part of a heartbeat's interval for which a follower that wakes starts no election.
+const WAKING_SHARE: u64 = 5;
 
 /// One replicated state on this node. Clones share one group.
 pub struct Group<M: Machine>(Rc<Inner<M>>);
@@ -111,7 +114,7 @@ impl<M: Machine> Group<M> {
         }
         let raft = raft.map_err(|fatal| OpenError::Start { why: fatal.to_string() })?;
         beats.follow(raft.metrics());
-        let sleep = Sleep::new(ticker(raft.clone()), beats, Rc::clone(&changed));
+        let sleep = Sleep::new(ticker(raft.clone(), config.heartbeat), beats, Rc::clone(&changed));
         let server = Server::new(group, own, raft.clone(), state_store.clone(), Rc::clone(&sleep));
         let this = Self(Rc::new(Inner {
             replica,
@@ -222,7 +225,10 @@ impl<M: Machine> Group<M> {
             }
             Err(RaftError::APIError(InitializeError::NotAllowed(_))) => Err(BootstrapError::Done),
             Err(RaftError::APIError(InitializeError::NotInMembers(_))) => Err(BootstrapError::NotAMember),
-            Err(RaftError::Fatal(fatal)) => Err(BootstrapError::Stopped { why: fatal.to_string() }),
+            // A membership with this node as a voter is valid.
+            Err(
+                error @ (RaftError::APIError(InitializeError::InvalidMembership(_)) | RaftError::Fatal(_)),
+            ) => Err(BootstrapError::Stopped { why: error.to_string() }),
         }
     }
 
@@ -429,17 +435,25 @@ impl<M: Machine> Group<M> {
     }
 }
 
-/// Returns the switch for openraft's timer. A leader whose timer begins again sends a heartbeat at once.
-fn ticker<M: Machine>(raft: Raft<Types, StateMachineStore<M>>) -> Box<dyn Fn(bool)> {
+/// Returns the switch for openraft's timers. A leader whose timers begin again sends a heartbeat at once.
+///
+/// The election of a follower that has slept is overdue, and openraft would start it at once. So elections begin a
+/// little later, when the follower has taken the append that woke it.
+fn ticker<M: Machine>(raft: Raft<Types, StateMachineStore<M>>, heartbeat: Nanos) -> Box<dyn Fn(bool)> {
+    let waking: Cell<Option<Task<()>>> = Cell::default();
     Box::new(move |is_on| {
+        waking.take().iter().for_each(Task::abort);
         raft.runtime_config().tick(is_on);
-        if is_on {
-            let raft = raft.clone();
-            drop(Core::current().spawn(Priority::Urgent, async move {
-                // A group that has stopped needs none.
-                let _stopped = raft.trigger().heartbeat().await;
-            }));
+        if !is_on {
+            return raft.runtime_config().elect(false);
         }
+        let raft = raft.clone();
+        waking.set(Some(Core::current().spawn(Priority::Urgent, async move {
+            // A group that has stopped needs none.
+            let _stopped = raft.trigger().heartbeat().await;
+            sleep(Nanos(heartbeat.0 / WAKING_SHARE)).await;
+            raft.runtime_config().elect(true);
+        })));
     })
 }
 

@@ -8,6 +8,7 @@ use openraft_rt::WatchReceiver;
 
 use crate::broken::{self, Broken};
 use crate::ids::{Incarnation, Nanos, NodeId};
+use crate::raft::edit::Step;
 use crate::raft::machine::Machine;
 use crate::raft::types::{LogPosition, Member, RaftId, Types};
 use crate::uring::{Core, sleep, timeout};
@@ -104,7 +105,7 @@ impl<M: Machine> Group<M> {
     /// # Errors
     /// `MembersError`.
     pub async fn end_change(&self, within: Nanos) -> Result<(), MembersError> {
-        // Adding no voter makes openraft complete the second half of the change.
+        // Adding no voter completes the second half of the change.
         if self.is_changing() {
             self.change(ChangeMembers::AddVoterIds(BTreeSet::new()), within).await
         } else {
@@ -268,8 +269,14 @@ impl<M: Machine> Group<M> {
         within: Nanos,
     ) -> Result<(), MembersError> {
         self.awake().await;
-        let done = timeout(within, self.raft().change_membership(change, retain)).await;
-        match done {
+        let steps = async {
+            let step = || self.raft().change_membership(Step(change.clone()), retain);
+            let is_of_voters = matches!(change, Change::AddVoterIds(_) | Change::RemoveVoters(_));
+            let first = step().await?;
+            let is_joint = first.membership.as_ref().is_some_and(|now| now.get_joint_config().len() > 1);
+            if is_joint && is_of_voters { step().await } else { Ok(first) }
+        };
+        match timeout(within, steps).await {
             Err(_elapsed) => Err(MembersError::TimedOut { after: within }),
             Ok(Ok(_response)) => Ok(()),
             Ok(Err(error)) => Err(error.into()),
@@ -302,11 +309,16 @@ impl<M: Machine> Group<M> {
             .transfer_leader(RaftId::of(to.0))
             .await
             .map_err(|fatal| stopped(fatal.to_string()))?;
+        let begun = Core::current().now();
         let taken = self.changed().until(|| {
             let now = self.watermarks();
             match now.role {
                 GroupRole::Stopped => Some(Err(stopped(self.why_stopped()))),
                 _ if now.term > marks.term && now.leader == Some(to) => Some(Ok(())),
+                // A leader stands for election again if the other node does not take over.
+                _ if now.term > marks.term && now.leader == Some(self.node()) => {
+                    Some(Err(TransferError::TimedOut { after: Core::current().now().since(begun) }))
+                }
                 _ if now.term > marks.term && now.leader.is_some() => {
                     Some(Err(TransferError::NotLeader { leader: now.leader }))
                 }
@@ -349,9 +361,10 @@ fn refused(error: ClientWriteError<Types>) -> MembersError {
             ChangeMembershipError::NodeMetadataChanged(error) => {
                 MembersError::OtherLife { node: error.node_id.into() }
             }
-            ChangeMembershipError::UnsupportedMembershipTransition(error) => {
-                MembersError::Refused { why: error.to_string() }
-            }
+            ChangeMembershipError::UnsupportedMembershipTransition(_)
+            | ChangeMembershipError::UnprovenReadWriteIntersection(_)
+            | ChangeMembershipError::WriteVoterWithoutReceiveLogs(_)
+            | ChangeMembershipError::UserDefined(_) => MembersError::Refused { why: error.to_string() },
         },
         ClientWriteError::PreconditionFailed(error) => MembersError::Refused { why: error.to_string() },
     }

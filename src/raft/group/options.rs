@@ -81,7 +81,7 @@ impl GroupConfig {
     ///
     /// A restarted leader has to be elected again. openraft would let it continue in its old term, although it may have
     /// lost entries of that term that it had sent and not flushed. It would then write other entries under the same
-    /// term and index (found by `all_nodes_lose_power_at_once_and_nothing_is_lost`, seed 4).
+    /// term and index (found by `slow_all_nodes_lose_power_at_once_and_nothing_is_lost`, seed 4).
     ///
     /// A leader that no quorum answers sends heartbeats only now and then (`raft::beats`).
     ///
@@ -94,12 +94,12 @@ impl GroupConfig {
             cluster_name: group.folder(),
             election_timeout_min: millis(self.election_min),
             election_timeout_max: millis(self.election_max),
-            heartbeat_interval: millis(self.heartbeat),
+            heartbeat_interval: millis(self.heartbeat).max(1),
             max_payload_entries: self.append_entries.min(APPEND_ENTRIES_MAX) as u64,
             snapshot_policy: SnapshotPolicy::Never,
             max_in_snapshot_log_to_keep: self.log_entries_kept,
             purge_batch_size: 1,
-            backoff: "50ms".to_owned(),
+            backoff: Some("50ms".to_owned()),
             enable_pre_vote: Some(true),
             enable_leader_restore: Some(false),
             allow_log_reversion: Some(true),
@@ -132,5 +132,7 @@ mod tests {
         let config = given.openraft(GroupId(3)).expect("the times are in order");
         let times = (config.heartbeat_interval, config.election_timeout_min, config.election_timeout_max);
         assert_eq!(times, (20, 60, 70));
+        let brief = GroupConfig { heartbeat: Nanos(500_000), ..given };
+        assert_eq!(brief.openraft(GroupId(3)).expect("openraft counts milliseconds").heartbeat_interval, 1);
     }
 }

@@ -7,6 +7,7 @@ use openraft_rt::WatchReceiver;
 
 use crate::ids::{Nanos, NodeId};
 use crate::raft::call::Call;
+use crate::raft::edit::Step;
 use crate::raft::machine::Machine;
 use crate::raft::network::{CallError, ChannelUse};
 use crate::raft::rpc::{LogVerdict, read_log_state, write_verdict};
@@ -52,7 +53,7 @@ impl<M: Machine> Group<M> {
 
     /// Commits the present members as a new entry, and returns its position.
     async fn commit_members_again(&self, within: Nanos) -> Result<LogPosition, MembersError> {
-        let same = ChangeMembers::AddNodes(BTreeMap::new());
+        let same = Step(ChangeMembers::AddNodes(BTreeMap::new()));
         let done = timeout(within, self.raft().change_membership(same, true)).await;
         let response = done.map_err(|_elapsed| MembersError::TimedOut { after: within })?;
         response.map(|response| LogPosition::of(Some(&response.log_id))).map_err(Into::into)

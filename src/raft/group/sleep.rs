@@ -36,7 +36,7 @@ use super::watch::GroupRole;
 
 /// State of one group's sleep.
 pub(in crate::raft) struct Sleep {
-    /// Switches openraft's timer on or off.
+    /// Switches openraft's timers on or off.
     tick: Box<dyn Fn(bool)>,
     beats: Rc<Beats>,
     changed: Rc<Notify>,

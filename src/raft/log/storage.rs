@@ -20,7 +20,7 @@ impl RaftLogReader<Types> for Log {
         &mut self,
         range: RB,
     ) -> impl Stream<Item = Result<Entry, io::Error>> {
-        // In bounded pieces: after a restart, openraft may apply the whole log.
+        // In bounded pieces, because one read of a long range would hold the core up.
         let log = self.clone();
         let begin = (indexes(&range), Vec::new().into_iter());
         stream::unfold(Some(begin), move |state| {

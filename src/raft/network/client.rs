@@ -8,13 +8,12 @@ use openraft::base::{BoxFuture, BoxStream};
 use openraft::errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Timeout, Unreachable};
 use openraft::network::{RPCOption, RPCTypes, RaftNetworkFactory, RaftNetworkV2};
 use openraft::raft::{
-    AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, StreamAppendResult, TransferLeaderRequest,
+    AppendEntriesRequest, AppendError, AppendResult, SnapshotResponse, TransferLeaderRequest,
     TransferLeaderResponse, VoteRequest, VoteResponse,
 };
 use openraft::storage::Snapshot;
 use openraft_rt::{AsyncRuntime, Select2};
 
-use crate::broken::{self, Broken};
 use crate::ids::{GroupId, Nanos};
 use crate::limits::APPEND_TIMEOUT;
 use crate::raft::call::Call;
@@ -22,12 +21,11 @@ use crate::raft::plausible::believed;
 use crate::raft::rpc::{
     read_append_reply, read_vote_reply, write_append, write_transfer, write_vote_request,
 };
-use crate::raft::runtime::CoreRuntime;
+use crate::raft::runtime::{CoreRuntime, nanos};
 use crate::raft::snapshot::SnapshotFile;
-use crate::raft::types::{Leader, Member, RaftId, Types, Vote};
+use crate::raft::types::{Leader, LogId, Member, Membership, RaftId, Types, Vote};
 use crate::wire::CodecError;
 
-use super::acknowledged::Sent;
 use super::channel::RpcChannel;
 use super::error::CallError;
 use super::pipeline::Pipeline;
@@ -40,6 +38,23 @@ pub(in crate::raft) struct Client {
     to: RaftId,
     member: Member,
     purpose: ChannelUse,
+}
+
+/// Append that waits for its answer.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Sent {
+    vote: Vote,
+    /// Entry that the member must have already.
+    previous: Option<LogId>,
+    /// Last entry that the member has after a success.
+    last: Option<LogId>,
+}
+
+impl Sent {
+    pub(super) fn of(request: &AppendEntriesRequest<Types>) -> Self {
+        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
+        Self { vote: request.vote, previous: request.prev_log_id, last }
+    }
 }
 
 impl RaftNetworkFactory<Types> for RpcPool {
@@ -59,16 +74,7 @@ impl RaftNetworkFactory<Types> for RpcPool {
 }
 
 fn soft(option: &RPCOption) -> Nanos {
-    Nanos(u64::try_from(option.soft_ttl().as_nanos()).unwrap_or(u64::MAX))
-}
-
-/// Decodes the answer to an append that was sent with this vote.
-fn read_append_answer(answer: &[u8], by: Vote) -> Result<AppendEntriesResponse<Types>, CodecError> {
-    let mut reply = read_append_reply(answer)?;
-    if let AppendEntriesResponse::HigherVote(vote) = &mut reply {
-        *vote = believed(*vote, by);
-    }
-    Ok(reply)
+    nanos(option.soft_ttl())
 }
 
 fn read_vote_answer(answer: &[u8], by: Vote) -> Result<VoteResponse<Types>, CodecError> {
@@ -97,14 +103,12 @@ impl Client {
         self.pool.channel(self.to, &self.member, self.purpose).await
     }
 
-    /// Fails if openraft found no entries to send because the log no longer has them. openraft would go on asking
-    /// the log; after an error it looks again at what was purged, and sends a snapshot. A heartbeat needs no entries.
-    pub(super) fn check_purged(&self, request: &AppendEntriesRequest<Types>) -> Result<(), CallError> {
-        let lacks_entries = request.entries.is_empty() && self.purpose != ChannelUse::Signs;
-        let purged = self.pool.purged_after(request.prev_log_id).filter(|_| lacks_entries);
-        match purged.filter(|_| !broken::is(Broken::PurgedAwaited)) {
-            Some(up_to) => Err(CallError::Purged { up_to }),
-            None => Ok(()),
+    /// Returns the time limit for the answer to an append. The next heartbeat waits for this one, and has to come
+    /// before the shortest election time-out, which is two intervals at least.
+    fn patience(&self, option: &RPCOption) -> Nanos {
+        match self.purpose {
+            ChannelUse::Signs => nanos(2 * option.hard_ttl()),
+            ChannelUse::Entries | ChannelUse::Snapshots => APPEND_TIMEOUT,
         }
     }
 
@@ -127,20 +131,14 @@ impl Client {
         }
     }
 
-    /// Returns the record of an append that is sent now.
-    pub(super) fn send(&self, request: &AppendEntriesRequest<Types>) -> Sent {
-        let last = request.entries.last().map(|entry| entry.log_id).or(request.prev_log_id);
-        self.pool.send(self.to, request.vote, request.prev_log_id, last)
-    }
-
     /// Decodes and notes the answer to an append.
-    pub(super) fn answered(
-        &self,
-        sent: &Sent,
-        answer: &[u8],
-    ) -> Result<AppendEntriesResponse<Types>, CallError> {
-        let reply = read_append_answer(answer, sent.vote).map_err(CallError::Answer)?;
-        self.pool.answered((self.to, &self.member), sent, &reply).map(|()| reply)
+    pub(super) fn answered(&self, sent: &Sent, answer: &[u8]) -> Result<AppendResult<Types>, CallError> {
+        let mut reply = read_append_reply(answer, sent.previous, sent.last).map_err(CallError::Answer)?;
+        if let Err(AppendError::HigherVote(vote)) = &mut reply {
+            *vote = believed(*vote, sent.vote);
+        }
+        self.pool.answered((self.to, &self.member), sent.vote, &reply);
+        Ok(reply)
     }
 
     /// A log that lacks what it acknowledged cannot lead: this node asks for no vote.
@@ -163,11 +161,11 @@ impl RaftNetworkV2<Types> for Client {
         &mut self,
         request: AppendEntriesRequest<Types>,
         option: RPCOption,
-    ) -> Result<AppendEntriesResponse<Types>, RPCError<Types>> {
+    ) -> Result<AppendResult<Types>, RPCError<Types>> {
         let kind = RPCTypes::AppendEntries;
         let length = if request.entries.is_empty() { soft(&option) } else { APPEND_TIMEOUT };
         let bytes = write_append(self.pool.replica().group, &request);
-        let sent = self.send(&request);
+        let sent = Sent::of(&request);
         let answer = self.call(self.purpose, (Call::Append, bytes), kind, length).await?;
         self.answered(&sent, &answer).map_err(|error| self.failed(&error, kind))
     }
@@ -175,15 +173,13 @@ impl RaftNetworkV2<Types> for Client {
     fn stream_append<'s, S>(
         &'s mut self,
         input: S,
-        _option: RPCOption,
-    ) -> BoxFuture<
-        's,
-        Result<BoxStream<'s, Result<StreamAppendResult<Types>, RPCError<Types>>>, RPCError<Types>>,
-    >
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<AppendResult<Types>, RPCError<Types>>>, RPCError<Types>>>
     where
         S: Stream<Item = AppendEntriesRequest<Types>> + Unpin + 'static,
     {
-        let stream: BoxStream<'s, _> = Box::pin(Pipeline::begin(self, input).flatten_stream());
+        let patience = self.patience(&option);
+        let stream: BoxStream<'s, _> = Box::pin(Pipeline::begin(self, input, patience).flatten_stream());
         Box::pin(ready(Ok(stream)))
     }
 
@@ -212,7 +208,7 @@ impl RaftNetworkV2<Types> for Client {
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<Leader, RaftId, Member, SnapshotFile>,
+        snapshot: Snapshot<Leader, Membership, SnapshotFile>,
         cancel: impl Future<Output = ReplicationClosed> + 'static,
         _option: RPCOption,
     ) -> Result<SnapshotResponse<Types>, StreamingError<Types>> {

@@ -1,7 +1,6 @@
 //! Errors of calls to other members.
 
 use crate::ids::{Incarnation, Nanos};
-use crate::raft::types::LogPosition;
 use crate::transport::{DialError, StreamError};
 use crate::wire::CodecError;
 
@@ -45,21 +44,12 @@ pub enum CallError {
     /// The member lost its log of the group and waits to be admitted anew.
     #[error("the member has lost its log of the group")]
     LogLost,
-    /// The member answered with a success, and has lost entries since the call was made.
-    #[error("the member has lost entries since it was called")]
-    Outdated,
     /// The member is the log that this node had before the present one.
     #[error("the member is a log that this node has lost")]
     FormerLog,
     /// This node's log lacks entries that it acknowledged: it does not stand for election.
     #[error("this node's log lacks entries that it acknowledged")]
     LogBehind,
-    /// This node's log no longer has the next entry for the member, which therefore needs a snapshot.
-    #[error("the log is purged up to {up_to}; the member needs a snapshot")]
-    Purged {
-        /// Last entry that was purged.
-        up_to: LogPosition,
-    },
     /// The answer cannot be decoded.
     #[error("the answer {0}")]
     Answer(CodecError),
@@ -84,11 +74,7 @@ impl CallError {
             | Self::LogBehind
             | Self::Paused
             | Self::Closed => true,
-            Self::Stream(_)
-            | Self::TimedOut { .. }
-            | Self::Purged { .. }
-            | Self::Answer(_)
-            | Self::Outdated => false,
+            Self::Stream(_) | Self::TimedOut { .. } | Self::Answer(_) => false,
         }
     }
 }

@@ -10,17 +10,17 @@ use std::task::{Context, Poll};
 use futures_util::{Stream, StreamExt};
 use openraft::errors::RPCError;
 use openraft::network::RPCTypes;
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, StreamAppendResult};
+use openraft::raft::{AppendEntriesRequest, AppendResult};
 
-use crate::limits::{APPEND_TIMEOUT, APPENDS_IN_FLIGHT_MAX};
+use crate::ids::Nanos;
+use crate::limits::APPENDS_IN_FLIGHT_MAX;
 use crate::raft::call::Call;
 use crate::raft::rpc::write_append;
 use crate::raft::types::Types;
 use crate::uring::{Sleep, sleep};
 
-use super::acknowledged::Sent;
 use super::channel::{Pending, RpcChannel};
-use super::client::Client;
+use super::client::{Client, Sent};
 use super::error::CallError;
 
 /// Stream of the answers to a stream of appends.
@@ -29,6 +29,8 @@ pub(super) struct Pipeline<'a, S> {
     channel: Result<Rc<RpcChannel>, CallError>,
     first: Option<AppendEntriesRequest<Types>>,
     input: Option<S>,
+    /// Time limit for each answer.
+    patience: Nanos,
     waiting: VecDeque<OnTheWay>,
 }
 
@@ -38,14 +40,14 @@ struct OnTheWay {
     patience: Pin<Box<Sleep>>,
 }
 
-type Item = Result<StreamAppendResult<Types>, RPCError<Types>>;
+type Item = Result<AppendResult<Types>, RPCError<Types>>;
 
 impl<'a, S> Pipeline<'a, S>
 where
     S: Stream<Item = AppendEntriesRequest<Types>> + Unpin,
 {
     /// Waits for the first append before it dials, because only there does openraft pause after a failed dial.
-    pub(super) async fn begin(client: &'a Client, mut input: S) -> Self {
+    pub(super) async fn begin(client: &'a Client, mut input: S, patience: Nanos) -> Self {
         let first = input.next().await;
         let channel = match &first {
             Some(first) if client.may_send(first.vote) => client.channel().await,
@@ -53,7 +55,7 @@ where
             None => Err(CallError::Closed),
         };
         let input = first.as_ref().map(|_| input);
-        Self { client, channel, first, input, waiting: VecDeque::new() }
+        Self { client, channel, first, input, patience, waiting: VecDeque::new() }
     }
 
     /// Sends the appends that openraft has made, up to the limit in flight.
@@ -73,35 +75,23 @@ where
 
     fn send(&mut self, request: &AppendEntriesRequest<Types>) -> Result<(), CallError> {
         let channel = self.channel.as_ref().map_err(CallError::clone)?;
-        self.client.check_purged(request)?;
         let bytes = write_append(self.client.group(), request);
         self.waiting.push_back(OnTheWay {
-            sent: self.client.send(request),
+            sent: Sent::of(request),
             answer: channel.start(Call::Append, bytes)?,
-            patience: Box::pin(sleep(APPEND_TIMEOUT)),
+            patience: Box::pin(sleep(self.patience)),
         });
         Ok(())
     }
 
-    /// Converts an answer for openraft. After anything but a full success this stream ends, and openraft begins
+    /// Converts an answer for openraft. After anything but a success this stream ends, and openraft begins
     /// another.
     fn settle(&mut self, done: &OnTheWay, answer: Result<Vec<u8>, CallError>) -> Item {
-        let reply = match answer.and_then(|bytes| self.client.answered(&done.sent, &bytes)) {
-            Ok(reply) => reply,
-            Err(error) => {
-                self.end();
-                return Err(self.client.failed(&error, RPCTypes::AppendEntries));
-            }
-        };
-        let is_whole = match &reply {
-            AppendEntriesResponse::Success => true,
-            AppendEntriesResponse::PartialSuccess(last) => *last == done.sent.last,
-            AppendEntriesResponse::Conflict | AppendEntriesResponse::HigherVote(_) => false,
-        };
-        if !is_whole {
+        let reply = answer.and_then(|bytes| self.client.answered(&done.sent, &bytes));
+        if !matches!(reply, Ok(Ok(_))) {
             self.end();
         }
-        Ok(reply.into_stream_result(done.sent.previous, done.sent.last))
+        reply.map_err(|error| self.client.failed(&error, RPCTypes::AppendEntries))
     }
 
     fn end(&mut self) {
@@ -128,18 +118,11 @@ where
         let answer = match Pin::new(&mut first.answer).poll(context) {
             Poll::Ready(answer) => answer,
             Poll::Pending => match first.patience.as_mut().poll(context) {
-                Poll::Ready(()) => Err(CallError::TimedOut { after: APPEND_TIMEOUT }),
+                Poll::Ready(()) => Err(CallError::TimedOut { after: this.patience }),
                 Poll::Pending => return Poll::Pending,
             },
         };
         let Some(done) = this.waiting.pop_front() else { unreachable!("it was just polled") };
-        let item = this.settle(&done, answer);
-        // openraft credits a success to every append that ends no later, and takes the time of the last one as the
-        // member's consent. A delayed answer would so confirm a deposed leader that has just sent an empty append.
-        if this.waiting.front().is_some_and(|next| next.sent.last <= done.sent.last) {
-            context.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        Poll::Ready(Some(item))
+        Poll::Ready(Some(this.settle(&done, answer)))
     }
 }

@@ -6,7 +6,7 @@ use std::fmt;
 use std::net::SocketAddr;
 use std::rc::Rc;
 
-use openraft::raft::AppendEntriesResponse;
+use openraft::raft::AppendResult;
 
 use crate::broken::{self, Broken};
 use crate::ids::{Nanos, NodeId};
@@ -16,11 +16,11 @@ use crate::raft::call::Call;
 use crate::raft::log::Log;
 use crate::raft::own_log::{Challenge, OwnLog};
 use crate::raft::rpc::{LogVerdict, write_verdict};
-use crate::raft::types::{LogId, LogPosition, Member, RaftId, ReplicaId, Types, Vote};
+use crate::raft::types::{LogPosition, Member, RaftId, ReplicaId, Types, Vote};
 use crate::transport::{Class, DialError, DialPhase, Peer, Purpose, Transport};
 use crate::uring::{Core, Notify, Priority, deadline};
 
-use super::acknowledged::{Acknowledged, Noted, Sent};
+use super::acknowledged::Acknowledged;
 use super::channel::RpcChannel;
 use super::error::CallError;
 
@@ -97,12 +97,6 @@ impl RpcPool {
         !own.is_lost() && !own.owes(log.ends().1)
     }
 
-    /// Returns the last purged entry if the log no longer has the one that follows `previous`.
-    pub(super) fn purged_after(&self, previous: Option<LogId>) -> Option<LogPosition> {
-        let purged = self.0.own.1.ends().0;
-        (LogPosition::of(previous.as_ref()).index < purged.index).then_some(purged)
-    }
-
     /// Returns whether the group may not speak, because its log may be of an earlier generation.
     pub(in crate::raft) fn is_silent(&self) -> bool {
         self.0.transport.is_silent()
@@ -123,27 +117,13 @@ impl RpcPool {
         self.0.acknowledged.refusal(RaftId::of(node.0))
     }
 
-    /// Returns the record of an append or a snapshot that is sent now.
-    pub(super) fn send(&self, to: RaftId, vote: Vote, previous: Option<LogId>, last: Option<LogId>) -> Sent {
-        self.0.acknowledged.send(to, vote, previous, last)
-    }
-
-    /// Notes the answer to an append or a snapshot, and fails if openraft must not count it. A member that lost what it
-    /// had acknowledged is told, so that it gives no vote.
-    pub(super) fn answered(
-        &self,
-        (to, member): (RaftId, &Member),
-        sent: &Sent,
-        reply: &AppendEntriesResponse<Types>,
-    ) -> Result<(), CallError> {
-        match self.0.acknowledged.note(to, sent, reply) {
-            Noted::Outdated => return Err(CallError::Outdated),
-            Noted::Lost(lost) if !broken::is(Broken::ReversionIgnored) => {
-                self.tell_reverted((to, member.clone()), sent.vote, lost);
-            }
-            Noted::Lost(_) | Noted::Consistent => {}
+    /// Notes the answer to an append or a snapshot of the leader of `vote`. A member that lost what it had acknowledged
+    /// is told, so that it gives no vote.
+    pub(super) fn answered(&self, (to, member): (RaftId, &Member), vote: Vote, reply: &AppendResult<Types>) {
+        let lost = self.0.acknowledged.note(to, vote, reply);
+        if let Some(lost) = lost.filter(|_| !broken::is(Broken::ReversionIgnored)) {
+            self.tell_reverted((to, member.clone()), vote, lost);
         }
-        Ok(())
     }
 
     /// Tells a member that its log lacks the entry `lost`, which it acknowledged to the leader of `vote`.

@@ -1,8 +1,6 @@
 //! Sends a snapshot to a follower: announces it, sends pieces from the offset that the follower has reached, and ends
 //! it.
 
-use openraft::raft::AppendEntriesResponse;
-
 use crate::limits::{SNAPSHOT_INSTALL_TIMEOUT, SNAPSHOT_PIECE_BYTES_MAX, SNAPSHOT_PIECE_TIMEOUT};
 use crate::raft::call::Call;
 use crate::raft::plausible::believed;
@@ -49,11 +47,10 @@ pub(super) async fn send_snapshot(
             return Err(CallError::Answer(CodecError::Unknown { of: "piece of a snapshot", found: 0 }));
         }
     }
-    let sent = pool.send(target.0, vote, None, snapshot.head.point.log_id());
     let reply = call(Call::SnapshotEnd, write_offer(&offer), SNAPSHOT_INSTALL_TIMEOUT).await?;
     let known = believed(read_one_vote(&reply).map_err(CallError::Answer)?, vote);
     if known == vote {
-        pool.answered(target, &sent, &AppendEntriesResponse::Success)?;
+        pool.answered(target, vote, &Ok(snapshot.head.point.log_id()));
     }
     Ok(known)
 }

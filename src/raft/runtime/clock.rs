@@ -13,13 +13,21 @@ use crate::uring::Core;
 pub struct Moment(pub(crate) Nanos);
 
 /// Converts a duration of openraft into `Nanos`.
-pub(super) fn nanos(length: Duration) -> Nanos {
+pub(in crate::raft) fn nanos(length: Duration) -> Nanos {
     Nanos(u64::try_from(length.as_nanos()).unwrap_or(u64::MAX))
 }
 
 impl Instant for Moment {
     fn now() -> Self {
         Self(Core::current().now())
+    }
+
+    fn checked_add(&self, length: Duration) -> Option<Self> {
+        self.0.0.checked_add(length.as_nanos().try_into().ok()?).map(|time| Self(Nanos(time)))
+    }
+
+    fn checked_sub(&self, length: Duration) -> Option<Self> {
+        self.0.0.checked_sub(length.as_nanos().try_into().ok()?).map(|time| Self(Nanos(time)))
     }
 }
 

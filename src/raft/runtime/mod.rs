@@ -13,4 +13,5 @@ mod tasks;
 mod tests;
 mod watch;
 
+pub(super) use clock::nanos;
 pub(super) use tasks::CoreRuntime;

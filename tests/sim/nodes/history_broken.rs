@@ -8,7 +8,7 @@ use support::seeds::search;
 use super::broken::{SEEDS, with};
 use super::checks::Found;
 use super::history::{Struck, run};
-use super::losing::{newest_gone, outruns, purged};
+use super::losing::{founder_alone, newest_gone, outruns};
 
 /// Number of seeds that are tried. Every change in the order of disk operations moves the seeds of a rare fault.
 const SEEDS_MAX: u64 = 10 * SEEDS;
@@ -40,64 +40,68 @@ fn is_found_in(first: u64, broken: Broken, recorded: u64, scene: impl Fn(u64) ->
 
 /// In this product a log takes memberships that mean its predecessor for its own.
 #[test]
-fn the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor() {
-    is_found(Broken::PredecessorTaken, 62);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor() {
+    is_found_in(1, Broken::PredecessorTaken, 1, founder_alone);
 }
 
 #[test]
-fn the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
-    is_found_from(121, Broken::LogLossForgotten, 125);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
+    is_found_from(121, Broken::LogLossForgotten, 136);
 }
 
 #[test]
-fn the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
     is_found_in(1, Broken::NewestLossForgotten, 1, newest_gone);
 }
 
 /// In this product a leader does not tell a member that its log lacks entries which the member had acknowledged.
 #[test]
-fn the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
-    is_found(Broken::ReversionIgnored, 5);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
+    is_found(Broken::ReversionIgnored, 9);
 }
 
 /// In this product a node founds a cluster without checking whether one exists.
 #[test]
-fn the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
-    is_found(Broken::FoundedUnheard, 11);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
+    is_found(Broken::FoundedUnheard, 14);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
 #[test]
-fn the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
-    is_found(Broken::RejoinRenews, 61);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
+    is_found(Broken::RejoinRenews, 17);
 }
 
 #[test]
-fn the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
-    is_found(Broken::QuorumLossUnprobed, 3);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
+    is_found(Broken::QuorumLossUnprobed, 14);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
 #[test]
-fn the_checkers_find_that_a_snapshot_outruns_the_log() {
-    is_found_in(1, Broken::SnapshotOutrunsLog, 8, outruns);
-}
-
-/// In this product a leader keeps asking its log for purged entries, and sends the member neither them nor a snapshot.
-#[test]
-fn the_checkers_find_that_a_follower_waits_for_purged_entries() {
-    is_found_in(1, Broken::PurgedAwaited, 2, purged);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
+    is_found_in(1, Broken::SnapshotOutrunsLog, 2, outruns);
 }
 
 /// In this product a replica of the cluster's group that begins anew admits only the members of the state that it has
 /// reached.
 #[test]
-fn the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
-    is_found_from(85, Broken::PlacementEarly, 92);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
+    is_found_from(85, Broken::PlacementEarly, 116);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
 #[test]
-fn the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
-    is_found_from(121, Broken::NumbersRepeated, 133);
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
+    is_found_from(121, Broken::NumbersRepeated, 151);
 }

@@ -7,6 +7,7 @@ use crate::simulator::{Fault, Loss, OpKind, Rule};
 use super::checks::Found;
 use super::history::History;
 use super::host::{Shape, three};
+use super::losses::folder;
 use super::{millis, secs};
 
 /// A leader that was cut off has entries that no other node has, and gets a snapshot instead. It installs the snapshot
@@ -59,9 +60,35 @@ pub fn newest_gone(seed: u64) -> Result<(), Found> {
     history.cluster.settle()
 }
 
+/// The node that founded the cluster alone loses a log. It is cut off when its new log has only the first entries, in
+/// which its predecessor is the only voter.
+pub fn founder_alone(seed: u64) -> Result<(), Found> {
+    let shape = Shape { grows: true, snapshot_entries: 1000, append_entries: 1, ..three() };
+    let (mut history, founder, shard) = (History::begin(seed, shape)?, NodeId(1), ShardId(0));
+    history.cluster.assemble()?;
+    history.work(millis(200))?;
+    history.cluster.until(secs(5), |cluster| cluster.ledger.tasks.is_empty())?;
+    history.losses.lost(&mut history.cluster, founder, &[shard.group()]);
+    history.cluster.power_cut_with(founder, Loss::Nothing, millis(50));
+    history.cluster.sim.host(founder).disk.remove(&folder(shard.group()));
+    history.cluster.until(secs(5), |cluster| cluster.shard(founder, shard).is_some())?;
+    let Some(replica) = history.cluster.shard(founder, shard) else { return Ok(()) };
+    let is_alone = || replica.group().voter_sets() == [[founder].into()];
+    let _either = history.cluster.sim.try_until(is_alone, secs(10));
+    history.cluster.sim.partition(&[founder], &[NodeId(2), NodeId(3)]);
+    history.go_on(secs(2))?;
+    if is_alone() && replica.group().leader() == Some(founder) {
+        return Err(Found { checker: "one_leader", what: "the founder leads alone again".to_owned() });
+    }
+    drop(replica);
+    history.cluster.sim.heal();
+    history.takes_writes()?;
+    history.cluster.settle()
+}
+
 /// Followers lose their logs one after the other and get new ones, while the leader continues to commit. The leader's
 /// log purges entries that the followers still need.
-pub fn purged(seed: u64) -> Result<(), Found> {
+fn purged(seed: u64) -> Result<(), Found> {
     let mut history = History::begin(seed, Shape { snapshot_entries: 16, append_entries: 1, ..three() })?;
     history.cluster.until(secs(10), |cluster| cluster.is_assembled())?;
     for _ in 0..4 {
@@ -74,4 +101,11 @@ pub fn purged(seed: u64) -> Result<(), Found> {
         history.takes_writes()?;
     }
     history.cluster.settle()
+}
+
+/// A pre-release of openraft kept asking the log for such entries, and sent neither them nor a snapshot.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_follower_that_needs_purged_entries_gets_a_snapshot() {
+    super::seeds::campaign(support::seeds::Seeds::one_of(1..=8), purged);
 }

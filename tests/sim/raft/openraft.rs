@@ -1,16 +1,12 @@
-//! Orders of events that the pinned release of openraft gets wrong, and that Ringway guards against (decision D5). A
-//! scene whose guard has a switch also runs without it, to show that it reaches the order.
+//! Orders of events that a release of openraft got wrong, or treats otherwise than Ringway needs. These scenes have to
+//! pass with each new release (decision D5).
 
-use std::panic::{UnwindSafe, catch_unwind, resume_unwind};
-
-use ringway::broken::Broken;
 use ringway::engine::ProblemKind;
 use ringway::ids::{LogIndex, Nanos, NodeId};
-use ringway::raft::{CommandBytes, Group, GroupConfig};
+use ringway::raft::{CommandBytes, Group, GroupConfig, TransferError};
 use ringway::uring::Priority;
-use support::seeds::{Seeds, search};
+use support::seeds::Seeds;
 
-use crate::nodes::broken::with;
 use crate::simulator::{Chance, Fault, OpKind, Rule, SimOptions};
 
 use super::cluster::Cluster;
@@ -64,18 +60,9 @@ fn mend(cluster: &mut Cluster, node: NodeId) {
     cluster.converge(secs(20));
 }
 
-/// Checks that a scene passes, and that it fails without its guard.
-fn check(scene: fn(u64) -> Result<(), String>, broken: Broken, recorded: u64) {
-    let attempt = |seed| scene(seed).err();
-    let (found, what) = with(broken, || search(&format!("{broken:?}"), recorded, 1..=20, attempt));
-    eprintln!("{broken:?}, seed {found}: {what}");
-    assert_eq!(scene(found), Ok(()), "seed {found}");
-    Seeds::one_of(1..=20).into_iter().for_each(|seed| assert_eq!(scene(seed), Ok(()), "seed {seed}"));
-}
-
 /// A follower acknowledges a snapshot, and that answer is slow. The follower returns from a backup, and a heartbeat
 /// shows the loss. Then the answer arrives.
-fn late_success(seed: u64) -> Result<(), String> {
+fn late_success(seed: u64) {
     let (mut cluster, [leader, follower, _]) = trio(seed);
     let leading = cluster.group(leader);
     cluster.kill(follower);
@@ -117,12 +104,13 @@ fn late_success(seed: u64) -> Result<(), String> {
     let _either = cluster.sim.try_until(counts_too_much, secs(3));
     assert!(is_loss_known, "seed {seed}: a member that needs a snapshot gets heartbeats too");
     cluster.converge(secs(20));
-    found.map_or(Ok(()), Err)
+    assert_eq!(found, None, "seed {seed}");
 }
 
 #[test]
-fn a_success_from_before_a_loss_of_the_log_does_not_count_after_it() {
-    check(late_success, Broken::LateSuccessCounted, 1);
+#[ignore = "CI tier"]
+fn slow_a_success_from_before_a_loss_of_the_log_does_not_count_after_it() {
+    Seeds::two_of(1..=20).into_iter().for_each(late_success);
 }
 
 /// Gives the follower entries that the leader neither commits nor counts. The third node gets the first of them, and
@@ -150,16 +138,6 @@ fn send_first_snapshot(cluster: &mut Cluster, [leader, follower, third]: [NodeId
     first
 }
 
-/// Runs a scene, and returns the text of a panic that has these words.
-fn panic_with(words: &str, scene: impl FnOnce() + UnwindSafe) -> Result<(), String> {
-    let Err(panic) = catch_unwind(scene) else { return Ok(()) };
-    let text = panic.downcast_ref::<String>().map(String::as_str).or(panic.downcast_ref::<&str>().copied());
-    match text.filter(|text| text.contains(words)) {
-        Some(text) => Err(text.to_owned()),
-        None => resume_unwind(panic),
-    }
-}
-
 /// While a restarted follower installs a snapshot, it gets a late copy of entries that it has, and a second snapshot.
 fn second_snapshot(seed: u64) {
     let (mut cluster, nodes @ [leader, follower, _]) = trio(seed);
@@ -184,10 +162,10 @@ fn second_snapshot(seed: u64) {
     assert_eq!(leading.problems(), []);
 }
 
-/// openraft applied the follower's entries ahead of the queued snapshot. It had forgotten their ids by then.
+/// A pre-release applied the follower's entries ahead of the queued snapshot. It had forgotten their ids by then.
 #[test]
 fn no_entry_is_applied_ahead_of_a_snapshot_that_waits_for_another_one() {
-    check(|seed| panic_with("Option::unwrap", || second_snapshot(seed)), Broken::SnapshotsQueued, 1);
+    Seeds::two_of(1..=20).into_iter().for_each(second_snapshot);
 }
 
 /// A follower gets a snapshot that ends before the last entry that the same leader has sent it.
@@ -199,17 +177,17 @@ fn snapshot_inside(seed: u64) {
     cluster.release(follower);
     cluster.sim.run_for(secs(3));
     let figures = cluster.group(follower).figures();
-    assert_eq!(figures.watermarks.applied, figures.last.index, "expect submitted entries to be applied");
+    assert_eq!(figures.watermarks.applied, figures.last.index, "seed {seed}");
 }
 
-/// openraft set its progress back to the snapshot. With debug assertions, it panics there.
+/// A pre-release set its progress back to the snapshot.
 #[test]
 fn the_entries_after_a_snapshot_that_ends_inside_of_the_log_are_applied() {
-    check(|seed| panic_with("expect submitted", || snapshot_inside(seed)), Broken::SnapshotUnprepared, 1);
+    Seeds::two_of(1..=20).into_iter().for_each(snapshot_inside);
 }
 
 /// A follower whose log hangs knows that its entries are committed. The leader sends it a snapshot of the same entries.
-fn needless_snapshot(seed: u64) -> Result<(), String> {
+fn needless_snapshot(seed: u64) {
     let (mut cluster, [leader, follower, third]) = trio(seed);
     let (leading, following) = (cluster.group(leader), cluster.group(follower));
     let rule = Rule::new(Fault::Hang).on(OpKind::Write).on(OpKind::Sync).path("raft/log");
@@ -224,12 +202,12 @@ fn needless_snapshot(seed: u64) -> Result<(), String> {
     cluster.sim.run_for(Nanos::from_millis(500));
     let counted = leading.figures().matched[&follower];
     mend(&mut cluster, follower);
-    if counted < snapshot { Ok(()) } else { Err(format!("{counted} entries count before their flush")) }
+    assert!(counted < snapshot, "seed {seed}: {counted} entries count before their flush");
 }
 
 #[test]
 fn a_snapshot_that_is_not_needed_is_acknowledged_only_when_its_entries_are_durable() {
-    check(needless_snapshot, Broken::SnapshotUnprepared, 1);
+    Seeds::two_of(1..=20).into_iter().for_each(needless_snapshot);
 }
 
 /// The answers to a leader's last appends are slow, and the others go on under a new leader. The old one begins a read
@@ -257,9 +235,66 @@ fn delayed_answers(seed: u64) {
     assert!(deposed.watermarks().committed > before.committed, "seed {seed}: the answers have arrived");
 }
 
-/// The first answer committed an entry, so openraft sent an append without entries. It credited the last answer to that
-/// append, and took it for a consent from after the barrier's start.
+/// The first answer committed an entry, so a pre-release sent an append without entries. It credited the last answer
+/// to that append, and took it for a consent from after the barrier's start.
 #[test]
 fn a_delayed_answer_does_not_confirm_a_deposed_leader() {
     Seeds::two_of(1..=20).into_iter().for_each(delayed_answers);
+}
+
+/// openraft 0.10.2 answers heartbeats while entries wait, so a leader kept its quorum although nothing could commit.
+#[test]
+fn followers_whose_logs_hang_give_no_quorum_and_slow_ones_do() {
+    for seed in Seeds::two_of(1..=20) {
+        let (mut cluster, [leader, follower, third]) = trio(seed);
+        let rule =
+            || Rule::new(Fault::Hang).on(OpKind::Write).on(OpKind::Sync).path("raft/log").times(u64::MAX);
+        [follower, third].into_iter().for_each(|node| _ = cluster.sim.fault(node, rule()));
+        burst(&mut cluster, leader, 1);
+        let mut silence_after = |time| {
+            cluster.sim.run_for(time);
+            let (group, core) = (cluster.group(leader), cluster.running[&leader].core.clone());
+            cluster.sim.block_on(&core, async move { group.figures().quorum_answered })
+        };
+        assert!(
+            silence_after(secs(1)).is_some_and(|silence| silence < Nanos::from_millis(200)),
+            "seed {seed}"
+        );
+        assert!(silence_after(secs(3)).is_none_or(|silence| silence > secs(1)), "seed {seed}");
+        cluster.sim.clear_faults(third);
+        cluster.sim.thaw(third);
+        mend(&mut cluster, follower);
+    }
+}
+
+/// openraft 0.10.2 sends a member no heartbeat until the last one is answered or has failed.
+#[test]
+fn a_follower_whose_answers_are_slow_still_gets_heartbeats() {
+    for seed in Seeds::two_of(1..=20) {
+        let (mut cluster, [leader, follower, _]) = trio(seed);
+        cluster.sim.link(follower, leader).latency = secs(5);
+        for _ in 0..30 {
+            cluster.sim.run_for(Nanos::from_millis(100));
+            let (group, core) = (cluster.group(follower), cluster.running[&follower].core.clone());
+            let heard = cluster.sim.block_on(&core, async move { group.live_leader() });
+            assert_eq!(heard, Some(leader), "seed {seed}");
+        }
+    }
+}
+
+/// openraft 0.10.2 lets the leader stand again, which then named itself as the other leader.
+#[test]
+fn a_hand_over_to_a_dead_node_times_out() {
+    let mut timed_out = 0;
+    for seed in Seeds::recorded(1..=4) {
+        let (mut cluster, [leader, follower, third]) = trio(seed);
+        cluster.kill(follower);
+        let (group, core) = (cluster.group(leader), cluster.running[&leader].core.clone());
+        match cluster.sim.block_on(&core, async move { group.transfer_leader(follower, secs(5)).await }) {
+            Err(TransferError::TimedOut { .. }) => timed_out += 1,
+            other => assert_eq!(other, Err(TransferError::NotLeader { leader: Some(third) }), "seed {seed}"),
+        }
+        cluster.propose(b"the group goes on");
+    }
+    assert!(timed_out > 0, "the former leader has won an election");
 }

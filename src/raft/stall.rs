@@ -1,0 +1,39 @@
+//! Notices that a follower's log takes no more entries, so that its answers to heartbeats do not hide that.
+//!
+//! openraft answers a heartbeat without waiting for earlier entries, which spares a slow disk an election. But a member
+//! whose log hangs or is full must count as silent: for its health, for leases, and for the leader's quorum.
+
+use std::cell::Cell;
+
+use crate::ids::Nanos;
+use crate::limits::APPEND_TIMEOUT;
+use crate::uring::Core;
+
+/// Appends that wait for the log.
+#[derive(Debug, Default)]
+pub(super) struct Stall {
+    waiting: Cell<usize>,
+    /// Time at which the first of them came, or at which one has ended since.
+    moved: Cell<Nanos>,
+}
+
+impl Stall {
+    /// Runs an append of entries. The caller must not drop it.
+    pub(super) async fn watch<T>(&self, append: impl Future<Output = T>) -> T {
+        if self.waiting.replace(self.waiting.get() + 1) == 0 {
+            self.moved.set(Core::current().now());
+        }
+        let outcome = append.await;
+        self.waiting.set(self.waiting.get() - 1);
+        self.moved.set(Core::current().now());
+        outcome
+    }
+
+    /// Fails if appends wait, and none has ended within the time that a leader waits for one.
+    pub(super) fn check(&self) -> Result<(), String> {
+        match self.waiting.get() > 0 && Core::current().now().since(self.moved.get()) > APPEND_TIMEOUT {
+            true => Err("this node's log waits for its disk".to_owned()),
+            false => Ok(()),
+        }
+    }
+}
