@@ -45,6 +45,10 @@ pub enum Kernel {
 const TRIAL_LEAF_BYTES: usize = 16 * 1024;
 /// Rounds of the trial, of which the best one of each kernel counts. The whole trial takes about 2 ms.
 const TRIAL_ROUNDS: usize = 4;
+/// Bytes of each leaf in a short first trial. It spares an unoptimised build 0.4 s in the vector kernels.
+const SCREENING_LEAF_BYTES: usize = 128;
+/// Multiple of the shortest time in the first trial above which a kernel is out.
+const SCREENING_FACTOR: u64 = 10;
 
 impl Kernel {
     /// All kernels, the simplest first. This machine may lack some of them.
@@ -77,26 +81,43 @@ impl Kernel {
 
     /// Measures all kernels with `clock` and returns the one that hashes sixteen leaves in the least time.
     pub fn fastest(mut clock: impl FnMut() -> Nanos) -> Self {
-        let mut best = (u64::MAX, Self::Ring);
-        for kernel in (0..TRIAL_ROUNDS).flat_map(|_| Self::present()) {
-            let nanos = kernel.trial(&mut clock);
-            if nanos < best.0 {
-                best = (nanos, kernel);
+        let screened = Self::best_times(Self::present(), SCREENING_LEAF_BYTES, &mut clock);
+        let limit = screened.iter().map(|(nanos, _)| nanos.saturating_mul(SCREENING_FACTOR)).min();
+        let close = screened.into_iter().filter(|(nanos, _)| Some(*nanos) <= limit).map(|(_, kernel)| kernel);
+        let best =
+            Self::best_times(close, TRIAL_LEAF_BYTES, &mut clock).into_iter().min_by_key(|(nanos, _)| *nanos);
+        best.map_or(Self::Ring, |(_, kernel)| kernel)
+    }
+
+    /// Tries the kernels by turns, and returns the shortest time of each.
+    fn best_times(
+        kernels: impl Iterator<Item = Self>,
+        leaf_bytes: usize,
+        clock: &mut impl FnMut() -> Nanos,
+    ) -> Vec<(u64, Self)> {
+        let mut times: Vec<_> = kernels.map(|kernel| (u64::MAX, kernel)).collect();
+        for _ in 0..TRIAL_ROUNDS {
+            for (nanos, kernel) in &mut times {
+                *nanos = kernel.trial(leaf_bytes, clock).min(*nanos);
             }
         }
-        best.1
+        times
     }
 
     /// Measures the kernel with `clock` and returns the bytes that one core hashes per second.
     pub fn rate(self, mut clock: impl FnMut() -> Nanos) -> u64 {
-        let nanos = (0..TRIAL_ROUNDS).map(|_| self.trial(&mut clock)).min().unwrap_or_default().max(1);
+        let nanos = (0..TRIAL_ROUNDS)
+            .map(|_| self.trial(TRIAL_LEAF_BYTES, &mut clock))
+            .min()
+            .unwrap_or_default()
+            .max(1);
         let bytes = u64::try_from(TRIAL_LEAF_BYTES * CHUNK_LEAVES).expect("usize fits u64");
         bytes.saturating_mul(Nanos::SECOND.0) / nanos
     }
 
     /// Returns the nanoseconds that the kernel takes for sixteen leaves.
-    fn trial(self, clock: &mut impl FnMut() -> Nanos) -> u64 {
-        let bytes = vec![0x5a; TRIAL_LEAF_BYTES];
+    fn trial(self, leaf_bytes: usize, clock: &mut impl FnMut() -> Nanos) -> u64 {
+        let bytes = vec![0x5a; leaf_bytes];
         let leaves: [&[u8]; CHUNK_LEAVES] = [&bytes; CHUNK_LEAVES];
         let mut out = [Digest::default(); CHUNK_LEAVES];
         let begun = clock();
@@ -233,17 +254,18 @@ mod tests {
 
     #[test]
     fn the_kernel_with_the_shortest_trial_is_the_one_chosen() {
-        for wanted in Kernel::present() {
+        for (wanted, slower) in Kernel::present().flat_map(|kernel| [(kernel, 2), (kernel, 1000)]) {
             // This clock advances by one while the wanted kernel runs, and by more while others run.
             let order: Vec<Kernel> = Kernel::present().collect();
             let (mut readings, mut now) = (0, 0);
             let chosen = Kernel::fastest(|| {
                 let runs = order[readings / 2 % order.len()];
-                now += if readings % 2 == 1 && runs != wanted { 1000 } else { 1 };
+                now += if readings % 2 == 1 && runs != wanted { slower } else { 1 };
                 readings += 1;
                 Nanos(now)
             });
-            assert_eq!(chosen, wanted);
+            let fully_tried = if slower > SCREENING_FACTOR { 1 } else { order.len() };
+            assert_eq!((chosen, readings), (wanted, 2 * TRIAL_ROUNDS * (order.len() + fully_tried)));
         }
     }
 
