@@ -197,9 +197,11 @@ mod node;
 mod backup;
 mod cuts;
 
-// Row 14: the embedding API.
+// Row 14: the embedding API, and the names that only the program and the tests need.
 #[doc(hidden)]
 pub mod engine;
+#[doc(hidden)]
+pub mod internal;
 
 // Row 15: the documented paths of all other names.
 pub mod admin;

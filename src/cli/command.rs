@@ -239,7 +239,7 @@ fn prepare_process(command: &Command) -> Result<(), Failure> {
     }
     // The engine of `run` would inherit the limit, and may not expect a high one.
     if !matches!(command, Command::Run(_)) {
-        ringway::engine::raise_open_files();
+        ringway::internal::raise_open_files();
     }
     Ok(())
 }

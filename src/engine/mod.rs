@@ -1,8 +1,8 @@
 //! Embedding API: the builder, guests, logs, checkpoints, the adapter, and the operations of the command line.
 //!
-//! The module exports every public name, for the program `ringway` and for programs that use these paths. The
-//! documentation shows each name at the crate root, in `admin` or in `status`. A name with `doc(hidden)` here has no
-//! page: it is a second way to do a task, or is not meant for embedders.
+//! The names that this module exports are fixed: programs import them with a glob, and a new one could collide with
+//! theirs. The documentation shows each at the crate root, in `admin` or in `status`, and new names go only there. A
+//! name with `doc(hidden)` here has no page: it is a second way to do a task.
 
 mod adapter;
 mod builder;
@@ -14,8 +14,6 @@ mod hooks;
 mod join_token;
 mod log;
 mod replica_data;
-#[cfg(feature = "sim")]
-mod sim;
 mod token;
 mod trash;
 mod versioned;
@@ -30,8 +28,6 @@ pub use crate::backup::{
 pub use crate::cluster::{
     Capability, Duty, HealthRules, LeaseKind, LeaseMode, LeaseRule, MoveReason, ReplicaState,
 };
-#[doc(hidden)]
-pub use crate::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::copy::digest_directory::DigestProgress;
 pub use crate::copy::left_out::{LeftOut, LeftOutReason};
 pub use crate::copy::path_filter::{PathFilter, PatternError};
@@ -53,21 +49,9 @@ pub use crate::handles::tail::Tail;
 pub use crate::handles::view::View;
 pub use crate::host::digests::{flat_digest, tree_digest};
 pub use crate::host::doctor::{CheckStatus, DoctorError, HostCheck};
-#[doc(hidden)]
-pub use crate::host::imported::ImportWriter;
-#[doc(hidden)]
-pub use crate::host::outline::{Outline, Shape};
 pub use crate::host::placer::{FilePlacer, PlaceError, Placed};
 pub use crate::host::random::{new_cluster_id, new_secret};
 pub use crate::host::segment_chunks::SegmentChunks;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub use crate::node::open::Opened;
-#[doc(hidden)]
-pub use crate::node::state::section::HandOverDelay;
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub use crate::node::state::test_hooks::{CoreProbe, Watch};
 pub use crate::offline::adopt::{AdoptError, Adopted};
 pub use crate::offline::applied_index::{OnDisk, OnDiskError, last_applied_on_disk};
 pub use crate::offline::generation::growing::{FurtherCopy, RecoveryFile};
@@ -80,10 +64,6 @@ pub use crate::problems::{Problem, ProblemKind, ProblemReporter};
 pub use crate::raft::GroupRole;
 pub use crate::repair::{ParseVersionError, VersionOrder, VersionVector};
 pub use crate::root::identity::IdentityError;
-#[doc(hidden)]
-pub use crate::root::identity::check_root;
-#[doc(hidden)]
-pub use crate::segment::{Attributes, is_cut_file};
 pub use crate::segment::{TrashCause, TrashRules, TrashStatus};
 pub use crate::shard::{Absence, AbsentFile, MissingFiles};
 pub use crate::shard::{Event, EventCursor, EventKind, EventSegment, OwnData, ParseCursorError};
@@ -92,8 +72,6 @@ pub use crate::shard::{
     TailStatus,
 };
 pub use crate::stats::Sent;
-#[doc(hidden)]
-pub use crate::tail::is_log_file;
 pub use crate::tail::{ParsePlaceError, TailPlace};
 pub use crate::types::access::{Access, AccessStatus, PlainConnection};
 pub use crate::types::batch::Batch;
@@ -141,11 +119,7 @@ pub use crate::types::sync::{AllSynced, Behind, SyncError, Synced};
 pub use crate::types::trash::{
     NotRestored, TrashError, TrashListing, TrashRestored, TrashedFile, UnaskedNode,
 };
-#[doc(hidden)]
-pub use crate::uring::ProcessGroup;
 pub use crate::uring::{Errno, block_on};
-#[doc(hidden)]
-pub use crate::uring::{ignore_terminal_stops, raise_open_files, sync_together};
 pub use adapter::{CommitError, DirectoryAdapter, DirectoryDiff, DirectoryScanError, SealRule};
 pub use builder::Builder;
 pub use checkpoint::{ActiveFile, ActiveFiles, CaptureMode, Checkpointed, Checkpointing, Frozen};
@@ -158,24 +132,15 @@ pub use hooks::{HookRunner, HookStats};
 pub use join_token::{Invitation, JoinRefused, JoinRequest, JoinToken};
 pub use log::{Log, LogReader};
 pub use replica_data::{DataError, DataStatus, FetchedData, ReplicaData, SyncManager, SyncedData};
-#[cfg(feature = "sim")]
-#[doc(hidden)]
-pub use sim::{Opening, recover_here, rejoin_here, seal_here};
 pub use token::{TokenError, TokenRight, admin_token, limited_token, same_token, token_right};
 pub use trash::{TrashSelection, TrashSource};
 pub use versioned::{VERSION_LABEL, VersionedUpdate};
 // Public in the first release without being meant for embedders.
 #[doc(hidden)]
-pub use crate::copy::walk::{Found, Walk, walk, walk_folders, walk_readable};
+pub use crate::copy::walk::{Found, Walk, walk};
 pub use crate::offline::verify::{
     Damage, Damaged, Verified, is_root, segment_bytes, shards_of, verify_segments,
 };
-
-/// Replication of an unchanged engine's directory, for the program `ringway`.
-#[doc(hidden)]
-pub mod cuts {
-    pub use crate::cuts::*;
-}
 
 #[doc(hidden)]
 #[expect(deprecated, reason = "former names are exported as such")]

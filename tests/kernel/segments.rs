@@ -5,8 +5,8 @@ use std::os::unix::fs::{FileExt, MetadataExt};
 use std::path::Path;
 
 use ringway::digest::{ChunkList, Kernel, TreeHasher, VerifiedChunks};
-use ringway::engine::ImportWriter;
 use ringway::ids::{LogIndex, SegmentId};
+use ringway::internal::ImportWriter;
 use ringway::limits::CHUNK_BYTES;
 use ringway::segment::{Gone, Health, Ownership, RelativePath, Shared, Sharing, Store, StoreOptions, Want};
 use ringway::uring::{Buffer, WriteScheduler};

@@ -6,7 +6,7 @@ use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::process::Command;
 
-use ringway::engine::sync_together;
+use ringway::internal::sync_together;
 use support::binary::{content, errors, pull, same, secret, serve, write};
 use support::wait::until;
 

@@ -27,6 +27,10 @@ const NOTE_LINES_MAX: usize = 80;
 /// Rows in which a room may use those to its left: single files, and the parts of one binary.
 const ROW_OF_VALUES: u32 = 0;
 const ROW_OF_BINARY: u32 = 15;
+/// Rooms that give new names their public paths, which `engine` no longer does.
+const EXPORTS: [&str; 2] = ["admin", "status"];
+/// Rooms of the binary, which uses the library as an embedder does.
+const BINARY: [&str; 3] = ["cli", "daemon", "main"];
 const UNSAFE_ROOMS: [&str; 6] = [
     "src/capi/",
     "src/uring/",
@@ -86,14 +90,18 @@ fn imports(rooms: &Rooms, source: &Source) -> Vec<String> {
     let roots = ["crate::", "ringway::"].into_iter().flat_map(|root| paths_from(&source.code, root));
     for (at, name) in roots {
         let Some(&(other_row, other_column)) = rooms.get(name) else {
-            let what = format!("`{name}` is taken from the crate root: name its room");
-            found.push(source.finding(at, &what));
+            if !BINARY.contains(&own) {
+                found.push(
+                    source.finding(at, &format!("`{name}` is taken from the crate root: name its room")),
+                );
+            }
             continue;
         };
         let beside =
             matches!(row, ROW_OF_VALUES | ROW_OF_BINARY) && row == other_row && other_column < column;
-        let below = other_row < row
-            && (row != ROW_OF_BINARY || other_row == ROW_OF_VALUES || other_row == ROW_OF_BINARY - 1);
+        let sees_all = row != ROW_OF_BINARY || EXPORTS.contains(&own);
+        let below =
+            other_row < row && (sees_all || other_row == ROW_OF_VALUES || other_row == ROW_OF_BINARY - 1);
         if name != own && !beside && !below {
             let what =
                 format!("`{own}` (row {row}) uses `{name}` (row {other_row}): imports point down only");
@@ -394,6 +402,11 @@ fn every_dependency_has_its_reason() {
 #[test]
 fn every_ignored_test_runs_in_a_tier() {
     none(tree().iter().flat_map(tiers::forgotten));
+}
+
+#[test]
+fn every_skip_is_checked() {
+    none(tree().iter().flat_map(tiers::unchecked_skips));
 }
 
 /// `ringway --version` and `ringway cluster` derive the level from the version.

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use std::{fs, thread};
 
 use clap::Args;
-use ringway::engine::ProcessGroup;
+use ringway::internal::ProcessGroup;
 use signal_hook::consts::{SIGKILL, SIGTERM, SIGTSTP};
 
 use super::cuts;

@@ -157,7 +157,7 @@ struct Checked {
 /// Checks that the data root fits the configuration. Only the node's user may be able to read the root.
 fn check_root(loaded: &daemon::Loaded) -> Result<(), Failure> {
     let root = loaded.node.root.display();
-    match ringway::engine::check_root(&loaded.node) {
+    match ringway::internal::check_root(&loaded.node) {
         Err(error) if error.kind() == std::io::ErrorKind::PermissionDenied => {
             log::say(&format!("warning: the data root {root} was not checked: {error}"));
             Ok(())

@@ -53,7 +53,7 @@ pub(crate) fn stop_on_hang_up() -> Result<(), Failure> {
 
 /// Keeps a server alive at signals that mean nothing to it, such as those that scripts send after rotating a log.
 pub(crate) fn survive_stray_signals() -> Result<(), Failure> {
-    ringway::engine::ignore_terminal_stops();
+    ringway::internal::ignore_terminal_stops();
     // A write beyond `ulimit -f` then fails like any other. A line about it could raise the signal again.
     signal_hook::flag::register(SIGXFSZ, Arc::default())?;
     let mut signals = Signals::new([SIGUSR1, SIGUSR2, SIGALRM])?;

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::thread;
 
 use indicatif::ProgressBar;
-use ringway::engine::{ImportWriter, sync_together};
+use ringway::internal::{ImportWriter, sync_together};
 use serde::{Deserialize, Serialize};
 
 use super::import::{From, Item};

@@ -1,9 +1,10 @@
 //! Changes of a manifest, as the command line sends them.
 
 use ringway::engine::{
-    Attributes, Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment, SegmentFilter, Shard,
+    Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment, SegmentFilter, Shard,
 };
 use ringway::ids::{Nanos, ShardId};
+use ringway::internal::Attributes;
 use serde::{Deserialize, Serialize};
 
 use crate::daemon::http::Refusal;

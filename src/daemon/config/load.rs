@@ -10,9 +10,9 @@ use ringway::config::{
     CONGESTION_AUTO, CoreConfig, DIGEST_KERNELS, DigestConfig, NodeConfig, RaftConfig, Rates, Spread,
     TransferConfig, WorkShares,
 };
-use ringway::engine::cuts::Section;
 use ringway::engine::{self, HealthRules, TrashRules};
 use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
+use ringway::internal::cuts::Section;
 use ringway::limits::NODES_MAX;
 
 use super::changeable::Changeable;

@@ -4,7 +4,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use ringway::engine::PathFilter;
-use ringway::engine::cuts::{Rules, Section};
+use ringway::internal::cuts::{Rules, Section};
 
 use super::file::{FileError, Registering};
 use crate::daemon::cuts::presets;

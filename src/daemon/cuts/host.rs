@@ -12,9 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Wake, Waker};
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ringway::engine::cuts::{At, Changes, CutControl, Host, LocalDisk, Section, keep};
 use ringway::engine::{Engine, PathFilter};
 use ringway::ids::Nanos;
+use ringway::internal::cuts::{At, Changes, CutControl, Host, LocalDisk, Section, keep};
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 
 use crate::daemon::watch::Notifications;

@@ -1,4 +1,4 @@
-//! Runs the keepers of the directories that are replicated as cuts (`ringway::engine::cuts`).
+//! Runs the keepers of the directories that are replicated as cuts (`ringway::internal::cuts`).
 //!
 //! - `threads` gives a keeper to each shard that has a section with markers, or that gets cuts from another node.
 //! - `host` is the disk, the clock and the notifications of one keeper.

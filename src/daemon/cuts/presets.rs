@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::sync::LazyLock;
 
-use ringway::engine::cuts::Patterns;
 use ringway::engine::{PathFilter, Shard};
+use ringway::internal::cuts::Patterns;
 use serde::Deserialize;
 
 /// Most names of a directory that are compared with the signs of the engines.
@@ -57,7 +57,7 @@ pub(crate) fn suggest(shard: &Shard) {
 
 #[cfg(test)]
 mod tests {
-    use ringway::engine::cuts::Rules;
+    use ringway::internal::cuts::Rules;
 
     use super::*;
 

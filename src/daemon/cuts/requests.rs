@@ -5,8 +5,8 @@ use std::task::{Context, Poll, Waker};
 use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
-use ringway::engine::cuts::{CutAnswer, CutRequest, CutSummary};
 use ringway::engine::{NodeStatus, Reply};
+use ringway::internal::cuts::{CutAnswer, CutRequest, CutSummary};
 use serde::{Deserialize, Serialize};
 
 use super::{Directory, all};

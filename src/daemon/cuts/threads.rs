@@ -8,9 +8,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use ringway::engine::cuts::{CUTS_FOLDER, CutControl, LocalDisk, Section};
 use ringway::engine::{Engine, Problem, ProblemKind, Shard};
 use ringway::ids::ShardId;
+use ringway::internal::cuts::{CUTS_FOLDER, CutControl, LocalDisk, Section};
 
 use super::host::{Signal, run};
 

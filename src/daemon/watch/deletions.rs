@@ -6,8 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 use std::{fs, io, thread};
 
-use ringway::engine::{Engine, MissingFiles, PathFilter, SegmentStatus, Shard, ShardError, is_cut_file};
+use ringway::engine::{Engine, MissingFiles, PathFilter, SegmentStatus, Shard, ShardError};
 use ringway::ids::ShardId;
+use ringway::internal::is_cut_file;
 use serde::{Deserialize, Serialize};
 
 use super::outlines::Outlines;

@@ -9,8 +9,9 @@ use std::mem::{self, MaybeUninit};
 use std::os::fd::{AsRawFd, OwnedFd};
 use std::time::{Duration, Instant};
 
-use ringway::engine::cuts::Changes;
-use ringway::engine::{PathFilter, is_log_file};
+use ringway::engine::PathFilter;
+use ringway::internal::cuts::Changes;
+use ringway::internal::is_log_file;
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, WatchFlags};
 use rustix::io::Errno;
 
@@ -197,7 +198,7 @@ mod tests {
     use std::fs;
     use std::path::Path;
 
-    use ringway::engine::walk_folders;
+    use ringway::internal::walk_folders;
 
     use super::*;
 

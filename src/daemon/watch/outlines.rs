@@ -12,10 +12,11 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use ringway::engine::{
-    Engine, FilePlacer, NoAnswer, Outline, Problem, ProblemKind, ProblemReporter, SegmentFilter, SegmentInfo,
-    Shape, Shard, ShardError, cuts,
+    Engine, FilePlacer, NoAnswer, Problem, ProblemKind, ProblemReporter, SegmentFilter, SegmentInfo, Shard,
+    ShardError,
 };
 use ringway::ids::{NodeId, ShardId};
+use ringway::internal::{Outline, Shape, cuts};
 use serde::{Deserialize, Serialize};
 
 use super::{BARRIER_TIMEOUT, folders};

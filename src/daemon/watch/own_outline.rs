@@ -4,8 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::time::{Duration, Instant};
 
-use ringway::engine::cuts::CUTS_FOLDER;
-use ringway::engine::{Change, ChangeOptions, FilePlacer, Outline, Shape, new_cluster_id};
+use ringway::engine::{Change, ChangeOptions, FilePlacer, new_cluster_id};
+use ringway::internal::cuts::CUTS_FOLDER;
+use ringway::internal::{Outline, Shape};
 
 use super::outlines::{Failure, Outlines, at};
 use super::scan::{Scan, below};

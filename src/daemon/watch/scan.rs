@@ -9,10 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ringway::engine::cuts::CUTS_FOLDER;
-use ringway::engine::{
-    Facts, Problem, ProblemKind, Shape, Shard, SkipReason, Walk, is_cut_file, is_log_file, walk_folders,
-};
+use ringway::engine::{Facts, Problem, ProblemKind, Shard, SkipReason, Walk};
+use ringway::internal::cuts::CUTS_FOLDER;
+use ringway::internal::{Shape, is_cut_file, is_log_file, walk_folders};
 
 use super::deletions::Directory;
 use super::mounts::{MountPoints, Mounts};

@@ -11,10 +11,11 @@ use std::thread;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use ringway::engine::{
-    Attributes, Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, Outline,
-    PathFilter, Problem, ProblemKind, ProblemReporter, Shard, ShardError, cuts,
+    Change, ChangeError, ChangeOptions, Durability, Engine, Facts, NewSegment, NoAnswer, PathFilter, Problem,
+    ProblemKind, ProblemReporter, Shard, ShardError,
 };
 use ringway::ids::ShardId;
+use ringway::internal::{Attributes, Outline, cuts};
 
 use super::deletions::{Directory, Hold, each_segment, is_file};
 use super::foreign::ForeignFiles;

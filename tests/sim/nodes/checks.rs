@@ -7,8 +7,8 @@ use std::io::Write;
 use std::rc::Rc;
 
 use ringway::cluster::Level;
-use ringway::engine::{CoreProbe, Watch};
 use ringway::ids::{Digest, GroupId, LogIndex, NodeId, SegmentId, ShardId};
+use ringway::internal::{CoreProbe, Watch};
 use ringway::limits::{FETCHES_BEHIND_MAX, FETCHES_MAX, GENERATION_INDEX_LEAP, PROPOSALS_IN_FLIGHT_MAX};
 use ringway::manifest::{Change, Entry, State};
 use ringway::raft::{Applied, Group, GroupConfig, GroupRole, Machine};

@@ -6,12 +6,13 @@ use std::collections::BTreeMap;
 use ringway::cluster::{
     ClusterState, Command, CommandV5, CommandV11, LeaseChange, LeaseCommand, LeaseId, Level, Way,
 };
-use ringway::engine::OfferedDirectory::{self, Empty, HasFiles, Replica, Unknown};
 use ringway::engine::{
-    ChangeOptions, Durability, DutyError, Engine, HandOverDelay, LeaseKind, LeaseMode, LeaseRule, NewSegment,
-    PlacementChange, PlanChange, ProblemKind, Reply, Shard, WriterOffer,
+    ChangeOptions, Durability, DutyError, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment,
+    PlacementChange, PlanChange, ProblemKind, Reply, Shard,
 };
 use ringway::ids::{GroupId, LogIndex, Nanos, NodeId, ShardId};
+use ringway::internal::OfferedDirectory::{self, Empty, HasFiles, Replica, Unknown};
+use ringway::internal::{HandOverDelay, WriterOffer};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
@@ -181,7 +182,8 @@ impl Scene {
 }
 
 #[test]
-fn the_first_writer_of_a_directory_has_its_files_and_waits_for_every_holder() {
+#[ignore = "CI tier"]
+fn slow_the_first_writer_of_a_directory_has_its_files_and_waits_for_every_holder() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 3, &[1, 2, 3])?;
         scene.offer(&[1], Empty, true);
@@ -197,7 +199,8 @@ fn the_first_writer_of_a_directory_has_its_files_and_waits_for_every_holder() {
 }
 
 #[test]
-fn an_operator_chooses_among_directories_with_files_and_may_choose_an_empty_one() {
+#[ignore = "CI tier"]
+fn slow_an_operator_chooses_among_directories_with_files_and_may_choose_an_empty_one() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 4, &[1, 2, 3])?;
         scene.offer(&[1, 2], HasFiles, true);
@@ -214,7 +217,8 @@ fn an_operator_chooses_among_directories_with_files_and_may_choose_an_empty_one(
 }
 
 #[test]
-fn the_lease_of_a_directory_follows_files_and_runners() {
+#[ignore = "CI tier"]
+fn slow_the_lease_of_a_directory_follows_files_and_runners() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 3, &[1, 2, 3])?;
         scene.offer(&[1, 2, 3], Empty, false);
@@ -238,7 +242,8 @@ fn the_lease_of_a_directory_follows_files_and_runners() {
 }
 
 #[test]
-fn a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_restart() {
+#[ignore = "CI tier"]
+fn slow_a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 5, &[2, 3, 4, 5])?;
         let (epoch, rule) = (scene.epoch(), LeaseRule { mode: LeaseMode::Automatic, ..LeaseRule::default() });
@@ -267,7 +272,8 @@ fn a_writer_keeps_its_directory_through_placement_a_new_primary_and_a_restart() 
 }
 
 #[test]
-fn a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
+#[ignore = "CI tier"]
+fn slow_a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
     seeds::campaign(Seeds::all_of(1..=2), |seed| {
         let all = [1, 2, 3, 4, 5];
         let mut scene = Scene::found(seed, 5, &all)?;
@@ -289,7 +295,8 @@ fn a_shard_moves_to_the_node_with_the_files_and_to_a_chosen_writer() {
 }
 
 #[test]
-fn a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
+#[ignore = "CI tier"]
+fn slow_a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 3, &[1, 2, 3])?;
         scene.is_stubborn = true;
@@ -315,7 +322,8 @@ fn a_hand_over_waits_for_the_last_cut_through_a_partition_and_a_restart() {
 }
 
 #[test]
-fn a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() {
+#[ignore = "CI tier"]
+fn slow_a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 5, &[2, 3, 4])?;
         scene.is_stubborn = true;
@@ -340,7 +348,8 @@ fn a_waiting_hand_over_ends_by_a_command_or_with_the_loss_of_either_node() {
 }
 
 #[test]
-fn a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
+#[ignore = "CI tier"]
+fn slow_a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
     seeds::campaign(Seeds::all_of(1..=2), |seed| {
         let mut scene = Scene::running(seed, 4, &[2, 3])?;
         if seed % 2 == 0 {
@@ -357,7 +366,8 @@ fn a_writer_commits_its_last_cut_before_it_leaves_the_cluster() {
 }
 
 #[test]
-fn the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the_section() {
+#[ignore = "CI tier"]
+fn slow_the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the_section() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 4, &[2])?;
         let epoch = scene.epoch();
@@ -381,7 +391,8 @@ fn the_only_node_with_a_section_keeps_the_lease_until_it_starts_without_the_sect
 }
 
 #[test]
-fn a_wait_for_a_majority_of_copies_counts_the_voters_after_a_move() {
+#[ignore = "CI tier"]
+fn slow_a_wait_for_a_majority_of_copies_counts_the_voters_after_a_move() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::running(seed, 3, &[2])?;
         let refusal = || Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Write).path("staging").times(u64::MAX);

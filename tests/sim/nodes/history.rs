@@ -7,8 +7,9 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use ringway::cluster::{Command, Limit};
-use ringway::engine::{BootstrapError, ChangeOptions, CoreProbe, Durability, MemberRole, Reply};
+use ringway::engine::{BootstrapError, ChangeOptions, Durability, MemberRole, Reply};
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::internal::CoreProbe;
 use ringway::raft::GroupRole;
 use ringway::uring::Priority;
 use support::seeds::Seeds;
@@ -484,11 +485,13 @@ fn campaign(part: u64) {
 }
 
 #[test]
-fn lost_logs_break_no_promise_first_half() {
+#[ignore = "CI tier"]
+fn slow_lost_logs_break_no_promise_first_half() {
     campaign(0);
 }
 
 #[test]
-fn lost_logs_break_no_promise_second_half() {
+#[ignore = "CI tier"]
+fn slow_lost_logs_break_no_promise_second_half() {
     campaign(1);
 }

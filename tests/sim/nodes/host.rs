@@ -8,8 +8,9 @@ use std::task::{Context, Poll, Waker};
 
 use ringway::cluster::Level;
 use ringway::config::{CoreConfig, DigestConfig, NodeConfig, RaftConfig, Rates, TransferConfig};
-use ringway::engine::{CoreProbe, Engine, NoAnswer, OpenError, Opened, Opening, Reply, TrashRules};
+use ringway::engine::{Engine, NoAnswer, OpenError, Reply, TrashRules};
 use ringway::ids::{ClusterId, Nanos, NodeId, ShardId};
+use ringway::internal::{CoreProbe, Opened, Opening};
 use ringway::limits::{APPEND_ENTRIES_MAX, LOG_FILE_BYTES};
 use ringway::raft::GroupRole;
 use ringway::segment::Sabotage;
@@ -18,6 +19,7 @@ use ringway::shard::Shard;
 use crate::simulator::Sim;
 
 use super::checks::{SharedChecks, Watcher, begins};
+use super::ledger::KERNEL;
 
 pub const ROOT: &str = "/data/node";
 /// Data root of a node whose segments have `ROOT` for themselves.
@@ -149,7 +151,7 @@ pub fn config(sim: &Sim, shape: &Shape, node: NodeId, ports: &BTreeMap<NodeId, u
         cores: CoreConfig { count: shape.cores, ..CoreConfig::default() },
         raft: RaftConfig { snapshot_entries: shape.snapshot_entries, ..RaftConfig::default() },
         transfer: TransferConfig { rates: shape.rates, ..TransferConfig::default() },
-        digest: DigestConfig { kernel: Some("ring") },
+        digest: DigestConfig { kernel: Some(KERNEL.name()) },
     }
 }
 

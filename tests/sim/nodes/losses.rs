@@ -2,8 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::{CoreProbe, RejoinError, Rejoining, rejoin_here};
+use ringway::engine::{RejoinError, Rejoining};
 use ringway::ids::{GroupId, LogIndex, NodeId, ShardId};
+use ringway::internal::{CoreProbe, rejoin_here};
 use ringway::journal::LogMark;
 use ringway::raft::{Group, GroupRole, Machine};
 

@@ -4,8 +4,8 @@
 
 use std::cell::RefCell;
 
-use ringway::engine::{CoreProbe, seal_here};
 use ringway::ids::{GroupId, NodeId};
+use ringway::internal::{CoreProbe, seal_here};
 use support::seeds::Seeds;
 
 use super::checks::Found;
@@ -158,7 +158,8 @@ fn run(seed: u64, struck: &Struck) -> Result<(), Found> {
 }
 
 #[test]
-fn a_cluster_takes_writes_again_wherever_its_nodes_have_moved() {
+#[ignore = "CI tier"]
+fn slow_a_cluster_takes_writes_again_wherever_its_nodes_have_moved() {
     let struck = RefCell::default();
     seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| run(seed, &struck));
     eprintln!("{:?}", struck.borrow());

@@ -7,10 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;
 
 use ringway::engine::{
-    ChangeOptions, CoreProbe, Durability, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, ProblemKind,
-    Tail, TailOptions,
+    ChangeOptions, Durability, Engine, LeaseKind, LeaseMode, LeaseRule, NewSegment, ProblemKind, Tail,
+    TailOptions,
 };
 use ringway::ids::{GroupId, Nanos, NodeId, ShardId};
+use ringway::internal::CoreProbe;
 use support::seeds::Seeds;
 
 use crate::simulator::{Rng, Wall};
@@ -253,7 +254,8 @@ fn run(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn a_partition_in_one_direction_ends_within_ten_seconds_in_leaders_that_take_writes() {
+#[ignore = "CI tier"]
+fn slow_a_partition_in_one_direction_ends_within_ten_seconds_in_leaders_that_take_writes() {
     seeds::campaign(Seeds::one_of(4..=35), run);
 }
 

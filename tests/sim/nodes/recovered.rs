@@ -11,8 +11,9 @@ use std::path::PathBuf;
 use std::rc::Rc;
 
 use ringway::broken::Broken;
-use ringway::engine::{ChangeOptions, Durability, RecoverError, RecoverRequest, Recovery, recover_here};
+use ringway::engine::{ChangeOptions, Durability, RecoverError, RecoverRequest, Recovery};
 use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::internal::recover_here;
 use ringway::uring::Priority;
 use support::seeds::Seeds;
 
@@ -229,20 +230,23 @@ fn scene(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_nothing() {
+#[ignore = "CI tier"]
+fn slow_a_recovered_cluster_takes_nothing_from_the_old_majority_and_gives_it_nothing() {
     seeds::campaign(Seeds::one_of(1..=SEEDS), scene);
 }
 
 /// This product lets an old node join the recovered cluster although only that node has some changes.
 #[test]
-fn the_checkers_find_that_a_node_joins_although_changes_are_lost_by_it() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_a_node_joins_although_changes_are_lost_by_it() {
     let (seed, _) = found_by("recovered", Broken::JoinsWithLoss, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }
 
 /// In this product all generations of a cluster have the same id on the wire.
 #[test]
-fn the_checkers_find_that_generations_are_not_told_apart() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_generations_are_not_told_apart() {
     let (seed, _) = found_by("recovered", Broken::GenerationUnmarked, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }

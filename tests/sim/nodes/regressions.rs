@@ -1,7 +1,8 @@
 //! Bugs that simulated clusters have found. Each one is described and reproduced.
 
-use ringway::engine::{ChangeOptions, CoreProbe, Durability, NewSegment, TailOptions};
+use ringway::engine::{ChangeOptions, Durability, NewSegment, TailOptions};
 use ringway::ids::{NodeId, ShardId};
+use ringway::internal::CoreProbe;
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
@@ -49,7 +50,8 @@ fn an_origin_whose_disk_refuses_the_pin_pins_again() {
 /// Campaign seeds 35 and 36: a node started before it had its log back. It took the segments of later entries for
 /// surplus and removed them. When all nodes started at once, every replica was lost.
 #[test]
-fn segments_of_entries_that_are_not_replayed_yet_are_not_removed() {
+#[ignore = "CI tier"]
+fn slow_segments_of_entries_that_are_not_replayed_yet_are_not_removed() {
     for seed in Seeds::one_of(1..=6) {
         let mut cluster = quiet(seed);
         for number in 0..5_u64 {
@@ -99,7 +101,8 @@ fn a_deleted_file_that_is_being_registered_again_keeps_its_name() {
 /// A disk had refused the record of a pin, and the snapshot already had the pin's entry. The next start released the
 /// pin. It was the only copy, because an engine may delete a file once its registration is acknowledged as committed.
 #[test]
-fn a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
+#[ignore = "CI tier"]
+fn slow_a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
     for seed in Seeds::one_of(1..=3) {
         let mut cluster =
             Cluster::new(seed, SimOptions::default(), Shape { snapshot_entries: 16, ..three() });
@@ -143,7 +146,8 @@ fn a_pin_that_is_not_recorded_is_kept_over_a_snapshot_and_a_start() {
 /// Campaign seeds 1 and 20: the installed index passed segments that the node had not looked for yet. This happened
 /// after a start from a snapshot, and after a snapshot from the leader.
 #[test]
-fn the_installed_index_does_not_pass_unchecked_segments_of_a_snapshot() {
+#[ignore = "CI tier"]
+fn slow_the_installed_index_does_not_pass_unchecked_segments_of_a_snapshot() {
     for seed in Seeds::one_of(1..=4) {
         let shape = Shape { snapshot_entries: 16, ..three() };
         let mut cluster = Cluster::new(seed, SimOptions::default(), shape);
@@ -181,7 +185,8 @@ fn a_founding_goes_on_when_its_founder_was_killed_in_the_middle() {
 
 /// Campaign seed 7238: a removal that the disk refused once was never tried again.
 #[test]
-fn a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
+#[ignore = "CI tier"]
+fn slow_a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
     for seed in Seeds::one_of(1..=3) {
         let mut cluster = quiet(seed);
         let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
@@ -203,7 +208,8 @@ fn a_removal_that_a_disk_has_refused_is_tried_until_the_segment_is_gone() {
 /// A node had kept a deleted file for a reader. After its next start, it gave the file up before its log had come back
 /// to the deletion. So its manifest listed the segment as installed, and the file was gone.
 #[test]
-fn a_file_that_was_kept_for_readers_stays_until_the_log_deletes_it_again() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_was_kept_for_readers_stays_until_the_log_deletes_it_again() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut placed = Placed::found(seed, three())?;
         let cluster = &mut placed.cluster;
@@ -251,7 +257,8 @@ fn a_question_for_registered_paths_waits_for_a_new_leader() {
 /// An engine had replaced its file, and the update was never registered. When the shard returned to that node, the
 /// node waited for the registered content under the name for ever, although the other nodes had it.
 #[test]
-fn an_origin_without_its_pin_fetches_the_registered_version_beside_the_next_one() {
+#[ignore = "CI tier"]
+fn slow_an_origin_without_its_pin_fetches_the_registered_version_beside_the_next_one() {
     let (mut cluster, origin, next) = (quiet(1), NodeId(2), content(2, 30_000));
     let options = ChangeOptions { durability: Durability::Landed(3), timeout: secs(20) };
     cluster.ask(origin, SHARD, vec![("a".to_owned(), content(1, 30_000).to_vec())], options);
@@ -282,7 +289,8 @@ fn a_folder_under_the_name_of_a_private_file_keeps_no_shard_from_opening() {
 /// The flush of an engine's growing file failed, and the node was restarted as its problem asked. The engine found its
 /// last bytes in the page cache. They were acknowledged, although no flush ever wrote them.
 #[test]
-fn bytes_whose_flush_has_failed_are_written_again_before_they_count() {
+#[ignore = "CI tier"]
+fn slow_bytes_whose_flush_has_failed_are_written_again_before_they_count() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut placed, node, name) = (Placed::found(seed, three())?, NodeId(1), file(SHARD, "wal"));
         let (cluster, bytes) = (&mut placed.cluster, content(seed, 100_000));

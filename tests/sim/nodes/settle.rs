@@ -233,7 +233,7 @@ impl Cluster {
         let mut what = format!("not settled at {}, founding {}:", self.sim.now(), self.founding());
         for host in &self.hosts {
             what += &format!("\n  {}: up {}, refused {:?}", host.node, host.engine().is_some(), host.refused);
-            for group in host.probes.borrow().iter().filter_map(ringway::engine::CoreProbe::cluster) {
+            for group in host.probes.borrow().iter().filter_map(ringway::internal::CoreProbe::cluster) {
                 what += &format!("\n    cluster: {:?} {:?}", group.watermarks(), group.members());
             }
             for id in self.shards() {

@@ -3,8 +3,9 @@
 
 use ringway::broken::Broken;
 use ringway::config::{Direction, Rates, Work};
-use ringway::engine::{ChangeOptions, CoreProbe, Durability};
+use ringway::engine::{ChangeOptions, Durability};
 use ringway::ids::{Nanos, NodeId, ShardId};
+use ringway::internal::CoreProbe;
 use ringway::limits::{CHUNK_BYTES, RATE_BURST_BYTES_MIN, RATE_BURST_TIME};
 use ringway::shard::Shard;
 use ringway::transfer::LimitFigures;
@@ -95,14 +96,16 @@ fn beside_catch_up(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn limits_hold_and_live_work_has_its_share_beside_a_replica_that_catches_up() {
+#[ignore = "CI tier"]
+fn slow_limits_hold_and_live_work_has_its_share_beside_a_replica_that_catches_up() {
     seeds::campaign(Seeds::one_of(1..=6), beside_catch_up);
 }
 
 /// Three faults are found: chunks that pass before the limit allows it, chunks that bypass the limit, and live work
 /// that comes last.
 #[test]
-fn the_checker_shares_respected_finds_early_chunks_bypassed_limits_and_starved_live_work() {
+#[ignore = "CI tier"]
+fn slow_the_checker_shares_respected_finds_early_chunks_bypassed_limits_and_starved_live_work() {
     found_by("shares_respected", Broken::RateIgnored, 1, beside_catch_up);
     found_by("shares_respected", Broken::LimitPassedBy, 1, beside_catch_up);
     found_by("shares_respected", Broken::SharesIgnored, 1, beside_catch_up);

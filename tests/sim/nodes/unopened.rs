@@ -6,9 +6,10 @@ use std::rc::Rc;
 
 use ringway::engine::{
     ChangeError, ChangeOptions, Committed, Durability, Engine, NewSegment, NoAnswer, PlacementChange,
-    ProblemKind, Reply, Shard, ShardError, rejoin_here,
+    ProblemKind, Reply, Shard, ShardError,
 };
 use ringway::ids::{NodeId, ShardId};
+use ringway::internal::rejoin_here;
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
@@ -124,7 +125,8 @@ fn unopened(history: &mut History, round: u64) -> Result<bool, Found> {
 }
 
 #[test]
-fn a_node_runs_its_other_shards_while_one_cannot_be_opened() {
+#[ignore = "CI tier"]
+fn slow_a_node_runs_its_other_shards_while_one_cannot_be_opened() {
     let count = Cell::new(0);
     let ran = seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| {
         let mut history = History::begin(seed, shape(seed))?;
@@ -140,7 +142,8 @@ fn a_node_runs_its_other_shards_while_one_cannot_be_opened() {
 
 /// A leader whose log had stopped told the other nodes so, and their callers heard that their own shard had stopped.
 #[test]
-fn a_node_runs_its_other_shards_after_the_log_of_one_has_stopped() {
+#[ignore = "CI tier"]
+fn slow_a_node_runs_its_other_shards_after_the_log_of_one_has_stopped() {
     seeds::campaign(Seeds::one_of(1..=SEEDS / 4), |seed| {
         let mut history = History::begin(seed, shape(seed))?;
         history.work(millis(500))?;
@@ -212,6 +215,7 @@ fn pinned(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn a_pin_delays_the_deletion_of_its_own_shard_only() {
+#[ignore = "CI tier"]
+fn slow_a_pin_delays_the_deletion_of_its_own_shard_only() {
     seeds::campaign(Seeds::one_of(1..=SEEDS / 2), pinned);
 }

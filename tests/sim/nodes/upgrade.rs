@@ -5,8 +5,9 @@ use std::cell::{Cell, RefCell};
 
 use ringway::broken::Broken;
 use ringway::cluster::Level;
-use ringway::engine::{CoreProbe, LevelError, Reply};
+use ringway::engine::{LevelError, Reply};
 use ringway::ids::NodeId;
+use ringway::internal::CoreProbe;
 use support::seeds::Seeds;
 
 use super::broken::found_by;
@@ -149,7 +150,8 @@ fn slow_builds_are_replaced_and_the_level_is_raised_while_nodes_fail() {
 
 /// This product raises the level of the cluster although no member has promised it.
 #[test]
-fn the_checkers_find_that_the_level_is_raised_without_promises() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_the_level_is_raised_without_promises() {
     let (seed, _) = found_by("old_builds", Broken::LevelUnpromised, 2, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);
 }

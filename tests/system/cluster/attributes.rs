@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::{Duration, UNIX_EPOCH};
 
-use ringway::engine::{Attributes, Outline, Shape};
+use ringway::internal::{Attributes, Outline, Shape};
 
 use crate::processes::{Place, ask, config, finish, is_ready, start, up};
 use support::binary::{Running, content, errors, ringway, write};
@@ -168,10 +168,11 @@ fn long_links_outlast_a_mass_deletion_an_obstacle_and_the_loss_of_the_cluster() 
 }
 
 #[test]
-fn the_configured_owner_reads_its_replica_and_a_node_that_cannot_give_files_away_does_not_start() {
+#[ignore = "CI tier"]
+fn slow_the_configured_owner_reads_its_replica_and_a_node_that_cannot_give_files_away_does_not_start() {
     let Place { root, dir, .. } = &Place::new();
     if chown(tempfile::NamedTempFile::new().expect("a file").path(), Some(NOBODY), None).is_err() {
-        return println!("skipped: root, to give files to another user");
+        return support::skip("root, to give files to another user");
     }
     let theirs = dir.path().join("replica/files");
     configure(

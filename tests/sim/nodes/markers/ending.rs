@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use ringway::engine::cuts::{At, CUTS_FOLDER, CutRequest, Disk, Kind};
 use ringway::engine::{LeaseKind, Problem, ProblemKind};
 use ringway::ids::{Nanos, NodeId};
+use ringway::internal::cuts::{At, CUTS_FOLDER, CutRequest, Disk, Kind};
 use ringway::manifest::Entry;
 use ringway::segment::SegmentVersion;
 

@@ -6,8 +6,8 @@
 use std::collections::VecDeque;
 use std::io;
 
-use ringway::engine::cuts::{At, Disk};
 use ringway::ids::Nanos;
+use ringway::internal::cuts::{At, Disk};
 use ringway::limits::INLINE_FILE_BYTES_MAX;
 
 use crate::nodes::millis;

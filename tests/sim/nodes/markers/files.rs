@@ -7,8 +7,8 @@ use std::ops::Range;
 use std::path::Path;
 use std::rc::Rc;
 
-use ringway::engine::cuts::{self, At, Changes, Kind, Stat};
 use ringway::ids::{NodeId, ShardId, UnixNanos};
+use ringway::internal::cuts::{self, At, Changes, Kind, Stat};
 use ringway::uring::{Errno, OpenOptions};
 
 use crate::nodes::host::ROOT;

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::iter::successors;
 use std::rc::Rc;
 
-use ringway::engine::cuts::Patterns;
+use ringway::internal::cuts::Patterns;
 
 use crate::simulator::disk::Disk;
 

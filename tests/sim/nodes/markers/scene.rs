@@ -1,8 +1,8 @@
 //! Three nodes with one shard, whose keepers crash between two calls, lose their majority, and hand the lease over.
 
-use ringway::engine::cuts::{At, Disk};
 use ringway::engine::{Engine, LeaseKind};
 use ringway::ids::{Nanos, NodeId};
+use ringway::internal::cuts::{At, Disk};
 use support::seeds::Seeds;
 
 use crate::nodes::checks::Found;
@@ -84,7 +84,8 @@ impl Driver for Scene {
 }
 
 #[test]
-fn replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirmed() {
+#[ignore = "CI tier"]
+fn slow_replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirmed() {
     seeds::campaign(Seeds::two_of(1..=16), |seed| {
         let mut scene = Scene::new(seed)?;
         (0..10).try_for_each(|_| scene.strike())?;
@@ -104,7 +105,8 @@ fn replicas_of_an_engine_with_markers_always_open_and_keep_what_was_confirmed() 
 
 /// A former writer removed its captured pieces once. A power cut brought them back, and they stayed for ever.
 #[test]
-fn a_node_that_starts_removes_the_pieces_of_unfinished_cuts() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_starts_removes_the_pieces_of_unfinished_cuts() {
     seeds::campaign(Seeds::one_of([1, 2]), |seed| {
         let mut scene = Scene::new(seed)?;
         let (folder, piece) = (At::Private("cuts/captured"), At::Private("cuts/captured/piece"));

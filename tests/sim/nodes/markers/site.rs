@@ -8,8 +8,8 @@ use std::path::Path;
 use std::rc::Rc;
 
 use ringway::engine::PathFilter;
-use ringway::engine::cuts::{At, CUTS_FOLDER, Changes, Disk, Host, Stat};
 use ringway::ids::Nanos;
+use ringway::internal::cuts::{At, CUTS_FOLDER, Changes, Disk, Host, Stat};
 use ringway::uring::Errno;
 
 use crate::nodes::checks::Found;

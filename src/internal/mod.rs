@@ -1,0 +1,27 @@
+//! Names that only the program `ringway` and the crate's own tests need. They may change or vanish in any release.
+//!
+//! No module that embedders import from exports them, because a glob import would collide with an embedder's own names.
+
+#[cfg(feature = "sim")]
+mod sim;
+
+pub use crate::cluster::{OfferedDirectory, WriterOffer};
+pub use crate::copy::walk::{walk_folders, walk_readable};
+pub use crate::host::imported::ImportWriter;
+pub use crate::host::outline::{Outline, Shape};
+#[cfg(feature = "sim")]
+pub use crate::node::open::Opened;
+pub use crate::node::state::section::HandOverDelay;
+#[cfg(feature = "sim")]
+pub use crate::node::state::test_hooks::{CoreProbe, Watch};
+pub use crate::root::identity::check_root;
+pub use crate::segment::{Attributes, is_cut_file};
+pub use crate::tail::is_log_file;
+pub use crate::uring::{ProcessGroup, ignore_terminal_stops, raise_open_files, sync_together};
+#[cfg(feature = "sim")]
+pub use sim::{Opening, recover_here, rejoin_here, seal_here};
+
+/// Replication of an unchanged engine's directory.
+pub mod cuts {
+    pub use crate::cuts::*;
+}
