@@ -4,20 +4,20 @@
 #
 #   scripts/released-roots.sh COMMIT LEVEL
 #
-# Builds the commit's library and tests/system/released/make.rs with it. Needs git, cargo, and 127.0.0.0/8 on loopback. The
+# Builds the commit, and tests/system/released/make*.rs with it. Needs git, cargo, and 127.0.0.0/8 on loopback. The
 # files of a release are written once and never change. So run this script for a new release only.
 set -euo pipefail
 [ $# -eq 2 ] || { echo "usage: $0 COMMIT LEVEL" >&2; exit 2; }
 cd "$(dirname "$0")/.."
 out=$PWD/tests/system/released/roots/$2
-target=${CARGO_TARGET_DIR:-$PWD/target}
+# A folder of its own, so that the target folder keeps the binary of this checkout.
+target=$(realpath -m "${CARGO_TARGET_DIR:-target}/released")
 sources=$(mktemp -d)
 trap 'rm -rf "$sources"' EXIT
 git archive "$1" | tar -x -C "$sources"
 mkdir -p "$out" "$sources/tests/make_roots/released"
-cp tests/system/released/make.rs tests/system/released/archive.rs "$sources/tests/make_roots/released/"
-printf '%s\n' '//! Makes the data of a release.' 'mod released { mod archive; mod make; }' > "$sources/tests/make_roots/main.rs"
+cp tests/system/released/{archive,make,make_store}.rs "$sources/tests/make_roots/released/"
+printf '%s\n' '//! Makes the data of a release.' '#[allow(deprecated)]' 'mod released { mod archive; mod make; mod make_store; }' > "$sources/tests/make_roots/main.rs"
 cd "$sources"
-# Without the daemon cargo builds no binary, so that the target folder keeps the binary of this checkout.
 RELEASED_OUT=$out CARGO_TARGET_DIR=$target \
-    cargo test --package ringway --no-default-features --test make_roots -- --ignored --exact --nocapture released::make::make_all
+    cargo test --profile dev --package ringway --test make_roots -- --ignored --exact --nocapture released::make::make_all

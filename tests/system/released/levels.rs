@@ -1,6 +1,6 @@
 //! Opens data of earlier levels: 1 is commit a1a352f, 5 is d7f1d61, 6 is 9ccd269, 8 is 74a73b1, 9 is ea99cfe, 10 is
-//! 06f6ee4, 11 is 5608c47, and 12 is c93a4c8. Every root opens with all of its content, and its nodes continue from
-//! their last state.
+//! 06f6ee4, 11 is 5608c47, 12 is c93a4c8, and 13 is a1e0b5a6. Every root opens with all of its content, and its nodes
+//! continue from their last state.
 
 use std::fs;
 use std::io::{Read, Write};
@@ -22,7 +22,9 @@ use crate::nodes::patient;
 use support::ports;
 use support::wait::{NEVER, PATIENCE, until};
 
-const ONE: [&[u8]; 8] = [
+/// Levels of the roots in `ONE`.
+const LEVELS: [u32; 9] = [1, 5, 6, 8, 9, 10, 11, 12, 13];
+const ONE: [&[u8]; 9] = [
     include_bytes!("roots/1/one.roots"),
     include_bytes!("roots/5/one.roots"),
     include_bytes!("roots/6/one.roots"),
@@ -31,8 +33,9 @@ const ONE: [&[u8]; 8] = [
     include_bytes!("roots/10/one.roots"),
     include_bytes!("roots/11/one.roots"),
     include_bytes!("roots/12/one.roots"),
+    include_bytes!("roots/13/one.roots"),
 ];
-const THREE: [&[u8]; 8] = [
+const THREE: [&[u8]; 9] = [
     include_bytes!("roots/1/three.roots"),
     include_bytes!("roots/5/three.roots"),
     include_bytes!("roots/6/three.roots"),
@@ -41,8 +44,9 @@ const THREE: [&[u8]; 8] = [
     include_bytes!("roots/10/three.roots"),
     include_bytes!("roots/11/three.roots"),
     include_bytes!("roots/12/three.roots"),
+    include_bytes!("roots/13/three.roots"),
 ];
-const PULL: [&[u8]; 8] = [
+const PULL: [&[u8]; 9] = [
     include_bytes!("roots/1/pull.roots"),
     include_bytes!("roots/5/pull.roots"),
     include_bytes!("roots/6/pull.roots"),
@@ -51,13 +55,15 @@ const PULL: [&[u8]; 8] = [
     include_bytes!("roots/10/pull.roots"),
     include_bytes!("roots/11/pull.roots"),
     include_bytes!("roots/12/pull.roots"),
+    include_bytes!("roots/13/pull.roots"),
 ];
-const UNFLUSHED: [&[u8]; 5] = [
+const UNFLUSHED: [&[u8]; 6] = [
     include_bytes!("roots/8/unflushed.roots"),
     include_bytes!("roots/9/unflushed.roots"),
     include_bytes!("roots/10/unflushed.roots"),
     include_bytes!("roots/11/unflushed.roots"),
     include_bytes!("roots/12/unflushed.roots"),
+    include_bytes!("roots/13/unflushed.roots"),
 ];
 
 /// Checks that every segment is installed, opens, and has the content that the released build wrote.
@@ -126,11 +132,12 @@ fn ready(engine: &Engine) {
 }
 
 #[test]
-fn a_node_with_snapshots_pins_and_events_opens_whole() {
-    ONE.into_iter().for_each(opens_whole);
+#[ignore = "CI tier"]
+fn slow_a_node_with_snapshots_pins_and_events_opens_whole() {
+    ONE.into_iter().zip(LEVELS).for_each(|(packed, level)| opens_whole(packed, level));
 }
 
-fn opens_whole(packed: &[u8]) {
+fn opens_whole(packed: &[u8], released: u32) {
     let scene = Unpacked::new(packed, 1);
     let node = scene.path().join("node-1");
     let names = fs::read_dir(node.join("shard-0000/raft")).expect("readable").flatten();
@@ -144,7 +151,7 @@ fn opens_whole(packed: &[u8]) {
     assert_eq!(engine.bootstrap().wait(), Err(BootstrapError::AlreadyFounded));
     engine.ready(PATIENCE).wait().expect("it finds its cluster");
     let level = engine.admin().level().wait().expect("it runs");
-    assert!(level.level < level.supported, "a start leaves the way back to the old build open");
+    assert!(level.level <= released, "a start leaves the way back to the old build open");
     ready(&engine);
     let shards = [0, 1].map(|number| shard(&engine, number));
     for (number, shard) in shards.iter().enumerate() {
@@ -170,7 +177,8 @@ fn opens_whole(packed: &[u8]) {
 }
 
 #[test]
-fn three_nodes_end_a_landing_and_register_what_was_queued() {
+#[ignore = "CI tier"]
+fn slow_three_nodes_end_a_landing_and_register_what_was_queued() {
     THREE.into_iter().for_each(continues);
 }
 
@@ -214,7 +222,8 @@ fn lose_unflushed(shard: &Path) {
 }
 
 #[test]
-fn small_files_come_from_the_log_and_last_appends_from_their_records() {
+#[ignore = "CI tier"]
+fn slow_small_files_come_from_the_log_and_last_appends_from_their_records() {
     UNFLUSHED.into_iter().for_each(has_unflushed);
 }
 
@@ -248,7 +257,8 @@ fn adopt(engines: &[Engine]) {
 }
 
 #[test]
-fn a_growing_file_without_a_writer_gets_its_entry_and_keeps_its_appends() {
+#[ignore = "CI tier"]
+fn slow_a_growing_file_without_a_writer_gets_its_entry_and_keeps_its_appends() {
     let scene = Unpacked::new(UNFLUSHED[1], 3);
     let mut engines: Vec<_> = (1..=3).map(|node| open(config(scene.path(), node, 3))).collect();
     adopt(&engines);
@@ -260,7 +270,8 @@ fn a_growing_file_without_a_writer_gets_its_entry_and_keeps_its_appends() {
 }
 
 #[test]
-fn the_writer_of_a_growing_file_goes_on_while_the_level_rises() {
+#[ignore = "CI tier"]
+fn slow_the_writer_of_a_growing_file_goes_on_while_the_level_rises() {
     let scene = Unpacked::new(UNFLUSHED[1], 3);
     let engines: Vec<_> = (1..=3).map(|node| open(config(scene.path(), node, 3))).collect();
     let (second, all) = (shard(&engines[1], 0), content(GROWING, 40 * APPEND_BYTES));
@@ -300,7 +311,8 @@ fn a_log_is_refused_without_a_wait_until_the_level_is_raised() {
 }
 
 #[test]
-fn a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root() {
+#[ignore = "CI tier"]
+fn slow_a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root() {
     let scene = Unpacked::new(include_bytes!("roots/8/unflushed.roots"), 3);
     let (at, all) = (|name: &str| scene.path().join(name), content(GROWING, 20 * APPEND_BYTES));
     // Node 1 stays down, so the level stays.
@@ -325,7 +337,8 @@ fn a_growing_file_of_level_8_is_backed_up_and_recovered_from_another_root() {
 }
 
 #[test]
-fn a_pulled_directory_is_not_fetched_again_and_an_interrupted_one_is_completed() {
+#[ignore = "CI tier"]
+fn slow_a_pulled_directory_is_not_fetched_again_and_an_interrupted_one_is_completed() {
     PULL.into_iter().for_each(is_completed);
 }
 
@@ -345,7 +358,8 @@ fn is_completed(packed: &[u8]) {
 }
 
 #[test]
-fn a_root_with_another_inode_is_refused_as_a_copy() {
+#[ignore = "CI tier"]
+fn slow_a_root_with_another_inode_is_refused_as_a_copy() {
     ONE.into_iter().for_each(is_refused_as_copy);
 }
 
@@ -359,7 +373,8 @@ fn is_refused_as_copy(packed: &[u8]) {
 /// Shows that the first test relies on the records of the released build. A node that read the file again would find
 /// the changed byte.
 #[test]
-fn a_root_with_present_inodes_is_believed_without_reading_its_segments() {
+#[ignore = "CI tier"]
+fn slow_a_root_with_present_inodes_is_believed_without_reading_its_segments() {
     ONE.into_iter().for_each(is_believed);
 }
 

@@ -24,9 +24,10 @@ use ringway::engine::{
 use ringway::ids::{ClusterId, NodeId, ShardId};
 
 use super::archive::pack;
+use super::make_store::store;
 
 pub const SECRET: &str = "0123456789abcdef0123456789abcdef0123456789abcdef0123456789abcdef";
-const PATIENCE: Duration = Duration::from_secs(120);
+pub const PATIENCE: Duration = Duration::from_secs(120);
 /// Size of a segment with several chunks, the last of them partly filled.
 pub const LARGE_BYTES: usize = 5 * 1024 * 1024 + 77;
 /// Files of the pulled directory, with their sizes.
@@ -38,7 +39,8 @@ pub const GROWING: &str = "wal/1.log";
 pub const APPEND_BYTES: usize = 100;
 
 type Scene = (&'static str, fn(&Path));
-const SCENES: [Scene; 4] = [("one", one), ("three", three), ("pull", pulled), ("unflushed", unflushed)];
+const SCENES: [Scene; 5] =
+    [("one", one), ("three", three), ("pull", pulled), ("unflushed", unflushed), ("store", store)];
 /// Environment variable that tells the child process the name of its scene and its folder.
 const SCENE: &str = "RELEASED_SCENE";
 /// Environment variable with the folder for the packed scenes.
@@ -79,7 +81,7 @@ pub fn content(name: &str, bytes: usize) -> Vec<u8> {
 }
 
 #[track_caller]
-fn until(what: &str, mut done: impl FnMut() -> bool) {
+pub fn until(what: &str, mut done: impl FnMut() -> bool) {
     let end = Instant::now() + PATIENCE;
     while !done() {
         assert!(Instant::now() < end, "not in time: {what}");

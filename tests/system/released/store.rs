@@ -1,0 +1,103 @@
+//! Opens the objects, the `Log`, the cuts, the trash and the backup that a1e0b5a6 has stored, and goes on with them.
+
+use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
+
+use ringway::engine::{Backups, Log, LogError, LogPosition, RestoreOptions, Shard, block_on};
+use ringway::ids::ShardId;
+use ringway::testing::TestCluster;
+
+use super::make::{content, manifest, shard};
+use super::make_store::{
+    COMMITS, OBJECTS, RECORDS, TABLES, TRASHED, commit, daemons, directory, embed, log_options, record,
+    succeeds, swap,
+};
+use super::unpacked::Unpacked;
+use support::binary::files;
+use support::wait::{PATIENCE, until};
+
+fn scene() -> Unpacked {
+    Unpacked::new(include_bytes!("roots/13/store.roots"), 3)
+}
+
+#[track_caller]
+fn has_objects(shard: &Shard) {
+    let listed = shard.list("a/").all().wait().expect("a leader answers");
+    assert!(listed.iter().map(|object| &object.path).eq(OBJECTS.map(|object| object.0)), "{listed:?}");
+    assert_eq!(listed[6].labels, [("kind".to_owned(), "swap".to_owned())]);
+    for (path, name, bytes) in OBJECTS {
+        let object = shard.get(path).wait().expect("it is listed");
+        assert!(object.read(..).wait().expect("a copy is there") == content(name, bytes), "{path}");
+    }
+}
+
+/// Opens the log, and checks that it has the records after its trimmed file, up to `last`.
+#[track_caller]
+fn has_records(scene: &Unpacked, shard: &Shard, last: usize) -> Log {
+    let log = shard.open_log("wal", log_options()).wait().expect("a majority runs");
+    let position: LogPosition = scene.noted("position").parse().expect("a position");
+    let from_start = block_on(log.replay(LogPosition::START).next(PATIENCE));
+    assert!(
+        matches!(from_start, Err(LogError::Trimmed { first, .. }) if first == position),
+        "{from_start:?}"
+    );
+    let mut replay = log.replay(position);
+    let found = std::iter::from_fn(|| block_on(replay.next(PATIENCE)).expect("it is readable"));
+    assert!(found.map(|found| found.bytes).eq((11..=last).map(record)));
+    log
+}
+
+/// Returns whether a directory has the engine's files after this commit, and no others.
+fn is_engines(directory: &Path, commit: usize) -> bool {
+    let mut expected: BTreeMap<_, _> =
+        TABLES.map(|(path, bytes)| (path.to_owned(), content(path, bytes))).into();
+    expected.insert("log".to_owned(), (1..=commit).flat_map(record).collect());
+    expected.insert("MARKER".to_owned(), commit.to_string().into_bytes());
+    files(directory).into_iter().filter(|(path, _)| !path.starts_with(".ringway-cuts/")).eq(expected)
+}
+
+#[test]
+fn objects_tokens_and_the_log_are_whole_on_every_node_and_go_on() {
+    let scene = scene();
+    let engines = embed(scene.path());
+    let shards = engines.each_ref().map(|engine| shard(engine, 0).within(PATIENCE));
+    for shard in &shards {
+        has_objects(shard);
+        assert_eq!(manifest(shard), scene.noted("manifest-0"));
+    }
+    let repeated = shards[1].commit(swap()).wait().expect("the token is known");
+    assert_eq!(repeated.index.to_string(), scene.noted("swapped"));
+    has_records(&scene, &shards[1], RECORDS).append(&record(RECORDS + 1)).wait().expect("it goes on");
+    has_records(&scene, &shards[2], RECORDS + 1);
+    shards[2].put("a/large", "another").wait().expect("a majority runs");
+    let copy = shards[0].get("a/copied").wait().expect("it stays").read(..).wait().expect("readable");
+    assert!(copy == content("a/large", copy.len()) && copy.len() == OBJECTS[0].2);
+}
+
+#[test]
+fn the_engine_goes_on_from_its_last_cut_and_the_trash_gives_its_object_back() {
+    let scene = scene();
+    let (dir, _daemons) = (scene.path(), daemons(scene.path()));
+    succeeds(dir, &["cuts", "wait", "--shard", "1"]);
+    assert!((1..=3).all(|node| is_engines(&directory(dir, node), COMMITS)));
+    commit(dir, COMMITS + 1);
+    assert!((1..=3).all(|node| is_engines(&directory(dir, node), COMMITS + 1)));
+    succeeds(dir, &["trash", "restore", "--shard", "0", TRASHED.0]);
+    let restored = dir.join("node-3/shard-0000/segments").join(TRASHED.0);
+    until("the object is back", || fs::read(&restored).ok() == Some(content(TRASHED.0, TRASHED.1)));
+}
+
+#[test]
+fn the_backup_gives_the_engines_directory_and_a_cluster_with_the_objects_and_the_log() {
+    let scene = scene();
+    succeeds(scene.path(), &["backup", "check", "backups"]);
+    let backups = Backups::open(scene.path().join("backups")).expect("it has a backup");
+    backups.restore_to(scene.path().join("plain"), &RestoreOptions::default()).expect("restored");
+    assert!(is_engines(&scene.path().join("plain/shard-0001"), COMMITS));
+
+    let (nodes, options) = (TestCluster::new(2), RestoreOptions::default().shards([ShardId(0)]));
+    backups.restore(nodes.engine(1), &options).expect("restored");
+    has_objects(&nodes.shard(2));
+    has_records(&scene, &nodes.shard(2), RECORDS);
+}
