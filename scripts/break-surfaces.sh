@@ -18,8 +18,8 @@ cd "$scratch/ringway"
 asked=("$@")
 unnoticed=0
 # First check that the tests pass without a break.
-if ! { scripts/public-api.sh && cargo test --bin ringway --test sim --test system -- \
-    reference format:: levels every_code; } >"$scratch/log" 2>&1; then
+if ! { scripts/public-api.sh && cargo test --bin ringway --test sim --test system --test tidy -- \
+    reference format:: levels every_code names:: --include-ignored; } >"$scratch/log" 2>&1; then
     tail -40 "$scratch/log" >&2
     exit 2
 fi
@@ -36,7 +36,7 @@ attempt() {
         echo "$surface: $file has nothing to break by $edit" >&2
         exit 2
     fi
-    if [ $# -eq 0 ]; then scripts/public-api.sh; else cargo test "$@" -- --exact "$test"; fi >"$scratch/log" 2>&1 || true
+    if [ $# -eq 0 ]; then scripts/public-api.sh; else cargo test "$@" -- --include-ignored --exact "$test"; fi >"$scratch/log" 2>&1 || true
     # A build that fails proves nothing about the test.
     if grep -qF "test $test ... FAILED" "$scratch/log"; then
         result="\`$test\`"
@@ -50,6 +50,8 @@ attempt() {
 
 attempt API '`Shard::drain` has another name' src/handles/registrar.rs 's/pub fn drain\(/pub fn drain_all(/' \
     public_api::a_program_of_the_last_release_still_compiles
+attempt engine '`engine` gets the name `Shape`' src/engine/mod.rs '$a pub use crate::host::outline::Shape;' \
+    public_api::the_module_engine_gets_no_new_name
 attempt flags '`up --root` is `up --data`' src/cli/up/args.rs \
     's/long, default_value = "ringway-data"/long = "data", default_value = "ringway-data"/' \
     cli::reference_tests::the_page_has_every_command_with_every_argument --bin ringway
@@ -70,16 +72,18 @@ attempt metrics '`ringway_node_ready` is `ringway_ready`' src/daemon/metrics/nod
 attempt labels '`direction` is `way`' src/daemon/metrics/node.rs 's/"direction"/"way"/' \
     daemon::reference_tests::the_page_has_every_metric_with_its_labels --bin ringway
 attempt page 'the page and the program lose `/livez` together' docs/reference/http.md 's|/livez|/alive|' \
-    released::reference::every_name_of_level_1_is_still_there --test system
+    public_api::names::every_released_name_is_still_there --test tidy
+attempt C 'the header loses `ringway_stop`' include/ringway.h '/ ringway_stop\(/d' \
+    public_api::names::every_released_name_is_still_there --test tidy
 attempt frames 'another mark at the start' src/wire/header.rs 's/RWF\\xf1/RWG\\xf1/' \
     format::every_frame_is_written_as_its_vector --test sim
 attempt log 'another mark at the start of a file' src/raft/log/record.rs 's/RINGLOG/RAFTLOG/' \
-    released::levels::a_node_with_snapshots_pins_and_events_opens_whole --test system
+    released::levels::slow_a_node_with_snapshots_pins_and_events_opens_whole --test system
 attempt snapshot 'another version, and the former one is not read' src/manifest/format.rs \
     's/SNAPSHOT_VERSION: u16 = 1/SNAPSHOT_VERSION: u16 = 2/' \
-    released::levels::a_node_with_snapshots_pins_and_events_opens_whole --test system
+    released::levels::slow_a_node_with_snapshots_pins_and_events_opens_whole --test system
 attempt root 'another mark in the file `identity`' src/root/identity.rs 's/RWYIDENT/RWYROOTS/' \
-    released::levels::a_node_with_snapshots_pins_and_events_opens_whole --test system
+    released::levels::slow_a_node_with_snapshots_pins_and_events_opens_whole --test system
 attempt .ringway 'the folder has another name' src/segment/path.rs 's/"\.ringway"/".ringways"/' \
-    released::levels::a_pulled_directory_is_not_fetched_again_and_an_interrupted_one_is_completed --test system
+    released::levels::slow_a_pulled_directory_is_not_fetched_again_and_an_interrupted_one_is_completed --test system
 exit "$unnoticed"

@@ -1,18 +1,14 @@
 #!/usr/bin/env bash
-# Compares the public API with that of the last release, and checks its documented part. With --write, lists the API
-# for a new release.
+# Compares the Rust API with the released one, and checks its documented part. scripts/released-names.sh lists the
+# released one.
 #
-#   scripts/public-api.sh [--write]
-#
-# rustdoc describes the API as JSON, and tests/tidy/public_api reads that.
+#   scripts/public-api.sh
 set -euo pipefail
+[ $# -eq 0 ] || { echo "usage: $0" >&2; exit 2; }
 cd "$(dirname "$0")/.."
-case "$*" in
-    "") tests=(public_api:: --skip write_listing) ;;
-    --write) tests=(public_api::write_listing) ;;
-    *) echo "usage: $0 [--write]" >&2; exit 2 ;;
-esac
-RUSTDOC=$PWD/tests/tidy/public_api/rustdoc.sh cargo rustdoc --quiet --package ringway --lib --features testing -- \
-    -Z unstable-options --output-format json --document-hidden-items
+# shellcheck source=scripts/steps.sh
+. scripts/steps.sh
+
+describe_api
 RINGWAY_API=$(realpath "${CARGO_TARGET_DIR:-target}/doc/ringway.json") \
-    cargo test --test tidy -- --ignored "${tests[@]}"
+    cargo test --test tidy -- --ignored public_api:: --skip write_lists

@@ -21,7 +21,7 @@ fn told(output: &Output) -> String {
 fn has(program: &str) -> bool {
     let found = Command::new(program).arg("--version").output().is_ok_and(|done| done.status.success());
     if !found {
-        println!("skipped: {program} is missing");
+        support::skip(format!("{program} is missing"));
     }
     found
 }
@@ -76,7 +76,13 @@ fn the_header_keeps_the_released_functions_values_and_offsets() {
     if !has("cc") {
         return;
     }
-    let header = fs::read_to_string(format!("{ROOT}/{RELEASED}/ringway.h")).expect("there");
+    agrees_with(RELEASED);
+    // tests/tidy compares this header with the later releases. Here the library has to export all of its functions.
+    agrees_with("include");
+}
+
+fn agrees_with(folder: &str) {
+    let header = fs::read_to_string(format!("{ROOT}/{folder}/ringway.h")).expect("there");
     let functions =
         &header[header.find("#ifdef __cplusplus").expect("there")..header.rfind("#endif").expect("there")];
     let words = || header.split(|other: char| !other.is_ascii_alphanumeric() && other != '_');
@@ -93,7 +99,7 @@ fn the_header_keeps_the_released_functions_values_and_offsets() {
          {functions}int main(void) {{ {prints} }}\n"
     );
     fs::write(&source, text).expect("written");
-    let released = run_c(&source, RELEASED, &[]);
+    let released = run_c(&source, folder, &[]);
     assert!(released.contains("RINGWAY_RESULT_PANICKED 8\n"), "{released}");
     assert_eq!(run_c(&source, "include", &[]), released);
 }

@@ -34,7 +34,7 @@ impl Listing {
 
     /// Replaces former names of types in a signature by their present names. The item itself is not replaced, because
     /// its module is written before it.
-    fn resolved(&self, fact: &str) -> String {
+    pub fn resolved(&self, fact: &str) -> String {
         let is_signature = !fact.starts_with("exhaustive") && !fact.starts_with("required");
         let aliases = self.aliases.iter().filter(|_| is_signature);
         aliases.fold(plain(fact), |fact, (alias, name)| replaced(&fact, alias, name))
@@ -47,6 +47,9 @@ impl Listing {
     fn module(&mut self, document: &Document, module: &Value, path: &str) {
         for item in document.items(&module["inner"]["module"]["items"]) {
             let imported = &item["inner"]["use"];
+            if path.is_empty() && item["name"] == "internal" {
+                continue;
+            }
             if imported["is_glob"] == true {
                 let target = document.item(&imported["id"]).expect("a module of this crate");
                 self.module(document, target, path);

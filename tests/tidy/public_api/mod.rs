@@ -1,30 +1,40 @@
-//! Checks that the public API is compatible with that of the last release, which `released.txt` lists.
+//! Checks that the public names are compatible with the released ones. `released_api.txt` lists those of Rust, and
+//! `released_names.txt` the others (`names`). Only `scripts/released-names.sh` writes these lists.
 //!
-//! The test fails in these cases:
+//! The tests of the Rust API fail in these cases:
 //! - An item vanished or changed its signature.
 //! - An exhaustive struct or enum got a field or a variant.
 //! - A trait requires more of its implementations.
+//! - The module `engine` got a name.
+//! - Another addition is not in the list yet, so that nothing would notice its loss.
 //!
-//! Compatible additions pass. Items that only the feature `sim` makes public are not part of the API.
-//!
-//! For a new release, `scripts/public-api.sh --write` writes the list again.
+//! The module `internal`, and items that only the feature `sim` makes public, are not part of the API.
 //!
 //! The other tests keep the documented part of the API small and complete.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::LazyLock;
 
 mod documented;
+mod header;
 mod listing;
+mod names;
 mod types;
 
 use documented::Documented;
 use listing::Listing;
 use types::Document;
 
-const RELEASED: &str = "tests/tidy/public_api/released.txt";
+const RELEASED: &str = "tests/tidy/public_api/released_api.txt";
+/// Number of names in `engine`. Programs import them with a glob, so a new one could collide with their own.
+const ENGINE_NAMES: usize = 0;
+/// Hidden names that a1e0b5a6 exports from `engine`, and that have moved to `internal`. They are not released.
+const MOVED: &str = "Attributes HandOverDelay ImportWriter OfferedDirectory Outline ProcessGroup Shape WriterOffer \
+    check_root cuts ignore_terminal_stops is_cut_file is_log_file raise_open_files sync_together walk_folders \
+    walk_readable";
 const NAMES_MAX: usize = 60;
 const SHARD_METHODS_MAX: usize = 20;
 const JSON: [&str; 5] = ["-Z", "unstable-options", "--output-format", "json", "--document-hidden-items"];
@@ -49,6 +59,39 @@ fn a_program_of_the_last_release_still_compiles() {
     assert!(released.lines().count() > 1000, "the whole API is listed");
     let broken = today.lacks(&released);
     assert!(broken.is_empty(), "released, and gone or changed since:\n{}", broken.join("\n"));
+}
+
+#[test]
+#[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
+fn the_whole_api_is_listed_as_released() {
+    let today = Listing::new(&today());
+    are_listed(&today.facts, &crate::read(RELEASED).lines().map(|line| today.resolved(line)).collect());
+}
+
+#[track_caller]
+fn are_listed(today: &BTreeSet<String>, released: &BTreeSet<String>) {
+    let new: Vec<_> = today.difference(released).map(String::as_str).collect();
+    assert!(
+        new.is_empty(),
+        "not listed; commit them, and run scripts/released-names.sh:\n{}",
+        new.join("\n")
+    );
+}
+
+#[test]
+#[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
+fn the_module_engine_gets_no_new_name() {
+    let (today, released) = (Listing::new(&today()), crate::read(RELEASED));
+    let names: BTreeSet<_> = today.facts.iter().filter_map(|fact| name_in_engine(fact)).collect();
+    let listed: BTreeSet<_> = released.lines().filter_map(name_in_engine).collect();
+    let new: Vec<_> = names.difference(&listed).collect();
+    let advice = "export new names from the crate root, `admin`, `status` or `internal`";
+    assert_eq!(names.len(), ENGINE_NAMES, "the names of `engine` are fixed; {advice}: {new:?}");
+}
+
+/// Returns the name in `engine` that a fact is about.
+fn name_in_engine(fact: &str) -> Option<&str> {
+    fact.split(' ').find_map(|word| word.strip_prefix("engine::")).map(crate::name_at)
 }
 
 #[test]
@@ -168,8 +211,15 @@ fn compatible_changes_pass() {
 }
 
 #[test]
-#[ignore = "writes the listing of a release: scripts/public-api.sh --write"]
-fn write_listing() {
-    let facts = Listing::new(&today()).facts;
-    fs::write(RELEASED, facts.into_iter().map(|fact| fact + "\n").collect::<String>()).expect("written");
+#[ignore = "writes the names of a commit to the lists: scripts/released-names.sh"]
+fn write_lists() {
+    let add = |list: &str, mut lines: BTreeSet<String>| {
+        lines.extend(crate::read(list).lines().map(str::to_owned));
+        fs::write(list, lines.into_iter().map(|line| line + "\n").collect::<String>()).expect("written");
+    };
+    let mut facts = Listing::new(&today()).facts;
+    facts.retain(|fact| !MOVED.split_whitespace().any(|name| name_in_engine(fact) == Some(name)));
+    add(RELEASED, facts);
+    let sources = std::env::var_os("RELEASED_SOURCES").expect("the script names the sources");
+    add(names::RELEASED, names::all(Path::new(&sources)));
 }
