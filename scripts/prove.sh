@@ -4,9 +4,9 @@
 #   scripts/prove.sh [--calls 100000] [--faults 200] [--power-cuts 50] [--pulls 3] [--seed N]
 #                    [--older BINARY] [--broken flushes|barrier] [--dir DIR]
 #
-# --older names the program of an older release, of level 8 or above, with which the cluster begins. --broken switches
-# a fault on in the product; the run then succeeds only if the history or the files show that fault. Relative paths
-# begin at the project's root. On Debian, the script installs the tools that are missing.
+# --older names the program of an older release, from level 8 up to this build's, with which the cluster begins.
+# --broken switches a fault on in the product; the run then succeeds only if the history or the files show that fault.
+# Relative paths begin at the project's root. On Debian, the script installs the tools that are missing.
 set -euo pipefail
 cd "$(dirname "$0")/.."
 # shellcheck source=scripts/steps.sh
@@ -15,4 +15,4 @@ cd "$(dirname "$0")/.."
 if ! hash mkfs.ext4 mkfs.xfs ip 2>/dev/null; then
     install_debian e2fsprogs xfsprogs iproute2
 fi
-exec cargo test --quiet --test proof -- "$@"
+exec cargo optimised --quiet --test proof -- "$@"

@@ -180,7 +180,7 @@ impl<'a> Cluster<'a> {
             }
         }
         let machine = &mut self.machines[node - 1];
-        command.envs((!machine.is_upgraded).then_some(("RINGWAY_LEVEL", OLDER_LEVEL)));
+        command.envs((!machine.is_upgraded && has_clients).then_some(("RINGWAY_LEVEL", OLDER_LEVEL)));
         command.envs(self.options.broken.iter().map(|broken| ("RINGWAY_BROKEN", broken)));
         let log = File::options().create(true).append(true).open(self.dir.join(format!("node-{node}.log")));
         let process = machine

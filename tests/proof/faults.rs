@@ -69,7 +69,7 @@ impl Run<'_> {
                 self.cluster.upgrade(node);
                 self.history.lock().event("nodes upgraded", &[node]);
             }
-            None => self.cluster.obey(1, Order::RaiseLevel),
+            None => self.cluster.obey(1, Order::RaiseLevel { may_stay: self.options.older.is_some() }),
         }
     }
 

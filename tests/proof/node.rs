@@ -74,7 +74,7 @@ pub fn run(number: usize, dir: &Path, has_journal: bool) {
             let order = serde_json::from_str(&line.expect("a pipe")).expect("an order");
             match order {
                 Order::Found => node.engine.bootstrap_within(PATIENCE).wait().expect("the founding"),
-                Order::RaiseLevel => raise_level(&node.engine),
+                Order::RaiseLevel { may_stay } => raise_level(&node.engine, may_stay),
                 Order::Backup => {
                     clients.push(scope.spawn(|| back_up(&node.engine, dir)));
                     continue;
@@ -122,9 +122,13 @@ fn open(number: usize, dir: &Path) -> Engine {
     builder.open().unwrap_or_else(|error| panic!("the node does not open: {error}"))
 }
 
-fn raise_level(engine: &Engine) {
+fn raise_level(engine: &Engine, may_stay: bool) {
     let before = engine.level().wait().expect("the node runs");
-    assert!(before.level < before.supported, "nothing was upgraded: the cluster has level {}", before.level);
+    assert!(
+        may_stay || before.level < before.supported,
+        "nothing was upgraded: the cluster has level {}",
+        before.level
+    );
     until("the level is raised", || {
         engine.raise_level(Duration::from_secs(5)).wait() == Ok(before.supported)
     });

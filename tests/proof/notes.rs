@@ -19,7 +19,10 @@ pub const SMALL_BYTES_MAX: usize = 16 << 10;
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Order {
     Found,
-    RaiseLevel,
+    /// Raises the level. After an older program it may be the highest one already.
+    RaiseLevel {
+        may_stay: bool,
+    },
     /// Makes a backup. This order alone gets no `Note::Done`.
     Backup,
     StopClients,
