@@ -8,5 +8,5 @@
 # took. The machine must not be busy.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-RINGWAY_FAILOVERS=${1:-50} cargo test --test system -- --include-ignored --nocapture --test-threads 1 \
+RINGWAY_FAILOVERS=${1:-50} cargo optimised --test system -- --include-ignored --nocapture --test-threads 1 \
     cluster::failover::slow_ cluster::shard_leases:: cluster::two_of_five::

@@ -34,27 +34,29 @@ each() {
 
 run_part() {
     case $1 in
-        pairs) each cargo test --test sim -- --ignored --nocapture nodes::campaign::verdict::long_ ;;
-        campaigns) each cargo test --test sim -- --include-ignored "${campaigns[@]}" --skip verdict::long_ ;;
-        scenes) each cargo test --test sim -- --include-ignored nodes:: "${campaigns[@]/#/--skip=}" ;;
+        pairs) each cargo optimised --test sim -- --ignored --nocapture nodes::campaign::verdict::long_ ;;
+        campaigns) each cargo optimised --test sim -- --include-ignored "${campaigns[@]}" --skip verdict::long_ ;;
+        scenes) each cargo optimised --test sim -- --include-ignored nodes:: "${campaigns[@]/#/--skip=}" ;;
         layers)
             each install_debian valgrind
-            each cargo test --test sim -- --include-ignored --skip nodes::
+            each cargo optimised --test sim -- --include-ignored --skip nodes::
             ;;
         real)
-            local programs=(--no-fail-fast --lib --bins --test allocations --test kernel --test system --test tidy)
-            each cargo test --no-run
+            local programs=(--no-fail-fast --lib --bins --test allocations --test kernel --test tidy)
             each cargo test "${programs[@]}"
-            each cargo test "${programs[@]}" -- --ignored --test-threads $(($(nproc) * 2)) ::slow_
+            each cargo test "${programs[@]}" -- --ignored ::slow_
+            each cargo optimised-examples
+            each cargo optimised --test system
+            each cargo optimised --test system -- --ignored --test-threads $(($(nproc) * 2)) ::slow_
             each cargo test --doc
-            # The executors of embedders need another build, which is quicker without optimisation.
-            each cargo test --profile dev --features tokio-uring,glommio --test kernel executors::
+            each cargo test --features tokio-uring,glommio --test kernel executors::
             each cargo check --package ringway --lib --no-default-features --features backup
             each scripts/public-api.sh
             ;;
         large)
             each install_debian chromium
-            each cargo test --test kernel --test system -- --ignored ::long_ --skip without_io_uring --skip parquet::
+            each cargo optimised-examples
+            each cargo optimised --test kernel --test system -- --ignored ::long_ --skip without_io_uring --skip parquet::
             each cargo test --bin ringway -- --ignored ::long_
             ;;
         proof)
@@ -62,29 +64,34 @@ run_part() {
             each scripts/prove.sh --broken flushes --pulls 0
             each scripts/prove.sh --broken barrier --pulls 0 --calls 5000 --faults 5 --power-cuts 1
             ;;
-        without-io-uring) each cargo test --test system -- --ignored --nocapture without_io_uring::long_ ;;
+        without-io-uring)
+            each cargo optimised-examples
+            each cargo optimised --test system -- --ignored --nocapture without_io_uring::long_
+            ;;
         engines)
             each install_debian librocksdb-dev rocksdb-tools
             each install_python duckdb
-            each cargo test --test system -- --include-ignored --nocapture parquet::
-            # The tests of fjall run the program that the command above has built.
+            each cargo optimised --test system -- --include-ignored --nocapture parquet::
+            # The tests of fjall run the program.
+            each cargo build
             if [ -e /usr/include/rocksdb/db.h ]; then
                 # One command builds the library once for both.
-                each cargo test --profile dev --package ringway-fjall-example --package ringway-rocksdb-example
+                each cargo test --package ringway-fjall-example --package ringway-rocksdb-example
             else
                 echo "skipped: the example with RocksDB, as librocksdb-dev is missing"
-                each cargo test --profile dev --package ringway-fjall-example
+                each cargo test --package ringway-fjall-example
             fi
             ;;
         object-store)
             each cargo clippy --package ringway-object-store --all-targets -- -D warnings
             each env RUSTDOCFLAGS="-D warnings" cargo doc --no-deps --package ringway-object-store
-            each cargo test --package ringway-object-store -- --include-ignored
+            each cargo optimised --test store -- --include-ignored
+            each cargo test --package ringway-object-store --doc
             each scripts/test-git-dependency.sh
             ;;
         slatedb)
             each cargo clippy --package ringway-slatedb-example --all-targets -- -D warnings
-            each cargo test --package ringway-slatedb-example -- --include-ignored
+            each cargo test --profile optimised --package ringway-slatedb-example -- --include-ignored
             ;;
         cuts)
             each scripts/engines.sh

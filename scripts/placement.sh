@@ -9,4 +9,4 @@
 set -euo pipefail
 cd "$(dirname "$0")/.."
 RINGWAY_SHARDS=${1:-64} RINGWAY_SEGMENTS=${2:-10000} \
-    cargo test --test system three_nodes_become_seven -- --ignored --nocapture
+    cargo optimised --test system three_nodes_become_seven -- --ignored --nocapture

@@ -21,4 +21,4 @@ if ! [[ $seeds =~ ^[1-9][0-9]*$ && $first =~ ^(0|[1-9][0-9]*)$ ]]; then
 fi
 cd "$(dirname "$0")/.."
 FIRST_SEED=$first SEEDS=$((first + seeds - 1)) RUST_BACKTRACE=0 \
-    exec cargo test --quiet --test sim -- "${tests[@]}" --include-ignored --nocapture
+    exec cargo optimised --quiet --test sim -- "${tests[@]}" --include-ignored --nocapture

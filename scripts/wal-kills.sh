@@ -8,4 +8,4 @@
 # slow. At the end every holder has the same files, with every acknowledged record once and in order.
 set -euo pipefail
 cd "$(dirname "$0")/.."
-KILLS=${1:-50} FREEZES=${2:-5} cargo test --quiet --test system -- --ignored --nocapture log::kills::long_
+KILLS=${1:-50} FREEZES=${2:-5} cargo optimised --quiet --test system -- --ignored --nocapture log::kills::long_

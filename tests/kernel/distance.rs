@@ -67,7 +67,7 @@ fn a_connection_with_a_long_round_trip_uses_bbr_and_a_short_one_cubic() {
         }
         let distance = match Distance::here() {
             Ok(distance) => distance,
-            Err(why) => return crate::skip(&why),
+            Err(why) => return crate::skip(why),
         };
         assert_eq!(congestion_over(NEAR, FAR), [Some("bbr".to_owned()), Some("bbr".to_owned())]);
         assert_eq!(congestion_over(NEAR, NEAR), [Some("cubic".to_owned()), Some("cubic".to_owned())]);

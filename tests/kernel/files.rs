@@ -74,7 +74,7 @@ fn direct_io_works_from_registered_buffers_and_from_plain_ones() {
         let folder = scratch();
         let core = core_with(KernelOptions { registered, ..KernelOptions::default() });
         if core.probe().uses("registered buffers") != registered {
-            skip(&format!("registered buffers: {}", core.probe()));
+            skip(format!("registered buffers: {}", core.probe()));
         }
         let inner = core.clone();
         drive(&core, async move {

@@ -30,6 +30,7 @@ use std::rc::Rc;
 
 use ringway::ids::Nanos;
 use ringway::uring::{Core, Dir, KernelOptions, KernelRing, Priority, RingError, Turn, open_ring, sleep};
+use support::skip;
 
 /// Time on a core's clock after which a wait counts as a hang.
 pub const PATIENCE: Nanos = Nanos::from_secs(support::wait::PATIENCE.as_secs());
@@ -103,9 +104,4 @@ pub fn lacks_io_uring() -> bool {
         skip("io_uring");
     }
     is_refused
-}
-
-/// Prints the feature that the machine lacks. The line counts as a skipped test.
-pub fn skip(what: &str) {
-    println!("skipped: {what}");
 }

@@ -202,13 +202,13 @@ fn a_segment_without_read_permission_is_reported_as_that_and_not_as_other_damage
 fn too_little_memory_to_lock_is_reported_with_figures_and_plain_io_does_the_work() {
     let limit = memlock();
     if limit > 256 << 20 {
-        return skip(&format!("memlock limit of {limit} bytes cannot be passed by a test's slab"));
+        return skip(format!("memlock limit of {limit} bytes cannot be passed by a test's slab"));
     }
     let thread = std::thread::spawn(move || {
         give_up_rights();
         let ring = match KernelRing::open(KernelOptions::default()) {
             Ok(ring) => ring,
-            Err(error) => return skip(&format!("a ring without rights: {error}")),
+            Err(error) => return skip(format!("a ring without rights: {error}")),
         };
         let bytes = 1 << 20;
         let count = u16::try_from(limit / bytes + 8).expect("below 256 MiB");

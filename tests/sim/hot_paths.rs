@@ -1,7 +1,7 @@
 //! Guards the hot paths against slow growth: each may take a tenth more instructions of the product's code than were
 //! recorded here. Unlike times, instructions are the same on a busy machine. valgrind counts them.
 //!
-//! After a change that is worth its price, `RINGWAY_HOT_PATHS=print cargo test --test sim hot_paths -- --ignored
+//! After a change that is worth its price, `RINGWAY_HOT_PATHS=print cargo optimised --test sim hot_paths -- --ignored
 //! --nocapture` prints the new numbers for `RECORDED`.
 
 use std::process::Command;
@@ -131,11 +131,11 @@ fn own_cost(profile: &str) -> u64 {
 fn slow_the_hot_paths_take_at_most_a_tenth_more_instructions_than_were_recorded() {
     let version = |program: &str| Command::new(program).arg("--version").output();
     if version("valgrind").is_err() {
-        return eprintln!("skipped: this machine lacks valgrind");
+        return support::skip("this machine lacks valgrind");
     }
     let compiler = version("rustc").map(|done| String::from_utf8_lossy(&done.stdout).into_owned());
     if !compiler.is_ok_and(|compiler| compiler.contains(&format!("rustc {COMPILER}."))) {
-        return eprintln!("skipped: the instructions were recorded with Rust {COMPILER}");
+        return support::skip(format!("the instructions were recorded with Rust {COMPILER}"));
     }
     let prints = std::env::var_os("RINGWAY_HOT_PATHS").is_some();
     for (path, recorded) in RECORDED {

@@ -24,7 +24,7 @@ impl Disk {
     pub fn mount_from(below: &Path, at: &Path, mib: u64) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
         let Ok(image) = tempfile::NamedTempFile::new_in(below) else {
-            println!("skipped: the right to write to the target folder, for a small disk");
+            support::skip("the right to write to the target folder, for a small disk");
             return None;
         };
         let image = image.into_temp_path();
@@ -33,7 +33,7 @@ impl Disk {
         let options = ["-q", "-F", "-m", "0", "-O", "^has_journal"];
         let made = succeeds(Command::new("mkfs.ext4").args(options).arg(&image));
         if !made || !succeeds(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(at)) {
-            println!("skipped: mkfs.ext4 and mount -o loop, for a small disk");
+            support::skip("mkfs.ext4 and mount -o loop, for a small disk");
             return None;
         }
         Some(Self { at: at.to_owned(), _image: Some(image) })
@@ -45,7 +45,7 @@ impl Disk {
         fs::create_dir_all(at).expect("made");
         let options = format!("size={kib}k,nr_inodes={names}");
         if !succeeds(Command::new("mount").args(["-t", "tmpfs", "-o", &options, "tmpfs"]).arg(at)) {
-            println!("skipped: mount -t tmpfs, for a small disk");
+            support::skip("mount -t tmpfs, for a small disk");
             return None;
         }
         Some(Self { at: at.to_owned(), _image: None })
@@ -56,7 +56,7 @@ impl Disk {
     pub fn without_direct(at: &Path) -> Option<Self> {
         fs::create_dir_all(at).expect("made");
         if !succeeds(Command::new("mount").args(["-t", "ramfs", "ramfs"]).arg(at)) {
-            println!("skipped: mount -t ramfs, for a disk without O_DIRECT");
+            support::skip("mount -t ramfs, for a disk without O_DIRECT");
             return None;
         }
         Some(Self { at: at.to_owned(), _image: None })
@@ -70,7 +70,7 @@ impl Disk {
         });
         let options = format!("{lower},{upper},{work}{more_options}");
         if !succeeds(Command::new("mount").args(["-t", "overlay", "-o", &options, "overlay"]).arg(at)) {
-            println!("skipped: mount -t overlay");
+            support::skip("mount -t overlay");
             return None;
         }
         Some(Self { at: at.to_owned(), _image: None })
@@ -80,7 +80,7 @@ impl Disk {
     pub fn through_fuse(at: &Path, from: &Path) -> Option<Self> {
         fs::create_dir_all(from).expect("made");
         if !succeeds(Command::new("bindfs").args([from, at])) {
-            println!("skipped: bindfs, for a FUSE file system");
+            support::skip("bindfs, for a FUSE file system");
             return None;
         }
         Some(Self { at: at.to_owned(), _image: None })
@@ -89,7 +89,7 @@ impl Disk {
     /// Mounts the directory `from` at `at` too. Returns `None` as `mount` does.
     pub fn bind(at: &Path, from: &Path) -> Option<Self> {
         if !succeeds(Command::new("mount").arg("--bind").args([from, at])) {
-            println!("skipped: mount --bind");
+            support::skip("mount --bind");
             return None;
         }
         Some(Self { at: at.to_owned(), _image: None })

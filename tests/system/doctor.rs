@@ -50,20 +50,21 @@ fn direct_io_that_is_accepted_but_ignored_is_reported() {
                 let found = check["found"].as_str().unwrap_or_default();
                 assert!(check["standing"] == "slower" && found.contains("accepted and not done"), "{check}");
             }
-            None => println!("skipped: {make} is missing, or its image cannot be mounted here"),
+            None => support::skip(format!("{make} is missing, or its image cannot be mounted here")),
         }
     }
 }
 
 #[test]
-fn ext4_without_a_journal_is_reported() {
+#[ignore = "CI tier"]
+fn slow_ext4_without_a_journal_is_reported() {
     for (feature, standing) in [("has_journal", "good"), ("^has_journal", "unknown")] {
         match check_on("power cuts", &["mkfs.ext4", "-O", feature], "loop") {
             Some(check) => {
                 assert_eq!(check["standing"], standing, "{check}");
                 assert_eq!(check["change"] == "", standing == "good", "{check}");
             }
-            None => println!("skipped: mkfs.ext4 is missing, or its image cannot be mounted here"),
+            None => support::skip("mkfs.ext4 is missing, or its image cannot be mounted here"),
         }
     }
 }

@@ -44,7 +44,7 @@ fn copy(select: &str, to: &Path) {
 #[ignore = "long tier"]
 fn long_a_replica_answers_queries_while_the_hours_are_merged_into_a_day() {
     if let Err(error) = duckdb("") {
-        eprintln!("skipped: python3 lacks duckdb (pip install duckdb): {error}");
+        support::skip(format!("python3 lacks duckdb (pip install duckdb): {error}"));
         return;
     }
     let dir = tempfile::tempdir().expect("a directory");

@@ -79,7 +79,8 @@ fn command_with(mut command: Command, secret: &Path) -> Command {
 }
 
 #[test]
-fn commands_of_a_cluster_print_what_the_page_says() {
+#[ignore = "CI tier"]
+fn slow_commands_of_a_cluster_print_what_the_page_says() {
     let dir = tempfile::tempdir().expect("a directory");
     let (root, import) = (dir.path().join("root"), dir.path().join("import"));
     write(&import, "a", b"content");

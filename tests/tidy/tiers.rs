@@ -1,4 +1,4 @@
-//! Finds tests that no tier runs. The scripts choose the ignored tests of a tier by the beginning of their names.
+//! Finds tests that do not run. The scripts choose the ignored tests of a tier by the beginning of their names.
 
 use crate::source::{Source, name_at, words};
 
@@ -14,6 +14,12 @@ pub fn forgotten(source: &Source) -> Vec<String> {
         let reason = attribute.split('"').nth(1).unwrap_or_default();
         let rest = &source.code[*at..];
         let name = words(rest, "fn").next().map_or("", |at| name_at(rest[at + 2..].trim_start()));
+        // A macro gets the names from its list.
+        let is_macro =
+            words(rest, "fn").next().is_some_and(|at| rest[at + 2..].trim_start().starts_with('$'));
+        if is_macro {
+            return reason != TIERS[0].0;
+        }
         match TIERS.iter().find(|(_, prefix)| name.starts_with(prefix)) {
             Some((tier, _)) => !reason.starts_with(tier),
             None => !OUTSIDE.iter().any(|outside| reason.starts_with(outside)),
@@ -21,6 +27,20 @@ pub fn forgotten(source: &Source) -> Vec<String> {
     };
     let what = "no tier runs this test: \"CI tier\" goes with `slow_`, and \"long tier\" with `long_`";
     words(&source.code, "#[ignore").filter(is_forgotten).map(|at| source.finding(at, what)).collect()
+}
+
+/// Returns the places that announce a skipped test without `support::skip`, so that CI would not notice them.
+pub fn unchecked_skips(source: &Source) -> Vec<String> {
+    let places = source.text.match_indices(concat!("ln!(\"skip", "ped: ")).map(|(at, _)| at);
+    let places = places
+        .filter(|_| source.path != "tests/support/src/skip.rs" && !source.path.starts_with("examples/"));
+    places.map(|at| source.finding(at, "a test skips by `support::skip`")).collect()
+}
+
+#[test]
+fn a_skip_that_is_only_printed_is_found() {
+    let found = |line: &str| unchecked_skips(&Source::new("tests/a.rs", line)).len();
+    assert_eq!([found(concat!("println!(\"skip", "ped: cc\")")), found("support::skip(\"cc\")")], [1, 0]);
 }
 
 #[test]

@@ -82,7 +82,7 @@ mod tests {
         std::fs::write(&path, [0; 4096]).expect("written");
         let file = File::options().read(true).write(true).open(&path).expect("it exists");
         if !flush_mappings(&file).expect("flushed") {
-            println!("skipped: a file system whose mappings can be flushed");
+            support::skip("a file system whose mappings can be flushed");
             return;
         }
         let changed = || {

@@ -442,7 +442,7 @@ mod tests {
     fn connections_that_are_taken_inherit_the_listeners_congestion_control() {
         for wanted in Congestion::ALL {
             if try_congestion(wanted).is_err() {
-                println!("skipped: {}", wanted.name());
+                support::skip(wanted.name());
                 continue;
             }
             let options = SocketOptions { congestion: Some(wanted) };

@@ -271,7 +271,8 @@ fn links_fifos_and_missing_files_are_not_digested() {
 }
 
 #[test]
-fn a_registered_file_survives_a_power_cut_at_any_operation_of_its_registration() {
+#[ignore = "CI tier"]
+fn slow_a_registered_file_survives_a_power_cut_at_any_operation_of_its_registration() {
     for nth in 0.. {
         let (mut sim, node, core, store) = origin(100 + nth);
         let made = segment(1, "a.seg", 2 * CHUNK_BYTES);

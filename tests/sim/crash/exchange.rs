@@ -163,7 +163,8 @@ fn at_every_operation(comers: Comers) {
 }
 
 #[test]
-fn an_exchange_interrupted_at_any_operation_is_completed_and_quarantines_no_own_file() {
+#[ignore = "CI tier"]
+fn slow_an_exchange_interrupted_at_any_operation_is_completed_and_quarantines_no_own_file() {
     at_every_operation(Comers { before: false, after: false });
 }
 

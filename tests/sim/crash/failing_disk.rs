@@ -37,7 +37,8 @@ fn a_failed_fdatasync_at_landing_throws_the_staging_file_away() {
 /// Regression test: the store trusted the chunk map of an earlier attempt even if the file had changed since. So
 /// changed bytes landed.
 #[test]
-fn a_staged_file_that_was_changed_since_its_checkpoint_is_hashed_again() {
+#[ignore = "CI tier"]
+fn slow_a_staged_file_that_was_changed_since_its_checkpoint_is_hashed_again() {
     for is_changed in [false, true] {
         let (mut sim, node, core, store) = replica(5);
         let segment = segment(1, "a.seg", 3 * CHUNK_BYTES);
@@ -188,7 +189,8 @@ fn reads_after_a_kill(checkpoint_at: u32) -> u64 {
 }
 
 #[test]
-fn chunks_of_the_last_checkpoint_before_a_kill_are_not_read_again() {
+#[ignore = "CI tier"]
+fn slow_chunks_of_the_last_checkpoint_before_a_kill_are_not_read_again() {
     let [untouched, written_since] = [5, 3].map(reads_after_a_kill);
     assert!(untouched <= 8, "{untouched} reads: two chunks that were never written, and small files");
     assert!(

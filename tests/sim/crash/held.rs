@@ -32,7 +32,8 @@ pub async fn reads_as(store: &Store, segment: &Segment) -> bool {
 }
 
 #[test]
-fn segments_of_every_size_land_and_read_back() {
+#[ignore = "CI tier"]
+fn slow_segments_of_every_size_land_and_read_back() {
     let (mut sim, node, core, store) = replica(1);
     let sizes =
         [0, 1, 511, 4096, 65_535, 65_536, 65_537, CHUNK_BYTES, CHUNK_BYTES + 1, 3 * CHUNK_BYTES + 4095];
@@ -50,7 +51,8 @@ fn segments_of_every_size_land_and_read_back() {
 }
 
 #[test]
-fn many_small_segments_land_together_with_one_fsync_for_each_folder() {
+#[ignore = "CI tier"]
+fn slow_many_small_segments_land_together_with_one_fsync_for_each_folder() {
     let (mut sim, node, core, store) = replica(2);
     let before = sim.host(node).asked.1;
     let syncs = sim.fault(node, Rule::new(Fault::Slow(Nanos(1))).on(OpKind::Sync).times(10_000));
@@ -159,7 +161,8 @@ fn a_segment_has_one_landing_at_a_time_and_none_if_it_is_held_or_superseded() {
 }
 
 #[test]
-fn no_more_segments_are_staged_at_a_time_than_the_limit() {
+#[ignore = "CI tier"]
+fn slow_no_more_segments_are_staged_at_a_time_than_the_limit() {
     let (mut sim, _, core, store) = replica(19);
     sim.block_on(&core, async move {
         let mut landings = Vec::new();
@@ -291,7 +294,8 @@ fn a_staged_file_that_is_longer_than_its_segment_does_not_land() {
 
 /// A source that has lost the list has to hash the whole segment before it can answer any request.
 #[test]
-fn the_chunk_list_of_a_segment_that_has_landed_survives_a_power_cut() {
+#[ignore = "CI tier"]
+fn slow_the_chunk_list_of_a_segment_that_has_landed_survives_a_power_cut() {
     // A file system sometimes makes a name durable on its own.
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);

@@ -99,7 +99,8 @@ fn run_again(seed: u64, sabotage: Sabotage, cut: Cut, again: Option<u64>) -> Run
 }
 
 #[test]
-fn a_power_cut_before_or_after_any_step_loses_nothing_that_was_promised() {
+#[ignore = "CI tier"]
+fn slow_a_power_cut_before_or_after_any_step_loses_nothing_that_was_promised() {
     for seed in Seeds::one_of(1..=3) {
         let mut edges = BTreeSet::new();
         for nth in 0.. {
@@ -136,7 +137,8 @@ fn sweep(seed: u64, crash: Crash) -> u64 {
 }
 
 #[test]
-fn a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
+#[ignore = "CI tier"]
+fn slow_a_power_cut_at_any_operation_loses_nothing_that_was_promised() {
     for seed in Seeds::one_of(1..=2) {
         let operations = sweep(seed, Crash { how: How::PowerCut, after: seed % 2 == 0 });
         assert!(operations > 50, "only {operations} operations were cut");
@@ -151,7 +153,8 @@ fn slow_a_kill_at_any_operation_loses_nothing_that_was_promised() {
 }
 
 #[test]
-fn one_seed_gives_one_run() {
+#[ignore = "CI tier"]
+fn slow_one_seed_gives_one_run() {
     for seed in Seeds::all_of([3, 4]) {
         twice(seed, |seed| {
             let (mut sim, node) = host(seed, SimOptions::default());
@@ -170,7 +173,8 @@ fn one_seed_gives_one_run() {
 }
 
 #[test]
-fn a_power_cut_during_the_recovery_from_a_power_cut_loses_nothing_either() {
+#[ignore = "CI tier"]
+fn slow_a_power_cut_during_the_recovery_from_a_power_cut_loses_nothing_either() {
     for seed in Seeds::all_of(1..=60) {
         let run = run_again(seed, Sabotage::None, Cut::Step(seed as usize * 13 % 70), Some(seed * 7 % 50));
         assert!(run.broken.is_empty(), "seed {seed}, {:?}: {:?}", run.reached.last(), run.broken);
@@ -197,12 +201,14 @@ fn is_noticed(sabotage: Sabotage, recorded: u64, expected: &str) {
 }
 
 #[test]
-fn the_checkers_notice_a_bitmap_that_is_durable_before_its_data() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_notice_a_bitmap_that_is_durable_before_its_data() {
     is_noticed(Sabotage::BitBeforeData, 1, "were kept and are fetched again");
 }
 
 #[test]
-fn the_checkers_notice_a_rename_without_the_folders_fsync() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_notice_a_rename_without_the_folders_fsync() {
     is_noticed(Sabotage::RenameWithoutDirSync, 1, "had landed and is not held");
 }
 
@@ -212,7 +218,8 @@ fn the_checkers_notice_a_rename_without_the_contents_fsync() {
 }
 
 #[test]
-fn a_file_with_the_right_size_and_a_record_is_not_believed_when_it_has_changed() {
+#[ignore = "CI tier"]
+fn slow_a_file_with_the_right_size_and_a_record_is_not_believed_when_it_has_changed() {
     // The sabotaged store trusts the file, and so serves bytes that it has never verified.
     for (sabotage, expected) in [(Sabotage::None, true), (Sabotage::TrustChangedFile, false)] {
         let (mut sim, node) = host(1, SimOptions::default());

@@ -45,7 +45,8 @@ fn a_segment_is_begun_again_while_a_peer_still_reads_what_was_staged_before() {
 
 /// Regression test: a reader waited as long as other chunks arrived, which for a large segment was its whole transfer.
 #[test]
-fn the_wait_for_a_chunk_is_bounded_although_other_chunks_arrive() {
+#[ignore = "CI tier"]
+fn slow_the_wait_for_a_chunk_is_bounded_although_other_chunks_arrive() {
     let (mut sim, _, core, store) = replica(2);
     sim.block_on(&core, async move {
         let segment = segment(1, "a.seg", 20 * CHUNK_BYTES);

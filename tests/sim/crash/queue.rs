@@ -135,7 +135,8 @@ fn live_twice(sim: &mut Sim, node: NodeId, told: &SharedTold, what: &str) {
 }
 
 #[test]
-fn a_crash_at_any_step_loses_nothing_that_was_acknowledged() {
+#[ignore = "CI tier"]
+fn slow_a_crash_at_any_step_loses_nothing_that_was_acknowledged() {
     let mut points = 0;
     for how in [How::Kill, How::PowerCut] {
         for after in [false, true] {
@@ -168,7 +169,8 @@ fn a_crash_at_any_step_loses_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn an_error_at_any_step_is_reported_and_loses_nothing_that_was_acknowledged() {
+#[ignore = "CI tier"]
+fn slow_an_error_at_any_step_is_reported_and_loses_nothing_that_was_acknowledged() {
     for errno in [Errno::IO, Errno::NO_SPACE] {
         for nth in 0.. {
             let what = format!("{errno} at {nth}");
@@ -293,7 +295,8 @@ fn the_file_is_written_anew_when_it_has_no_space_and_stays_short() {
 
 /// An idle queue writes a mark after its last batch. So damage in that batch is not mistaken for a torn write.
 #[test]
-fn damage_is_refused_and_the_file_stays_as_it_is() {
+#[ignore = "CI tier"]
+fn slow_damage_is_refused_and_the_file_stays_as_it_is() {
     damage_is_refused(3, true);
 }
 

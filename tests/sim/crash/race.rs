@@ -85,7 +85,8 @@ fn a_foreign_file_that_takes_a_free_name_during_the_landing_is_set_aside() {
 }
 
 #[test]
-fn a_foreign_file_that_replaces_the_previous_version_during_the_landing_is_set_aside() {
+#[ignore = "CI tier"]
+fn slow_a_foreign_file_that_replaces_the_previous_version_during_the_landing_is_set_aside() {
     for (seed, thing) in (11..).zip(THINGS) {
         let (mut sim, node, core, store) = replica(seed);
         let (old, new) = (segment(1, "x/a.seg", CHUNK_BYTES + 9), segment(2, "x/a.seg", 2 * CHUNK_BYTES));

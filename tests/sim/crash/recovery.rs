@@ -73,7 +73,8 @@ fn list(done: &Reconciled) -> (String, bool) {
 }
 
 #[test]
-fn every_combination_of_name_staged_and_record_is_settled_as_the_table_says() {
+#[ignore = "CI tier"]
+fn slow_every_combination_of_name_staged_and_record_is_settled_as_the_table_says() {
     let parts = [Part::None, Part::This, Part::Other];
     for (seed, (name, part)) in NAMES.into_iter().flat_map(|name| parts.map(|part| (name, part))).enumerate()
     {
@@ -267,7 +268,8 @@ fn foreign_files_in_private_folders_are_named_and_kept() {
 
 /// Replaced versions leave dead records in the inventory.
 #[test]
-fn the_inventory_is_written_anew_before_it_has_grown_without_bound() {
+#[ignore = "CI tier"]
+fn slow_the_inventory_is_written_anew_before_it_has_grown_without_bound() {
     let (mut sim, node, core, store) = replica(14);
     let mut sizes = Vec::new();
     for round in 0..10_u64 {

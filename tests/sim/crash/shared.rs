@@ -10,7 +10,8 @@ use crate::crash::rig::{PRIVATE, id, land, link, of_bytes, reopened, replica, se
 use crate::simulator::{DiskOptions, Fault, OpKind, Rule, SimOptions};
 
 #[test]
-fn content_that_is_held_under_another_name_is_shared() {
+#[ignore = "CI tier"]
+fn slow_content_that_is_held_under_another_name_is_shared() {
     for (reflink, links_max, expected) in
         [(true, 1000, Shared::Reflinked), (false, 1000, Shared::Linked), (false, 1, Shared::Copied)]
     {

@@ -88,7 +88,8 @@ fn every_step(sabotage: Sabotage, how: How, seed: u64) -> Vec<String> {
 }
 
 #[test]
-fn a_segment_deleted_while_the_node_was_down_leaves_no_file_after_a_crash_at_any_step() {
+#[ignore = "CI tier"]
+fn slow_a_segment_deleted_while_the_node_was_down_leaves_no_file_after_a_crash_at_any_step() {
     for how in [How::Kill, How::PowerCut] {
         for seed in Seeds::one_of(1..=4) {
             assert_eq!(every_step(Sabotage::None, how, seed), [""; 0], "{how:?}");
@@ -97,7 +98,8 @@ fn a_segment_deleted_while_the_node_was_down_leaves_no_file_after_a_crash_at_any
 }
 
 #[test]
-fn a_rename_without_its_intent_is_noticed() {
+#[ignore = "CI tier"]
+fn slow_a_rename_without_its_intent_is_noticed() {
     for how in [How::Kill, How::PowerCut] {
         let attempt = |seed| every_step(Sabotage::RenameWithoutIntent, how, seed).pop();
         search(&format!("RenameWithoutIntent with {how:?}"), 1, 1..=4, attempt);
@@ -290,7 +292,8 @@ fn an_old_inventory_is_read_and_extended() {
 
 /// Regression test: the whole segment was fetched again.
 #[test]
-fn a_landing_without_its_record_is_completed_without_a_fetch_when_the_disk_has_space() {
+#[ignore = "CI tier"]
+fn slow_a_landing_without_its_record_is_completed_without_a_fetch_when_the_disk_has_space() {
     for seed in Seeds::all_of(1..=4) {
         let (mut sim, node, core, store) = replica(seed);
         let (old, new) = (segment(1, "x/a.seg", 900), segment(2, "x/a.seg", 3 * CHUNK_BYTES));

@@ -86,13 +86,15 @@ fn cut_at_every_step(older: Option<&Segment>, made: &Segment) {
 }
 
 #[test]
-fn a_captured_file_has_its_name_or_is_gone_after_a_power_cut_at_any_step() {
+#[ignore = "CI tier"]
+fn slow_a_captured_file_has_its_name_or_is_gone_after_a_power_cut_at_any_step() {
     cut_at_every_step(None, &segment(2, "db/state", 2 * CHUNK_BYTES));
     cut_at_every_step(None, &segment(2, "state", 5000));
 }
 
 #[test]
-fn the_previous_checkpoint_stays_until_the_next_is_complete_after_a_power_cut_at_any_step() {
+#[ignore = "CI tier"]
+fn slow_the_previous_checkpoint_stays_until_the_next_is_complete_after_a_power_cut_at_any_step() {
     let older = segment(1, "db/state", 6000);
     cut_at_every_step(Some(&older), &segment(2, "db/state", 2 * CHUNK_BYTES));
 }

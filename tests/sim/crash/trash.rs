@@ -75,7 +75,8 @@ fn kept(trash: &Trash, content: &dyn Fn(&str) -> Option<Vec<u8>>) -> BTreeMap<St
 }
 
 #[test]
-fn a_crash_at_any_step_of_a_removal_loses_neither_a_file_nor_its_note() {
+#[ignore = "CI tier"]
+fn slow_a_crash_at_any_step_of_a_removal_loses_neither_a_file_nor_its_note() {
     let all: BTreeMap<_, _> =
         segments().0.iter().map(|one| (one.want.path.to_string(), Some(one.bytes.to_vec()))).collect();
     for nth in 0.. {
@@ -111,7 +112,8 @@ fn a_crash_at_any_step_of_a_removal_loses_neither_a_file_nor_its_note() {
 }
 
 #[test]
-fn a_disk_that_refuses_any_step_ends_no_removal_and_every_file_that_is_not_kept_is_a_problem() {
+#[ignore = "CI tier"]
+fn slow_a_disk_that_refuses_any_step_ends_no_removal_and_every_file_that_is_not_kept_is_a_problem() {
     for (nth, errno) in (0..60).flat_map(|nth| [(nth, Errno::IO), (nth, Errno::NO_SPACE)]) {
         let (mut sim, node) = host(nth, SimOptions::default());
         let core = sim.core(node, 0);

@@ -155,7 +155,8 @@ fn verified(len: usize) -> VerifiedChunks {
 }
 
 #[test]
-fn every_kernel_gives_the_digests_of_the_page() {
+#[ignore = "CI tier"]
+fn slow_every_kernel_gives_the_digests_of_the_page() {
     let rows = table(&text(), "| length | root | flat SHA-256 |");
     assert!(rows.len() >= 10);
     for row in rows {

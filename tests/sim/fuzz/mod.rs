@@ -215,7 +215,8 @@ fn verified(chance: &mut Chance) -> VerifiedChunks {
 }
 
 #[test]
-fn a_sidecar_that_is_mutated_cut_or_made_up_is_refused() {
+#[ignore = "CI tier"]
+fn slow_a_sidecar_that_is_mutated_cut_or_made_up_is_refused() {
     run(20, |chance| {
         let chunks = verified(chance);
         let good = sidecar_encode(&chunks);

@@ -55,7 +55,8 @@ fn founded(cluster: &mut Cluster) {
 
 /// If a member never answers, the founding ends after its timeout and names that member. The next attempt succeeds.
 #[test]
-fn a_founding_times_out_naming_the_silent_member_and_the_next_one_succeeds() {
+#[ignore = "CI tier"]
+fn slow_a_founding_times_out_naming_the_silent_member_and_the_next_one_succeeds() {
     let (mut cluster, asked) = asked(1);
     let (answer, after) = answer(&mut cluster, asked);
     let error = answer.expect_err("nobody else can be reached");
@@ -66,7 +67,8 @@ fn a_founding_times_out_naming_the_silent_member_and_the_next_one_succeeds() {
 
 /// If members answer and then disappear, the founding ends with an error. It continues when they are back.
 #[test]
-fn a_founding_fails_when_members_go_away_and_resumes_when_they_return() {
+#[ignore = "CI tier"]
+fn slow_a_founding_fails_when_members_go_away_and_resumes_when_they_return() {
     let (mut cluster, asked) = asked(2);
     cluster.sim.heal();
     let members = |cluster: &Cluster| {

@@ -94,7 +94,8 @@ fn run(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn idle_groups_sleep_and_wake_for_changes_and_losses() {
+#[ignore = "CI tier"]
+fn slow_idle_groups_sleep_and_wake_for_changes_and_losses() {
     seeds::campaign(Seeds::one_of(1..=2), run);
 }
 
@@ -129,7 +130,8 @@ fn a_sleeping_leader_that_was_replaced_confirms_nothing() {
 /// The signs of a node with a new disk counted for the quorum, so the leader tried to send the group to sleep again and
 /// again. Each waking counted as contact.
 #[test]
-fn a_leader_without_a_majority_reports_that_although_an_emptied_voter_runs() {
+#[ignore = "CI tier"]
+fn slow_a_leader_without_a_majority_reports_that_although_an_emptied_voter_runs() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 5, shards: 1, ..three() })?;
         placed.change(|rules| rules.copies = Some(3))?;
@@ -152,7 +154,8 @@ fn a_leader_without_a_majority_reports_that_although_an_emptied_voter_runs() {
 /// A new holder drops announcements until it knows the members, and its own ones kept the holder from repeating them.
 /// So it did not learn that it can fetch a file which its engine had replaced, and the move took over a minute.
 #[test]
-fn an_origin_that_returns_to_an_idle_shard_fetches_the_file_that_it_has_replaced() {
+#[ignore = "CI tier"]
+fn slow_an_origin_that_returns_to_an_idle_shard_fetches_the_file_that_it_has_replaced() {
     seeds::campaign(Seeds::one_of(7..=10), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 3, shards: 1, ..three() })?;
         let (shard, options) =

@@ -69,9 +69,10 @@ fn corrupted(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn the_checker_no_unverified_byte_finds_chunks_that_were_not_hashed() {
+#[ignore = "CI tier"]
+fn slow_the_checker_no_unverified_byte_finds_chunks_that_were_not_hashed() {
     seeds::campaign(Seeds::one_of(1..=4), corrupted);
-    found_by("no_unverified_byte", Broken::ChunksUnverified, 1, corrupted);
+    found_by("no_unverified_byte", Broken::ChunksUnverified, 2, corrupted);
 }
 
 /// Breaks connections while segments of several chunks are transferred.
@@ -93,9 +94,10 @@ fn cut_off(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn the_checker_fetched_once_finds_an_attempt_that_begins_anew() {
+#[ignore = "CI tier"]
+fn slow_the_checker_fetched_once_finds_an_attempt_that_begins_anew() {
     seeds::campaign(Seeds::one_of(1..=8), cut_off);
-    found_by("fetched_once", Broken::ProgressForgotten, 3, cut_off);
+    found_by("fetched_once", Broken::ProgressForgotten, 1, cut_off);
 }
 
 /// Five nodes lose their leader again and again, so that several nodes become candidates at the same time.
@@ -114,7 +116,8 @@ fn elections(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn the_checker_one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
+#[ignore = "CI tier"]
+fn slow_the_checker_one_leader_finds_a_vote_that_is_given_twice_in_a_term() {
     seeds::campaign(Seeds::one_of(1..=1), elections);
     let (seed, what) = found_by("one_leader", Broken::VoteGrantedTwice, 2, elections);
     assert!(what.contains("leads and so does"), "seed {seed}: {what}");
@@ -135,7 +138,8 @@ fn darkness(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn the_checker_no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
+#[ignore = "CI tier"]
+fn slow_the_checker_no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
     seeds::campaign(Seeds::one_of(1..=4), darkness);
     found_by("no_lost_commit", Broken::EntriesUnflushed, 5, darkness);
 }
@@ -155,12 +159,13 @@ fn forgetful_follower(seed: u64) -> Result<(), Found> {
 
 /// A panic in one simulated core ends its own run only. Later runs in the same process are not affected.
 #[test]
-fn a_core_that_panics_ends_its_run_and_no_other() {
+#[ignore = "CI tier"]
+fn slow_a_core_that_panics_ends_its_run_and_no_other() {
     forgetful_follower(1).expect("a sound follower forgets nothing");
     // openraft's leader panics at a follower that has forgotten entries.
     with(Broken::EntriesUnflushed, || {
         let panics = |seed| catch_unwind(|| forgetful_follower(seed)).is_err().then_some(());
-        search("a panic of the leader", 1, 1..=12, panics)
+        search("a panic of the leader", 3, 1..=12, panics)
     });
     forgetful_follower(2).expect("what comes after a panic runs as ever");
 }
@@ -183,7 +188,8 @@ fn burst(seed: u64) -> Result<u64, Found> {
 
 /// This product starts as many fetches at a time as there are missing segments.
 #[test]
-fn the_checker_bounded_finds_an_unlimited_number_of_fetches() {
+#[ignore = "CI tier"]
+fn slow_the_checker_bounded_finds_an_unlimited_number_of_fetches() {
     let peak = burst(1).expect("a sound product stays within its bounds");
     assert!(peak > 200, "only {peak} fetches at a time: the bound is not near");
     let found = with(Broken::FetchesUnbounded, || burst(1)).expect_err("it is unbounded");

@@ -64,7 +64,8 @@ pub fn burst(seed: u64) -> Result<usize, Found> {
 }
 
 #[test]
-fn calls_share_entries_and_each_gets_its_own_segment() {
+#[ignore = "CI tier"]
+fn slow_calls_share_entries_and_each_gets_its_own_segment() {
     seeds::campaign(Seeds::two_of(1..=6), |seed| {
         burst(seed).map(|entries| assert!(entries <= 16, "{entries}"))
     });
@@ -93,7 +94,8 @@ fn a_refused_call_does_not_fail_the_calls_in_its_entry() {
 
 /// The engine deletes its files right after their answers, or while it still waits for a slow log.
 #[test]
-fn files_that_their_engine_deletes_stay_segments_and_get_no_name_again() {
+#[ignore = "CI tier"]
+fn slow_files_that_their_engine_deletes_stay_segments_and_get_no_name_again() {
     seeds::campaign(Seeds::two_of(1..=12), |seed| {
         let ((mut placed, node), paths) = (found(seed)?, paths(20));
         let (cluster, is_slow) = (&mut placed.cluster, seed % 2 == 0);
@@ -119,7 +121,8 @@ fn files_that_their_engine_deletes_stay_segments_and_get_no_name_again() {
 
 /// After a power cut, an engine may read its files before its node has restored anything from the log.
 #[test]
-fn files_that_their_engine_has_not_flushed_are_durable_with_their_answers() {
+#[ignore = "CI tier"]
+fn slow_files_that_their_engine_has_not_flushed_are_durable_with_their_answers() {
     seeds::campaign(Seeds::two_of(1..=6), |seed| {
         let ((mut placed, node), paths) = (found(seed)?, paths(20));
         let cluster = &mut placed.cluster;

@@ -78,7 +78,8 @@ fn two_have_it(seed: u64, chunks: usize) -> (Cluster, usize) {
 }
 
 #[test]
-fn a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched_twice() {
+#[ignore = "CI tier"]
+fn slow_a_source_that_is_killed_in_the_middle_is_replaced_and_nothing_is_fetched_twice() {
     for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 6);
         let half = |cluster: &mut Cluster| {
@@ -119,7 +120,8 @@ fn a_chunk_that_has_rotted_at_its_source_is_fetched_alone_from_another_holder() 
 
 /// The lag of a node is reported in missing segments, in bytes, and as the time since which segments are missing.
 #[test]
-fn the_lag_of_a_node_is_reported_in_bytes_and_time_until_the_segments_land() {
+#[ignore = "CI tier"]
+fn slow_the_lag_of_a_node_is_reported_in_bytes_and_time_until_the_segments_land() {
     for seed in Seeds::one_of(1..=4) {
         let (mut cluster, bytes) = two_have_it(seed, 6);
         let lag = |cluster: &Cluster| {
@@ -153,7 +155,8 @@ fn the_lag_of_a_node_is_reported_in_bytes_and_time_until_the_segments_land() {
 /// The origin is killed when another node has applied its entry, and before any node can have fetched the file. All
 /// nodes hold the file in the end.
 #[test]
-fn an_origin_that_is_killed_when_the_others_have_applied_its_entry_still_has_the_file() {
+#[ignore = "CI tier"]
+fn slow_an_origin_that_is_killed_when_the_others_have_applied_its_entry_still_has_the_file() {
     for seed in Seeds::one_of(1..=12) {
         let mut cluster = quiet(seed, three());
         sound(seed, cluster.go_on(millis(500)));
@@ -178,7 +181,8 @@ fn an_origin_that_is_killed_when_the_others_have_applied_its_entry_still_has_the
 }
 
 #[test]
-fn a_node_whose_segments_are_gone_fetches_them_all_again() {
+#[ignore = "CI tier"]
+fn slow_a_node_whose_segments_are_gone_fetches_them_all_again() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = quiet(seed, three());
         cluster.working = true;
@@ -197,7 +201,8 @@ fn a_node_whose_segments_are_gone_fetches_them_all_again() {
 }
 
 #[test]
-fn a_node_that_is_restarted_again_and_again_comes_to_hold_everything() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_is_restarted_again_and_again_comes_to_hold_everything() {
     for seed in Seeds::one_of(1..=3) {
         let mut cluster = quiet(seed, Shape { snapshot_entries: 16, ..three() });
         cluster.working = true;
@@ -231,7 +236,8 @@ fn away_for_a_snapshot(seed: u64) -> Cluster {
 
 /// A node that was down for long gets the manifest as a snapshot, and then fetches the segments that it names.
 #[test]
-fn a_node_that_was_away_gets_the_manifest_by_snapshot_and_then_the_segments() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_was_away_gets_the_manifest_by_snapshot_and_then_the_segments() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = away_for_a_snapshot(seed);
         sound(seed, cluster.settle());
@@ -241,7 +247,8 @@ fn a_node_that_was_away_gets_the_manifest_by_snapshot_and_then_the_segments() {
 
 /// Segments that become known through a snapshot are counted as found by a walk through the manifest.
 #[test]
-fn segments_from_a_snapshot_are_counted_as_found_by_a_walk() {
+#[ignore = "CI tier"]
+fn slow_segments_from_a_snapshot_are_counted_as_found_by_a_walk() {
     let mut cluster = away_for_a_snapshot(1);
     let found = |cluster: &mut Cluster| stats(cluster, THREE, |stats| stats.walk.found.get()) > Some(0);
     assert!(sound(1, cluster.until(secs(30), found)), "a walk has passed the snapshot");

@@ -107,7 +107,8 @@ fn compacting(seed: u64) -> Result<u64, Found> {
 /// Segments that are compacted away while other nodes fetch them leave no plan and no staged file, and delay no other
 /// fetch.
 #[test]
-fn a_segment_that_its_source_compacts_away_while_it_is_fetched_leaves_nothing_and_holds_nothing_up() {
+#[ignore = "CI tier"]
+fn slow_a_segment_that_its_source_compacts_away_while_it_is_fetched_leaves_nothing_and_holds_nothing_up() {
     let met = Cell::new(0);
     let ran = seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| {
         met.set(met.get() + compacting(seed)?);
@@ -119,7 +120,8 @@ fn a_segment_that_its_source_compacts_away_while_it_is_fetched_leaves_nothing_an
 
 /// One of these products keeps a removed segment in the fetch plan, the other keeps its staged file.
 #[test]
-fn the_checkers_find_that_something_stays_planned_or_staged() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_something_stays_planned_or_staged() {
     found_by("gone", Broken::GoneStillWanted, 2, |seed| compacting(seed).map(drop));
     found_by("gone", Broken::GoneStaysStaged, 1, |seed| compacting(seed).map(drop));
 }

@@ -79,7 +79,8 @@ fn plan(cluster: &mut Cluster, node: u64, change: PlanChange) -> Result<Result<(
 }
 
 #[test]
-fn every_node_knows_the_duties_and_the_health_of_all() {
+#[ignore = "CI tier"]
+fn slow_every_node_knows_the_duties_and_the_health_of_all() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = founded(seed)?;
         assert_eq!(plan(&mut cluster, 2, PlanChange::Duty(Duty::Reader))?, Ok(()));
@@ -180,7 +181,8 @@ fn only_the_holder_of_the_lease_compacts_and_a_dead_one_is_replaced() {
 }
 
 #[test]
-fn a_request_is_answered_here_or_by_the_node_whose_duty_it_is() {
+#[ignore = "CI tier"]
+fn slow_a_request_is_answered_here_or_by_the_node_whose_duty_it_is() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = founded(seed)?;
         assert_eq!(plan(&mut cluster, 1, PlanChange::Duty(Duty::Reader))?, Ok(()));

@@ -143,7 +143,8 @@ fn a_member_votes_and_leads_in_its_own_name_only() {
 
 /// The leader stops reading from a member that reads no answers, once too many answers wait. Other members are served.
 #[test]
-fn a_member_that_reads_no_answer_is_not_read_for_ever_and_the_others_are_served() {
+#[ignore = "CI tier"]
+fn slow_a_member_that_reads_no_answer_is_not_read_for_ever_and_the_others_are_served() {
     let mut scene = scene(3);
     let sent: Rc<Cell<usize>> = Rc::default();
     let own = SessionId::of(scene.bad, [1; 8]);

@@ -68,7 +68,8 @@ fn dark(seed: u64, nodes: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn small_files_outlive_a_power_cut_although_nobody_has_flushed_them() {
+#[ignore = "CI tier"]
+fn slow_small_files_outlive_a_power_cut_although_nobody_has_flushed_them() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| dark(seed, 1));
     seeds::campaign(Seeds::one_of(1..=4), |seed| dark(seed, 3));
 }
@@ -76,7 +77,8 @@ fn small_files_outlive_a_power_cut_although_nobody_has_flushed_them() {
 /// The power fails before the file and its names are durable, but after the log is. So the origin has a torn file, or
 /// none. Its log has the content.
 #[test]
-fn a_small_file_that_a_power_cut_has_damaged_comes_from_the_log() {
+#[ignore = "CI tier"]
+fn slow_a_small_file_that_a_power_cut_has_damaged_comes_from_the_log() {
     seeds::campaign(Seeds::two_of(1..=8), |seed| {
         let nodes = if seed % 2 == 0 { 1 } else { 3 };
         let mut placed = Placed::found(seed, Shape { nodes, shards: 1, ..three() })?;
@@ -123,7 +125,8 @@ fn a_small_file_outlives_the_disk_of_its_origin() {
 /// Snapshots follow each other faster than the files are flushed. The log must not give their entries up meanwhile, and
 /// has to give them up afterwards.
 #[test]
-fn the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
+#[ignore = "CI tier"]
+fn slow_the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 1, snapshot_entries: 16, ..three() })?;
         let (cluster, node) = (&mut placed.cluster, NodeId(1));
@@ -156,7 +159,8 @@ fn the_log_keeps_small_files_beyond_a_snapshot_until_they_are_durable() {
 
 /// The log cannot be cut before a file that is not flushed yet.
 #[test]
-fn registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() {
+#[ignore = "CI tier"]
+fn slow_registrations_stay_within_a_limit_ahead_of_the_flushes_of_their_files() {
     seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 1, ..three() })?;
         let (cluster, node) = (&mut placed.cluster, NodeId(1));

@@ -256,20 +256,23 @@ fn leave(seed: u64, is_high: bool) -> Result<(), Found> {
 
 /// `cluster leave` removed the node with the only copy of an acknowledged file, and cut the transfer off.
 #[test]
-fn a_node_with_the_only_copy_leaves_once_the_others_have_it() {
+#[ignore = "CI tier"]
+fn slow_a_node_with_the_only_copy_leaves_once_the_others_have_it() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| leave(seed, true));
     found_by("last_copy", Broken::CopiesUnasked, 1, |seed| leave(seed, true));
 }
 
 #[test]
-fn below_level_9_announcements_keep_a_node_with_the_only_copy() {
+#[ignore = "CI tier"]
+fn slow_below_level_9_announcements_keep_a_node_with_the_only_copy() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| leave(seed, false));
 }
 
 /// A removal that was repeated while its node restarted took the node for dead, and its only copy for lost. With an
 /// even seed, the first attempt already meets the silent node.
 #[test]
-fn a_short_silence_does_not_give_the_only_copy_up() {
+#[ignore = "CI tier"]
+fn slow_a_short_silence_does_not_give_the_only_copy_up() {
     for (seed, is_high) in [(1, true), (2, true), (2, false)] {
         seeds::campaign(Seeds::one_of(seed..=seed), |seed| {
             let mut scene = Scene::found(seed, 3, is_high)?;
@@ -294,7 +297,8 @@ fn a_short_silence_does_not_give_the_only_copy_up() {
 }
 
 #[test]
-fn a_node_with_the_only_copy_is_removed_once_it_is_dead() {
+#[ignore = "CI tier"]
+fn slow_a_node_with_the_only_copy_is_removed_once_it_is_dead() {
     for is_high in [true, false] {
         seeds::campaign(Seeds::one_of(1..=1), |seed| {
             let mut scene = Scene::found(seed, 3, is_high)?;
@@ -312,7 +316,8 @@ fn a_node_with_the_only_copy_is_removed_once_it_is_dead() {
 
 /// Two of four nodes left while a third was down. Each counted the other as a voter that stays.
 #[test]
-fn two_nodes_that_leave_together_do_not_take_the_majority_away() {
+#[ignore = "CI tier"]
+fn slow_two_nodes_that_leave_together_do_not_take_the_majority_away() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut scene = Scene::found(seed, 4, true)?;
         scene.cluster.kill(NodeId(4), secs(3600));
@@ -353,7 +358,8 @@ fn fewer_copies(seed: u64) -> Result<(), Found> {
 
 /// The leader let the good copy go because the other node had once installed the file.
 #[test]
-fn a_move_keeps_the_good_copy_until_the_one_that_stays_is_repaired() {
+#[ignore = "CI tier"]
+fn slow_a_move_keeps_the_good_copy_until_the_one_that_stays_is_repaired() {
     seeds::campaign(Seeds::one_of(1..=4), fewer_copies);
     found_by("last_copy", Broken::LandingsCounted, 1, fewer_copies);
 }
@@ -412,25 +418,29 @@ fn returns(seed: u64, meanwhile: Meanwhile) -> Result<(), Found> {
 
 /// A node that returned deleted the last copy of a shard, because the copy had been given up while it was away.
 #[test]
-fn a_node_that_returns_keeps_a_copy_that_has_become_the_last_one() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_returns_keeps_a_copy_that_has_become_the_last_one() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::Stops));
     seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesDisk));
     found_by("last_copy", Broken::CopiesUnasked, 1, |seed| returns(seed, Meanwhile::LosesDisk));
 }
 
 #[test]
-fn a_node_that_returns_serves_the_file_that_the_holder_has_lost_and_then_deletes_its_copy() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_returns_serves_the_file_that_the_holder_has_lost_and_then_deletes_its_copy() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesFile));
 }
 
 /// A node that had stopped during a deletion completed it without a question, however much later.
 #[test]
-fn a_node_that_returns_to_an_interrupted_deletion_asks_again() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_returns_to_an_interrupted_deletion_asks_again() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| returns(seed, Meanwhile::LosesFileLate));
 }
 
 #[test]
-fn a_file_that_no_node_has_blocks_no_leave_and_no_move() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_no_node_has_blocks_no_leave_and_no_move() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut scene = Scene::found(seed, 3, true)?;
         scene.register(NodeId(1), PATH, Durability::Landed(3))?.expect("registered");
@@ -448,7 +458,8 @@ fn a_file_that_no_node_has_blocks_no_leave_and_no_move() {
 /// The shard returned to the origin of a lost file, whose engine had put other content under the path. The origin
 /// counted as a possible copy for ever, so the shard could not leave it again.
 #[test]
-fn other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_origin() {
+#[ignore = "CI tier"]
+fn slow_other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_origin() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 2, true)?;
         let holder = scene.targets(1)?[0];
@@ -478,7 +489,8 @@ fn other_content_under_the_path_of_a_lost_file_blocks_no_move_from_its_origin() 
 /// A node kept a deleted file for its readers, and took it for one that the holder lacks. It left the shard's group and
 /// came back for ever.
 #[test]
-fn a_deleted_file_between_two_lost_ones_blocks_no_move() {
+#[ignore = "CI tier"]
+fn slow_a_deleted_file_between_two_lost_ones_blocks_no_move() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut scene = Scene::found(seed, 3, true)?;
         let keeper = scene.targets(1)?[0];
@@ -513,7 +525,8 @@ fn a_deleted_file_between_two_lost_ones_blocks_no_move() {
 
 /// `remove-dead` removed the second of two voters of a shard without a word. The node that is asked has no copy.
 #[test]
-fn a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
+#[ignore = "CI tier"]
+fn slow_a_dead_node_is_not_removed_while_a_shard_needs_its_vote() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut scene = Scene::found(seed, 3, true)?;
         let holders = scene.targets(2)?;
@@ -572,7 +585,8 @@ fn removed_and_added(
 /// A node that was removed while it was away and then added again kept its old copy open for ever. That copy had no
 /// leader, took changes into a queue that never emptied, and did not serve the only copy of a file.
 #[test]
-fn a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_its_copy_up() {
+#[ignore = "CI tier"]
+fn slow_a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_its_copy_up() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let mut scene = Scene::found(seed, 4, true)?;
         let (away, bytes) = removed_and_added(&mut scene, seed.is_multiple_of(2), false)?;
@@ -591,7 +605,8 @@ fn a_removed_holder_that_is_added_again_serves_what_the_others_lack_and_gives_it
 }
 
 #[test]
-fn below_level_9_a_removed_holder_that_is_added_again_keeps_its_copy() {
+#[ignore = "CI tier"]
+fn slow_below_level_9_a_removed_holder_that_is_added_again_keeps_its_copy() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut scene = Scene::found_up_to(Some(Level(8)), seed, 4, true)?;
         let (away, bytes) = removed_and_added(&mut scene, true, true)?;

@@ -160,7 +160,8 @@ pub(super) fn check_epochs(cluster: &Cluster) -> Result<(), Found> {
 }
 
 #[test]
-fn a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
+#[ignore = "CI tier"]
+fn slow_a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
     let longest = std::cell::Cell::new(Nanos(0));
     seeds::campaign(Seeds::two_of(1..=24), |seed| {
         let mut leases = Leases::begin(seed)?;
@@ -178,7 +179,8 @@ fn a_killed_primary_has_a_successor_that_writes_within_three_seconds() {
 
 /// The new leader asked all members before it granted the lease. Its time limit did not cover the dial.
 #[test]
-fn a_primary_that_stays_without_power_does_not_delay_its_successor() {
+#[ignore = "CI tier"]
+fn slow_a_primary_that_stays_without_power_does_not_delay_its_successor() {
     seeds::campaign(Seeds::two_of(1..=6), |seed| {
         let mut leases = Leases::begin(seed)?;
         let primary = leases.primaries()[0].0;
@@ -191,7 +193,8 @@ fn a_primary_that_stays_without_power_does_not_delay_its_successor() {
 }
 
 #[test]
-fn a_switchover_by_hand_refuses_no_write() {
+#[ignore = "CI tier"]
+fn slow_a_switchover_by_hand_refuses_no_write() {
     seeds::campaign(Seeds::two_of(1..=12), |seed| {
         let mut leases = Leases::begin(seed)?;
         leases.work(secs(1))?;

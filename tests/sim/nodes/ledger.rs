@@ -2,6 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
+use std::sync::LazyLock;
+use std::time::Instant;
 
 use ringway::digest::{Kernel, TreeHasher};
 use ringway::engine::{Change, ChangeError, ChangeOptions, Committed, Durability, NewSegment, Reply};
@@ -89,9 +91,17 @@ pub struct Ledger {
     pub struck: BTreeMap<&'static str, u64>,
 }
 
+/// Digest kernel of the simulated nodes. It changes no result, only the time that a seed takes. Without AVX-512 no
+/// trial is worth it, and valgrind, which has none, would count the trial's instructions.
+pub static KERNEL: LazyLock<Kernel> = LazyLock::new(|| {
+    let begun = Instant::now();
+    let clock = || ringway::Nanos(begun.elapsed().as_nanos() as u64);
+    if Kernel::Avx512.is_present() { Kernel::fastest(clock) } else { Kernel::Ring }
+});
+
 /// Returns the root digest of some bytes.
 pub fn root_of(bytes: &[u8]) -> Digest {
-    let mut hasher = TreeHasher::new(Kernel::Ring);
+    let mut hasher = TreeHasher::new(*KERNEL);
     hasher.update(bytes);
     hasher.finish().root
 }

@@ -86,7 +86,8 @@ fn slow_a_node_that_fails_while_its_cores_help_ends_with_the_right_bytes() {
 }
 
 #[test]
-fn a_new_version_takes_the_place_of_one_that_several_cores_fetch() {
+#[ignore = "CI tier"]
+fn slow_a_new_version_takes_the_place_of_one_that_several_cores_fetch() {
     for seed in Seeds::one_of(1..=2) {
         let mut cluster = two(seed);
         brought(seed, &mut cluster, 8);

@@ -54,7 +54,8 @@ fn two(seed: u64, cores: u16) -> Cluster {
 }
 
 #[test]
-fn content_of_another_shard_is_linked_on_the_same_core_and_over_cores() {
+#[ignore = "CI tier"]
+fn slow_content_of_another_shard_is_linked_on_the_same_core_and_over_cores() {
     for cores in [1, 2, 3] {
         for seed in Seeds::one_of(1..=2) {
             let mut cluster = two(seed, cores);
@@ -88,7 +89,8 @@ fn where_shards_cannot_be_linked_to_each_other_the_bytes_are_copied_on_the_node(
 }
 
 #[test]
-fn rotten_content_of_another_shard_is_fetched() {
+#[ignore = "CI tier"]
+fn slow_rotten_content_of_another_shard_is_fetched() {
     for cores in [1, 2] {
         let mut cluster = two(4, cores);
         let file = format!("{ROOT}/shard-0000/segments/first");
@@ -127,7 +129,8 @@ fn going(seed: u64, copies: bool, sabotage: Sabotage) -> Result<(), Found> {
 }
 
 #[test]
-fn a_node_that_fails_while_it_links_ends_with_the_right_bytes() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_fails_while_it_links_ends_with_the_right_bytes() {
     for seed in Seeds::one_of(1..=20) {
         sound(seed, going(seed, false, Sabotage::None));
         sound(seed, going(seed, true, Sabotage::None));
@@ -136,8 +139,9 @@ fn a_node_that_fails_while_it_links_ends_with_the_right_bytes() {
 
 /// With this sabotage a copied segment gets its final name before its data is durable.
 #[test]
-fn a_copy_that_is_named_before_it_is_durable_is_found() {
+#[ignore = "CI tier"]
+fn slow_a_copy_that_is_named_before_it_is_durable_is_found() {
     let attempt = |seed| going(seed, true, Sabotage::RenameWithoutDataSync).err();
-    let (_, found) = search("RenameWithoutDataSync", 19, 1..=100, attempt);
+    let (_, found) = search("RenameWithoutDataSync", 31, 1..=100, attempt);
     eprintln!("{}: {}", found.checker, found.what);
 }

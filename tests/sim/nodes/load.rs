@@ -21,7 +21,8 @@ fn heard(cluster: &Cluster) -> u32 {
 }
 
 #[test]
-fn a_serving_node_announces_its_load_and_the_end_of_it() {
+#[ignore = "CI tier"]
+fn slow_a_serving_node_announces_its_load_and_the_end_of_it() {
     let mut cluster = Cluster::new(1, SimOptions::default(), three());
     cluster.working = false;
     assert!(cluster.until(secs(20), |cluster| cluster.is_founded()).expect("no checker minds"));

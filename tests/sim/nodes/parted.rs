@@ -59,7 +59,8 @@ fn part(seed: u64, broken: Option<Broken>) -> bool {
 }
 
 #[test]
-fn nodes_whose_manifests_differ_name_each_other() {
+#[ignore = "CI tier"]
+fn slow_nodes_whose_manifests_differ_name_each_other() {
     assert!(!part(1, None), "the manifests of a sound product are the same");
     search("CommandPassed", 1, 1..=SEEDS, |seed| part(seed, Some(Broken::CommandPassed)).then_some(()));
 }

@@ -287,7 +287,8 @@ fn slow_shards_move_to_their_nodes_and_no_segment_ever_has_fewer_copies() {
 }
 
 #[test]
-fn a_cluster_that_grows_gives_its_new_nodes_their_shards() {
+#[ignore = "CI tier"]
+fn slow_a_cluster_that_grows_gives_its_new_nodes_their_shards() {
     seeds::campaign(Seeds::one_of(1..=1), |seed| {
         let shape = Shape { nodes: 5, shards: 6, cores: 1 + (seed % 2) as u16, grows: true, ..three() };
         let mut placed = Placed::found(seed, shape)?;
@@ -385,7 +386,7 @@ fn slow_restarts_move_nothing_and_a_lost_zone_is_replaced() {
     });
 }
 
-/// `NODES=100 cargo test --test sim many_peers -- --nocapture` shows how time and memory grow.
+/// `NODES=100 cargo optimised --test sim many_peers -- --nocapture` shows how time and memory grow.
 #[test]
 fn many_peers_get_a_segment_once_each() {
     let nodes = std::env::var("NODES").map_or(10, |nodes| nodes.parse().expect("a number"));

@@ -110,7 +110,8 @@ fn resting(seed: u64) -> Result<(Cluster, NodeId), Found> {
 }
 
 #[test]
-fn a_sync_asks_at_once_for_a_segment_that_rests_after_failed_fetches() {
+#[ignore = "CI tier"]
+fn slow_a_sync_asks_at_once_for_a_segment_that_rests_after_failed_fetches() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let missing =
             |cluster: &Cluster, node| cluster.shard(node, SHARD).expect("it runs").transfers(0).missing;

@@ -63,7 +63,8 @@ fn drained(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn after_a_drain_the_node_lists_what_it_had_queued() {
+#[ignore = "CI tier"]
+fn slow_after_a_drain_the_node_lists_what_it_had_queued() {
     seeds::campaign(Seeds::all_of(1..=4), drained);
     for seed in 1..=4 {
         let found = with(Broken::DrainEarly, || drained(seed)).expect_err("the node is behind");
@@ -113,13 +114,15 @@ fn ends_after_its_change(
 }
 
 #[test]
-fn a_file_that_was_registered_and_deleted_while_its_node_was_down_does_not_come_back() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_was_registered_and_deleted_while_its_node_was_down_does_not_come_back() {
     seeds::campaign(Seeds::one_of(1..=6), deleted_meanwhile);
 }
 
 /// The leader retired the session of the node that had left. The node proposed its change again when it was back.
 #[test]
-fn a_change_is_not_repeated_by_a_node_that_was_removed_and_added_meanwhile() {
+#[ignore = "CI tier"]
+fn slow_a_change_is_not_repeated_by_a_node_that_was_removed_and_added_meanwhile() {
     seeds::campaign(Seeds::two_of(1..=6), |seed| {
         let cluster = founded(seed, three())?;
         let leader = cluster.leader_of(SHARD.group()).expect("there is one");
@@ -153,7 +156,8 @@ fn with_compactor(seed: u64) -> Result<(Cluster, NodeId), Found> {
 
 /// The lease left the node while it was down, which ended its session. The node proposed its change again.
 #[test]
-fn a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanwhile() {
+#[ignore = "CI tier"]
+fn slow_a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanwhile() {
     seeds::campaign(Seeds::all_of(1..=4), |seed| {
         let (cluster, node) = with_compactor(seed)?;
         ends_after_its_change(seed, cluster, node, |_| Ok(()))
@@ -162,7 +166,8 @@ fn a_change_is_not_repeated_by_a_node_that_has_lost_the_compactor_lease_meanwhil
 
 /// The node had no session that the fence could end. Without a writer lease it got a new one.
 #[test]
-fn a_compaction_that_waits_while_its_node_loses_the_lease_is_refused() {
+#[ignore = "CI tier"]
+fn slow_a_compaction_that_waits_while_its_node_loses_the_lease_is_refused() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let (mut cluster, node) = with_compactor(seed)?;
         let others: Vec<NodeId> = cluster.nodes().into_iter().filter(|other| *other != node).collect();
@@ -186,7 +191,8 @@ fn the_checker_applied_once_finds_a_registrar_that_repeats_a_change_with_an_unkn
 
 /// The node did not know yet that other nodes hold the shard. Only members may propose, so its queue waited for ever.
 #[test]
-fn a_change_that_a_node_queues_after_the_loss_of_its_disk_is_registered_although_it_holds_no_copy() {
+#[ignore = "CI tier"]
+fn slow_a_change_that_a_node_queues_after_the_loss_of_its_disk_is_registered_although_it_holds_no_copy() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut cluster = founded(seed, Shape { nodes: 4, has_placement: true, ..three() })?;
         let mut change = PlacementChange::default();

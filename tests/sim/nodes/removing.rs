@@ -77,21 +77,24 @@ fn while_the_leader_is_away(seed: u64) -> Result<(), Found> {
 
 /// A healthy member is removed only when the remaining members have a majority of their own that answers.
 #[test]
-fn a_healthy_member_is_removed_once_those_that_stay_are_a_majority_by_themselves() {
+#[ignore = "CI tier"]
+fn slow_a_healthy_member_is_removed_once_those_that_stay_are_a_majority_by_themselves() {
     seeds::campaign(Seeds::one_of(1..=4), beside_an_emptied_one);
     found_by("takes_writes", Broken::ChangeUnanswered, 1, beside_an_emptied_one);
 }
 
 /// A removed member stays connected until no group needs its vote.
 #[test]
-fn a_removed_member_stays_until_no_group_needs_its_vote() {
+#[ignore = "CI tier"]
+fn slow_a_removed_member_stays_until_no_group_needs_its_vote() {
     seeds::campaign(Seeds::one_of(1..=4), while_the_leader_is_away);
     found_by("takes_writes", Broken::VoterDismissed, 1, while_the_leader_is_away);
 }
 
 /// A node that had missed a removal found the member in its own state, and answered that it was added.
 #[test]
-fn a_node_that_is_cut_off_confirms_no_change_of_the_members() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_is_cut_off_confirms_no_change_of_the_members() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = assembled(seed, 5)?;
         let [one, gone, stale] = [1, 4, 5].map(NodeId);

@@ -125,7 +125,8 @@ impl Scene {
 
 /// The seed chooses the step, and how many landings pass it first. A second power cut hits the next start.
 #[test]
-fn renamed_files_outlive_a_power_cut_at_each_step_of_their_landing() {
+#[ignore = "CI tier"]
+fn slow_renamed_files_outlive_a_power_cut_at_each_step_of_their_landing() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let edges = Step::ALL.into_iter().flat_map(|step| [(step, Edge::Before), (step, Edge::After)]);
         for (number, edge) in (0..).zip(edges) {
@@ -196,7 +197,8 @@ fn the_trash_gets_neither_the_source_of_a_rename_nor_a_hidden_name() {
 
 /// The origin counts a small file as landed before it is flushed. Only its log entry has the bytes then.
 #[test]
-fn a_renamed_file_comes_from_the_log_entry_of_its_source() {
+#[ignore = "CI tier"]
+fn slow_a_renamed_file_comes_from_the_log_entry_of_its_source() {
     seeds::campaign(Seeds::two_of(1..=6), |seed| {
         let mut scene = Scene::new(seed, 1)?;
         let (cluster, bytes) = (&mut scene.cluster, content(seed, 3001).to_vec());
@@ -223,7 +225,8 @@ fn a_renamed_file_comes_from_the_log_entry_of_its_source() {
 }
 
 #[test]
-fn a_node_that_learns_of_renames_by_a_snapshot_fetches_nothing() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_learns_of_renames_by_a_snapshot_fetches_nothing() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let (mut scene, away) = (Scene::new(seed, 3)?, NodeId(3));
         scene.cluster.kill(away, secs(1000));

@@ -134,7 +134,8 @@ fn scene(seed: u64) -> Result<(), Found> {
 
 /// A compactor whose first attempt was applied got `ConditionFailed` for its repetition, as if it had lost.
 #[test]
-fn a_repeated_conditional_change_succeeds_in_flight_after_a_restart_and_under_a_new_leader() {
+#[ignore = "CI tier"]
+fn slow_a_repeated_conditional_change_succeeds_in_flight_after_a_restart_and_under_a_new_leader() {
     seeds::campaign(Seeds::two_of(1..=12), scene);
     found_by("repetition", Broken::ReceiptIgnored, 1, scene);
 }

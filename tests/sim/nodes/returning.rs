@@ -47,7 +47,8 @@ fn membership(cluster: &Cluster, knows: NodeId, of: NodeId) -> Option<(bool, Inc
 
 /// A node with an emptied disk joins as a learner first and votes later. It does not found a second group.
 #[test]
-fn a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
+#[ignore = "CI tier"]
+fn slow_a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;
@@ -81,7 +82,8 @@ fn a_node_with_an_emptied_disk_learns_then_votes_and_founds_nothing() {
 
 /// Cuts the power of a leader while it gives a node its vote back. The next leader has to complete the change.
 #[test]
-fn a_promotion_that_a_lost_leader_left_half_done_is_completed_by_the_next() {
+#[ignore = "CI tier"]
+fn slow_a_promotion_that_a_lost_leader_left_half_done_is_completed_by_the_next() {
     let mut halves = 0;
     let seeds = Seeds::one_of(1..=6);
     for seed in &seeds {
@@ -122,7 +124,8 @@ fn leader_of_half(cluster: &Cluster, lost: NodeId) -> Option<NodeId> {
 
 /// A voter promises that committed segments exist on a majority, including their bytes.
 #[test]
-fn a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_cannot_land_what_it_lacks_stays_a_learner_until_it_can() {
     for seed in Seeds::one_of(1..=2) {
         let mut cluster = Cluster::new(seed, SimOptions::default(), three());
         cluster.working = false;

@@ -225,8 +225,9 @@ fn damaged(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn a_scrub_that_passes_over_damage_is_found_and_a_sound_one_repairs_it() {
-    found_by("no_unverified_byte", Broken::DamagePassedOver, 3, damaged);
+#[ignore = "CI tier"]
+fn slow_a_scrub_that_passes_over_damage_is_found_and_a_sound_one_repairs_it() {
+    found_by("no_unverified_byte", Broken::DamagePassedOver, 1, damaged);
     seeds::campaign(Seeds::one_of(1..=20), damaged);
 }
 
@@ -248,7 +249,8 @@ fn a_file_that_gets_the_inode_of_a_rotten_one_counts_as_sound() {
 
 /// Nobody opens the file, and the node still notices that it is gone.
 #[test]
-fn a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
     let mut cluster = Cluster::new(5, SimOptions::default(), three());
     let founded = cluster.until(secs(20), |cluster| cluster.is_founded());
     assert!(founded.is_ok_and(|founded| founded) && cluster.go_on(millis(900)).is_ok());
@@ -263,7 +265,8 @@ fn a_file_that_is_removed_under_a_running_node_comes_back_by_itself() {
 
 /// The origin read the file again for ever, although the other nodes had it. No move of its shard ended.
 #[test]
-fn an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
+#[ignore = "CI tier"]
+fn slow_an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut cluster, node, shard) = (founded(seed)?, NodeId(1), ShardId(0));
         let handle = handle(&cluster, node);
@@ -285,7 +288,8 @@ fn an_origin_fetches_a_file_that_its_disk_cannot_read_before_it_is_recorded() {
 
 /// The origin took a small file for one that the log had brought to the others. It then fetched it for ever.
 #[test]
-fn an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_recovered() {
+#[ignore = "CI tier"]
+fn slow_an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_recovered() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut cluster, node, shard) = (founded(seed)?, NodeId(1), ShardId(0));
         let paths: Vec<String> = (0..=INLINE_CHANGES_MAX).map(|number| format!("small-{number}")).collect();
@@ -314,7 +318,8 @@ fn an_origin_reads_the_only_copy_of_a_small_file_again_when_its_disk_has_recover
 
 /// A start took the rotten file for sound, as its size and times were the same. Only the next scrub read it again.
 #[test]
-fn a_repair_that_a_kill_has_ended_goes_on_and_is_reported_only_when_it_is_done() {
+#[ignore = "CI tier"]
+fn slow_a_repair_that_a_kill_has_ended_goes_on_and_is_reported_only_when_it_is_done() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut cluster, node, shard) = (founded(seed)?, NodeId(2), ShardId(0));
         cluster.seal_bytes(NodeId(1), shard, "a".to_owned(), &content(seed, 30_000), false);

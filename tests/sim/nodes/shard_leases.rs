@@ -253,7 +253,8 @@ impl Run {
 }
 
 #[test]
-fn moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
+#[ignore = "CI tier"]
+fn slow_moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
     seeds::campaign(Seeds::one_of(1..=8), |seed| {
         let mut run = Run::found(seed, (4, 4), None)?;
         let shards = run.cluster.shards();
@@ -306,7 +307,8 @@ fn moves_and_hand_overs_refuse_no_write_and_the_router_follows() {
 
 /// One shard without a majority kept the next primary from all shards.
 #[test]
-fn shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_leader() {
+#[ignore = "CI tier"]
+fn slow_shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_leader() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut run = Run::found(seed, (5, 6), None)?;
         run.place(3)?;
@@ -320,7 +322,8 @@ fn shards_with_a_majority_take_writes_after_the_loss_of_the_primary_and_the_lead
 }
 
 #[test]
-fn a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
+#[ignore = "CI tier"]
+fn slow_a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
     seeds::campaign(Seeds::all_of(1..=2), |seed| {
         let (mut run, shard) = (Run::found(seed, (3, 2), None)?, ShardId(1));
         let patient = LeaseRule { silence_millis: 60_000, ..rule(LeaseMode::Automatic) };
@@ -343,7 +346,8 @@ fn a_writer_that_cannot_open_its_shard_hands_the_lease_over() {
 /// The queue's changes were dropped when the compactor lease left the writer, and when an engine did not stop for a
 /// hand-over.
 #[test]
-fn queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
+#[ignore = "CI tier"]
+fn slow_queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let (mut run, shard) = (Run::found(seed, (3, 1), None)?, ShardId(0));
         let hand_over =
@@ -381,7 +385,8 @@ fn queued_changes_outlast_hand_overs_of_both_leases_and_a_restart() {
 }
 
 #[test]
-fn below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
+#[ignore = "CI tier"]
+fn slow_below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut run = Run::found(seed, (4, 4), Some(Level::GROWING))?;
         run.place(3)?;
@@ -403,7 +408,8 @@ fn below_level_11_a_shard_without_a_writer_is_a_problem_that_names_the_level() {
 
 /// The primary took the shards that it lacks for unopened ones, and passed its lease on every three seconds.
 #[test]
-fn below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
+#[ignore = "CI tier"]
+fn slow_below_level_11_the_primary_of_a_placed_cluster_keeps_its_lease() {
     seeds::campaign(Seeds::one_of([1]), |seed| {
         let mut run = Run::found(seed, (5, 8), Some(Level::GROWING))?;
         run.place(3)?;

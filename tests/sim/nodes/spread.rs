@@ -57,7 +57,8 @@ fn begun(cluster: &mut Cluster) -> bool {
 }
 
 #[test]
-fn a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_to_each_replica_once() {
+#[ignore = "CI tier"]
+fn slow_a_new_segment_leaves_its_origin_about_once_and_every_chunk_comes_to_each_replica_once() {
     for seed in Seeds::one_of(1..=4) {
         let mut cluster = four(seed);
         register(seed, &mut cluster);

@@ -69,7 +69,8 @@ fn says(shard: &PlacedShard, words: &str) -> bool {
 
 /// Shards without a majority held all slots, so no other shard was repaired. They were said to fetch their copies.
 #[test]
-fn shards_without_a_majority_are_a_problem_and_the_others_are_repaired() {
+#[ignore = "CI tier"]
+fn slow_shards_without_a_majority_are_a_problem_and_the_others_are_repaired() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut placed = Placed::found(seed, Shape { nodes: 5, shards: 5, ..three() })?;
         placed.change(|change| {
@@ -99,7 +100,8 @@ fn shards_without_a_majority_are_a_problem_and_the_others_are_repaired() {
 }
 
 #[test]
-fn a_shard_is_a_problem_although_no_living_node_holds_it() {
+#[ignore = "CI tier"]
+fn slow_a_shard_is_a_problem_although_no_living_node_holds_it() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut placed = Placed::found(seed, Shape { shards: 3, ..three() })?;
         placed.change(|change| change.copies = Some(1))?;
@@ -114,7 +116,8 @@ fn a_shard_is_a_problem_although_no_living_node_holds_it() {
 
 /// A copy on a full disk held its slot, and its node was said to fetch it.
 #[test]
-fn a_move_to_a_full_disk_lets_the_next_one_pass_and_goes_on_when_there_is_space() {
+#[ignore = "CI tier"]
+fn slow_a_move_to_a_full_disk_lets_the_next_one_pass_and_goes_on_when_there_is_space() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let shape = Shape { nodes: 4, shards: 2, cores: 1 + (seed % 2) as u16, ..three() };
         let mut placed = Placed::found(seed, shape)?;
@@ -140,7 +143,8 @@ fn a_move_to_a_full_disk_lets_the_next_one_pass_and_goes_on_when_there_is_space(
 
 /// One node led six of seven groups.
 #[test]
-fn leaders_are_spread_without_a_failed_call_and_then_stay() {
+#[ignore = "CI tier"]
+fn slow_leaders_are_spread_without_a_failed_call_and_then_stay() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut placed = Placed::found(seed, Shape { shards: 6, cores: 1 + (seed % 2) as u16, ..three() })?;
         if seed % 3 == 2 {

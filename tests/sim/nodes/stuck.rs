@@ -116,7 +116,8 @@ fn votes_again(cluster: &Cluster, was: Incarnation) -> bool {
 /// No installed watermark passed a lost file. So a node with an emptied disk never voted again, and the next failure
 /// stopped the shard.
 #[test]
-fn a_learner_votes_when_it_has_all_that_any_voter_has_and_not_before() {
+#[ignore = "CI tier"]
+fn slow_a_learner_votes_when_it_has_all_that_any_voter_has_and_not_before() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let cluster = &mut found(seed)?;
         let was = cluster.shard(OTHER, SHARD).expect("it runs").group().voters()[&ORIGIN];
@@ -142,7 +143,8 @@ fn a_learner_votes_when_it_has_all_that_any_voter_has_and_not_before() {
 }
 
 #[test]
-fn a_shard_with_a_lost_file_moves() {
+#[ignore = "CI tier"]
+fn slow_a_shard_with_a_lost_file_moves() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let cluster = &mut found(seed)?;
         put(cluster, OTHER, "kept", LARGE)?;
@@ -201,7 +203,8 @@ fn a_partial_view_passes_a_lost_file_and_names_it_and_a_complete_view_stays_comp
 }
 
 #[test]
-fn a_lost_file_that_is_put_back_on_one_node_returns_to_all_and_other_content_does_not() {
+#[ignore = "CI tier"]
+fn slow_a_lost_file_that_is_put_back_on_one_node_returns_to_all_and_other_content_does_not() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let cluster = &mut found(seed)?;
         lose(cluster, &[vec!["lost".to_owned()]])?;
@@ -221,7 +224,8 @@ fn a_lost_file_that_is_put_back_on_one_node_returns_to_all_and_other_content_doe
 }
 
 #[test]
-fn a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
+#[ignore = "CI tier"]
+fn slow_a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let cluster = &mut found(seed)?;
         strand(cluster, &[vec!["away".to_owned()]], |cluster| cluster.kill(ORIGIN, secs(45)))?;
@@ -236,7 +240,8 @@ fn a_file_of_a_node_that_is_down_is_unavailable_and_not_lost() {
 
 /// The origin denied the segment, because it had not applied the entry. So the others advised to delete a sound file.
 #[test]
-fn a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() {
+#[ignore = "CI tier"]
+fn slow_a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         // This cluster's level has no call-backs, so the origin gets answers from the leader, and no entries.
         let cluster = &mut founded(seed, three())?;
@@ -259,7 +264,8 @@ fn a_file_of_a_node_that_is_behind_its_entry_is_unavailable_and_not_lost() {
 
 /// An announcement ended before the 65th lost file, so no later file was known to have landed anywhere.
 #[test]
-fn more_lost_files_than_an_announcement_names_delay_no_durability_of_another_file() {
+#[ignore = "CI tier"]
+fn slow_more_lost_files_than_an_announcement_names_delay_no_durability_of_another_file() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let cluster = &mut found(seed)?;
         let batches =
@@ -291,7 +297,8 @@ fn slow_more_lost_files_than_the_fetch_plan_takes_delay_no_other_file() {
 
 /// One loop landed all small files and slept after each failure, and a file that could not land kept the whole log.
 #[test]
-fn blocked_small_files_are_named_and_delay_neither_other_files_nor_the_cut_of_the_log() {
+#[ignore = "CI tier"]
+fn slow_blocked_small_files_are_named_and_delay_neither_other_files_nor_the_cut_of_the_log() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let cluster = &mut found(seed)?;
         let blocked: Vec<String> =

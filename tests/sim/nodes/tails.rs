@@ -404,17 +404,20 @@ fn a_copy_is_lost(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn a_node_that_lost_its_disk_votes_when_acknowledged_records_are_safe_without_it() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_lost_its_disk_votes_when_acknowledged_records_are_safe_without_it() {
     seeds::campaign(Seeds::one_of(1..=12), a_copy_is_lost);
 }
 
 #[test]
-fn the_checker_finds_voters_that_lack_acknowledged_records() {
+#[ignore = "CI tier"]
+fn slow_the_checker_finds_voters_that_lack_acknowledged_records() {
     found_by("acknowledged_records", Broken::TailVotersUnasked, 1, a_copy_is_lost);
 }
 
 #[test]
-fn a_replica_that_does_not_answer_slows_no_append() {
+#[ignore = "CI tier"]
+fn slow_a_replica_that_does_not_answer_slows_no_append() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let mut tails = Tails::with_nodes(if seed.is_multiple_of(3) { 5 } else { 3 }, seed)?;
         while tails.acknowledged.is_empty() {

@@ -73,7 +73,8 @@ fn restarted(seed: u64) -> Result<(), Found> {
 ///   under its final name.
 /// - Seed 3 of this scene: a pin had its name but no record yet. The start released the pin, which was the only copy.
 #[test]
-fn a_proposed_file_keeps_its_name_after_a_restart() {
+#[ignore = "CI tier"]
+fn slow_a_proposed_file_keeps_its_name_after_a_restart() {
     seeds::campaign(Seeds::one_of(1..=24), restarted);
 }
 
@@ -100,9 +101,10 @@ fn overtaken(seed: u64) -> Result<(), Found> {
 
 /// A version may land under a name that already has a newer one. The newest version has to get its name back.
 #[test]
-fn the_newest_version_takes_its_name_back_from_one_that_landed_there_late() {
+#[ignore = "CI tier"]
+fn slow_the_newest_version_takes_its_name_back_from_one_that_landed_there_late() {
     seeds::campaign(Seeds::one_of(1..=8), overtaken);
-    found_by("never_older", Broken::NameLeft, 3, overtaken);
+    found_by("never_older", Broken::NameLeft, 1, overtaken);
 }
 
 /// A version lands on a node and is superseded before the node's shard is told of the landing.

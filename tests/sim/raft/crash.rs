@@ -55,18 +55,21 @@ fn at_every_step(part: &str, steps: u64, config: GroupConfig, bytes: usize) {
 }
 
 #[test]
-fn a_new_log_file_survives_a_cut_at_every_step() {
+#[ignore = "CI tier"]
+fn slow_a_new_log_file_survives_a_cut_at_every_step() {
     assert_eq!(CREATE.len(), 7, "a new step wants its crash");
     at_every_step("log.new", 5, GroupConfig::default(), 500_000);
 }
 
 #[test]
-fn appends_survive_a_cut_at_every_write_and_flush() {
+#[ignore = "CI tier"]
+fn slow_appends_survive_a_cut_at_every_write_and_flush() {
     at_every_step("log", 14, GroupConfig::default(), 9000);
 }
 
 #[test]
-fn a_snapshot_survives_a_cut_at_every_step() {
+#[ignore = "CI tier"]
+fn slow_a_snapshot_survives_a_cut_at_every_step() {
     assert_eq!(WRITE.len(), 7, "a new step wants its crash");
     let config = GroupConfig { snapshot_log_entries: 30, log_entries_kept: 3, ..GroupConfig::default() };
     at_every_step("snapshot", 9, config, 300);

@@ -68,7 +68,8 @@ fn long_five_nodes_lose_nothing_that_was_acknowledged() {
 }
 
 #[test]
-fn all_nodes_lose_power_at_once_and_nothing_is_lost() {
+#[ignore = "CI tier"]
+fn slow_all_nodes_lose_power_at_once_and_nothing_is_lost() {
     for seed in Seeds::one_of(1..=6) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         for _ in 0..3 {
@@ -111,7 +112,8 @@ fn a_new_leader_is_elected_within_a_second_of_a_kill_at_default_settings() {
 }
 
 #[test]
-fn without_a_quorum_writes_are_refused_and_resume_by_themselves() {
+#[ignore = "CI tier"]
+fn slow_without_a_quorum_writes_are_refused_and_resume_by_themselves() {
     for seed in Seeds::two_of(1..=4) {
         let mut cluster = Cluster::bootstrapped(seed, SimOptions::default(), 3);
         cluster.propose(b"before");

@@ -35,7 +35,8 @@ fn leadership_is_handed_over_to_the_voter_that_is_named() {
 }
 
 #[test]
-fn a_node_joins_as_learner_becomes_a_voter_and_the_leader_is_removed_after_it_handed_over() {
+#[ignore = "CI tier"]
+fn slow_a_node_joins_as_learner_becomes_a_voter_and_the_leader_is_removed_after_it_handed_over() {
     for seed in Seeds::two_of(1..=4) {
         let mut cluster = three(seed);
         for n in 0..30_u8 {
@@ -76,7 +77,8 @@ fn a_node_joins_as_learner_becomes_a_voter_and_the_leader_is_removed_after_it_ha
 /// While a change is half done, an election needs a majority of the old voters and of the new ones. With two old voters
 /// left, both of them must agree.
 #[test]
-fn a_half_done_member_change_is_completed_by_the_next_leader_and_does_not_count_before() {
+#[ignore = "CI tier"]
+fn slow_a_half_done_member_change_is_completed_by_the_next_leader_and_does_not_count_before() {
     let mut left = 0;
     let seeds = Seeds::two_of(1..=6);
     for seed in &seeds {
@@ -133,7 +135,8 @@ fn the_last_voter_stays() {
 }
 
 #[test]
-fn a_read_barrier_on_a_follower_waits_for_what_was_acknowledged_before() {
+#[ignore = "CI tier"]
+fn slow_a_read_barrier_on_a_follower_waits_for_what_was_acknowledged_before() {
     for seed in Seeds::all_of(1..=5) {
         let mut cluster = three(seed);
         let leader = cluster.leader(secs(5));

@@ -56,7 +56,8 @@ fn what_it_counted(seed: u64, options: SimOptions, rule: Rule) -> (LogPosition, 
 /// An entry or a vote may be written and not flushed when the process dies. The next process reads it from the page
 /// cache, but must not count it before it is durable.
 #[test]
-fn unflushed_writes_of_a_killed_process_are_made_durable_before_they_count() {
+#[ignore = "CI tier"]
+fn slow_unflushed_writes_of_a_killed_process_are_made_durable_before_they_count() {
     let written = Fault::Crash(Crash { how: How::Kill, after: true });
     // The first write is the header of the file.
     let counted: Vec<_> = (1..7)
@@ -75,7 +76,8 @@ fn unflushed_writes_of_a_killed_process_are_made_durable_before_they_count() {
 /// After a failed flush the page cache holds data that the disk lacks, and marks it clean. On a file system without
 /// direct reads, the next flush writes none of it to the disk.
 #[test]
-fn data_that_a_failed_flush_has_left_in_the_cache_is_written_again_before_it_counts() {
+#[ignore = "CI tier"]
+fn slow_data_that_a_failed_flush_has_left_in_the_cache_is_written_again_before_it_counts() {
     for skip in 1..7 {
         let mut options = SimOptions::default();
         options.disk.direct = false;

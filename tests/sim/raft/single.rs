@@ -19,7 +19,8 @@ fn one(seed: u64) -> Cluster {
 }
 
 #[test]
-fn a_group_of_one_commits_alone_and_keeps_it_through_kills_and_power_cuts() {
+#[ignore = "CI tier"]
+fn slow_a_group_of_one_commits_alone_and_keeps_it_through_kills_and_power_cuts() {
     for seed in Seeds::two_of(1..=12) {
         let mut cluster = one(seed);
         for round in 0..6_u64 {

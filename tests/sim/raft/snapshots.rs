@@ -55,7 +55,8 @@ fn the_log_is_purged_after_a_snapshot_and_a_restart_begins_there() {
 
 /// A follower needs entries that the leader's log has purged. It gets the snapshot and then the entries after it.
 #[test]
-fn a_follower_that_is_behind_the_log_gets_the_snapshot_and_then_the_rest() {
+#[ignore = "CI tier"]
+fn slow_a_follower_that_is_behind_the_log_gets_the_snapshot_and_then_the_rest() {
     for seed in Seeds::two_of(1..=8) {
         let mut cluster = small(seed, 3);
         let leader = cluster.leader(secs(5));

@@ -284,6 +284,6 @@ fn the_simulator_answers_as_the_kernel_does() {
     }
     match KernelRing::open(KernelOptions::default()) {
         Ok(ring) => assert_same("(io_uring, threads)", &on_this_machine(Box::new(ring)), &threads),
-        Err(error) => println!("skipped: io_uring: {error}"),
+        Err(error) => support::skip(format!("io_uring: {error}")),
     }
 }

@@ -121,7 +121,8 @@ fn swarm(seed: u64) -> u64 {
 }
 
 #[test]
-fn a_swarm_of_faults_runs_the_same_twice() {
+#[ignore = "CI tier"]
+fn slow_a_swarm_of_faults_runs_the_same_twice() {
     for seed in Seeds::all_of(1..=12) {
         twice(seed, swarm);
     }
@@ -256,8 +257,9 @@ fn a_simulation_without_pending_events_reports_that() {
 }
 
 #[test]
+#[ignore = "CI tier"]
 #[should_panic(expected = "never rests")]
-fn a_core_that_never_rests_is_found() {
+fn slow_a_core_that_never_rests_is_found() {
     let (mut sim, _, core) = one_node(7);
     core.spawn(Priority::Urgent, async {
         loop {

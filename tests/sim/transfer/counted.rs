@@ -32,7 +32,8 @@ fn want(rig: &mut Rig, target: &Target, want: Want) {
 /// A landed segment is counted once, with its source and its duration. A segment that the target already holds is
 /// counted as held.
 #[test]
-fn a_segment_that_lands_is_counted_once_with_its_source_and_its_time_and_a_held_one_as_skipped() {
+#[ignore = "CI tier"]
+fn slow_a_segment_that_lands_is_counted_once_with_its_source_and_its_time_and_a_held_one_as_skipped() {
     let mut rig = Rig::new(1, &SIZES);
     let target = rig.start_target();
     rig.finish(&target);

@@ -97,7 +97,8 @@ fn start_target(rig: &mut Rig, failures: &Rc<RefCell<Vec<Failure>>>) -> Rc<Drive
 /// Regression test: each of the first three lies blocked a target's fetches forever. The target took the last one for a
 /// fault of its own disk.
 #[test]
-fn a_lying_source_delays_a_fetch_for_a_bounded_time_and_is_blamed() {
+#[ignore = "CI tier"]
+fn slow_a_lying_source_delays_a_fetch_for_a_bounded_time_and_is_blamed() {
     for is in [Lie::EmptyPages, Lie::Chatter, Lie::Deaf, Lie::FirstChunkOnly] {
         let sizes = if is == Lie::FirstChunkOnly { vec![(2 << 20) + 5; 4] } else { vec![3000; 200] };
         let mut rig = Rig::new(1, &sizes);

@@ -14,7 +14,8 @@ use super::{Rig, SIZES};
 use crate::simulator::{Chance, Fault, OpKind, Rule, twice};
 
 #[test]
-fn segments_of_every_awkward_size_arrive_once() {
+#[ignore = "CI tier"]
+fn slow_segments_of_every_awkward_size_arrive_once() {
     for seed in Seeds::two_of(1..=20) {
         let mut rig = Rig::new(seed, &SIZES);
         let target = rig.start_target();
@@ -27,7 +28,8 @@ fn segments_of_every_awkward_size_arrive_once() {
 /// Regression test: a segment that waited for its next chunk neglected its pending writes, and these kept their places
 /// at the write scheduler.
 #[test]
-fn many_large_segments_at_once_do_not_wait_for_each_other_for_ever() {
+#[ignore = "CI tier"]
+fn slow_many_large_segments_at_once_do_not_wait_for_each_other_for_ever() {
     for seed in Seeds::one_of(1..=4) {
         let mut rig = Rig::new(seed, &[3 << 20; 24]);
         let target = rig.start_target();
@@ -59,7 +61,8 @@ fn a_file_that_shrinks_while_it_is_sent_out_of_the_page_cache_costs_its_connecti
 
 /// A simulated source has eight buffers.
 #[test]
-fn peers_that_stop_reading_leave_buffers_for_the_others() {
+#[ignore = "CI tier"]
+fn slow_peers_that_stop_reading_leave_buffers_for_the_others() {
     for seed in Seeds::one_of(1..=4) {
         let mut rig = Rig::new(seed, &[6 << 20, 6 << 20]);
         let asking = [rig.sim.node(3), rig.sim.node(4)];
@@ -77,7 +80,8 @@ fn peers_that_stop_reading_leave_buffers_for_the_others() {
 /// Regression test: each connection of a peer held as many payloads as a single connection may hold. The file is not in
 /// the page cache, so that each chunk shows as a read.
 #[test]
-fn a_peer_with_many_connections_and_many_such_peers_hold_bounded_payloads_of_the_source() {
+#[ignore = "CI tier"]
+fn slow_a_peer_with_many_connections_and_many_such_peers_hold_bounded_payloads_of_the_source() {
     let cases = [(1, 1, 12, CONNECTION_LOADS_MAX), (1, 8, 3, PEER_LOADS_MAX), (6, 8, 3, CORE_LOADS_MAX)];
     for (peers, connections, streams, most) in cases {
         let mut rig = Rig::new(1, &[6 << 20]);
@@ -105,7 +109,8 @@ fn a_peer_with_many_connections_and_many_such_peers_hold_bounded_payloads_of_the
 
 /// Regression test: nothing limited how many segments a source serves at a time.
 #[test]
-fn a_source_refuses_excess_requests_as_busy_but_never_the_first_of_a_peer() {
+#[ignore = "CI tier"]
+fn slow_a_source_refuses_excess_requests_as_busy_but_never_the_first_of_a_peer() {
     let mut rig = Rig::new(1, &[6 << 20]);
     let streams = PEER_SERVES_MAX as u32;
     let [first, second, third] = [3, 4, 5].map(|node| rig.sim.node(node));
@@ -128,7 +133,8 @@ fn a_source_refuses_excess_requests_as_busy_but_never_the_first_of_a_peer() {
 
 /// Regression test: after three busy answers the target gave the source up, as if the source did not have the segment.
 #[test]
-fn a_source_that_is_busy_is_asked_until_it_has_capacity_and_no_attempt_is_counted() {
+#[ignore = "CI tier"]
+fn slow_a_source_that_is_busy_is_asked_until_it_has_capacity_and_no_attempt_is_counted() {
     let mut rig = Rig::new(1, &[6 << 20, 70_000]);
     let stop = rig.greedy(rig.target, 1, PEER_SERVES_MAX as u32);
     rig.sim.run_for(Nanos::from_millis(200));
@@ -146,7 +152,8 @@ fn a_source_that_is_busy_is_asked_until_it_has_capacity_and_no_attempt_is_counte
 
 /// Regression test: every later attempt was made on the stream on which the source hung.
 #[test]
-fn a_source_that_hangs_in_the_middle_is_asked_again_on_another_stream() {
+#[ignore = "CI tier"]
+fn slow_a_source_that_hangs_in_the_middle_is_asked_again_on_another_stream() {
     let mut rig = Rig::new(1, &[3 << 20]);
     let source = rig.source;
     rig.sim.fault(source, Rule::new(Fault::Hang).on(OpKind::Read).skip(1));
@@ -158,7 +165,8 @@ fn a_source_that_hangs_in_the_middle_is_asked_again_on_another_stream() {
 }
 
 #[test]
-fn a_chunk_that_arrives_damaged_is_fetched_again_alone() {
+#[ignore = "CI tier"]
+fn slow_a_chunk_that_arrives_damaged_is_fetched_again_alone() {
     let mut refetched = 0;
     let seeds = Seeds::two_of(1..=20);
     for seed in &seeds {
@@ -175,7 +183,8 @@ fn a_chunk_that_arrives_damaged_is_fetched_again_alone() {
 }
 
 #[test]
-fn a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
+#[ignore = "CI tier"]
+fn slow_a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
     let mut resumed = 0;
     let seeds = Seeds::two_of(1..=30);
     for seed in &seeds {
@@ -205,7 +214,8 @@ fn a_killed_process_goes_on_from_what_it_has_and_fetches_only_the_rest() {
 }
 
 #[test]
-fn a_fetch_goes_on_when_its_connection_is_cut() {
+#[ignore = "CI tier"]
+fn slow_a_fetch_goes_on_when_its_connection_is_cut() {
     for seed in Seeds::two_of(1..=20) {
         let mut rig = Rig::new(seed, &[6 << 20, 3 << 20, 70_000]);
         let (source, target) = (rig.source, rig.target);
@@ -221,7 +231,8 @@ fn a_fetch_goes_on_when_its_connection_is_cut() {
 }
 
 #[test]
-fn a_power_cut_at_the_target_leaves_nothing_unverified_under_a_final_name() {
+#[ignore = "CI tier"]
+fn slow_a_power_cut_at_the_target_leaves_nothing_unverified_under_a_final_name() {
     for seed in Seeds::two_of(1..=30) {
         let mut rig = Rig::new(seed, &SIZES);
         let first = rig.start_target();
@@ -237,7 +248,8 @@ fn a_power_cut_at_the_target_leaves_nothing_unverified_under_a_final_name() {
 }
 
 #[test]
-fn a_full_disk_pauses_the_fetches_and_space_resumes_them() {
+#[ignore = "CI tier"]
+fn slow_a_full_disk_pauses_the_fetches_and_space_resumes_them() {
     for seed in Seeds::two_of(1..=10) {
         let mut rig = Rig::new(seed, &[4 << 20, 4 << 20, 100]);
         let target_node = rig.target;
@@ -254,7 +266,8 @@ fn a_full_disk_pauses_the_fetches_and_space_resumes_them() {
 /// Regression test: a segment that did not fit took all free space and kept it while it waited for the rest. ext4 keeps
 /// the blocks that a failed allocation got.
 #[test]
-fn a_segment_for_which_there_is_no_space_takes_none_from_those_that_fit() {
+#[ignore = "CI tier"]
+fn slow_a_segment_for_which_there_is_no_space_takes_none_from_those_that_fit() {
     let mut rig = Rig::new(1, &[8 << 20, 2 << 20, 100_000]);
     let target_node = rig.target;
     rig.sim.host(target_node).disk.set_capacity("/data", 5 << 20);
@@ -267,7 +280,8 @@ fn a_segment_for_which_there_is_no_space_takes_none_from_those_that_fit() {
 }
 
 #[test]
-fn the_same_seed_moves_the_same_bytes_in_the_same_order() {
+#[ignore = "CI tier"]
+fn slow_the_same_seed_moves_the_same_bytes_in_the_same_order() {
     twice(11, |seed| {
         let mut rig = Rig::new(seed, &SIZES);
         let (source, target) = (rig.source, rig.target);
@@ -280,7 +294,8 @@ fn the_same_seed_moves_the_same_bytes_in_the_same_order() {
 
 /// Regression test: a segment was fetched again as a whole if a full disk refused its record.
 #[test]
-fn a_segment_that_has_landed_and_has_no_space_for_its_record_is_not_fetched_again() {
+#[ignore = "CI tier"]
+fn slow_a_segment_that_has_landed_and_has_no_space_for_its_record_is_not_fetched_again() {
     for seed in Seeds::all_of(1..=4) {
         let mut rig = Rig::new(seed, &[3_500_000]);
         let full = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Write).path("inventory").skip(1);

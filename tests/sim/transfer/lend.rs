@@ -67,7 +67,8 @@ fn stands(rig: &Rig) -> bool {
 }
 
 #[test]
-fn a_free_core_fetches_a_part_of_a_large_segment_and_every_chunk_comes_once() {
+#[ignore = "CI tier"]
+fn slow_a_free_core_fetches_a_part_of_a_large_segment_and_every_chunk_comes_once() {
     let (mut lent, mut runs) = (0, 0);
     let seeds = Seeds::one_of(1..=16);
     for seed in &seeds {
@@ -147,7 +148,8 @@ fn slow_another_core_fetches_a_large_part_of_many_large_segments() {
 }
 
 #[test]
-fn a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
+#[ignore = "CI tier"]
+fn slow_a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
     for seed in Seeds::one_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
@@ -163,7 +165,8 @@ fn a_helpers_connection_that_breaks_costs_the_owner_nothing_but_its_part() {
 }
 
 #[test]
-fn a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_fetches_the_rest() {
+#[ignore = "CI tier"]
+fn slow_a_core_that_is_stopped_in_the_middle_writes_no_more_and_the_owner_fetches_the_rest() {
     for seed in Seeds::one_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);
@@ -200,7 +203,8 @@ fn slow_a_core_that_gets_work_of_its_own_fetches_its_assigned_chunks_and_no_more
 
 /// Other streams of the node occupy all of its places at the source but one.
 #[test]
-fn a_source_counts_a_helper_towards_the_limit_of_its_node() {
+#[ignore = "CI tier"]
+fn slow_a_source_counts_a_helper_towards_the_limit_of_its_node() {
     let mut rig = Rig::new(1, &[BYTES]);
     let _asked = rig.greedy(rig.target, 1, PEER_SERVES_MAX as u32 - 1);
     rig.sim.run_for(Nanos::from_millis(200));
@@ -229,7 +233,8 @@ fn with_a_damaged_chunk(seed: u64, chunk: u64) -> Rc<TransferStats> {
 
 /// The first piece that a helper gets is the end of the segment, and chunk 75 lies there.
 #[test]
-fn a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
+#[ignore = "CI tier"]
+fn slow_a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
     for seed in Seeds::recorded([1, 3]) {
         let stats = with_a_damaged_chunk(seed, 75);
         assert_eq!((stats.chunks_refetched.get(), stats.failed.get(), stats.landed.get()), (1, 0, 1));
@@ -238,13 +243,15 @@ fn a_chunk_that_arrives_damaged_at_a_helper_is_fetched_by_the_owner_alone() {
 
 /// Chunk 2 comes to the owner itself. All other chunks arrive before that attempt ends.
 #[test]
-fn a_chunk_that_arrives_damaged_at_the_owner_costs_no_other_chunk() {
+#[ignore = "CI tier"]
+fn slow_a_chunk_that_arrives_damaged_at_the_owner_costs_no_other_chunk() {
     let stats = with_a_damaged_chunk(1, 2);
     assert_eq!((stats.chunks_refetched.get(), stats.failed.get(), stats.landed.get()), (1, 1, 1));
 }
 
 #[test]
-fn a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
+#[ignore = "CI tier"]
+fn slow_a_write_that_fails_at_a_helper_is_done_again_by_the_owner() {
     let mut through_helper = 0;
     let seeds = Seeds::one_of(1..=4);
     for seed in &seeds {
@@ -309,7 +316,8 @@ fn cut_in_the_middle(seed: u64, sabotage: Sabotage) -> (u64, u64) {
 
 /// Chunks that a checkpoint records survive a power cut, whichever core has written them.
 #[test]
-fn checkpointed_chunks_survive_a_power_cut_whichever_core_wrote_them() {
+#[ignore = "CI tier"]
+fn slow_checkpointed_chunks_survive_a_power_cut_whichever_core_wrote_them() {
     for seed in Seeds::one_of(1..=4) {
         let (lent, kept) = cut_in_the_middle(seed, Sabotage::None);
         assert!(
@@ -321,13 +329,15 @@ fn checkpointed_chunks_survive_a_power_cut_whichever_core_wrote_them() {
 
 /// With this sabotage a checkpoint records chunks before they are durable. The next process does not rely on them.
 #[test]
-fn a_checkpoint_that_counts_chunks_that_are_not_durable_is_found() {
+#[ignore = "CI tier"]
+fn slow_a_checkpoint_that_counts_chunks_that_are_not_durable_is_found() {
     let (lent, kept) = cut_in_the_middle(1, Sabotage::BitBeforeData);
     assert!(kept < lent, "{lent} chunks of the other core, {kept} kept in all");
 }
 
 #[test]
-fn a_landed_segment_survives_a_power_cut_whichever_core_wrote_it() {
+#[ignore = "CI tier"]
+fn slow_a_landed_segment_survives_a_power_cut_whichever_core_wrote_it() {
     for seed in Seeds::one_of(1..=2) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let first = start(&mut rig);
@@ -346,7 +356,8 @@ fn a_landed_segment_survives_a_power_cut_whichever_core_wrote_it() {
 
 /// If a fetch is cancelled, its helper stops too. The segment can be wanted again.
 #[test]
-fn a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_again() {
+#[ignore = "CI tier"]
+fn slow_a_fetch_that_is_given_up_is_given_up_by_its_helper_too_and_may_begin_again() {
     for seed in Seeds::one_of(1..=3) {
         let mut rig = Rig::new(seed, &[BYTES]);
         let team = start(&mut rig);

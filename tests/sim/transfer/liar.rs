@@ -65,7 +65,8 @@ async fn answer(mut stream: Stream, said: Rc<Vec<Said>>) {
 }
 
 #[test]
-fn forged_data_of_a_source_is_reported_as_corrupt_at_once_and_never_lands() {
+#[ignore = "CI tier"]
+fn slow_forged_data_of_a_source_is_reported_as_corrupt_at_once_and_never_lands() {
     let bytes = Rig::new(1, &[3 << 20]).samples.remove(0).bytes;
     let (len, digests) = (bytes.len() as u64, ringway::digest::ChunkList::from(tree(&bytes)).chunks);
     let list = |digests: &[Digest]| Said::List(len, 0, digests.to_vec());
@@ -98,7 +99,8 @@ fn forged_data_of_a_source_is_reported_as_corrupt_at_once_and_never_lands() {
 
 /// Regression test: the source was blamed for the wrong bytes that the other node had sent.
 #[test]
-fn a_node_that_sends_a_wrong_share_is_reported_as_corrupt_and_the_rest_comes_from_the_source() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_sends_a_wrong_share_is_reported_as_corrupt_and_the_rest_comes_from_the_source() {
     let bytes = Rig::new(1, &[4 << 20]).samples.remove(0).bytes;
     let digests = ringway::digest::ChunkList::from(tree(&bytes)).chunks;
     let chunk =

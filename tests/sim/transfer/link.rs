@@ -61,7 +61,8 @@ fn staged(rig: &mut Rig) -> Vec<String> {
 }
 
 #[test]
-fn the_same_content_under_several_names_is_fetched_once_and_each_name_lands() {
+#[ignore = "CI tier"]
+fn slow_the_same_content_under_several_names_is_fetched_once_and_each_name_lands() {
     for seed in Seeds::two_of(1..=6) {
         let mut rig = rig(seed, &[2, 2, 1, 1, 1, 4, 2, 3]);
         let target = rig.start_target();
@@ -97,7 +98,8 @@ fn content_that_is_held_lands_without_any_source() {
 
 /// Bit rot changes no metadata of a file. Only its content shows the damage.
 #[test]
-fn content_that_rotted_or_was_changed_here_is_fetched() {
+#[ignore = "CI tier"]
+fn slow_content_that_rotted_or_was_changed_here_is_fetched() {
     // A small file is read through the page cache, which still has the sound content.
     for (content, rot) in [(1, &[false][..]), (2, &[false, true])] {
         for is_rot in rot.iter().copied() {
@@ -123,7 +125,8 @@ fn content_that_rotted_or_was_changed_here_is_fetched() {
 
 /// Removes the file at different times of the linking. A file that is already open by then is copied.
 #[test]
-fn content_whose_file_is_removed_during_the_link_is_still_linked_or_fetched() {
+#[ignore = "CI tier"]
+fn slow_content_whose_file_is_removed_during_the_link_is_still_linked_or_fetched() {
     let mut in_the_middle = 0;
     for micros in (0..4000).step_by(125) {
         let mut rig = rig(1 + micros, &[2, 2]);
@@ -155,7 +158,8 @@ fn remove(rig: &mut Rig, target: &Target, index: usize) {
 }
 
 #[test]
-fn a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
+#[ignore = "CI tier"]
+fn slow_a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
     for micros in (0..4000).step_by(250) {
         let mut rig = rig(1, &[2, 2]);
         let target = with_first(&mut rig);
@@ -175,7 +179,8 @@ fn a_segment_that_is_forgotten_while_it_is_linked_leaves_nothing() {
 }
 
 #[test]
-fn a_node_that_fails_while_it_links_resumes_and_lands_nothing_unverified() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_fails_while_it_links_resumes_and_lands_nothing_unverified() {
     let mut again = 0;
     let seeds = Seeds::two_of(1..=40);
     for seed in &seeds {

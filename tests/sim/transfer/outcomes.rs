@@ -58,7 +58,8 @@ fn of(target: &Target, node: NodeId, look: impl Fn(&PeerStats) -> u64) -> u64 {
 }
 
 #[test]
-fn only_the_damaged_chunk_of_a_segment_comes_from_another_source() {
+#[ignore = "CI tier"]
+fn slow_only_the_damaged_chunk_of_a_segment_comes_from_another_source() {
     let mut rig = Rig::new(1, &[6 * CHUNK_BYTES]);
     let teller = Teller::start(&mut rig, Says::Wrong(3));
     let target = start(&mut rig, &teller);
@@ -72,7 +73,8 @@ fn only_the_damaged_chunk_of_a_segment_comes_from_another_source() {
 
 /// The target keeps the chunks that arrive before a refusal, and requests only the others from another source.
 #[test]
-fn chunks_received_before_a_refusal_stay_and_the_rest_comes_from_another_source() {
+#[ignore = "CI tier"]
+fn slow_chunks_received_before_a_refusal_stay_and_the_rest_comes_from_another_source() {
     let cases = [
         (Refusal::BadRange, Failure::Corrupt),
         (Refusal::Damaged, Failure::Corrupt),

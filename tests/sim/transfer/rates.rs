@@ -72,7 +72,8 @@ fn looks(rig: &mut Rig, target: &Target, end: usize) -> Vec<[u64; 2]> {
 
 /// In no period do more bytes pass than the limit allows plus one burst. The limit is also used in full.
 #[test]
-fn the_limit_is_fully_used_and_never_exceeded_by_more_than_a_burst() {
+#[ignore = "CI tier"]
+fn slow_the_limit_is_fully_used_and_never_exceeded_by_more_than_a_burst() {
     // Bytes that have passed the limit arrive later. Each of the two streams has a chunk under way, and the next one.
     let on_the_way = [0, 4 * MIB];
     for end in [0, 1] {
@@ -109,7 +110,8 @@ fn the_limit_is_fully_used_and_never_exceeded_by_more_than_a_burst() {
 
 /// Live work gets its share while other segments catch up. When no live work is left, catch-up gets the whole limit.
 #[test]
-fn live_work_gets_its_share_and_catch_up_alone_gets_the_whole_rate() {
+#[ignore = "CI tier"]
+fn slow_live_work_gets_its_share_and_catch_up_alone_gets_the_whole_rate() {
     for end in [0, 1] {
         for seed in Seeds::one_of(1..=6) {
             let mut rig = Rig::lossless(seed, &[4 * CHUNK_BYTES; 24]);
@@ -194,7 +196,8 @@ fn slow_chunks_of_a_helping_core_pass_the_same_limit() {
 
 /// The limit is one chunk a second, and live work has all of it. Catch-up waits longer than a source may be silent.
 #[test]
-fn a_delay_by_the_own_limit_does_not_count_as_silence_of_the_source() {
+#[ignore = "CI tier"]
+fn slow_a_delay_by_the_own_limit_does_not_count_as_silence_of_the_source() {
     let mut rig = Rig::new(1, &[5 * CHUNK_BYTES; 8]);
     rig.work = odd_is_behind;
     let shares = WorkShares { live: 100, catch_up: 0, scrub: 0 };
@@ -224,7 +227,8 @@ fn streams_that_share_a_low_limit_are_told_so_and_do_not_take_the_source_for_sil
 }
 
 #[test]
-fn the_limits_of_shard_and_node_both_hold_and_can_change_during_a_fetch() {
+#[ignore = "CI tier"]
+fn slow_the_limits_of_shard_and_node_both_hold_and_can_change_during_a_fetch() {
     let mut rig = Rig::lossless(1, &[40 * CHUNK_BYTES]);
     let both = |node, shard| Rates { receive: node, shard_receive: shard, ..Rates::default() };
     rig.limits[1].set(&both(Some(RATE), Some(RATE / 4)));
@@ -249,7 +253,8 @@ fn the_limits_of_shard_and_node_both_hold_and_can_change_during_a_fetch() {
 }
 
 #[test]
-fn the_same_seed_paces_the_same_chunks() {
+#[ignore = "CI tier"]
+fn slow_the_same_seed_paces_the_same_chunks() {
     twice(5, |seed| {
         let mut rig = Rig::new(seed, &sizes(seed));
         rig.work = odd_is_behind;

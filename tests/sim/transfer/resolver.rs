@@ -103,7 +103,8 @@ fn an_embedder_that_names_no_source_is_asked_again_with_back_off_and_nothing_fai
 
 /// If the embedder's function panics, the driver chooses the source itself.
 #[test]
-fn a_panic_of_the_embedder_falls_back_to_the_default_choice() {
+#[ignore = "CI tier"]
+fn slow_a_panic_of_the_embedder_falls_back_to_the_default_choice() {
     let mut rig = Rig::new(1, &[SMALL; 3]);
     let teller = Teller::start(&mut rig, Says::Right);
     let target = start(&mut rig, &teller, |_, path| panic!("{path} is too much"));

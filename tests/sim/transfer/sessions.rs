@@ -19,7 +19,8 @@ use super::{GROUP, LONG, Rig, dest_options, start_source, transport, tree};
 /// Regression test: the data of a cancelled segment did not count as progress. The segments after it gave the source up
 /// while it was still sending.
 #[test]
-fn late_data_of_a_cancelled_segment_counts_as_progress_for_those_after_it() {
+#[ignore = "CI tier"]
+fn slow_late_data_of_a_cancelled_segment_counts_as_progress_for_those_after_it() {
     let mut rig = Rig::new(1, &[24 << 20, 700_000]);
     let (source, target) = (rig.source, rig.target);
     // At one byte per microsecond, the large segment takes longer than a source may be silent.
@@ -121,7 +122,8 @@ fn requests_of_first_credit(rig: &Rig) -> usize {
 /// for the fetch to take them before it read the next request, which would have released credit. All segments of the
 /// stream waited with them.
 #[test]
-fn a_segment_in_many_parts_takes_answers_while_it_waits_to_ask_for_the_rest() {
+#[ignore = "CI tier"]
+fn slow_a_segment_in_many_parts_takes_answers_while_it_waits_to_ask_for_the_rest() {
     // The missing chunks before these are more than a source can send to a target that takes nothing.
     const PRESENT: [usize; 2] = [20, 22];
     let mut sizes = vec![24 * CHUNK_BYTES];
@@ -166,7 +168,8 @@ fn a_segment_in_many_parts_takes_answers_while_it_waits_to_ask_for_the_rest() {
 /// Regression test: a refused share was requested again under the same request number. The last refusal was taken for
 /// the new answer, and the chunks that followed were taken for the answer to the next request.
 #[test]
-fn a_share_that_was_refused_is_asked_for_in_another_request_and_comes_once() {
+#[ignore = "CI tier"]
+fn slow_a_share_that_was_refused_is_asked_for_in_another_request_and_comes_once() {
     let mut rig = Rig::new(1, &[8 * CHUNK_BYTES]);
     let (want, bytes) = (want(&rig, 0), Rc::new(rig.samples[0].bytes.clone()));
     let asked = Rc::<RefCell<Vec<Fetch>>>::default();

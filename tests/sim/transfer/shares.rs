@@ -84,7 +84,8 @@ fn spreading(rig: &mut Rig, known: Vec<Peer>, told: &[NodeId]) -> Target {
 /// Regression test: the fetch assumed that the other nodes' shares had been requested. The segment landed without them,
 /// again and again.
 #[test]
-fn a_segment_whose_other_nodes_cannot_be_found_comes_from_its_source_alone() {
+#[ignore = "CI tier"]
+fn slow_a_segment_whose_other_nodes_cannot_be_found_comes_from_its_source_alone() {
     let mut rig = Rig::new(1, &[6 * CHUNK_BYTES]);
     let source = rig.source_address();
     let target = spreading(&mut rig, vec![source], &[SOURCE, NodeId(3)]);

@@ -90,7 +90,8 @@ fn half_a_batch(seed: u64) -> (Rig, Target) {
 
 /// A segment that is forgotten during its transfer does not land. The others of its batch do.
 #[test]
-fn a_segment_cancelled_in_flight_is_dropped_and_the_others_land() {
+#[ignore = "CI tier"]
+fn slow_a_segment_cancelled_in_flight_is_dropped_and_the_others_land() {
     for seed in Seeds::all_of(1..=8) {
         let (mut rig, target) = half_a_batch(seed);
         let (core, forgotten) = (rig.sim.core(rig.target, 0), rig.want(2));
@@ -106,7 +107,8 @@ fn a_segment_cancelled_in_flight_is_dropped_and_the_others_land() {
 
 /// The segment is wanted again while its first batch continues. It lands once, from the second request.
 #[test]
-fn a_segment_that_is_cancelled_and_wanted_again_lands() {
+#[ignore = "CI tier"]
+fn slow_a_segment_that_is_cancelled_and_wanted_again_lands() {
     for seed in Seeds::all_of(1..=8) {
         let (mut rig, target) = half_a_batch(seed);
         let (core, again) = (rig.sim.core(rig.target, 0), rig.want(2));
@@ -121,7 +123,8 @@ fn a_segment_that_is_cancelled_and_wanted_again_lands() {
 }
 
 #[test]
-fn a_segment_received_before_the_connection_broke_is_not_fetched_again() {
+#[ignore = "CI tier"]
+fn slow_a_segment_received_before_the_connection_broke_is_not_fetched_again() {
     let mut failed = 0;
     let seeds = Seeds::two_of(1..=20);
     for seed in &seeds {
@@ -140,7 +143,8 @@ fn a_segment_received_before_the_connection_broke_is_not_fetched_again() {
 
 /// If the disk has no space for one segment of a batch, only that segment is fetched again.
 #[test]
-fn a_segment_without_disk_space_is_fetched_again_when_there_is_space() {
+#[ignore = "CI tier"]
+fn slow_a_segment_without_disk_space_is_fetched_again_when_there_is_space() {
     for kind in [OpKind::Open, OpKind::Write] {
         for seed in Seeds::all_of(1..=4) {
             let mut rig = Rig::new(seed, &[LEAF; 16]);

@@ -42,14 +42,16 @@ fn is_met(seed: u64, first_name: FirstName, fault: Fault, nth: u64) -> bool {
 }
 
 #[test]
-fn small_files_arrive_after_a_crash_at_any_step() {
+#[ignore = "CI tier"]
+fn slow_small_files_arrive_after_a_crash_at_any_step() {
     for how in [How::Kill, How::PowerCut] {
         at_every_step(|number| Fault::Crash(Crash { how, after: number % 2 == 0 }));
     }
 }
 
 #[test]
-fn small_files_arrive_after_an_error_at_any_step() {
+#[ignore = "CI tier"]
+fn slow_small_files_arrive_after_an_error_at_any_step() {
     for errno in [Errno::IO, Errno::NO_SPACE] {
         at_every_step(|_| Fault::Fail(errno));
     }

@@ -14,7 +14,8 @@ use super::{Pair, place, secs};
 use crate::simulator::NetOptions;
 
 #[test]
-fn a_slow_consumer_gets_no_more_than_its_credit_and_holds_up_no_other_stream() {
+#[ignore = "CI tier"]
+fn slow_a_slow_consumer_gets_no_more_than_its_credit_and_holds_up_no_other_stream() {
     for seed in Seeds::one_of(1..=6) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, peer) = (pair.user(), pair.peer());
@@ -95,7 +96,8 @@ fn a_peer_that_was_granted_all_that_the_core_has_leaves_another_its_window() {
 }
 
 #[test]
-fn two_nodes_that_serve_each_other_with_few_buffers_never_wait_for_each_other() {
+#[ignore = "CI tier"]
+fn slow_two_nodes_that_serve_each_other_with_few_buffers_never_wait_for_each_other() {
     for seed in Seeds::one_of(1..=6) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let done = place(0);

@@ -38,7 +38,8 @@ fn a_connection_cut_at_any_byte_ends_its_streams_and_the_next_dial_works() {
 }
 
 #[test]
-fn corruption_on_the_way_never_delivers_a_changed_control_frame() {
+#[ignore = "CI tier"]
+fn slow_corruption_on_the_way_never_delivers_a_changed_control_frame() {
     let (mut noticed, mut damaged) = (0, 0);
     let seeds = Seeds::one_of(1..=10);
     for seed in &seeds {
@@ -68,7 +69,8 @@ fn corruption_on_the_way_never_delivers_a_changed_control_frame() {
 }
 
 #[test]
-fn a_damaged_length_ends_its_connection_although_further_bytes_come() {
+#[ignore = "CI tier"]
+fn slow_a_damaged_length_ends_its_connection_although_further_bytes_come() {
     for seed in Seeds::two_of(1..=6) {
         let mut pair = Pair::new(seed, NetOptions::default());
         let (user, peer) = (pair.user(), pair.peer());

@@ -410,7 +410,8 @@ fn random_and_truncated_bytes_end_in_nothing_but_a_closed_connection() {
 /// Regression test: the bytes that a frame was charged at its begin were never released. After as many broken
 /// connections as the core may hold chunks, every frame of any peer exceeded the limit.
 #[test]
-fn connections_that_end_within_a_payload_cost_later_ones_nothing() {
+#[ignore = "CI tier"]
+fn slow_connections_that_end_within_a_payload_cost_later_ones_nothing() {
     let mut pair = Pair::new(5, NetOptions::default());
     let (user, peer, address) = (pair.user(), pair.peer(), pair.address);
     let server = pair.server();
@@ -434,7 +435,8 @@ fn connections_that_end_within_a_payload_cost_later_ones_nothing() {
 
 /// Regression test: when a peer opened and reset streams without reading, their ends waited in memory without a limit.
 #[test]
-fn a_peer_that_opens_and_gives_up_streams_and_reads_nothing_is_cut() {
+#[ignore = "CI tier"]
+fn slow_a_peer_that_opens_and_gives_up_streams_and_reads_nothing_is_cut() {
     let mut server = scenes::options(1);
     server.caps.streams = 64;
     let mut pair = Pair::with(5, NetOptions::default(), server, scenes::options(2));

@@ -14,7 +14,8 @@ use super::{Pair, place, secs};
 use crate::simulator::{Chance, Fault, NetOptions, OpKind, Rule, twice};
 
 #[test]
-fn many_streams_run_side_by_side_over_one_connection_of_each_class() {
+#[ignore = "CI tier"]
+fn slow_many_streams_run_side_by_side_over_one_connection_of_each_class() {
     for seed in Seeds::two_of(1..=8) {
         let net = NetOptions { window: (2000, 300_000), loss: Chance::percent(1), ..NetOptions::default() };
         let mut pair = Pair::new(seed, net);
@@ -66,7 +67,8 @@ fn most_of_a_payload_is_received_into_its_final_buffer() {
 }
 
 #[test]
-fn payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buffer() {
+#[ignore = "CI tier"]
+fn slow_payload_leaves_without_copying_and_the_next_one_does_not_wait_for_its_buffer() {
     for seed in Seeds::two_of(1..=6) {
         // Notifications arrive late, as over a long route.
         let late = (Nanos::from_millis(20), Nanos::from_millis(40));

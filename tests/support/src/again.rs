@@ -48,6 +48,8 @@ fn listed(args: &[&str]) -> Vec<String> {
 #[track_caller]
 fn passes_without_io_uring(mut command: Command) {
     command.args(["--skip", "without_io_uring", "--show-output"]);
+    // Tests of io_uring skip there. The first run has found the other skips.
+    command.env_remove(crate::skip::ALLOWED);
     Forbidden::always(libc::SYS_io_uring_setup, libc::EPERM).of(&mut command);
     let done = command.output().expect("it is there");
     let [told, errors] = [&done.stdout, &done.stderr].map(|text| String::from_utf8_lossy(text));

@@ -22,7 +22,8 @@ pub fn built(name: &str) -> PathBuf {
     let mut sources = rule.split_whitespace().skip(1).map(|source| source.replace('\0', " "));
     let built = modified(&path);
     let is_current = built.is_some() && sources.all(|source| modified(Path::new(&source)) <= built);
-    assert!(is_current, "{} is missing or out of date: run `cargo test --no-run`", path.display());
+    let advice = "run `cargo test --no-run`, or `cargo optimised-examples`";
+    assert!(is_current, "{} is missing or out of date: {advice}", path.display());
     path
 }
 

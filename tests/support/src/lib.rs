@@ -8,5 +8,8 @@ pub mod history;
 pub mod page;
 pub mod ports;
 pub mod seeds;
+mod skip;
 pub mod wait;
 pub mod without;
+
+pub use skip::skip;

@@ -100,7 +100,9 @@ impl Seeds {
         let file = path.file_name().unwrap_or_default().to_string_lossy();
         let program = file.rsplit_once('-').map_or(&*file, |(name, _)| name);
         let target = if program == "ringway" { "--lib".to_owned() } else { format!("--test {program}") };
-        format!("SEED={seed} cargo test {target} -- --exact {} --include-ignored --nocapture", self.test)
+        // The simulator is worth the longer build. A seed gives the same run in both.
+        let cargo = if program == "sim" { "optimised" } else { "test" };
+        format!("SEED={seed} cargo {cargo} {target} -- --exact {} --include-ignored --nocapture", self.test)
     }
 
     /// Returns a guard that prints the replay command at a panic. A test needs it to run seeds on its own threads.

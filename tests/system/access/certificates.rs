@@ -13,7 +13,8 @@ const DAY: u64 = 24 * 3600;
 
 /// Regression test: certificates that no peer accepts passed the check, and refusals named the wrong file and no cause.
 #[test]
-fn a_flaw_fails_the_check_with_its_file_and_its_cause() {
+#[ignore = "CI tier"]
+fn slow_a_flaw_fails_the_check_with_its_file_and_its_cause() {
     let Some(issued) = Issued::new() else { return };
     let certificates = [
         ("sign x ca subjectAltName=DNS:db1.example", "DNS:ringway.internal,DNS:node-1.ringway.internal"),

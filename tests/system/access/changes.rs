@@ -211,7 +211,8 @@ fn request(address: SocketAddr, text: &str) -> String {
 }
 
 #[test]
-fn the_admin_address_speaks_tls_and_a_token_permits_what_it_says_until_it_ends() {
+#[ignore = "CI tier"]
+fn slow_the_admin_address_speaks_tls_and_a_token_permits_what_it_says_until_it_ends() {
     let fleet = Fleet::start(&format!("admin_tls = true\nadmin_read_token = true\n{}", head("require")));
     let authority = fleet.dir.path().join("certs/authority.pem");
     let admin = fleet.admins[0];
@@ -248,7 +249,8 @@ fn the_admin_address_speaks_tls_and_a_token_permits_what_it_says_until_it_ends()
 }
 
 #[test]
-fn a_reload_names_what_needs_a_restart_and_changes_nothing_if_a_file_is_wrong() {
+#[ignore = "CI tier"]
+fn slow_a_reload_names_what_needs_a_restart_and_changes_nothing_if_a_file_is_wrong() {
     let fleet = Fleet::start(&head("accept"));
     let text = fs::read_to_string(fleet.config(1)).expect("there");
     let more = "\n[connections]\nidle_millis = 9000\n[raft]\nsnapshot_entries = 40000\n[transfer]\nlive_share = 60\n";

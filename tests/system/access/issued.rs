@@ -33,7 +33,7 @@ impl Issued {
     /// Returns `None` on a machine without openssl.
     pub fn new() -> Option<Self> {
         if Command::new("openssl").arg("version").output().is_err() {
-            eprintln!("skipped: no openssl");
+            support::skip("no openssl");
             return None;
         }
         let dir = tempfile::tempdir().expect("a directory");

@@ -24,7 +24,8 @@ fn marked() -> Vec<u8> {
 }
 
 #[test]
-fn between_nodes_and_at_the_admin_address_a_marker_can_be_read_only_without_tls() {
+#[ignore = "CI tier"]
+fn slow_between_nodes_and_at_the_admin_address_a_marker_can_be_read_only_without_tls() {
     assert_eq!(MARKER.len(), 32);
     for (head, is_plain) in [("", true), (TLS, false)] {
         let fleet = Fleet::start(head);
@@ -47,7 +48,8 @@ fn between_nodes_and_at_the_admin_address_a_marker_can_be_read_only_without_tls(
 }
 
 #[test]
-fn a_growing_file_is_restored_and_backed_up_over_tls() {
+#[ignore = "CI tier"]
+fn slow_a_growing_file_is_restored_and_backed_up_over_tls() {
     let fleet = Fleet::start(TLS);
     let path = |name: &str| fleet.dir.path().join(name).to_str().expect("utf-8").to_owned();
     let (old, new, plain, authority) = (path("old"), path("new"), path("plain"), path("certs/authority.pem"));
@@ -69,7 +71,8 @@ fn a_growing_file_is_restored_and_backed_up_over_tls() {
 }
 
 #[test]
-fn between_serve_and_pull_a_marker_can_be_read_only_without_tls() {
+#[ignore = "CI tier"]
+fn slow_between_serve_and_pull_a_marker_can_be_read_only_without_tls() {
     for is_plain in [true, false] {
         let dir = tempfile::tempdir().expect("a directory");
         let (source, secret) = (dir.path().join("source"), secret(dir.path(), "secret"));

@@ -25,7 +25,8 @@ fn unused(report: &Value) -> Vec<Option<u64>> {
 
 /// Regression test: neither the check nor the node mentioned that the certificates had no effect.
 #[test]
-fn certificates_without_a_tls_line_are_a_problem_until_all_traffic_is_encrypted() {
+#[ignore = "CI tier"]
+fn slow_certificates_without_a_tls_line_are_a_problem_until_all_traffic_is_encrypted() {
     let fleet = Fleet::start(FILES);
     fleet.register("file", b"the nodes still talk", &[]);
     let config = fleet.config(1);

@@ -163,7 +163,8 @@ fn fill(nodes: &TestCluster, id: u32) {
 /// A dozen calls said "the node has stopped" on a node without the shard. Calls that waited when the shard was closed
 /// did so too, or never ended. A view outlived its shard, and then listed another manifest.
 #[test]
-fn every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
+#[ignore = "CI tier"]
+fn slow_every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
     let nodes = TestCluster::new(3);
     fill(&nodes, 0);
     let handles: Vec<Handles> =
@@ -235,7 +236,8 @@ fn slow_a_pin_delays_no_other_shard_and_not_the_return_of_its_own() {
 
 /// The adapter of a node whose shard had left and returned deleted the files that were not fetched again yet.
 #[test]
-fn an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
+#[ignore = "CI tier"]
+fn slow_an_adapter_deletes_nothing_because_its_shard_left_and_returned() {
     let nodes = TestCluster::new(3);
     fill(&nodes, 0);
     let adapter =
@@ -298,7 +300,8 @@ fn open_below(folder: &Path) -> BTreeSet<PathBuf> {
 
 /// One damaged shard kept the whole node from starting.
 #[test]
-fn a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a_stop() {
+#[ignore = "CI tier"]
+fn slow_a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a_stop() {
     let mut nodes = TestCluster::with(3, |builder| builder.shards(2));
     (0..2).for_each(|id| fill(&nodes, id));
     let cursor = nodes.shard(3).events_now().wait().expect("it is open");
@@ -345,7 +348,8 @@ fn a_node_runs_beside_a_damaged_shard_and_rejoin_brings_that_back_without_a_stop
 }
 
 #[test]
-fn a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_open_until_then() {
+#[ignore = "CI tier"]
+fn slow_a_shard_opens_by_itself_when_its_files_are_repaired_and_holds_nothing_open_until_then() {
     let mut nodes = TestCluster::unfounded(1, 5);
     let disk = nodes.root(1).with_file_name("disk");
     let open = |nodes: &mut TestCluster| {

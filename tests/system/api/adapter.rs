@@ -25,7 +25,8 @@ fn listed(expected: &[(&str, u32)]) -> Vec<(String, u32)> {
 }
 
 #[test]
-fn each_cut_is_one_batch_of_what_was_added_updated_and_deleted_on_every_node() {
+#[ignore = "CI tier"]
+fn slow_each_cut_is_one_batch_of_what_was_added_updated_and_deleted_on_every_node() {
     let nodes = TestCluster::new(3);
     let shard = nodes.shard(2);
     let mut adapter = block_on(DirectoryAdapter::of(&shard, SealRule::All)).expect("it runs");
@@ -174,7 +175,8 @@ fn a_file_that_changed_after_the_cut_is_refused_and_the_next_cut_has_it() {
 /// A node removes the files that it has fetched when their shard moves away. When the shard was back, an adapter that
 /// had seen these files deleted them on every node, before they had been fetched again.
 #[test]
-fn a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_the_node_fetches_again_is_not_deleted_by_an_older_adapter() {
     let mut nodes = TestCluster::new(3);
     let options = patient(Durability::Landed(3));
     let mut first = block_on(DirectoryAdapter::of(&nodes.shard(1), SealRule::All)).expect("it runs");

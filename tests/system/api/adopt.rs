@@ -44,7 +44,8 @@ fn fetched(nodes: &TestCluster, node: usize) -> u64 {
 }
 
 #[test]
-fn a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_later_or_is_damaged() {
+#[ignore = "CI tier"]
+fn slow_a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_later_or_is_damaged() {
     let mut nodes = written();
     nodes.stop(1);
     copy_tree(&nodes.root(1), &nodes.root(4));
@@ -85,7 +86,8 @@ fn a_copied_root_is_refused_until_it_is_adopted_and_fetches_only_what_came_later
 }
 
 #[test]
-fn a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_it_was() {
+#[ignore = "CI tier"]
+fn slow_a_root_that_was_moved_as_a_whole_is_read_anew_though_every_inode_is_as_it_was() {
     let mut nodes = written();
     let queued = nodes.shard(1).enqueue(Change::delete("before/0", "compacted")).wait();
     assert!(queued.is_ok(), "{queued:?}");
@@ -148,7 +150,7 @@ fn a_restored_root_is_a_copy_also_with_the_inode_number_of_the_original() {
     let mut nodes = TestCluster::new(1);
     nodes.stop(1);
     if fs::metadata(nodes.root(1)).and_then(|facts| facts.created()).is_err() {
-        return println!("skipped: a file system with times of creation");
+        return support::skip("a file system with times of creation");
     }
     // A root of an earlier build has no such file. Damage, or a file for another identity, refuses no root either.
     let birth = nodes.root(1).join("birth");

@@ -82,7 +82,8 @@ fn a_batch_is_one_entry_and_its_segments_are_reported_in_its_order() {
 }
 
 #[test]
-fn every_node_may_propose_and_every_node_gets_every_file() {
+#[ignore = "CI tier"]
+fn slow_every_node_may_propose_and_every_node_gets_every_file() {
     let nodes = TestCluster::with(3, |builder| builder.shards(2));
     for node in 1..=3 {
         for shard in nodes.engine(node).shards() {
@@ -109,7 +110,8 @@ fn every_node_may_propose_and_every_node_gets_every_file() {
 }
 
 #[test]
-fn many_proposals_at_once_from_every_node_happen_once_each() {
+#[ignore = "CI tier"]
+fn slow_many_proposals_at_once_from_every_node_happen_once_each() {
     let nodes = TestCluster::new(3);
     let mut waiting = Vec::new();
     for node in 1..=3 {

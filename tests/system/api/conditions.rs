@@ -58,7 +58,8 @@ fn is_registered(shard: &Shard, path: &str) -> bool {
 }
 
 #[test]
-fn of_racers_with_the_same_bytes_one_wins_even_if_they_name_the_very_same_file() {
+#[ignore = "CI tier"]
+fn slow_of_racers_with_the_same_bytes_one_wins_even_if_they_name_the_very_same_file() {
     let nodes = TestCluster::new(3);
     let put = |node, path: &str| {
         let (condition, change) = (Condition::not_registered(path), Change::register(path));

@@ -102,7 +102,8 @@ fn a_disk_without_space_is_an_error_of_its_own_wherever_an_opening_meets_it() {
 }
 
 #[test]
-fn a_log_that_cannot_be_preallocated_reports_a_full_disk_and_opens_when_there_is_space() {
+#[ignore = "CI tier"]
+fn slow_a_log_that_cannot_be_preallocated_reports_a_full_disk_and_opens_when_there_is_space() {
     let mut nodes = TestCluster::unfounded(1, 1);
     let Some(disk) = Disk::in_memory(&nodes.root(1), 64 << 10, 1000) else { return };
     nodes.open(1).bootstrap().wait().expect("founded");

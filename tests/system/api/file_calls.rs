@@ -49,7 +49,8 @@ fn files_are_registered_updated_and_opened_by_their_paths_and_followed_as_a_stre
 }
 
 #[test]
-fn segments_are_found_by_prefix_and_label_in_pages_of_one_version() {
+#[ignore = "CI tier"]
+fn slow_segments_are_found_by_prefix_and_label_in_pages_of_one_version() {
     let nodes = TestCluster::new(1);
     let shard = nodes.engine(1).shards().next().expect("one");
     let names = ["a", "a/b", "ab", "b/1", "b/2", "c"].map(|name| name.replace("a/b", "aa/b"));

@@ -49,7 +49,8 @@ fn inodes(shard: &Shard) -> BTreeMap<String, u64> {
 /// Damages a replica, the origin, and two holders of one segment. A scrub of each node repairs all of it, and touches
 /// nothing else.
 #[test]
-fn a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
+#[ignore = "CI tier"]
+fn slow_a_scrub_finds_flipped_bits_and_repairs_them_chunk_by_chunk() {
     let nodes = TestCluster::new(3);
     let shards = [1, 2, 3].map(|node| nodes.shard(node));
     let files: Vec<(String, Vec<u8>)> =
@@ -295,7 +296,8 @@ fn slow_a_thousand_flipped_bits_are_repaired_under_a_writing_load() {
 
 /// Every node has damaged another chunk of the same segment, so no sound file is left, and still nothing is lost.
 #[test]
-fn nodes_with_different_damage_repair_each_other() {
+#[ignore = "CI tier"]
+fn slow_nodes_with_different_damage_repair_each_other() {
     let nodes = TestCluster::new(3);
     let shards = [1, 2, 3].map(|node| nodes.shard(node));
     let whole = content(11, 3 * CHUNK);

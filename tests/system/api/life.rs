@@ -16,7 +16,8 @@ use crate::nodes::{CLUSTER, SECRET, patient, register};
 use support::wait::{NEVER, PATIENCE, until};
 
 #[test]
-fn a_node_that_is_opened_again_has_everything_and_fetches_nothing() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_is_opened_again_has_everything_and_fetches_nothing() {
     let mut nodes = TestCluster::new(3);
     let done = register(&nodes.shard(1), "a", b"content");
     for node in 1..=3 {

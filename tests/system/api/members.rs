@@ -60,7 +60,8 @@ impl Writer {
 }
 
 #[test]
-fn a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_everything() {
+#[ignore = "CI tier"]
+fn slow_a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_everything() {
     let mut nodes = TestCluster::with(3, |builder| builder.shards(2)).and_spares(1);
     for index in 0..20 {
         register(&nodes.shard(1), &format!("before/{index}"), &vec![index; 200_000]);
@@ -81,7 +82,8 @@ fn a_fourth_node_joins_while_the_cluster_is_written_to_and_votes_when_it_has_eve
 }
 
 #[test]
-fn a_leader_that_is_removed_hands_over_and_may_come_again() {
+#[ignore = "CI tier"]
+fn slow_a_leader_that_is_removed_hands_over_and_may_come_again() {
     let mut nodes = TestCluster::new(4);
     until("leaders", || nodes.engine(1).status().wait().expect("it runs").ready);
     let leader = nodes.leader();

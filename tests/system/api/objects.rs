@@ -53,7 +53,8 @@ fn stuck_put(cluster: &TestCluster) -> Reply<Committed, ChangeError> {
 }
 
 #[test]
-fn random_batches_at_changing_nodes_give_what_a_map_gives() {
+#[ignore = "CI tier"]
+fn slow_random_batches_at_changing_nodes_give_what_a_map_gives() {
     const PATHS: [&str; 4] = ["a", "b", "c/d", "c/e"];
     let (cluster, mut seed) = (TestCluster::new(3), 1_u64);
     let mut below = move |bound: usize| {
@@ -101,7 +102,8 @@ fn random_batches_at_changing_nodes_give_what_a_map_gives() {
 }
 
 #[test]
-fn one_racer_wins_also_with_equal_bytes_and_only_its_token_repeats_the_success() {
+#[ignore = "CI tier"]
+fn slow_one_racer_wins_also_with_equal_bytes_and_only_its_token_repeats_the_success() {
     let cluster = TestCluster::new(3);
     for (path, bytes) in [("small", &b"small"[..]), ("large", LARGE)] {
         let create = |racer: usize| {
@@ -135,7 +137,8 @@ fn one_racer_wins_also_with_equal_bytes_and_only_its_token_repeats_the_success()
 }
 
 #[test]
-fn small_puts_share_entries_and_a_batch_takes_more_of_them_than_an_entry_holds() {
+#[ignore = "CI tier"]
+fn slow_small_puts_share_entries_and_a_batch_takes_more_of_them_than_an_entry_holds() {
     let cluster = TestCluster::new(1);
     let (shard, content) = (cluster.shard(1), |number: u8| vec![number; FETCHED_BYTES - 1]);
     until("two puts have one index", || {
@@ -194,7 +197,8 @@ fn a_refused_batch_names_its_cause_and_leaves_no_file() {
 }
 
 #[test]
-fn no_commit_succeeds_while_only_one_node_has_the_bytes_and_a_restart_leaves_nothing() {
+#[ignore = "CI tier"]
+fn slow_no_commit_succeeds_while_only_one_node_has_the_bytes_and_a_restart_leaves_nothing() {
     let mut cluster = TestCluster::new(3);
     let (_put, _unused) = (stuck_put(&cluster), file(&cluster.shard(1), b"never put"));
     cluster.crash(1);

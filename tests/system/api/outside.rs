@@ -185,7 +185,7 @@ fn verifying_leaves_no_pages_in_the_cache() {
     let file = fs::File::open(segments.join("large")).expect("it is there");
     let read = |at: usize, flags| preadv2(&file, &mut [IoSliceMut::new(&mut [0])], at as u64, flags);
     if read(0, ReadWriteFlags::from_bits_retain(0x80)).is_err() {
-        return eprintln!("skipped: this kernel or file system lacks RWF_DONTCACHE");
+        return support::skip("this kernel or file system lacks RWF_DONTCACHE");
     }
     fadvise(&file, 0, None, Advice::DontNeed).expect("advice is taken");
     let found = verify_segments(&segments, |_| ()).expect("a directory");
@@ -208,7 +208,7 @@ fn verifying_many_damaged_files_reads_the_inventory_twice() {
         let counts = fs::read_to_string("/proc/thread-self/io").ok()?;
         counts.lines().next()?.strip_prefix("rchar: ")?.parse::<u64>().ok()
     };
-    let Some(before) = bytes_read() else { return eprintln!("skipped: this kernel counts no reads") };
+    let Some(before) = bytes_read() else { return support::skip("this kernel counts no reads") };
     assert_eq!(verify_segments(&segments, |_| ()).expect("a directory").damaged.len(), names.len());
     let read = bytes_read().expect("counted") - before;
     assert!((inventory..3 * inventory).contains(&read), "{read} bytes; the inventory has {inventory}");

@@ -35,7 +35,8 @@ fn stands(nodes: &TestCluster, node: usize, index: LogIndex) {
 }
 
 #[test]
-fn live_transfers_and_catch_up_each_stay_within_the_limit() {
+#[ignore = "CI tier"]
+fn slow_live_transfers_and_catch_up_each_stay_within_the_limit() {
     let limits = Rates { receive: Some(RATE), ..Rates::default() };
     let mut nodes = TestCluster::new(3);
     until("all are ready", || (1..=3).all(|node| status(&nodes, node).ready));

@@ -42,7 +42,8 @@ fn paths(listing: Listing) -> Vec<String> {
 }
 
 #[test]
-fn ranges_come_from_the_file_from_a_peer_from_the_log_and_from_the_staging_file() {
+#[ignore = "CI tier"]
+fn slow_ranges_come_from_the_file_from_a_peer_from_the_log_and_from_the_staging_file() {
     let cluster = TestCluster::new(3);
     let reader = cluster.leader() % 3 + 1;
     let (origin, shard) = (cluster.shard(cluster.leader()), cluster.shard(reader));
@@ -148,7 +149,8 @@ fn a_listing_is_one_sorted_version_without_the_files_of_ringway() {
 }
 
 #[test]
-fn a_read_sees_each_acknowledged_change_while_other_readers_keep_barriers_running() {
+#[ignore = "CI tier"]
+fn slow_a_read_sees_each_acknowledged_change_while_other_readers_keep_barriers_running() {
     let cluster = TestCluster::new(3);
     let (writer, reader) = (cluster.shard(cluster.leader()), cluster.shard(cluster.leader() % 3 + 1));
     let is_over = AtomicBool::new(false);

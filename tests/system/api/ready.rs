@@ -28,7 +28,8 @@ fn a_node_is_not_ready_before_its_cluster_is_founded_and_says_why() {
 /// Regression test: a node that had just started was ready as soon as it knew a leader. It took the entries that it had
 /// applied earlier for all committed ones.
 #[test]
-fn a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhile() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_was_away_is_not_ready_before_it_has_what_was_committed_meanwhile() {
     let mut nodes = TestCluster::new(3);
     let mut expected = 0;
     for round in 0..4 {

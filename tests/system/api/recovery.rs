@@ -118,7 +118,8 @@ fn a_recovery_names_the_appends_of_a_running_member_and_of_a_root_without_its_se
 
 /// A root that is copied while its node runs may have a record of other bytes than its file has.
 #[test]
-fn an_adopted_root_fetches_its_growing_files_again() {
+#[ignore = "CI tier"]
+fn slow_an_adopted_root_fetches_its_growing_files_again() {
     let mut nodes = TestCluster::new(3);
     Appender::with(&nodes.shard(1), "wal", &[7; 20_000])
         .tail

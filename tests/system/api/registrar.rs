@@ -75,7 +75,8 @@ fn a_queued_file_is_in_the_manifest_with_all_its_fields() {
 
 /// In Arc, the registrar loses files that are applied while no node leads, and its whole queue when the process ends.
 #[test]
-fn a_change_queued_without_a_quorum_is_registered_when_there_is_one_again() {
+#[ignore = "CI tier"]
+fn slow_a_change_queued_without_a_quorum_is_registered_when_there_is_one_again() {
     let mut nodes = TestCluster::new(3);
     register(&nodes.shard(1), "before", b"x");
     nodes.stop(2);
@@ -183,7 +184,8 @@ fn an_invalid_change_is_refused_before_it_is_queued() {
 
 /// Arc drops changes when its queue is full.
 #[test]
-fn a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
+#[ignore = "CI tier"]
+fn slow_a_full_queue_refuses_or_makes_wait_and_drops_nothing() {
     let mut nodes = TestCluster::unfounded(1, 1);
     nodes.open(1); // no node leads before the bootstrap
     let shard = nodes.shard(1);
@@ -274,7 +276,8 @@ fn depth_after_a_stop() -> u64 {
 
 /// Arc makes one commit per file, one after the other.
 #[test]
-fn queued_changes_are_proposed_in_batches() {
+#[ignore = "CI tier"]
+fn slow_queued_changes_are_proposed_in_batches() {
     let nodes = TestCluster::new(3);
     let shard = nodes.shard(2);
     register(&shard, "first", b"x");

@@ -43,7 +43,8 @@ fn a_small_file_that_its_engine_deletes_after_the_answer_is_on_every_node() {
 
 /// The inventory is large enough for another thread to decode it, and the log has more bytes than a snapshot keeps.
 #[test]
-fn a_node_with_a_large_inventory_starts_whole_and_with_a_short_log() {
+#[ignore = "CI tier"]
+fn slow_a_node_with_a_large_inventory_starts_whole_and_with_a_short_log() {
     let mut nodes = TestCluster::new(1);
     let shard = nodes.shard(1);
     let folder = vec!["f".repeat(200); 10].join("/");

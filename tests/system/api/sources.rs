@@ -36,7 +36,8 @@ fn landed_from(nodes: &TestCluster, peer: u64) -> u64 {
 }
 
 #[test]
-fn all_segments_come_from_the_node_that_the_engine_names() {
+#[ignore = "CI tier"]
+fn slow_all_segments_come_from_the_node_that_the_engine_names() {
     let mut nodes = with_third_away(FETCHED_BYTES);
     let asked = Arc::new(AtomicU64::new(0));
     let count = Arc::clone(&asked);
@@ -53,7 +54,8 @@ fn all_segments_come_from_the_node_that_the_engine_names() {
 }
 
 #[test]
-fn an_engine_whose_choice_panics_gets_its_segments_all_the_same() {
+#[ignore = "CI tier"]
+fn slow_an_engine_whose_choice_panics_gets_its_segments_all_the_same() {
     let mut nodes = with_third_away(FETCHED_BYTES);
     nodes.open_as(3, |builder| builder.sources(|_, _| panic!("a mistake of the engine's")));
     until("the third has all", || has_all(&nodes, 3));

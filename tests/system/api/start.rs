@@ -36,7 +36,8 @@ fn why_not_ready(engine: &Engine) -> String {
 }
 
 #[test]
-fn the_same_call_founds_a_cluster_and_finds_it_again_with_a_majority_or_an_empty_disk() {
+#[ignore = "CI tier"]
+fn slow_the_same_call_founds_a_cluster_and_finds_it_again_with_a_majority_or_an_empty_disk() {
     let cluster = TestCluster::unfounded(3, 2);
     drop(start(&cluster, [3, 2, 1], "first"));
     assert!(why_not_ready(&cluster.builder(1).open().expect("it opens")).contains("has no leader"));

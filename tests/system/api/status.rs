@@ -43,7 +43,7 @@ fn a_node_reports_the_bytes_sent_on_each_path_by_connection_and_by_core() {
     if uses(&status, "cachestat") {
         assert_eq!(sent.bytes_by_reference, bytes as u64, "it was just written: {sent:?}");
     } else {
-        println!("skipped: cachestat");
+        support::skip("cachestat");
     }
     assert!(status.connections.iter().any(|connection| connection.core == 0));
     for connection in &status.connections {
@@ -55,7 +55,7 @@ fn a_node_reports_the_bytes_sent_on_each_path_by_connection_and_by_core() {
         if uses(&status, "cubic") {
             assert_eq!(congestion.as_deref(), Some("cubic"), "{connection:?}");
         } else {
-            println!("skipped: cubic");
+            support::skip("cubic");
         }
     }
 }

@@ -29,7 +29,8 @@ fn snapshotting() -> TestCluster {
 }
 
 #[test]
-fn a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go_on() {
+#[ignore = "CI tier"]
+fn slow_a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go_on() {
     let mut nodes = snapshotting();
     let first = register(&nodes.shard(1), "first", b"first");
     let synced = nodes.shard(3).sync(PATIENCE).wait().expect("the leader answers");
@@ -67,7 +68,8 @@ fn a_shard_comes_by_the_log_or_by_a_snapshot_and_says_which_while_writes_go_on()
 /// In Arc, catch-up runs once per process, and installing a snapshot does not report its files. They arrived with the
 /// next directory walk, or never.
 #[test]
-fn files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
+#[ignore = "CI tier"]
+fn slow_files_of_a_snapshot_that_is_taken_in_come_without_another_start() {
     let mut nodes = snapshotting();
     register(&nodes.shard(1), "first", b"first");
     nodes.stop(3);

@@ -32,7 +32,8 @@ fn a_leader_that_is_cut_off_is_replaced_learns_nothing_and_refuses_current_reads
 }
 
 #[test]
-fn nodes_return_after_a_crash_and_with_an_empty_disk_inside_a_tokio_test() {
+#[ignore = "CI tier"]
+fn slow_nodes_return_after_a_crash_and_with_an_empty_disk_inside_a_tokio_test() {
     tokio::runtime::Builder::new_current_thread().build().expect("a runtime").block_on(async {
         let cores = CoreConfig { count: 2, pin: false, slab_buffers: 4 };
         let mut cluster = TestCluster::with(3, |builder| builder.cores(cores));

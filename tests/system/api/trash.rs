@@ -23,7 +23,8 @@ fn rules() -> TrashRules {
 }
 
 #[test]
-fn a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_source_of_a_compaction() {
+#[ignore = "CI tier"]
+fn slow_a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_source_of_a_compaction() {
     let mut nodes = TestCluster::new(2);
     nodes.engine(1).raise_level(PATIENCE).wait().expect("all nodes have this build");
     nodes.stop(2);
@@ -73,7 +74,8 @@ fn a_node_without_a_trash_restores_pages_of_files_with_their_labels_and_no_sourc
 }
 
 #[test]
-fn the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {
+#[ignore = "CI tier"]
+fn slow_the_copy_of_a_growing_file_goes_to_the_trash_when_its_shard_leaves() {
     let mut nodes = TestCluster::unfounded(3, 1);
     (1..=3).for_each(|node| _ = nodes.open_as(node, |builder| builder.trash(rules())));
     nodes.found();

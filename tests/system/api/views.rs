@@ -35,7 +35,8 @@ fn view(shard: &Shard, index: LogIndex) -> View {
 
 /// A replica had no readable file from the commit of a compaction until the merged file had come.
 #[test]
-fn a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
+#[ignore = "CI tier"]
+fn slow_a_replica_is_readable_while_the_merged_file_of_a_compaction_is_on_its_way() {
     let mut nodes = TestCluster::new(2);
     let (writer, replica) = (nodes.shard(1), nodes.shard(2));
     let sources = ["a", "b"].map(|path| register(&writer, path, &vec![1; MIB]));

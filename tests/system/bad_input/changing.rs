@@ -69,7 +69,8 @@ fn a_file_that_changed_or_went_away_since_it_was_digested_arrives_as_it_is_now()
 }
 
 #[test]
-fn a_file_that_is_written_to_while_it_is_pulled_never_arrives_as_a_mixture() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_is_written_to_while_it_is_pulled_never_arrives_as_a_mixture() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     write(&source, "large", &content(1, BYTES));
@@ -87,7 +88,8 @@ fn a_file_that_is_written_to_while_it_is_pulled_never_arrives_as_a_mixture() {
 }
 
 #[test]
-fn a_file_that_is_written_to_while_it_is_registered_is_refused_and_one_that_is_not_there_is_named() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_is_written_to_while_it_is_registered_is_refused_and_one_that_is_not_there_is_named() {
     let Place { source, root, .. } = &Place::new();
     write(source, "first", b"of them");
     let mut cluster = cluster(root, source, &["--nodes", "2"]);

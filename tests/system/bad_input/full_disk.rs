@@ -35,7 +35,8 @@ fn only_whole(source: &Path, dest: &Path) -> usize {
 }
 
 #[test]
-fn a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_space() {
+#[ignore = "CI tier"]
+fn slow_a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_space() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let Some(disk) = Disk::mount(&dest, 96) else { return };
@@ -68,7 +69,8 @@ fn a_pull_onto_a_full_disk_ends_at_once_with_5_and_goes_on_when_there_is_space()
 }
 
 #[test]
-fn a_pull_that_waits_for_space_says_so_and_ends_when_there_is_space() {
+#[ignore = "CI tier"]
+fn slow_a_pull_that_waits_for_space_says_so_and_ends_when_there_is_space() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let Some(disk) = Disk::mount(&dest, 96) else { return };

@@ -55,7 +55,7 @@ fn slow_a_node_whose_pins_fill_their_folder_keeps_what_it_took_and_refuses_more_
         }
     }
     if refusals == 0 {
-        return println!("skipped: an ext4 whose folders have a small index");
+        return support::skip("an ext4 whose folders have a small index");
     }
 
     let mut taken = vec!["first".to_owned()];

@@ -244,7 +244,7 @@ fn a_link_of_another_user_in_the_destination_is_not_followed_out_of_it() {
         refused(&output, 1, "dest/linked: the link belongs to user 4321");
         assert!(fs::read_dir(&outside).expect("readable").next().is_none(), "nothing outside");
     } else {
-        println!("skipped: only root can give a link away");
+        support::skip("only root can give a link away");
         fs::remove_file(dest.join("linked")).expect("ours");
         finish(&mut pull(address, &dest, &secret, &[]));
     }

@@ -66,7 +66,8 @@ fn works(command: &mut Command, dir: &Path) -> String {
 }
 
 #[test]
-fn without_io_uring_a_pull_works_and_says_once_what_to_allow() {
+#[ignore = "CI tier"]
+fn slow_without_io_uring_a_pull_works_and_says_once_what_to_allow() {
     for (forbidden, name) in [
         (Forbidden::always(libc::SYS_io_uring_setup, libc::EPERM), "io_uring_setup: "),
         (Forbidden::always(libc::SYS_io_uring_setup, libc::ENOSYS), "io_uring_setup: "),
@@ -140,7 +141,7 @@ fn slow_with_too_little_memory_to_lock_for_a_ring_a_pull_works_and_says_how_much
     with_memlock(&mut pulling, TOO_LITTLE);
     let log = works(&mut pulling, dir.path());
     if count(&log, "io_uring is not in use") == 0 {
-        return println!("skipped: a kernel that counts the queues of a ring as locked memory");
+        return support::skip("a kernel that counts the queues of a ring as locked memory");
     }
     for words in ["65536 bytes", "ulimit -l", "LimitMEMLOCK=", "CAP_IPC_LOCK"] {
         assert!(log.contains(words), "{words}: {log}");
@@ -219,7 +220,7 @@ fn slow_a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_
     let mut unhindered = two_nodes(&place, |_| ());
     let core = status(root, 1)["cores"][0].clone();
     if core["buffers_registered"] == 0 {
-        println!("skipped: memory for {BUFFERS} registered buffers");
+        support::skip(format!("memory for {BUFFERS} registered buffers"));
     } else {
         assert_eq!(core["buffers_registered"], core["buffers"], "{core}");
         assert_eq!(count(&unhindered.log(), "not in use"), 0, "{}", unhindered.log());
@@ -228,7 +229,9 @@ fn slow_a_node_with_little_memory_to_lock_works_and_its_log_and_status_say_what_
 }
 
 #[test]
-fn a_congestion_control_that_the_system_does_not_give_is_warned_of_and_status_reports_the_one_in_force() {
+#[ignore = "CI tier"]
+fn slow_a_congestion_control_that_the_system_does_not_give_is_warned_of_and_status_reports_the_one_in_force()
+{
     let default = fs::read_to_string("/proc/sys/net/ipv4/tcp_congestion_control").expect("Linux");
     for (errno, words) in
         [(libc::ENOENT, "modprobe tcp_cubic"), (libc::EPERM, "net.ipv4.tcp_allowed_congestion_control")]

@@ -64,7 +64,8 @@ fn a_pull_that_is_interrupted_in_the_middle_keeps_what_came_and_the_next_one_goe
 }
 
 #[test]
-fn a_cluster_that_is_interrupted_before_every_node_has_everything_says_so_and_the_next_start_goes_on() {
+#[ignore = "CI tier"]
+fn slow_a_cluster_that_is_interrupted_before_every_node_has_everything_says_so_and_the_next_start_goes_on() {
     let Place { source, root, .. } = &Place::new();
     // These are many files of zeros, so that copying them takes some time on every disk.
     fs::create_dir_all(source).expect("made");

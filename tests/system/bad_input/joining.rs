@@ -29,7 +29,8 @@ fn kill(config: &Path) {
 }
 
 #[test]
-fn a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_outside() {
+#[ignore = "CI tier"]
+fn slow_a_node_with_another_secret_or_of_another_cluster_is_told_so_and_stays_outside() {
     let Place { dir, source, root, .. } = &Place::new();
     let (mut cluster, config, text) = of_three(source, root);
     kill(&config);

@@ -25,7 +25,7 @@ const GROWTH_KIB_MAX: u64 = 64 << 10;
 fn has_descriptors() -> bool {
     let (allowed, needed) = (raise_descriptor_limit(), 8 * CONNECTIONS as u64);
     if allowed < needed {
-        println!("skipped: {needed} open files, where the limit is {allowed}");
+        support::skip(format!("{needed} open files, where the limit is {allowed}"));
     }
     allowed >= needed
 }

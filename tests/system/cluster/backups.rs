@@ -37,7 +37,8 @@ fn kept(dir: &Path) -> Vec<PathBuf> {
 }
 
 #[test]
-fn backups_are_incremental_and_restore_a_new_cluster() {
+#[ignore = "CI tier"]
+fn slow_backups_are_incremental_and_restore_a_new_cluster() {
     let (place, at) = (Place::new(), loopback(4));
     let mut fleet = Fleet::new(&place.root.join("old"), &at[..3]);
     fleet.found();

@@ -36,7 +36,8 @@ impl Endpoints {
 }
 
 #[test]
-fn a_running_cluster_is_asked_and_changed_by_command_line() {
+#[ignore = "CI tier"]
+fn slow_a_running_cluster_is_asked_and_changed_by_command_line() {
     let Place { dir, root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["segments"], 32);
@@ -160,7 +161,8 @@ fn refused(root: &Path, nodes: &Endpoints, dir: &Path) {
 }
 
 #[test]
-fn status_reports_each_connection_and_the_bytes_sent_on_each_path() {
+#[ignore = "CI tier"]
+fn slow_status_reports_each_connection_and_the_bytes_sent_on_each_path() {
     let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     let fetched = cluster.report()["bytes_fetched"].as_u64().expect("a number");
@@ -192,7 +194,8 @@ fn status_reports_each_connection_and_the_bytes_sent_on_each_path() {
 }
 
 #[test]
-fn leadership_goes_to_the_member_that_was_asked_for() {
+#[ignore = "CI tier"]
+fn slow_leadership_goes_to_the_member_that_was_asked_for() {
     let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);

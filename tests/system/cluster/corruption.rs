@@ -29,7 +29,8 @@ fn refetched(fleet: &Asked) -> u64 {
 }
 
 #[test]
-fn payload_changed_between_nodes_is_fetched_again_and_never_lands() {
+#[ignore = "CI tier"]
+fn slow_payload_changed_between_nodes_is_fetched_again_and_never_lands() {
     const CHANGES: u64 = 40;
     let place = Place::new();
     let plan = Plan::new(Part::Payload, 4, CHANGES);
@@ -98,6 +99,7 @@ fn a_frame_whose_header_was_changed_ends_its_connection_which_is_dialled_anew() 
 }
 
 #[test]
-fn a_frame_whose_body_was_changed_ends_its_connection_which_is_dialled_anew() {
+#[ignore = "CI tier"]
+fn slow_a_frame_whose_body_was_changed_ends_its_connection_which_is_dialled_anew() {
     ended_by_the_tag(Part::Body);
 }

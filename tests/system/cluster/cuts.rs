@@ -178,7 +178,8 @@ fn whatever_a_directory_holds_is_replicated_or_named() {
 }
 
 #[test]
-fn a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
+#[ignore = "CI tier"]
+fn slow_a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
     let Place { root, .. } = &Place::new();
     let mut fleet = found(with_tls(root), root, SECTION);
     fleet.wait("node 1 writes", |fleet| fleet.run(1, &["cuts", "wait"]).status.success());
@@ -199,7 +200,8 @@ fn a_log_is_sent_in_ranges_over_tls_and_a_deleted_piece_is_sent_again() {
 }
 
 #[test]
-fn a_returning_writer_keeps_its_commits_until_another_node_makes_a_cut_and_then_sets_them_aside() {
+#[ignore = "CI tier"]
+fn slow_a_returning_writer_keeps_its_commits_until_another_node_makes_a_cut_and_then_sets_them_aside() {
     let Place { root, .. } = &Place::new();
     let mut fleet = with_sections(root, SECTION);
     commit(&fleet, 1, "1");

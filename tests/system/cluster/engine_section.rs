@@ -52,7 +52,8 @@ fn a_section_is_checked_an_engine_is_suggested_and_a_reload_asks_for_a_restart()
 }
 
 #[test]
-fn status_and_metrics_show_the_cuts_and_a_wait_fails_without_a_majority() {
+#[ignore = "CI tier"]
+fn slow_status_and_metrics_show_the_cuts_and_a_wait_fails_without_a_majority() {
     let Place { root, .. } = &Place::new();
     let mut fleet = with_markers(root, 2);
     replace(&fleet.segments(1), "HEAD", b"1");
@@ -77,7 +78,8 @@ fn status_and_metrics_show_the_cuts_and_a_wait_fails_without_a_majority() {
 }
 
 #[test]
-fn held_deletions_of_cuts_are_listed_discarded_and_confirmed() {
+#[ignore = "CI tier"]
+fn slow_held_deletions_of_cuts_are_listed_discarded_and_confirmed() {
     let Place { root, dir, .. } = &Place::new();
     let fleet = with_markers(root, 1);
     let ours = fleet.segments(1);
@@ -97,7 +99,8 @@ fn held_deletions_of_cuts_are_listed_discarded_and_confirmed() {
 }
 
 #[test]
-fn up_replicates_a_live_directory_from_its_place() {
+#[ignore = "CI tier"]
+fn slow_up_replicates_a_live_directory_from_its_place() {
     let Place { root, source, dir } = &Place::new();
     write(source, "a.idx", b"a");
     write(source, "writer.lock", b"");

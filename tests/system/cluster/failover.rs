@@ -213,7 +213,7 @@ fn slow_a_primary_that_is_cut_off_is_followed_and_refused() {
     let place = Place::new();
     let (net, spaces) = match Net::new(3) {
         Ok(made) => made,
-        Err(why) => return println!("skipped: network namespaces with veth links and a bridge ({why})"),
+        Err(why) => return support::skip(format!("network namespaces with veth links and a bridge ({why})")),
     };
     let at = net.addresses();
     let fleet = founded(Fleet::known_as(&place.root, &at, &at, spaces));
@@ -221,7 +221,8 @@ fn slow_a_primary_that_is_cut_off_is_followed_and_refused() {
 }
 
 #[test]
-fn a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
+#[ignore = "CI tier"]
+fn slow_a_node_joins_by_a_token_and_leaves_and_the_whole_cluster_is_one_table() {
     let (place, at) = (Place::new(), loopback(4));
     let fleet = founded(Fleet::new(&place.root, &at[..3]));
     let secret = fleet.root.join("secret");

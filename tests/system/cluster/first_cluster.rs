@@ -37,12 +37,12 @@ fn slow_the_commands_of_the_first_cluster_do_what_the_page_says() {
     command.args(user).args(["--net", "bash", "-c", &script]).current_dir(&place.root);
     let done = command.output();
     let Ok(done) = done.map(|done| (done.status.code(), done)) else {
-        return println!("skipped: unshare is missing");
+        return support::skip("unshare is missing");
     };
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let (code, told) = (done.0, text(&done.1.stdout) + &text(&done.1.stderr));
     if code == Some(99) || told.contains("unshare failed") {
-        return println!("skipped: network namespaces ({told})");
+        return support::skip(format!("network namespaces ({told})"));
     }
     assert_eq!(code, Some(0), "{told}");
     assert!(told.contains(" healthy ") && told.contains("table-5"), "{told}");

@@ -65,7 +65,8 @@ fn succeeded(output: &Output) -> String {
 
 /// `drain` said "can be stopped" while the node had the only copy of an acknowledged file.
 #[test]
-fn drain_waits_until_every_file_has_a_copy_elsewhere() {
+#[ignore = "CI tier"]
+fn slow_drain_waits_until_every_file_has_a_copy_elsewhere() {
     let place = Place::new();
     let fleet = with_only_copy(&place);
     let accepted = succeeded(&fleet.run(3, &["drain", "--accept-loss"]));
@@ -78,7 +79,8 @@ fn drain_waits_until_every_file_has_a_copy_elsewhere() {
 
 /// `members remove` cut the transfer of the only copy off, and exited with 0.
 #[test]
-fn members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_cancelled() {
+#[ignore = "CI tier"]
+fn slow_members_remove_waits_for_the_other_holders_and_can_be_interrupted_and_cancelled() {
     let place = Place::new();
     let fleet = with_only_copy(&place);
     let remove = ["members", "remove", "--node", "3"];
@@ -110,7 +112,8 @@ fn a_leave_that_accepts_the_loss_goes_on_and_lists_the_files() {
 }
 
 #[test]
-fn remove_dead_names_the_files_that_only_the_dead_node_had() {
+#[ignore = "CI tier"]
+fn slow_remove_dead_names_the_files_that_only_the_dead_node_had() {
     let place = Place::new();
     let mut fleet = with_only_copy(&place);
     // A removal that has waited for the file does not take the node for dead.

@@ -73,7 +73,8 @@ fn has_old_files(root: &Path, node: u64) -> bool {
 
 /// After `rm -r`, one new file made every node delete all files.
 #[test]
-fn a_removed_directory_is_held_through_writes_and_a_restart_and_one_command_brings_it_back() {
+#[ignore = "CI tier"]
+fn slow_a_removed_directory_is_held_through_writes_and_a_restart_and_one_command_brings_it_back() {
     let Place { root, .. } = &Place::new();
     let (mut nodes, ours) = (watched(root, 3, ""), segments(root, 1));
     fs::remove_dir_all(&ours).expect("removed");
@@ -95,7 +96,8 @@ fn a_removed_directory_is_held_through_writes_and_a_restart_and_one_command_brin
 }
 
 #[test]
-fn a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
+#[ignore = "CI tier"]
+fn slow_a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
     let Place { root, .. } = &Place::new();
     let (_nodes, ours) = (watched(root, 1, ""), segments(root, 1));
     // Neither round takes more than half of what it finds.
@@ -115,7 +117,8 @@ fn a_removal_in_several_rounds_is_held_until_it_is_confirmed() {
 
 /// A large log that was never quiet once let any removal pass as a compaction.
 #[test]
-fn an_old_file_that_is_never_sealed_is_no_result_of_a_compaction() {
+#[ignore = "CI tier"]
+fn slow_an_old_file_that_is_never_sealed_is_no_result_of_a_compaction() {
     let Place { root, .. } = &Place::new();
     let (mut nodes, ours) = (watched(root, 1, ""), segments(root, 1));
     nodes[0].kill();
@@ -129,7 +132,8 @@ fn an_old_file_that_is_never_sealed_is_no_result_of_a_compaction() {
 }
 
 #[test]
-fn a_compaction_of_all_files_is_not_held_even_if_its_result_is_registered_first() {
+#[ignore = "CI tier"]
+fn slow_a_compaction_of_all_files_is_not_held_even_if_its_result_is_registered_first() {
     let Place { root, .. } = &Place::new();
     let (_nodes, ours) = (watched(root, 1, ""), segments(root, 1));
     write(&ours, "merged", &content(7, 120_000));
@@ -153,7 +157,8 @@ fn without_the_hold_only_an_empty_directory_waits() {
 
 /// Links and refused names were left out in silence, and a file that became a folder stopped all registrations.
 #[test]
-fn a_file_that_is_left_out_is_named_and_delays_no_other_file() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_is_left_out_is_named_and_delays_no_other_file() {
     let Place { root, .. } = &Place::new();
     let (_nodes, ours) = (watched(root, 1, "exclude = [\"known-link\"]\n"), segments(root, 1));
     ["link", "known-link"].iter().for_each(|name| symlink("../outside", ours.join(name)).expect("made"));

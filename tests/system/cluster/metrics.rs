@@ -179,7 +179,8 @@ fn unanswered(answer: &Answer, text: &str) -> Vec<String> {
 }
 
 #[test]
-fn dashboard_and_alerts_query_only_metrics_that_nodes_serve() {
+#[ignore = "CI tier"]
+fn slow_dashboard_and_alerts_query_only_metrics_that_nodes_serve() {
     let Place { root, .. } = &Place::new();
     let mut cluster = Cluster::start(root, &[]);
     assert_eq!(cluster.report()["synced"], true);

@@ -102,7 +102,7 @@ fn slow_the_name_of_a_member_that_does_not_answer_is_looked_up_again() {
     name_is("127.0.0.1");
     let probe = std::process::Command::new("unshare").args(["--mount", "true"]).status();
     if !probe.is_ok_and(|status| status.success()) {
-        println!("skipped: `unshare --mount` is not permitted here");
+        support::skip("`unshare --mount` is not permitted here");
         return;
     }
     assert!(up(root, &[]).status.success());

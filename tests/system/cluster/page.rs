@@ -17,7 +17,7 @@ use support::wait::{PATIENCE, until_or_tell};
 fn has_browser() -> bool {
     let runs = Command::new("chromium").arg("--version").output().is_ok_and(|done| done.status.success());
     if !runs {
-        println!("skipped: chromium is missing");
+        support::skip("chromium is missing");
     }
     runs
 }

@@ -15,7 +15,7 @@ fn founded(place: &Place) -> Option<(Net, Fleet)> {
     let (net, spaces) = match Net::new(3) {
         Ok(made) => made,
         Err(why) => {
-            println!("skipped: network namespaces with veth links and a bridge ({why})");
+            support::skip(format!("network namespaces with veth links and a bridge ({why})"));
             return None;
         }
     };

@@ -310,7 +310,8 @@ fn slow_a_node_that_leaves_gives_its_shards_up_first_and_says_that_it_was_remove
 
 /// A backup waited without a word for a shard without a majority, and backed up none of the others.
 #[test]
-fn a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
+#[ignore = "CI tier"]
+fn slow_a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
     let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);
@@ -339,7 +340,8 @@ fn a_shard_without_a_quorum_is_named_and_the_others_are_backed_up() {
 }
 
 #[test]
-fn a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node() {
+#[ignore = "CI tier"]
+fn slow_a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node() {
     let place = Place::new();
     let path = |name: &str| place.root.join(name).to_str().expect("utf-8").to_owned();
     let (old, new, plain, saved) = (path("old"), path("new"), path("plain"), content(1, 2_500_000));
@@ -362,7 +364,8 @@ fn a_growing_file_is_restored_by_a_holder_and_backed_up_through_another_node() {
 
 /// A backup of one shard with `--keep 1` removed the only backups of all other shards.
 #[test]
-fn a_backup_of_some_shards_replaces_no_backup_of_the_others() {
+#[ignore = "CI tier"]
+fn slow_a_backup_of_some_shards_replaces_no_backup_of_the_others() {
     let place = Place::new();
     let mut fleet = partial(&place.root, &loopback(3));
     let placed = found(&mut fleet);

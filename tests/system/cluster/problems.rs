@@ -35,7 +35,8 @@ fn text(fleet: &Fleet, args: &[&str]) -> String {
 }
 
 #[test]
-fn a_lost_member_is_one_problem_in_every_place_until_it_returns() {
+#[ignore = "CI tier"]
+fn slow_a_lost_member_is_one_problem_in_every_place_until_it_returns() {
     let place = Place::new();
     let mut fleet = founded(&place, 3);
     let lost = ["member_lost 3"];
@@ -108,7 +109,8 @@ fn a_fetch_that_gets_no_byte_leaves_its_target_as_it_was() {
 
 /// A node that was removed while it was down took the others for lost, and advised a recovery of the cluster.
 #[test]
-fn a_node_that_was_removed_while_it_was_down_says_so() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_was_removed_while_it_was_down_says_so() {
     let place = Place::new();
     let mut fleet = founded(&place, 3);
     fleet.stop(3);

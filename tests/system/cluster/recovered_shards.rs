@@ -42,7 +42,8 @@ fn takes_write(fleet: &Fleet, node: u64, shard: u64, path: &str) {
 
 /// No shard is placed. Two of three nodes lose the log of the shard, and keep the cluster group.
 #[test]
-fn a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
+#[ignore = "CI tier"]
+fn slow_a_shard_whose_log_is_lost_on_a_majority_goes_on_from_the_last_one() {
     let place = Place::new();
     let mut fleet = Fleet::new(&place.root, &loopback(3));
     fleet.found();

@@ -71,7 +71,8 @@ fn children(root: &Path) -> usize {
 }
 
 #[test]
-fn a_hand_over_and_a_clean_stop_of_the_node_lose_no_commit() {
+#[ignore = "CI tier"]
+fn slow_a_hand_over_and_a_clean_stop_of_the_node_lose_no_commit() {
     let Place { root, .. } = &Place::new();
     let mut fleet = with_markers(root, 3);
     let commits_at = |node: u64| text(root, "commits").ends_with(&format!(" {node} \n"));
@@ -127,7 +128,8 @@ fn a_node_has_one_engine_which_dies_with_its_runner_and_with_the_node() {
 }
 
 #[test]
-fn the_runner_exits_with_the_code_of_its_engine_whichever_user_it_has() {
+#[ignore = "CI tier"]
+fn slow_the_runner_exits_with_the_code_of_its_engine_whichever_user_it_has() {
     let Place { root, dir, .. } = &Place::new();
     let fleet = with_markers(root, 1);
     let run = |more: &[&str]| finish(&mut run_as(ringway(), root, 1, more));
@@ -149,7 +151,7 @@ fn the_runner_exits_with_the_code_of_its_engine_whichever_user_it_has() {
         let output = finish(command.env("RINGWAY_SECRET_FILE", secret).uid(nobody).gid(nobody));
         assert!(output.status.success() && output.stdout.ends_with(b"65534\n"), "{}", errors(&output));
     } else {
-        println!("skipped: root, for an engine of another user");
+        support::skip("root, for an engine of another user");
     }
     let without_marker = run(&["--timeout", "1", "--", "sh", "-c", "cd $RINGWAY_DIRECTORY; mv HEAD other"]);
     assert!(!without_marker.status.success() && errors(&without_marker).contains("may be on this node only"));

@@ -113,7 +113,8 @@ fn removed_and_written(fleet: &Asked) -> Tree {
 
 /// Regression test: one `rm -r` in a watched directory and one more write removed every file from every node for good.
 #[test]
-fn after_rm_r_and_further_writes_one_command_brings_back_the_files_whose_deletion_is_held() {
+#[ignore = "CI tier"]
+fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_whose_deletion_is_held() {
     let place = Place::new();
     let fleet = founded(&place, &[WATCHED, "", ""]);
     let tree = removed_and_written(&fleet);
@@ -125,7 +126,8 @@ fn after_rm_r_and_further_writes_one_command_brings_back_the_files_whose_deletio
 }
 
 #[test]
-fn after_rm_r_and_further_writes_one_command_brings_back_the_files_that_every_node_has_deleted() {
+#[ignore = "CI tier"]
+fn slow_after_rm_r_and_further_writes_one_command_brings_back_the_files_that_every_node_has_deleted() {
     let place = Place::new();
     let mut fleet = founded(&place, &[WATCHED, "", ""]);
     let mut tree = removed_and_written(&fleet);
@@ -156,7 +158,8 @@ fn after_rm_r_and_further_writes_one_command_brings_back_the_files_that_every_no
 }
 
 #[test]
-fn a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
+#[ignore = "CI tier"]
+fn slow_a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
     let place = Place::new();
     let mut fleet = founded(&place, &["", "", ""]);
     let bytes = |seed| content(seed, (1 << 20) + 100);
@@ -205,7 +208,8 @@ fn a_restore_takes_sound_content_from_any_node_and_names_what_it_leaves() {
 }
 
 #[test]
-fn the_trash_stays_when_its_shard_leaves_and_returns_a_file_that_the_holder_has_lost() {
+#[ignore = "CI tier"]
+fn slow_the_trash_stays_when_its_shard_leaves_and_returns_a_file_that_the_holder_has_lost() {
     let place = Place::new();
     let fleet = founded(&place, &["", "", ""]);
     // An earlier version that was deleted does not hide the one that is lost.
@@ -260,7 +264,8 @@ fn above_its_limit_the_trash_drops_replaced_versions_first_and_a_restore_names_t
 }
 
 #[test]
-fn a_trash_that_fails_blocks_no_deletion_and_files_go_after_their_time() {
+#[ignore = "CI tier"]
+fn slow_a_trash_that_fails_blocks_no_deletion_and_files_go_after_their_time() {
     let place = Place::new();
     let fleet = founded(&place, &["", "keep_seconds = 4\n"]);
     fs::write(folder(&fleet, 1), "in the way").expect("written");
@@ -281,7 +286,8 @@ fn a_trash_that_fails_blocks_no_deletion_and_files_go_after_their_time() {
 }
 
 #[test]
-fn the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_the_segments() {
+#[ignore = "CI tier"]
+fn slow_the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_the_segments() {
     let place = Place::new();
     let small = place.dir.path().join("small");
     let Some(disk) = Disk::mount(&small, 48) else { return };
@@ -315,7 +321,8 @@ fn the_trash_gives_way_to_a_fetch_and_to_an_engine_that_fills_the_disk_of_the_se
 }
 
 #[test]
-fn a_restore_by_time_or_folder_is_incomplete_while_a_trash_is_not_read() {
+#[ignore = "CI tier"]
+fn slow_a_restore_by_time_or_folder_is_incomplete_while_a_trash_is_not_read() {
     let place = Place::new();
     let mut fleet = founded(&place, &["", "", ""]);
     put(&fleet, "d/a", b"a");

@@ -53,7 +53,8 @@ fn said(output: Output) -> (Option<i32>, String) {
 
 /// The table once called a drained node `leaving`, and had no warning while a shard had no leader.
 #[test]
-fn any_node_judges_shards_that_it_does_not_hold() {
+#[ignore = "CI tier"]
+fn slow_any_node_judges_shards_that_it_does_not_hold() {
     let place = Place::new();
     let mut fleet = placed(&place, 3, 1, 2);
     let (nodes, other) = holders_and_other(&fleet);
@@ -89,7 +90,8 @@ fn any_node_judges_shards_that_it_does_not_hold() {
 }
 
 #[test]
-fn the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_line() {
+#[ignore = "CI tier"]
+fn slow_the_reports_of_an_older_node_are_judged_and_a_thousand_shards_share_a_line() {
     let place = Place::new();
     let fleet = placed(&place, 1, 1, 1);
     let mut cluster = until_some("the cluster has a leader", || {

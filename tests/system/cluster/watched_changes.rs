@@ -51,7 +51,8 @@ fn two_watchers(root: &Path) -> Vec<Running> {
 }
 
 #[test]
-fn new_content_under_the_old_size_and_time_is_replicated() {
+#[ignore = "CI tier"]
+fn slow_new_content_under_the_old_size_and_time_is_replicated() {
     let Place { root, .. } = &Place::new();
     let (_nodes, ours) = (watched(root, 2, ""), segments(root, 1));
     write(&ours, "small", b"first");

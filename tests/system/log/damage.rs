@@ -38,7 +38,8 @@ fn follow(shard: &Shard, all: &[(LogPosition, Vec<u8>)]) {
 }
 
 #[test]
-fn a_reader_a_new_writer_and_a_seal_repair_their_copies() {
+#[ignore = "CI tier"]
+fn slow_a_reader_a_new_writer_and_a_seal_repair_their_copies() {
     let nodes = TestCluster::new(3);
     let [one, two, three] = [1, 2, 3].map(|node| nodes.shard(node));
     let mut all = append(&open(&one, options()), 0..40);
@@ -83,7 +84,8 @@ fn a_writer_repairs_its_backlog_before_a_replica_gets_it() {
 }
 
 #[test]
-fn an_error_and_a_problem_name_the_place_that_is_damaged_in_every_copy() {
+#[ignore = "CI tier"]
+fn slow_an_error_and_a_problem_name_the_place_that_is_damaged_in_every_copy() {
     let nodes = TestCluster::new(3);
     let log = open(&nodes.shard(1), options());
     let sealed = append(&log, 0..10);

@@ -70,7 +70,8 @@ fn sealed(shard: &Shard) -> usize {
 }
 
 #[test]
-fn records_of_many_threads_are_read_on_every_node_across_files_until_they_are_trimmed() {
+#[ignore = "CI tier"]
+fn slow_records_of_many_threads_are_read_on_every_node_across_files_until_they_are_trimmed() {
     let nodes = TestCluster::new(3);
     let mut early = nodes.shard(3).follow_log(NAME, START);
     assert_eq!(block_on(early.next(Duration::ZERO)), Err(LogError::TimedOut));
@@ -157,7 +158,8 @@ fn logs_of_one_shard_stay_apart_and_bad_input_is_refused() {
 }
 
 #[test]
-fn an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_trimmed_one() {
+#[ignore = "CI tier"]
+fn slow_an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_trimmed_one() {
     let nodes = TestCluster::new(3);
     let old = open(&nodes.shard(1), options());
     let mut all = append(&old, 0..20);
@@ -180,7 +182,8 @@ fn an_old_writer_gets_no_acknowledgement_in_its_file_in_a_later_one_or_in_a_trim
 }
 
 #[test]
-fn files_are_rotated_and_sealed_although_every_reply_and_the_log_are_dropped() {
+#[ignore = "CI tier"]
+fn slow_files_are_rotated_and_sealed_although_every_reply_and_the_log_are_dropped() {
     let nodes = TestCluster::new(3);
     let (log, mut count) = (open(&nodes.shard(1), options().file_bytes(500)), 0);
     until("files are sealed", || {
@@ -205,7 +208,8 @@ fn leave(shard: &Shard, number: u64, bytes: &[u8]) {
 }
 
 #[test]
-fn a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
+#[ignore = "CI tier"]
+fn slow_a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
     let nodes = TestCluster::new(3);
     let (crashed, shard) = (nodes.shard(1), nodes.shard(2));
     // The creation of the log has got no further than its anchor.
@@ -237,7 +241,8 @@ fn a_new_writer_goes_on_after_a_crash_at_each_step_of_a_rotation() {
 }
 
 #[test]
-fn appends_that_timed_out_keep_their_places_and_are_read_only_once_they_are_durable() {
+#[ignore = "CI tier"]
+fn slow_appends_that_timed_out_keep_their_places_and_are_read_only_once_they_are_durable() {
     let mut nodes = TestCluster::new(3);
     let log = open(&nodes.shard(1), options().calls_within(Duration::from_millis(100)).file_bytes(100));
     let (mut reader, mut count) = (nodes.shard(1).follow_log(NAME, START), 0);
@@ -256,7 +261,8 @@ fn appends_that_timed_out_keep_their_places_and_are_read_only_once_they_are_dura
 }
 
 #[test]
-fn a_log_follows_the_writer_lease_over_tls() {
+#[ignore = "CI tier"]
+fn slow_a_log_follows_the_writer_lease_over_tls() {
     let dir = tempfile::tempdir().expect("a directory");
     let folder = dir.path().to_str().expect("utf-8");
     let made = run(&["certs", folder, "--node", "1", "--node", "2", "--node", "3"]);

@@ -96,7 +96,8 @@ fn find(dir: &Path, fields: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn a_tree_arrives_whole_and_new_modes_and_times_move_no_content() {
+#[ignore = "CI tier"]
+fn slow_a_tree_arrives_whole_and_new_modes_and_times_move_no_content() {
     let script = "mkdir -p empty/deep locked; echo 1 >locked/old; echo 1 >twin; ln -s ../twin locked/link
         ln -s none dangling; touch -h -d @-86400.25 locked/old locked/link empty
         chmod 400 locked/old; chmod 555 locked; chmod 750 . twin";
@@ -154,7 +155,8 @@ fn links_that_may_leave_the_tree_are_named_and_keep_earlier_copies() {
 }
 
 #[test]
-fn no_later_pull_follows_a_link_of_the_source() {
+#[ignore = "CI tier"]
+fn slow_no_later_pull_follows_a_link_of_the_source() {
     for (flag, is_recorded) in [("--archive", true), ("", true), ("--archive", false), ("", false)] {
         let scene = Scene::new("mkdir ../private ../dest; ln -s ../private ../dest/mine; ln -s mine sent");
         scene.pull("--archive");
@@ -199,7 +201,8 @@ fn foreign_entries_in_the_way_are_kept_and_stop_no_others() {
 }
 
 #[test]
-fn a_killed_pull_exposes_nothing_and_the_next_one_completes_it() {
+#[ignore = "CI tier"]
+fn slow_a_killed_pull_exposes_nothing_and_the_next_one_completes_it() {
     let scene = Scene::new("mkdir d; touch d/old; ln -s d/old current; chmod 555 d");
     let Rig { source, dest, .. } = &scene.rig;
     scene.mirror("");
@@ -250,7 +253,8 @@ fn change(dir: &Path, depth: usize, chance: &mut Chance) {
 }
 
 #[test]
-fn a_copy_follows_random_changes_of_kinds_in_read_only_folders() {
+#[ignore = "CI tier"]
+fn slow_a_copy_follows_random_changes_of_kinds_in_read_only_folders() {
     let seeds = Seeds::one_of(1..=16);
     for seed in seeds.selected() {
         let _replay = seeds.guard(seed);

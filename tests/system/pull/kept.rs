@@ -53,7 +53,8 @@ fn pulled_once(names: &[&str]) -> Rig {
 /// Regression test: `serve` silently left each of these files out of its list, and the pull deleted the copy. The
 /// source still had the file.
 #[test]
-fn a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_named() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_named() {
     let names = ["busy.log", "fifo", "folder/deep/1", "folder/2", "gone", "kept", "link", "secret"];
     let rig = pulled_once(&names);
     let (source, outside) = (&rig.source, rig.dir.path().join("outside"));
@@ -95,7 +96,8 @@ fn a_file_that_the_source_has_and_does_not_serve_is_never_deleted_and_is_named()
 /// Regression test: the source's disk was not mounted, `serve` offered the empty mount point, and the pull emptied the
 /// replica.
 #[test]
-fn a_source_without_any_file_empties_no_replica_unless_told_to() {
+#[ignore = "CI tier"]
+fn slow_a_source_without_any_file_empties_no_replica_unless_told_to() {
     let rig = pulled_once(&["one", "folder/two"]);
     let before = files(&rig.dest);
     fs::rename(&rig.source, rig.dir.path().join("unmounted")).expect("moved");

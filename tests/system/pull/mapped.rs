@@ -28,7 +28,8 @@ fn a_second_write_arrives(rig: &Rig) {
 
 /// Regression test: the flush did not reach the pages, and the pull succeeded with the old content.
 #[test]
-fn a_write_through_a_mapping_arrives_from_an_overlayfs() {
+#[ignore = "CI tier"]
+fn slow_a_write_through_a_mapping_arrives_from_an_overlayfs() {
     for options in ["", ",volatile"] {
         let rig = Rig::new();
         let Some(_overlay) = Disk::overlay(&rig.source, &rig.dir.path().join("layers"), options) else {
@@ -41,7 +42,8 @@ fn a_write_through_a_mapping_arrives_from_an_overlayfs() {
 }
 
 #[test]
-fn a_write_through_a_mapping_arrives_from_an_overlayfs_in_memory() {
+#[ignore = "CI tier"]
+fn slow_a_write_through_a_mapping_arrives_from_an_overlayfs_in_memory() {
     let rig = Rig::new();
     let layers = rig.dir.path().join("layers");
     let Some(_memory) = Disk::in_memory(&layers, 1024, 100) else { return };

@@ -49,7 +49,8 @@ fn kill_in_the_middle(address: SocketAddr, dest: &Path, secret: &Path) {
 }
 
 #[test]
-fn a_tree_of_awkward_sizes_and_names_arrives_and_a_second_pull_moves_nothing() {
+#[ignore = "CI tier"]
+fn slow_a_tree_of_awkward_sizes_and_names_arrives_and_a_second_pull_moves_nothing() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     awkward_tree(&source, 500);
@@ -70,7 +71,8 @@ fn a_tree_of_awkward_sizes_and_names_arrives_and_a_second_pull_moves_nothing() {
 }
 
 #[test]
-fn changes_are_copied_and_removed_files_are_deleted_only_on_request() {
+#[ignore = "CI tier"]
+fn slow_changes_are_copied_and_removed_files_are_deleted_only_on_request() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     for name in ["kept", "changed", "gone"] {
@@ -98,7 +100,8 @@ fn changes_are_copied_and_removed_files_are_deleted_only_on_request() {
 /// Regression test: the old file or folder was removed only after everything had arrived. So each of the two kept the
 /// other from being replaced, in every pull.
 #[test]
-fn a_file_that_became_a_folder_and_a_folder_that_became_a_file_are_taken_over_with_delete() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_became_a_folder_and_a_folder_that_became_a_file_are_taken_over_with_delete() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     let secret = secret(dir.path(), "secret");
@@ -167,7 +170,8 @@ fn slow_more_files_that_cannot_land_than_a_plan_holds_end_a_pull_and_keep_none_o
 }
 
 #[test]
-fn a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
+#[ignore = "CI tier"]
+fn slow_a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
     let dir = tempfile::tempdir().expect("a directory");
     let (source, dest) = (dir.path().join("source"), dir.path().join("dest"));
     write(&source, "large", &content(7, LARGE));
@@ -184,7 +188,8 @@ fn a_pull_killed_in_the_middle_resumes_from_its_verified_chunks() {
 /// Regression test: a staged file kept its id and its place. When the old content returned to the source, it could not
 /// replace the newer content. The same happened in every later pull.
 #[test]
-fn leftovers_of_an_interrupted_pull_do_not_block_content_that_returns() {
+#[ignore = "CI tier"]
+fn slow_leftovers_of_an_interrupted_pull_do_not_block_content_that_returns() {
     let dir = tempfile::tempdir().expect("a directory");
     let source = dir.path().join("source");
     let large = content(7, LARGE);

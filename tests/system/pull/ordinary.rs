@@ -64,7 +64,8 @@ fn modes_follow_the_umask_and_an_update_keeps_them() {
 /// Regression test: a sparse file of 64 MiB with one page of data took 64 MiB. It filled a disk that had enough space
 /// for the data.
 #[test]
-fn a_sparse_file_stays_sparse() {
+#[ignore = "CI tier"]
+fn slow_a_sparse_file_stays_sparse() {
     let rig = Rig::new();
     for (name, bytes) in [("database", 24 << 20), ("odd", (9 << 20) + 777)] {
         let file = File::create(rig.source.join(name)).expect("made");
@@ -81,7 +82,8 @@ fn a_sparse_file_stays_sparse() {
 }
 
 #[test]
-fn the_holes_of_a_file_of_the_largest_size_are_not_fetched() {
+#[ignore = "CI tier"]
+fn slow_the_holes_of_a_file_of_the_largest_size_are_not_fetched() {
     let rig = Rig::new();
     let places = [4096, 300 << 30, (1 << 40) - (3 << 20)];
     let file = File::create(rig.source.join("disk")).expect("made");
@@ -141,7 +143,7 @@ fn a_folder_that_is_a_mount_point_is_filled_and_served_on() {
     let Some(done) =
         done.ok().filter(|done| !errors(done).contains("unshare") && done.status.code() != Some(77))
     else {
-        println!("skipped: this user may not mount");
+        support::skip("this user may not mount");
         return;
     };
     let said = String::from_utf8_lossy(&done.stdout).into_owned();
@@ -150,7 +152,8 @@ fn a_folder_that_is_a_mount_point_is_filled_and_served_on() {
 
 /// Regression test: a pull to a copied replica fetched every file again and moved the old files to quarantine.
 #[test]
-fn a_replica_that_was_copied_is_recognised_by_its_content() {
+#[ignore = "CI tier"]
+fn slow_a_replica_that_was_copied_is_recognised_by_its_content() {
     let rig = Rig::new();
     for name in ["1", "folder/2", "gone"] {
         write(&rig.source, name, &content(name.len() as u64, 2_000_000));
@@ -182,7 +185,8 @@ fn a_replica_that_was_copied_is_recognised_by_its_content() {
 /// Regression test: the new version was fetched although the replica had it. The equal file was also kept in
 /// quarantine.
 #[test]
-fn a_version_that_came_by_another_way_is_neither_fetched_nor_kept_twice() {
+#[ignore = "CI tier"]
+fn slow_a_version_that_came_by_another_way_is_neither_fetched_nor_kept_twice() {
     let rig = Rig::new();
     for (name, bytes) in [("longer", 2_000_000), ("as-long", 1_500_000)] {
         write(&rig.source, name, &content(1, bytes));

@@ -33,7 +33,8 @@ fn is_stalled(pair: &Pair) -> bool {
 
 /// Regression test: the node hung at its first line after the pipe was full, and its cluster with it.
 #[test]
-fn a_node_whose_output_is_not_read_works_and_says_so_and_its_lines_come_later() {
+#[ignore = "CI tier"]
+fn slow_a_node_whose_output_is_not_read_works_and_says_so_and_its_lines_come_later() {
     let (mut pair, (mut reader, writer)) = (Pair::new(), full_pipe());
     pair.start(1, &mut writing_to(writer));
     pair.start(2, &mut silent());
@@ -52,7 +53,8 @@ fn a_node_whose_output_is_not_read_works_and_says_so_and_its_lines_come_later() 
 }
 
 #[test]
-fn a_node_whose_output_is_never_read_stops() {
+#[ignore = "CI tier"]
+fn slow_a_node_whose_output_is_never_read_stops() {
     let (mut pair, (_reader, writer)) = (Pair::new(), full_pipe());
     pair.start(1, &mut writing_to(writer));
     pair.start(2, &mut silent());
@@ -62,7 +64,8 @@ fn a_node_whose_output_is_never_read_stops() {
 
 /// Regression test: a full disk under the log ended the node at its first line, and `ulimit -f` killed it.
 #[test]
-fn a_node_whose_log_has_no_space_works() {
+#[ignore = "CI tier"]
+fn slow_a_node_whose_log_has_no_space_works() {
     let mut pair = Pair::new();
     let full = || fs::File::options().write(true).open("/dev/full").expect("Linux");
     let long = fs::File::options().create(true).append(true).open(pair.dir.path().join("log")).expect("made");

@@ -26,7 +26,7 @@ fn replicated(count: u64) -> Option<Pair> {
     let probe = tempfile::NamedTempFile::new_in(pair.dir.path()).expect("a file");
     let are_links_protected = fs::read("/proc/sys/fs/protected_hardlinks").is_ok_and(|value| value == b"1\n");
     if !are_links_protected || chown(probe.path(), Some(NOBODY), None).is_err() {
-        println!("skipped: root and fs.protected_hardlinks, for a file of another user");
+        support::skip("root and fs.protected_hardlinks, for a file of another user");
         return None;
     }
     pair.start(1, &mut unprivileged());
@@ -46,7 +46,8 @@ fn replicated(count: u64) -> Option<Pair> {
 /// Regression test: the node held the file open for direct I/O, and read it as a buffered one. The read of its end
 /// failed, so no replica got it. A backup failed if the engine had removed the file's name.
 #[test]
-fn a_file_of_another_user_is_replicated_scrubbed_and_backed_up_also_without_its_name() {
+#[ignore = "CI tier"]
+fn slow_a_file_of_another_user_is_replicated_scrubbed_and_backed_up_also_without_its_name() {
     let Some(pair) = replicated(2) else { return };
     fs::remove_file(pair.segment(1, "1")).expect("it was there");
     pair.told(1, &["scrub"]);

@@ -36,10 +36,11 @@ fn the_profile_allows_none_of_the_calls_that_containers_are_refused() {
 }
 
 #[test]
-fn nodes_replicate_with_io_uring_under_the_profile() {
+#[ignore = "CI tier"]
+fn slow_nodes_replicate_with_io_uring_under_the_profile() {
     let load = ["-c", "import ctypes; ctypes.CDLL('libseccomp.so.2')"];
     if !Command::new("python3").args(load).output().is_ok_and(|done| done.status.success()) {
-        return println!("skipped: python3 and libseccomp, for a filter");
+        return support::skip("python3 and libseccomp, for a filter");
     }
     let refused =
         filtered().args(["unshare", "--user", "true"]).env("LC_ALL", "C").output().expect("it runs");

@@ -209,7 +209,8 @@ fn long_settings_are_compared_with_the_running_node_its_root_and_its_cluster() {
 
 /// The workers of an import kept 512 files open for their shared flushes.
 #[test]
-fn an_import_of_small_files_needs_no_more_open_files_than_its_node() {
+#[ignore = "CI tier"]
+fn slow_an_import_of_small_files_needs_no_more_open_files_than_its_node() {
     let dir = tempfile::tempdir().expect("a directory");
     let source = dir.path().join("source");
     (0..600).for_each(|number| write(&source, &number.to_string(), b"content"));

@@ -62,7 +62,8 @@ fn found(dir: &Path) -> (Engine, [Running; 2], Vec<String>) {
 }
 
 #[test]
-fn follow_goes_on_where_it_was_however_often_it_is_killed() {
+#[ignore = "CI tier"]
+fn slow_follow_goes_on_where_it_was_however_often_it_is_killed() {
     let dir = tempfile::tempdir().expect("a directory");
     let dir = dir.path();
     let (engine, _others, addresses) = found(dir);

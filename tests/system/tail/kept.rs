@@ -31,7 +31,8 @@ fn durable_on(nodes: &TestCluster, node: usize) -> u64 {
 }
 
 #[test]
-fn the_leader_replaces_the_copies_of_lost_folders() {
+#[ignore = "CI tier"]
+fn slow_the_leader_replaces_the_copies_of_lost_folders() {
     let (mut nodes, len) = abandoned();
     for node in 1..=3 {
         lose_folder(&mut nodes, node);
@@ -43,7 +44,8 @@ fn the_leader_replaces_the_copies_of_lost_folders() {
 }
 
 #[test]
-fn a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted() {
+#[ignore = "CI tier"]
+fn slow_a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted() {
     let (mut nodes, _) = abandoned();
     (1..=3).for_each(|node| lose_folder(&mut nodes, node));
     (1..=3).for_each(|node| _ = nodes.open(node));
@@ -58,7 +60,8 @@ fn a_file_whose_copies_are_all_lost_gives_an_error_until_that_is_accepted() {
 }
 
 #[test]
-fn an_engine_finds_its_own_file_again_after_the_leader_has_completed_a_shorter_copy() {
+#[ignore = "CI tier"]
+fn slow_an_engine_finds_its_own_file_again_after_the_leader_has_completed_a_shorter_copy() {
     let mut nodes = TestCluster::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(10);

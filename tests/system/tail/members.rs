@@ -30,7 +30,8 @@ fn voting(nodes: &TestCluster) -> Vec<u64> {
 }
 
 #[test]
-fn a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
+#[ignore = "CI tier"]
+fn slow_a_file_grows_while_a_node_joins_one_leaves_and_one_loses_its_disk() {
     let mut nodes = TestCluster::new(3).and_spares(1);
     until("the founders vote", || voting(&nodes) == [1, 2, 3]);
     let mut log = Log::open(&nodes.shard(1), 0);

@@ -80,7 +80,8 @@ fn fetched(nodes: &TestCluster, node: usize) -> u64 {
 }
 
 #[test]
-fn a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
+#[ignore = "CI tier"]
+fn slow_a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
     let nodes = TestCluster::new(3);
     let shard = nodes.shard(1);
     let mut log = Log::open(&shard, 0);
@@ -111,7 +112,8 @@ fn a_growing_file_is_on_every_replica_and_sealing_it_moves_no_bytes() {
 }
 
 #[test]
-fn readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_durable_record() {
+#[ignore = "CI tier"]
+fn slow_readers_and_writers_go_on_after_restarts_and_a_new_writer_has_every_durable_record() {
     let mut nodes = TestCluster::new(3);
     let mut log = Log::open(&nodes.shard(1), 0);
     log.append(100);

@@ -152,7 +152,8 @@ fn slow_a_drain_waits_until_another_node_has_a_file_without_a_writer() {
 }
 
 #[test]
-fn a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
+#[ignore = "CI tier"]
+fn slow_a_node_with_a_file_without_a_writer_is_removed_without_any_loss() {
     let (mut nodes, len) = with_abandoned_file();
     nodes.open(2);
     nodes.engine(2).remove_member(NodeId(1), PATIENCE).wait().expect("no loss has to be accepted");
@@ -231,7 +232,8 @@ fn slow_a_node_that_cannot_get_a_growing_file_lists_it_and_is_not_ready() {
 
 /// The stale file once stayed. An adapter registered it, and the next file of that name began with its bytes.
 #[test]
-fn a_removal_takes_the_file_of_a_former_writer_out_of_its_directory() {
+#[ignore = "CI tier"]
+fn slow_a_removal_takes_the_file_of_a_former_writer_out_of_its_directory() {
     for restarts in [false, true] {
         let mut nodes = TestCluster::new(2);
         let mut first = Log::open(&nodes.shard(1), 0);

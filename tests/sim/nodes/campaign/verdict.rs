@@ -100,13 +100,15 @@ fn every_promise_holds_whatever_the_seed_draws_first_half() {
 }
 
 #[test]
-fn every_promise_holds_whatever_the_seed_draws_second_half() {
+#[ignore = "CI tier"]
+fn slow_every_promise_holds_whatever_the_seed_draws_second_half() {
     campaign(Seeds::two_of(1..=SEEDS).part(1, 2), &Mutex::new(Table::new()));
 }
 
 /// The seeds of the quick tier draw no objects.
 #[test]
-fn objects_keep_their_promises_through_kills() {
+#[ignore = "CI tier"]
+fn slow_objects_keep_their_promises_through_kills() {
     let plan = Plan::drawn(11).only(|item| [Item::Objects, Item::Kill].contains(&item));
     assert_eq!(plan.to_string(), "Objects,Kill");
     assert_eq!(play(11, plan).1, Ok(()));
@@ -138,7 +140,8 @@ fn long_every_pair_of_features_faults_and_commands_overlaps() {
 }
 
 #[test]
-fn the_same_seed_gives_the_same_run() {
+#[ignore = "CI tier"]
+fn slow_the_same_seed_gives_the_same_run() {
     for seed in Seeds::one_of([2, 5, 9, 11]) {
         // A failing seed must be reproducible too.
         twice(seed, |seed| play(seed, Plan::drawn(seed)).0.cluster.digest());

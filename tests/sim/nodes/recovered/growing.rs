@@ -141,17 +141,20 @@ fn scene(seed: u64, has_copy: bool) -> Result<(), Found> {
 }
 
 #[test]
-fn a_recovery_takes_the_furthest_appends_over() {
+#[ignore = "CI tier"]
+fn slow_a_recovery_takes_the_furthest_appends_over() {
     seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| scene(seed, true));
 }
 
 #[test]
-fn a_recovery_cuts_no_appends_that_it_lacks() {
+#[ignore = "CI tier"]
+fn slow_a_recovery_cuts_no_appends_that_it_lacks() {
     seeds::campaign(Seeds::one_of(1..=SEEDS), |seed| scene(seed, false));
 }
 
 #[test]
-fn the_checkers_find_that_a_node_joins_although_appends_are_lost_by_it() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_a_node_joins_although_appends_are_lost_by_it() {
     let scene = |seed| scene(seed, false);
     let (seed, _) = found_by("recovered", Broken::JoinsWithLoss, 1, scene);
     seeds::campaign(Seeds::recorded([seed]), scene);

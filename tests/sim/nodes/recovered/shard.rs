@@ -427,7 +427,8 @@ fn scene_with_lost_update(seed: u64) -> Result<(), Found> {
 
 /// Two survivors had equal logs, and one had lost its growing files. It was chosen, and the file went on empty.
 #[test]
-fn a_survivor_that_has_lost_a_growing_file_is_not_preferred() {
+#[ignore = "CI tier"]
+fn slow_a_survivor_that_has_lost_a_growing_file_is_not_preferred() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut scene = Scene::new(seed, 4, false)?;
         let holders = scene.settle(NodeId(1), 4)?;
@@ -443,7 +444,8 @@ fn a_survivor_that_has_lost_a_growing_file_is_not_preferred() {
 
 /// A recovery of the cluster took over the log of a node that had given the shard up, and so dropped all later entries.
 #[test]
-fn a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given_up() {
+#[ignore = "CI tier"]
+fn slow_a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given_up() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut scene = Scene::new(seed, 3, false)?;
         let before = scene.settle(NodeId(1), 3)?;
@@ -488,27 +490,32 @@ fn a_recovery_of_the_cluster_leaves_a_shard_waiting_that_its_node_has_given_up()
 }
 
 #[test]
-fn an_origin_whose_update_was_lost_becomes_a_holder_again() {
+#[ignore = "CI tier"]
+fn slow_an_origin_whose_update_was_lost_becomes_a_holder_again() {
     seeds::campaign(Seeds::one_of(1..=2), scene_with_lost_update);
 }
 
 #[test]
-fn one_shard_goes_on_from_its_survivor_and_the_old_holders_keep_what_only_they_have() {
+#[ignore = "CI tier"]
+fn slow_one_shard_goes_on_from_its_survivor_and_the_old_holders_keep_what_only_they_have() {
     seeds::campaign(Seeds::one_of(1..=16), scene);
 }
 
 #[test]
-fn a_shard_without_a_survivor_goes_on_empty() {
+#[ignore = "CI tier"]
+fn slow_a_shard_without_a_survivor_goes_on_empty() {
     seeds::campaign(Seeds::one_of(1..=4), scene_without_survivor);
 }
 
 #[test]
-fn old_holders_keep_their_logs_while_no_holder_of_the_recovered_shard_answers() {
+#[ignore = "CI tier"]
+fn slow_old_holders_keep_their_logs_while_no_holder_of_the_recovered_shard_answers() {
     seeds::campaign(Seeds::one_of(1..=4), scene_with_second_loss);
 }
 
 /// In this product the old holders of a recovered shard form its old group again when they return together.
 #[test]
-fn the_checkers_find_that_old_holders_take_writes_when_they_return() {
+#[ignore = "CI tier"]
+fn slow_the_checkers_find_that_old_holders_take_writes_when_they_return() {
     found_by("recovered", Broken::GenerationUnconfirmed, 2, scene_without_survivor);
 }

@@ -85,12 +85,14 @@ fn all_lose_their_power(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn acknowledged_records_that_only_the_records_of_replicas_have_outlive_a_power_cut() {
+#[ignore = "CI tier"]
+fn slow_acknowledged_records_that_only_the_records_of_replicas_have_outlive_a_power_cut() {
     seeds::campaign(Seeds::two_of(1..=8), all_lose_their_power);
 }
 
 #[test]
-fn the_checker_finds_a_start_that_forgets_the_bytes_of_a_record() {
+#[ignore = "CI tier"]
+fn slow_the_checker_finds_a_start_that_forgets_the_bytes_of_a_record() {
     found_by("whole_records", Broken::TailBytesForgotten, 1, all_lose_their_power);
 }
 
@@ -116,7 +118,8 @@ fn a_new_writer_does_not_begin_with_a_part_of_the_first_append() {
 /// A node that took a file over wrote the later writer's bytes over its own, and changed its record afterwards. After a
 /// crash in between, its readers got these bytes at the places of the earlier writer.
 #[test]
-fn a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoch() {
+#[ignore = "CI tier"]
+fn slow_a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoch() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [first, second, third]) = Tails::written(seed)?;
         tails.cluster.sim.partition(&[first], &[second, third]);
@@ -153,7 +156,8 @@ fn a_crash_while_a_copy_is_completed_gives_no_reader_bytes_under_another_epoch()
 
 /// A node without a copy fetched the bytes into the engine's file. Their source failed, and the engine got the part.
 #[test]
-fn a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {
+#[ignore = "CI tier"]
+fn slow_a_new_writer_does_not_begin_with_a_part_of_what_it_fetched() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;
         let (writer, next) = (NodeId(1), NodeId(2));

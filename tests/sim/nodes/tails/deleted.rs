@@ -56,7 +56,8 @@ impl Tails {
 /// A former writer kept its copy for ever if the file was sealed and deleted while it was away. It delayed every change
 /// of the voters, and an opening of the same name brought the deleted bytes back.
 #[test]
-fn a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
+#[ignore = "CI tier"]
+fn slow_a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
     seeds::campaign(Seeds::two_of(1..=8), |seed| {
         let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
         // Each opening raises the epoch, also beyond the index of the deletion.
@@ -81,7 +82,8 @@ fn a_former_writer_ends_a_file_that_was_deleted_while_it_was_away() {
 
 /// A snapshot tells no deletions, so a replica that caught up by one kept its copy.
 #[test]
-fn a_replica_that_missed_the_seal_and_the_deletion_sets_its_copy_aside() {
+#[ignore = "CI tier"]
+fn slow_a_replica_that_missed_the_seal_and_the_deletion_sets_its_copy_aside() {
     seeds::campaign(Seeds::two_of(1..=2), |seed| {
         let mut tails = Tails::at_level(Some(UNLISTED), Shape { snapshot_entries: 16, ..three() }, seed)?;
         let (writer, away) = (NodeId(1), NodeId(3));
@@ -126,7 +128,8 @@ fn an_opening_right_after_a_deletion_begins_an_empty_file() {
 
 /// A start applied the seal of an earlier file again, and took the copy of the present file for that segment.
 #[test]
-fn a_start_keeps_the_copy_of_a_file_whose_name_was_used_before() {
+#[ignore = "CI tier"]
+fn slow_a_start_keeps_the_copy_of_a_file_whose_name_was_used_before() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let (mut tails, [writer, one, other]) =
             Tails::written_at(seed.is_multiple_of(2).then_some(UNLISTED), seed)?;

@@ -71,7 +71,8 @@ fn a_seal_with_a_node_down_takes_no_longer_than_with_all() {
 
 /// The leader completes the file of a writer that seems gone. That must not end an engine that was only paused.
 #[test]
-fn a_paused_writer_goes_on_after_the_leader_has_completed_its_file() {
+#[ignore = "CI tier"]
+fn slow_a_paused_writer_goes_on_after_the_leader_has_completed_its_file() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [writer, one, other]) = Tails::written(seed)?;
         tails.cluster.kill(other, secs(1));
@@ -125,6 +126,7 @@ fn partition_shifts(seed: u64) -> Result<(), Found> {
 
 /// A writer counted the voters that it knew, and a replica did not check them.
 #[test]
-fn a_writer_that_knows_former_voters_gets_no_acknowledgement_after_a_later_opening() {
+#[ignore = "CI tier"]
+fn slow_a_writer_that_knows_former_voters_gets_no_acknowledgement_after_a_later_opening() {
     seeds::campaign(Seeds::one_of(1..=3), partition_shifts);
 }

@@ -14,7 +14,8 @@ use super::{PATH, Tails, file, file_at, tails_folder};
 /// A replica that had missed the opening created its copy before the record. Its next start took that for a loss. The
 /// node then counted for no file that it lacked, so one lost disk of another node stopped such a file.
 #[test]
-fn a_kill_at_any_step_of_a_copy_is_no_loss() {
+#[ignore = "CI tier"]
+fn slow_a_kill_at_any_step_of_a_copy_is_no_loss() {
     each_step(Some(How::Kill));
 }
 
@@ -34,7 +35,8 @@ fn slow_a_full_disk_at_any_step_of_a_copy_leaves_no_file() {
 /// The node applied the seal again while the file waited to be hashed. The segment then counted as missing for ever,
 /// without a problem, and the copy stayed.
 #[test]
-fn a_touched_segment_that_proves_sound_is_installed_and_ends_its_copy() {
+#[ignore = "CI tier"]
+fn slow_a_touched_segment_that_proves_sound_is_installed_and_ends_its_copy() {
     seeds::campaign(Seeds::one_of(1..=6), |seed| {
         let (mut tails, [writer, replica, other]) = Tails::written(seed)?;
         let tail = tails.appender.take().expect("somebody appends").tail;

@@ -18,7 +18,8 @@ fn failing(kind: OpKind, path: &str) -> Rule {
 
 /// A start moved the engine's file to the quarantine, because the other voters had never got it.
 #[test]
-fn the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
+#[ignore = "CI tier"]
+fn slow_the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         tails.closed()?;
@@ -44,7 +45,8 @@ fn the_file_of_the_last_writer_stays_although_most_voters_lack_it() {
 
 /// A node that could not read its record answered that it lacks the file. The other copy then went to the quarantine.
 #[test]
-fn a_node_that_cannot_read_its_copy_does_not_count_as_lacking_it() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_cannot_read_its_copy_does_not_count_as_lacking_it() {
     for (kind, path) in [(OpKind::List, "/tails"), (OpKind::Open, ".record"), (OpKind::Open, "1.log")] {
         seeds::campaign(Seeds::one_of(1..=2), |seed| {
             let mut tails = Tails::at_level(Some(UNLISTED), three(), seed)?;

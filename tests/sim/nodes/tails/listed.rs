@@ -60,7 +60,8 @@ impl Tails {
 
 /// Only a writer copied a file. After two moves and one kill, an opening gave an empty file.
 #[test]
-fn a_file_without_a_writer_moves_with_its_shard() {
+#[ignore = "CI tier"]
+fn slow_a_file_without_a_writer_moves_with_its_shard() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [first, second, third]) = Tails::placed(seed)?;
         drop(tails.durable_on_three()?);
@@ -84,7 +85,8 @@ fn a_file_without_a_writer_moves_with_its_shard() {
 /// A node kept its vote when it had lost the folder, the record of its engine's file, or both a copy and its record.
 /// With a node that lagged, it elected a writer without the acknowledged appends.
 #[test]
-fn a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening() {
     seeds::campaign(Seeds::all_of(1..=3), |seed| {
         let (mut tails, [writer, replica, late]) = Tails::written(seed)?;
         tails.cluster.kill(late, secs(3));
@@ -114,7 +116,8 @@ fn a_node_that_has_lost_its_folder_or_a_record_does_not_count_in_an_opening() {
 
 /// Earlier builds gave the record of a replica no marker, and nothing flushes the copy of a file that rests.
 #[test]
-fn a_start_gives_a_record_without_a_marker_one() {
+#[ignore = "CI tier"]
+fn slow_a_start_gives_a_record_without_a_marker_one() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [writer, replica, _]) = Tails::written(seed)?;
         tails.closed()?;
@@ -132,7 +135,8 @@ fn a_start_gives_a_record_without_a_marker_one() {
 
 /// The record that a node writes after the loss of its folder had no marker. Its loss gave the node its vote back.
 #[test]
-fn a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_an_opening() {
+#[ignore = "CI tier"]
+fn slow_a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_an_opening() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [writer, replica, late]) = Tails::written(seed)?;
         tails.cluster.kill(late, secs(3));
@@ -155,7 +159,8 @@ fn a_node_that_loses_its_folder_and_then_the_new_record_does_not_count_in_an_ope
 /// Two of four voters had every acknowledged append, and an opening waited for a third one. That was the end of the
 /// file if the voter had lost its disk, because its replacement waits for the file.
 #[test]
-fn half_of_an_even_number_of_voters_suffice_for_an_opening() {
+#[ignore = "CI tier"]
+fn slow_half_of_an_even_number_of_voters_suffice_for_an_opening() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut tails = Tails::with_nodes(4, seed)?;
         tails.may_open = false;
@@ -177,7 +182,8 @@ fn half_of_an_even_number_of_voters_suffice_for_an_opening() {
 /// A former writer left its engine's file at the path. A start took that for the private copy when this was missing,
 /// and the next file of that name began with it.
 #[test]
-fn the_file_of_a_former_writer_is_no_part_of_a_copy_or_of_the_next_file() {
+#[ignore = "CI tier"]
+fn slow_the_file_of_a_former_writer_is_no_part_of_a_copy_or_of_the_next_file() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [first, second, _]) = Tails::written(seed)?;
         drop(tails.durable_on_three()?);
@@ -215,7 +221,8 @@ fn a_removed_file_is_no_part_of_the_next_one_while_a_deleted_segment_of_its_path
 
 /// The deleted segment and the removed file had the same inode, so the file stayed at the path.
 #[test]
-fn a_removed_file_is_no_part_of_the_next_one_if_its_engine_has_emptied_a_deleted_segment_for_it() {
+#[ignore = "CI tier"]
+fn slow_a_removed_file_is_no_part_of_the_next_one_if_its_engine_has_emptied_a_deleted_segment_for_it() {
     for is_taken_over in [false, true] {
         seeds::campaign(Seeds::one_of(1..=3), |seed| {
             let (mut tails, [writer, other, _]) = Tails::written(seed)?;
@@ -245,7 +252,8 @@ fn a_removed_file_is_no_part_of_the_next_one_if_its_engine_has_emptied_a_deleted
 
 /// A copy that had lost its end was still the furthest one. The next writer began with it, inside of a record.
 #[test]
-fn an_opening_does_not_go_on_with_a_copy_that_ends_inside_of_an_append() {
+#[ignore = "CI tier"]
+fn slow_an_opening_does_not_go_on_with_a_copy_that_ends_inside_of_an_append() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [writer, short, other]) = Tails::written(seed)?;
         let tail = tails.durable_on_three()?;
@@ -277,7 +285,8 @@ fn an_opening_does_not_go_on_with_a_copy_that_ends_inside_of_an_append() {
 
 /// An opening gave an empty file, without an error, when no node had a copy any more.
 #[test]
-fn a_file_whose_copies_are_all_lost_does_not_open_until_it_is_removed() {
+#[ignore = "CI tier"]
+fn slow_a_file_whose_copies_are_all_lost_does_not_open_until_it_is_removed() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, nodes) = Tails::written(seed)?;
         drop(tails.durable_on_three()?);
@@ -297,7 +306,8 @@ fn a_file_whose_copies_are_all_lost_does_not_open_until_it_is_removed() {
 
 /// A node that was away while a file was sealed and deleted kept its copy, and gave it to the next file of that name.
 #[test]
-fn a_copy_ends_without_a_problem_on_a_node_that_missed_the_end_of_its_file() {
+#[ignore = "CI tier"]
+fn slow_a_copy_ends_without_a_problem_on_a_node_that_missed_the_end_of_its_file() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let mut tails = Tails::of_shape(Shape { snapshot_entries: 16, ..three() }, seed)?;
         let (first, second) = (NodeId(1), NodeId(2));

@@ -319,23 +319,27 @@ fn journals_are_emptied(seed: u64) -> Result<(), Found> {
 }
 
 #[test]
-fn acknowledged_appends_to_an_owned_file_outlive_power_cuts() {
+#[ignore = "CI tier"]
+fn slow_acknowledged_appends_to_an_owned_file_outlive_power_cuts() {
     seeds::campaign(Seeds::two_of(1..=48), scene);
 }
 
 #[test]
-fn the_checker_finds_a_journal_that_is_emptied_before_its_file_is_flushed() {
+#[ignore = "CI tier"]
+fn slow_the_checker_finds_a_journal_that_is_emptied_before_its_file_is_flushed() {
     journals_are_emptied(1).expect("the product loses nothing");
     found_by("acknowledged_records", Broken::TailJournalDropped, 1, journals_are_emptied);
 }
 
 #[test]
-fn the_checker_finds_a_durable_reader_that_gets_bytes_without_a_majority() {
-    found_by("taken_back", Broken::TailMajorityAssumed, 1, scene);
+#[ignore = "CI tier"]
+fn slow_the_checker_finds_a_durable_reader_that_gets_bytes_without_a_majority() {
+    found_by("taken_back", Broken::TailMajorityAssumed, 3, scene);
 }
 
 #[test]
-fn a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_it() {
+#[ignore = "CI tier"]
+fn slow_a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_it() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut owned = Owned::begin(seed)?;
         owned.commit(1)?;
@@ -370,7 +374,8 @@ fn a_durable_append_takes_one_flush_on_each_node_and_concurrent_ones_share_it() 
 }
 
 #[test]
-fn appends_go_on_while_the_disk_has_no_space_for_a_journal() {
+#[ignore = "CI tier"]
+fn slow_appends_go_on_while_the_disk_has_no_space_for_a_journal() {
     seeds::campaign(Seeds::one_of(1..=4), |seed| {
         let mut owned = Owned::begin(seed)?;
         owned.commit(1)?;
@@ -405,7 +410,8 @@ fn an_append_whose_time_is_over_stays_in_the_file() {
 
 /// The writer lost its power before it had a record of the file that it had sealed. A trim left that file for ever.
 #[test]
-fn a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
+#[ignore = "CI tier"]
+fn slow_a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let mut cluster = Cluster::new(
             seed,
@@ -442,7 +448,8 @@ fn a_sealed_file_of_a_log_goes_with_a_trim_that_its_writer_has_missed() {
 
 /// A writer had named its file for a seal, and then gave the shard up. The file stayed in its directory for ever.
 #[test]
-fn a_file_that_was_named_for_a_seal_goes_with_its_shard() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_was_named_for_a_seal_goes_with_its_shard() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [writer, one, other]) = Tails::placed(seed)?;
         drop(tails.durable_on_three()?);

@@ -71,11 +71,13 @@ fn a_seal_does_not_end_a_later_writer_on_its_node() {
 
 /// A sealing writer took its file back from another node that had not asked for its promises yet.
 #[test]
-fn a_seal_does_not_end_a_later_writer_on_another_node() {
+#[ignore = "CI tier"]
+fn slow_a_seal_does_not_end_a_later_writer_on_another_node() {
     seeds::campaign(steps(), |seed| open_amid_rotation(seed, 3, millis(200), millis(50)));
 }
 
 #[test]
-fn a_slow_opening_begins_anew_if_the_earlier_writer_has_gone_on() {
+#[ignore = "CI tier"]
+fn slow_a_slow_opening_begins_anew_if_the_earlier_writer_has_gone_on() {
     seeds::campaign(steps(), |seed| open_amid_rotation(seed, 3, secs(5), secs(4)));
 }

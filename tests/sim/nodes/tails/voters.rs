@@ -41,7 +41,8 @@ impl Tails {
 /// The leader gave an emptied node its vote after 30 seconds although no writer had copied the file to it. Three disks
 /// that were replaced one after the other left an empty file.
 #[test]
-fn an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_given_up() {
+#[ignore = "CI tier"]
+fn slow_an_emptied_node_waits_for_a_file_without_a_writer_until_it_is_opened_or_given_up() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         let second = tails.shard(writer).open_tail("second", TailOptions::default());
@@ -125,7 +126,8 @@ fn slow_a_move_waits_for_a_file_without_a_writer() {
 
 /// Bytes that only the writer had, and that no majority can have acknowledged, delayed every change of the voters.
 #[test]
-fn a_change_of_the_voters_does_not_wait_for_bytes_that_were_never_acknowledged() {
+#[ignore = "CI tier"]
+fn slow_a_change_of_the_voters_does_not_wait_for_bytes_that_were_never_acknowledged() {
     seeds::campaign(Seeds::one_of(1..=2), |seed| {
         let (mut tails, [writer, one, other]) = Tails::written_at(Some(UNLISTED), seed)?;
         tails.cluster.go_on(millis(100))?;

@@ -63,7 +63,8 @@ fn an_append_after_a_cut_is_acknowledged_only_when_the_replicas_have_it() {
 /// A writer that was cut off, or still hashed its file, registered it after another node had taken it over. The
 /// replicas then dropped the appends of that node.
 #[test]
-fn the_seal_of_a_superseded_writer_fails() {
+#[ignore = "CI tier"]
+fn slow_the_seal_of_a_superseded_writer_fails() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
         let old = tails.appender.take().expect("somebody appends").tail;
@@ -91,7 +92,8 @@ fn the_seal_of_a_superseded_writer_fails() {
 /// A registration that is on its way cannot be called back. The replicas dropped what a later writer had appended
 /// meanwhile, and said nothing.
 #[test]
-fn appends_that_a_registered_file_lacks_are_kept_and_reported() {
+#[ignore = "CI tier"]
+fn slow_appends_that_a_registered_file_lacks_are_kept_and_reported() {
     seeds::campaign(Seeds::two_of(1..=4), |seed| {
         let (mut tails, [first, second, third]) = Tails::written_at(Some(UNLISTED), seed)?;
         let old = tails.appender.take().expect("somebody appends").tail;
@@ -131,7 +133,8 @@ fn appends_that_a_registered_file_lacks_are_kept_and_reported() {
 
 /// The second half of a seal ran only where its reply was polled. A repeated seal failed once the first had succeeded.
 #[test]
-fn a_seal_goes_on_without_its_reply_and_its_tail_and_may_be_repeated() {
+#[ignore = "CI tier"]
+fn slow_a_seal_goes_on_without_its_reply_and_its_tail_and_may_be_repeated() {
     seeds::campaign(Seeds::two_of(1..=2), |seed| {
         let (mut tails, [writer, one, _]) = Tails::written(seed)?;
         tails.append();
@@ -170,7 +173,8 @@ fn an_opening_whose_reply_is_dropped_leaves_no_writer() {
 /// An opening gave its copy the engine's name, and began anew because the voters had changed. The next attempt moved
 /// that file to the quarantine, and every opening failed until a restart.
 #[test]
-fn an_opening_succeeds_although_the_voters_change_meanwhile() {
+#[ignore = "CI tier"]
+fn slow_an_opening_succeeds_although_the_voters_change_meanwhile() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [writer, next, other]) = Tails::written(seed)?;
         let old = tails.appender.take().expect("somebody appends").tail;
@@ -195,7 +199,8 @@ fn an_opening_succeeds_although_the_voters_change_meanwhile() {
 
 /// A writer lost the folder of its growing files, and drew its own epoch again. The process ended with "terms grow".
 #[test]
-fn a_writer_that_has_lost_its_record_opens_in_a_later_epoch() {
+#[ignore = "CI tier"]
+fn slow_a_writer_that_has_lost_its_record_opens_in_a_later_epoch() {
     seeds::campaign(Seeds::one_of(1..=3), |seed| {
         let (mut tails, [first, ..]) = Tails::written_at(Some(UNLISTED), seed)?;
         // The log must not move, so the writer is a follower.

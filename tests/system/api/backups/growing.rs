@@ -68,7 +68,8 @@ fn meddled(
 }
 
 #[test]
-fn a_backup_has_the_acknowledged_appends_that_its_node_has_missed_also_without_a_writer() {
+#[ignore = "CI tier"]
+fn slow_a_backup_has_the_acknowledged_appends_that_its_node_has_missed_also_without_a_writer() {
     let (dir, mut nodes) = (scratch(), TestCluster::new(3));
     let (first, second) = (content(1, 1000), content(2, 1_500_000));
     let mut wal = Appender::with(&nodes.shard(1), "log/wal", &first);
@@ -97,7 +98,8 @@ fn a_file_that_grows_or_is_sealed_while_it_is_read_is_in_the_backup() {
 
 /// The engine moves the records into a segment that the first version of the backup lacks.
 #[test]
-fn a_file_that_is_cut_or_removed_while_it_is_read_leaves_no_hole() {
+#[ignore = "CI tier"]
+fn slow_a_file_that_is_cut_or_removed_while_it_is_read_leaves_no_hole() {
     let (old, new) = (content(1, 1_200_000), content(2, 1_300_000));
     for offset in [0, 1] {
         let cut = meddled(&old, offset, |nodes, mut wal| {
@@ -136,7 +138,8 @@ fn a_file_that_is_cut_at_every_attempt_is_named_and_makes_the_backup_incomplete(
 }
 
 #[test]
-fn a_restored_file_is_on_a_majority_and_grows_on_under_the_writer_lease() {
+#[ignore = "CI tier"]
+fn slow_a_restored_file_is_on_a_majority_and_grows_on_under_the_writer_lease() {
     let (dir, old, mut new) = (scratch(), cluster_with(&["table"]), TestCluster::new(3));
     let (saved, all) = (content(1, 300_000), RestoreOptions::default());
     Appender::with(&old.shard(1), "log/wal", &saved);

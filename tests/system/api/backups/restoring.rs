@@ -178,7 +178,7 @@ fn restored_files_belong_to_the_owner_of_the_directory_and_no_link_is_followed()
     back_up(dir.path(), old.engine(1), &keep(1));
     let shard = new.shard(1);
     if chown(shard.directory(), Some(65_534), Some(65_534)).is_err() {
-        println!("skipped: only root can give a directory to another user");
+        support::skip("only root can give a directory to another user");
     }
     fs::set_permissions(shard.directory(), Permissions::from_mode(0o770)).expect("set");
     symlink(outside.path(), shard.directory().join("linked")).expect("linked");

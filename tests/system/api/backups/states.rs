@@ -17,7 +17,8 @@ fn founding(nodes: &TestCluster, node: usize) -> ClusterId {
 
 /// A node without a leader gave a backup that lacked acknowledged files, and the complete one was removed for it.
 #[test]
-fn a_stale_version_is_refused_unless_allowed_and_then_replaces_no_backup() {
+#[ignore = "CI tier"]
+fn slow_a_stale_version_is_refused_unless_allowed_and_then_replaces_no_backup() {
     let (dir, mut nodes) = (scratch(), TestCluster::new(3));
     let dir = dir.path();
     seal(&nodes.shard(1), "one", b"one");

@@ -164,7 +164,8 @@ fn sizes(dir: &Path) -> Vec<u64> {
 }
 
 #[test]
-fn each_checkpoint_that_a_replica_has_is_a_state_that_the_engine_was_in() {
+#[ignore = "CI tier"]
+fn slow_each_checkpoint_that_a_replica_has_is_a_state_that_the_engine_was_in() {
     let nodes = TestCluster::new(3);
     let dir = nodes.root(1).join("engine");
     fs::create_dir(&dir).expect("made");

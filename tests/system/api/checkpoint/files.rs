@@ -52,7 +52,8 @@ fn a_link_is_the_file_itself_and_a_copy_its_first_bytes() {
 }
 
 #[test]
-fn a_later_checkpoint_updates_what_changed_keeps_what_did_not_and_deletes_what_is_gone() {
+#[ignore = "CI tier"]
+fn slow_a_later_checkpoint_updates_what_changed_keeps_what_did_not_and_deletes_what_is_gone() {
     let mut nodes = TestCluster::new(2);
     let kept = file(&nodes, "kept", b"the same");
     let (log, old) = (file(&nodes, "log", b"one"), file(&nodes, "old", b"old"));

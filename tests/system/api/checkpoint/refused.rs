@@ -140,7 +140,8 @@ fn there_is_one_checkpoint_of_a_shard_at_a_time() {
 }
 
 #[test]
-fn without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_no_engine() {
+#[ignore = "CI tier"]
+fn slow_without_a_quorum_nothing_is_registered_and_a_stopped_node_freezes_no_engine() {
     let mut nodes = TestCluster::new(3);
     let file = nodes.root(1).join("active");
     fs::write(&file, b"active").expect("written");
