@@ -30,7 +30,7 @@ use types::Document;
 
 const RELEASED: &str = "tests/tidy/public_api/released_api.txt";
 /// Number of names in `engine`. Programs import them with a glob, so a new one could collide with their own.
-const ENGINE_NAMES: usize = 0;
+const ENGINE_NAMES: usize = 307;
 /// Hidden names that a1e0b5a6 exports from `engine`, and that have moved to `internal`. They are not released.
 const MOVED: &str = "Attributes HandOverDelay ImportWriter OfferedDirectory Outline ProcessGroup Shape WriterOffer \
     check_root cuts ignore_terminal_stops is_cut_file is_log_file raise_open_files sync_together walk_folders \
@@ -47,14 +47,16 @@ fn parsed(json: &Path) -> Document {
     Document::new(&fs::read_to_string(json).expect("rustdoc wrote it"))
 }
 
-fn today() -> Document {
+/// Description of this checkout's API, and its listing. Each takes seconds, so the tests share them.
+static TODAY: LazyLock<Document> = LazyLock::new(|| {
     parsed(Path::new(&std::env::var_os("RINGWAY_API").expect("scripts/public-api.sh names the JSON")))
-}
+});
+static LISTING: LazyLock<Listing> = LazyLock::new(|| Listing::new(&TODAY));
 
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn a_program_of_the_last_release_still_compiles() {
-    let today = Listing::new(&today());
+    let today = &*LISTING;
     let released = fs::read_to_string(RELEASED).expect("readable");
     assert!(released.lines().count() > 1000, "the whole API is listed");
     let broken = today.lacks(&released);
@@ -64,7 +66,7 @@ fn a_program_of_the_last_release_still_compiles() {
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn the_whole_api_is_listed_as_released() {
-    let today = Listing::new(&today());
+    let today = &*LISTING;
     are_listed(&today.facts, &crate::read(RELEASED).lines().map(|line| today.resolved(line)).collect());
 }
 
@@ -81,7 +83,7 @@ fn are_listed(today: &BTreeSet<String>, released: &BTreeSet<String>) {
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn the_module_engine_gets_no_new_name() {
-    let (today, released) = (Listing::new(&today()), crate::read(RELEASED));
+    let (today, released) = (&*LISTING, crate::read(RELEASED));
     let names: BTreeSet<_> = today.facts.iter().filter_map(|fact| name_in_engine(fact)).collect();
     let listed: BTreeSet<_> = released.lines().filter_map(name_in_engine).collect();
     let new: Vec<_> = names.difference(&listed).collect();
@@ -97,8 +99,7 @@ fn name_in_engine(fact: &str) -> Option<&str> {
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn the_documented_api_is_small_and_has_no_gaps() {
-    let today = today();
-    let documented = Documented::new(&today);
+    let documented = Documented::new(&TODAY);
     let (names, methods) = (documented.embedders_names(), documented.methods("Shard", false));
     println!("{} names, {} methods of Shard", names.len(), methods.len());
     crate::none(documented.gaps());
@@ -109,8 +110,7 @@ fn the_documented_api_is_small_and_has_no_gaps() {
 #[test]
 #[ignore = "needs the JSON of rustdoc: scripts/public-api.sh"]
 fn examples_and_manuals_use_the_documented_way_only() {
-    let today = today();
-    let documented = Documented::new(&today);
+    let documented = Documented::new(&TODAY);
     let examples = crate::tree().into_iter().filter(|source| source.path.starts_with("examples/"));
     let manuals = ["", "docs", "docs/reference"].into_iter().flat_map(crate::pages);
     crate::none(examples.map(|source| (source.path, source.text)).chain(manuals).flat_map(|(path, text)| {
@@ -217,7 +217,7 @@ fn write_lists() {
         lines.extend(crate::read(list).lines().map(str::to_owned));
         fs::write(list, lines.into_iter().map(|line| line + "\n").collect::<String>()).expect("written");
     };
-    let mut facts = Listing::new(&today()).facts;
+    let mut facts = LISTING.facts.clone();
     facts.retain(|fact| !MOVED.split_whitespace().any(|name| name_in_engine(fact) == Some(name)));
     add(RELEASED, facts);
     let sources = std::env::var_os("RELEASED_SOURCES").expect("the script names the sources");
