@@ -24,7 +24,7 @@ const COMPILER: &str = "1.95";
 const RECORDED: [(&str, u64); 7] = [
     ("digest", 31_948),
     ("apply", 34_151),
-    ("log_append", 23_262),
+    ("log_append", 27_436),
     ("chunks_received", 2_933),
     ("small_files_received", 11_781),
     ("small_files_pulled", 11_176),
