@@ -4,6 +4,9 @@
 //! This file contains safe code only. The compression functions are in `lanes_sha_ni.rs` and `lanes_aarch64.rs`.
 //! `lanes_wide.rs` hashes more than two leaves at once. For the reasons and measurements see
 //! kernel-notes/sha256-lanes.md.
+//!
+//! The loops of the kernels use neither `array::map` nor `copy_from_slice`. These are compiled in another unit of
+//! code, so each use would be a call that spills all vector registers (decision D30).
 
 #[cfg(target_arch = "aarch64")]
 use crate::digest::lanes_aarch64::ArmSha2 as Pairs;
@@ -81,6 +84,7 @@ pub(in crate::digest) struct Tail {
 
 impl Tail {
     /// Returns the last blocks of `message`. The state already contains `before` earlier bytes, which are whole blocks.
+    #[inline]
     pub(in crate::digest) fn new(before: usize, message: &[u8]) -> Self {
         let (_, rest) = message.as_chunks::<BLOCK_BYTES>();
         let mut blocks = [[0; BLOCK_BYTES]; 2];
@@ -93,13 +97,15 @@ impl Tail {
         Self { blocks, count }
     }
 
+    #[inline]
     pub(in crate::digest) fn blocks(&self) -> &[BlockBytes] {
         &self.blocks[..self.count]
     }
 }
 
+#[inline]
 pub(in crate::digest) fn digest_of(state: State) -> Digest {
-    let mut digest = Digest::default();
+    let mut digest = Digest([0; 32]);
     for (bytes, word) in digest.0.as_chunks_mut::<4>().0.iter_mut().zip(state) {
         *bytes = word.to_be_bytes();
     }

@@ -150,8 +150,10 @@ fn compress(states: &mut [[u32; EIGHT]; 8], lanes: &[&[BlockBytes]; EIGHT], coun
             transpose([row(0), row(1), row(2), row(3), row(4), row(5), row(6), row(7)])
         };
         let mut w = [order; 16];
-        w[..8].copy_from_slice(&words(0));
-        w[8..].copy_from_slice(&words(1));
+        let (first, second) = (words(0), words(1));
+        for i in 0..8 {
+            (w[i], w[8 + i]) = (first[i], second[i]);
+        }
         let before = s;
         let mut bc = _mm256_xor_si256(s[1], s[2]);
         first_rounds!(s, w, bc, 0 1 2 3 4 5 6 7 8 9 10 11 12 13 14 15);

@@ -69,18 +69,23 @@ fn load(bytes: &[u8; 16]) -> __m128i {
 #[inline]
 #[target_feature(enable = "sha,ssse3,sse4.1")]
 fn halves(state: &State) -> (__m128i, __m128i) {
-    let [a, b, c, d, e, f, g, h] = state.map(u32::cast_signed);
-    (_mm_set_epi32(a, b, e, f), _mm_set_epi32(c, d, g, h))
+    let word = |n: usize| state[n].cast_signed();
+    (_mm_set_epi32(word(0), word(1), word(4), word(5)), _mm_set_epi32(word(2), word(3), word(6), word(7)))
 }
 
 #[inline]
 #[target_feature(enable = "sha,ssse3,sse4.1")]
 fn whole(abef: __m128i, cdgh: __m128i) -> State {
-    let (a, b) = (_mm_extract_epi32::<3>(abef), _mm_extract_epi32::<2>(abef));
-    let (e, f) = (_mm_extract_epi32::<1>(abef), _mm_extract_epi32::<0>(abef));
-    let (c, d) = (_mm_extract_epi32::<3>(cdgh), _mm_extract_epi32::<2>(cdgh));
-    let (g, h) = (_mm_extract_epi32::<1>(cdgh), _mm_extract_epi32::<0>(cdgh));
-    [a, b, c, d, e, f, g, h].map(i32::cast_unsigned)
+    [
+        _mm_extract_epi32::<3>(abef).cast_unsigned(),
+        _mm_extract_epi32::<2>(abef).cast_unsigned(),
+        _mm_extract_epi32::<3>(cdgh).cast_unsigned(),
+        _mm_extract_epi32::<2>(cdgh).cast_unsigned(),
+        _mm_extract_epi32::<1>(abef).cast_unsigned(),
+        _mm_extract_epi32::<0>(abef).cast_unsigned(),
+        _mm_extract_epi32::<1>(cdgh).cast_unsigned(),
+        _mm_extract_epi32::<0>(cdgh).cast_unsigned(),
+    ]
 }
 
 /// Computes the first part of four schedule words: the words of sixteen rounds before, each with the term of the word
@@ -139,8 +144,8 @@ fn narrow_registers() {
 /// sixteen rounds later.
 macro_rules! four_rounds {
     ($abef:ident, $cdgh:ident, $w:ident, $rotates:ident, $($i:literal)*) => { $(
-        let [k0, k1, k2, k3] = [K[4 * $i], K[4 * $i + 1], K[4 * $i + 2], K[4 * $i + 3]].map(u32::cast_signed);
-        let keys = _mm_set_epi32(k3, k2, k1, k0);
+        let key = |word: usize| K[4 * $i + word].cast_signed();
+        let keys = _mm_set_epi32(key(3), key(2), key(1), key(0));
         let mut sums = [keys; N];
         for lane in 0..N {
             sums[lane] = _mm_add_epi32($w[lane][$i & 3], keys);

@@ -39,12 +39,17 @@ pub(in crate::digest) fn wide<const N: usize>(
         }
         let going = rest.iter().filter(|rest| !rest.is_empty());
         let shortest = going.min_by_key(|rest| rest.len()).copied().unwrap_or_default();
-        let feed = rest.map(|rest| rest.get(..shortest.len()).unwrap_or(shortest));
+        let mut feed = rest;
+        for blocks in &mut feed {
+            *blocks = blocks.get(..shortest.len()).unwrap_or(shortest);
+        }
         compress(&mut states, &feed);
         for (lane, rest) in rest.iter_mut().enumerate().filter(|(_, rest)| !rest.is_empty()) {
             *rest = &rest[shortest.len()..];
             if rest.is_empty() && in_tail[lane] {
-                out[lane] = digest_of(states.map(|words| words[lane]));
+                let [a, b, c, d, e, f, g, h] = &states;
+                out[lane] =
+                    digest_of([a[lane], b[lane], c[lane], d[lane], e[lane], f[lane], g[lane], h[lane]]);
                 left -= 1;
             }
         }

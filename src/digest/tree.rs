@@ -58,6 +58,7 @@ static BEGUN: LazyLock<[Context; 3]> = LazyLock::new(|| {
 });
 
 /// Returns a hasher for this level that already contains the domain block.
+#[inline]
 pub(in crate::digest) fn begin(role: Role) -> Context {
     let [leaf, chunk, root] = &*BEGUN;
     match role {
@@ -68,6 +69,7 @@ pub(in crate::digest) fn begin(role: Role) -> Context {
 }
 
 /// Returns the digest of all bytes in `context`.
+#[inline]
 pub(in crate::digest) fn end(context: Context) -> Digest {
     let digest = context.finish();
     Digest(digest.as_ref().try_into().expect("SHA-256 gives 32 bytes"))

@@ -111,6 +111,7 @@ impl RelativePath {
 
     /// Returns the folder that contains the file; empty for the root.
     #[must_use]
+    #[inline]
     pub fn folder(&self) -> &str {
         self.0.rsplit_once('/').map_or("", |(folder, _)| folder)
     }

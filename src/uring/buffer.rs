@@ -71,6 +71,7 @@ impl Buffer {
     ///
     /// # Panics
     /// Panics if the content would exceed the capacity.
+    #[inline]
     pub fn append(&mut self, bytes: &[u8]) {
         let end = self.filled + bytes.len();
         assert!(end <= self.capacity(), "content of {end} bytes in a buffer of {}", self.capacity());

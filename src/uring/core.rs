@@ -109,12 +109,14 @@ impl Core {
     /// # Panics
     /// Panics outside of a turn.
     #[must_use]
+    #[inline]
     pub fn current() -> Self {
         Self::try_current().expect("called from a task of a core")
     }
 
     /// Returns the core whose turn runs on this thread, if there is one.
     #[must_use]
+    #[inline]
     pub fn try_current() -> Option<Self> {
         // The exit handlers of a C program call the engine after the thread's variables are destroyed.
         CURRENT.try_with(|current| current.borrow().clone()).ok().flatten()

@@ -372,6 +372,7 @@ impl Op {
     /// Whether the operation is one of the short steps that each small file takes. One thread does them for many files
     /// in a row (kernel-notes/directory-changes.md).
     #[expect(clippy::wildcard_enum_match_arm, reason = "the short steps are few")]
+    #[inline]
     pub(super) fn is_short_step(&self) -> bool {
         match self {
             Self::Create { .. }
@@ -389,6 +390,7 @@ impl Op {
 
     /// Returns the operation's buffer, if it has one, and drops the rest.
     #[must_use]
+    #[inline]
     pub fn into_buffer(self) -> Option<Buffer> {
         match self {
             Self::Read { buffer, .. }

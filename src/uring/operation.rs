@@ -95,6 +95,7 @@ impl Table {
 
 impl Operations {
     /// Returns a token for `op`, and `op` itself if it may go to the ring now.
+    #[inline]
     pub(crate) fn start(&self, op: Op) -> (u64, Option<Op>) {
         let mut table = self.0.borrow_mut();
         let is_short = op.is_short_step();

@@ -59,6 +59,7 @@ impl Drop for Notified<'_> {
 
 impl Notify {
     /// Wakes all tasks that wait now.
+    #[inline]
     pub fn notify(&self) {
         self.round.set(self.round.get() + 1);
         let mut waiting = self.waiting.take();
@@ -154,6 +155,7 @@ impl<T> OneshotSender<T> {
     ///
     /// # Errors
     /// The value, if the receiver was dropped.
+    #[inline]
     pub fn give(self, value: T) -> Result<(), T> {
         if !self.0.waiting.get() {
             return Err(value);

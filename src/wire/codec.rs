@@ -24,6 +24,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// `Truncated`.
+    #[inline]
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], CodecError> {
         let split = self.rest.split_at_checked(count);
         let (taken, rest) = split.ok_or(CodecError::Truncated { needed: count, left: self.rest.len() })?;
@@ -35,6 +36,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// `Truncated`.
+    #[inline]
     pub fn array<const N: usize>(&mut self) -> Result<[u8; N], CodecError> {
         let split = self.rest.split_first_chunk::<N>();
         let (taken, rest) = split.ok_or(CodecError::Truncated { needed: N, left: self.rest.len() })?;
@@ -46,6 +48,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// `Truncated`.
+    #[inline]
     pub fn u8(&mut self) -> Result<u8, CodecError> {
         self.array().map(u8::from_le_bytes)
     }
@@ -54,6 +57,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// `Truncated`.
+    #[inline]
     pub fn u16(&mut self) -> Result<u16, CodecError> {
         self.array().map(u16::from_le_bytes)
     }
@@ -62,6 +66,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// `Truncated`.
+    #[inline]
     pub fn u32(&mut self) -> Result<u32, CodecError> {
         self.array().map(u32::from_le_bytes)
     }
@@ -70,6 +75,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// `Truncated`.
+    #[inline]
     pub fn u64(&mut self) -> Result<u64, CodecError> {
         self.array().map(u64::from_le_bytes)
     }
@@ -128,10 +134,9 @@ impl<'a> Reader<'a> {
 /// # Panics
 /// If the layout ends before them. Callers use constant offsets.
 #[must_use]
+#[inline]
 pub fn field_at<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
-    let mut out = [0; N];
-    out.copy_from_slice(&bytes[at..at + N]);
-    out
+    *bytes[at..].first_chunk().expect("the layout has the field")
 }
 
 /// Appends values to a vector that its owner reuses. Once the vector has grown, writing allocates nothing.
@@ -147,6 +152,7 @@ impl<'b> Writer<'b> {
     }
 
     /// Appends bytes unchanged.
+    #[inline]
     pub fn put(&mut self, bytes: &[u8]) {
         self.out.extend_from_slice(bytes);
     }

@@ -40,10 +40,12 @@ macro_rules! plain {
             const FORM: &'static str = $form;
             const BYTES_MAX: usize = $bytes;
 
+            #[inline]
             fn read($reader: &mut Reader<'a>) -> Result<Self, CodecError> {
                 $read
             }
 
+            #[inline]
             fn write(&self, $writer: &mut Writer<'_>) -> Result<(), CodecError> {
                 let $value = self;
                 $write;

@@ -75,6 +75,7 @@ impl Flights {
     }
 
     /// Adds a flight and returns its name.
+    #[inline]
     pub(super) fn insert(&mut self, flight: Flight) -> u64 {
         self.in_kernel += usize::from(flight.in_kernel);
         self.on_disk += usize::from(flight.is_on_disk());
@@ -96,6 +97,7 @@ impl Flights {
     }
 
     /// Removes a flight after its last completion.
+    #[inline]
     pub(super) fn remove(&mut self, name: u64) -> Option<Flight> {
         let slot = self.slots.get_mut(index(name))?;
         if u64::from(slot.life) != name >> 32 {
