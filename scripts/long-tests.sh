@@ -57,7 +57,7 @@ run_part() {
             each install_debian chromium
             each cargo optimised-examples
             each cargo optimised --test kernel --test system -- --ignored ::long_ --skip without_io_uring --skip parquet::
-            each cargo test --bin ringway -- --ignored ::long_
+            each cargo test --lib --bin ringway -- --ignored ::long_
             ;;
         proof)
             each scripts/prove.sh

@@ -150,15 +150,31 @@ fn sixteen_different_messages_do_not_mix() {
 
 /// Returns the lengths 1 to 200, and those around a whole leaf. They have one or two blocks of padding, and a full or
 /// partial last block.
-fn lengths() -> impl Iterator<Item = usize> {
-    (1..=200).chain(LEAF_BYTES - 130..=LEAF_BYTES)
+fn lengths() -> impl Iterator<Item = usize> + Clone {
+    (1..=200).chain([0, 1, 8, 9, 64].map(|less| LEAF_BYTES - less))
 }
 
 #[test]
 fn every_length_of_padding_is_right_in_every_number_of_lanes() {
+    check_padding(lengths());
+}
+
+#[test]
+fn two_lanes_of_different_lengths_give_the_right_digests() {
+    check_two_lanes(lengths());
+}
+
+#[test]
+#[ignore = "long tier"]
+fn long_every_length_of_the_last_two_blocks_of_a_leaf_is_right() {
+    check_padding(LEAF_BYTES - 130..=LEAF_BYTES);
+    check_two_lanes(LEAF_BYTES - 130..=LEAF_BYTES);
+}
+
+fn check_padding(lengths: impl Iterator<Item = usize> + Clone) {
     let bytes = content(LEAF_BYTES + MANY);
     for kernel in kernels() {
-        for len in lengths() {
+        for len in lengths.clone() {
             // Each lane starts one byte later than the one before, so that only one start is aligned.
             let leaves: Vec<&[u8]> = (0..MANY).map(|lane| &bytes[lane..lane + len]).collect();
             check(kernel, &leaves, &format!("sixteen of {len} bytes"));
@@ -170,11 +186,10 @@ fn every_length_of_padding_is_right_in_every_number_of_lanes() {
     }
 }
 
-#[test]
-fn two_lanes_of_different_lengths_give_the_right_digests() {
+fn check_two_lanes(lengths: impl Iterator<Item = usize> + Clone) {
     let bytes = content(LEAF_BYTES + 3);
     for kernel in kernels() {
-        for len in lengths() {
+        for len in lengths.clone() {
             for other in [1, 55, 56, 63, 64, 119, 120, 200, LEAF_BYTES] {
                 check(kernel, &[&bytes[3..3 + len], &bytes[1..=other]], &format!("{len} and {other} bytes"));
             }
