@@ -8,7 +8,7 @@ use super::{CHUNK_BYTES, PATH_BYTES_MAX};
 pub const TAIL_SPANS_MAX: usize = 128;
 /// Bytes of a record of a `Log`.
 pub const WAL_RECORD_BYTES_MAX: usize = 4 * 1024 * 1024;
-/// Bytes that the writer of a `Log` holds while its present file ends.
+/// Former limit of the queue of a `Log`, which is `TAIL_QUEUED_BYTES_MAX` now. Released programs may name it.
 pub const WAL_HELD_BYTES_MAX: usize = 16 * 1024 * 1024;
 /// Default size at which a `Log` begins its next file.
 pub const WAL_FILE_BYTES: u64 = 64 * 1024 * 1024;

@@ -179,6 +179,16 @@ pub enum LogError {
     Busy,
 }
 
+impl LogError {
+    /// Returns whether the same call may succeed later without any action by a person. After `TimedOut`, a repeated
+    /// append may be in the log twice.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::TimedOut | Self::Busy)
+            || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
+    }
+}
+
 impl From<NoAnswer> for LogError {
     fn from(none: NoAnswer) -> Self {
         match none {

@@ -2,12 +2,13 @@
 //!
 //! A log is a row of numbered files. The last one grows, and the others end with a mark and become segments.
 //!
-//! - `writer` has the handle that appends. An append goes straight to the growing file.
+//! - `writer` has the handle that appends. An append goes to a queue, which `feed` empties into the growing file.
 //! - `open` fences the earlier writers, and finds the file in which the log goes on.
 //! - `rotate` is the writer's task on the shard's core. It begins the next file, and seals the last one.
 //! - `reader` verifies records, and has damaged copies repaired.
 //! - `files` lists and trims the files, and takes work to the shard's core.
 
+mod feed;
 mod files;
 mod open;
 mod reader;

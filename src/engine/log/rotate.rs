@@ -4,10 +4,13 @@
 //! record only when that mark is durable, so a crash leaves no hole. Appends are held for this one flush.
 
 use std::mem;
+use std::pin::pin;
 use std::sync::Arc;
-use std::time::Duration;
 
-use super::writer::{Held, Shared};
+use futures_util::future::{Either, select};
+
+use super::feed::{TICK, feed, feed_forever};
+use super::writer::Shared;
 use crate::handles::tail::Tail;
 use crate::ids::Nanos;
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
@@ -18,10 +21,8 @@ use crate::types::change::{ChangeOptions, NewSegment};
 use crate::types::log::{LogError, LogPosition};
 use crate::types::presence::AbsenceWatch;
 use crate::types::reply::reply;
-use crate::uring::{sleep, timeout};
+use crate::uring::{Notify, sleep};
 
-/// Interval at which held appends are compared with their time-out.
-const TICK: Nanos = Nanos::from_millis(20);
 /// Time-out of a wait that ends with the writer.
 const FOR_EVER: Nanos = Nanos(u64::MAX / 4);
 
@@ -39,7 +40,7 @@ impl Drop for Ending {
         }
         let mut state = self.0.lock();
         state.tail = Err(self.1.clone());
-        let appends = state.held.take().unwrap_or_default().calls.into_iter().map(|(_, _, call)| call);
+        let appends = mem::take(&mut state.queue).appends.into_iter().filter_map(|append| append.call);
         appends.chain(mem::take(&mut state.rotations)).for_each(|call| call.answer(Err(self.1.clone())));
     }
 }
@@ -49,7 +50,10 @@ pub(super) fn spawn_rotation(shard: &shard::Shard, shared: Arc<Shared>) {
     let (own, mut ending) = (shard.clone(), Ending(shared, LogError::Stopped, watch));
     shard.spawn_call(async move {
         let ending = &mut ending;
-        if let Err(error) = Box::pin(rotate_when_due(&own, &ending.0)).await {
+        let (shared, rotated) = (Arc::clone(&ending.0), Notify::default());
+        let (feeding, rotating) =
+            (pin!(feed_forever(&own, &shared, &rotated)), Box::pin(rotate_when_due(&own, &shared, &rotated)));
+        if let Either::Right((Err(error), _)) = select(feeding, rotating).await {
             ending.1 = error;
         }
     });
@@ -86,9 +90,15 @@ pub(super) async fn check(shard: &shard::Shard, tail: &Tail) -> Result<CheckedLo
     })
 }
 
-async fn rotate_when_due(shard: &shard::Shard, shared: &Arc<Shared>) -> Result<(), LogError> {
+async fn rotate_when_due(
+    shard: &shard::Shard,
+    shared: &Arc<Shared>,
+    rotated: &Notify,
+) -> Result<(), LogError> {
     loop {
         let (wake, woken) = reply();
+        // A rotation and the writer's end come after the appends that were made before them.
+        feed(shard, shared);
         let (tail, is_due, is_dropped) = {
             let mut state = shared.lock();
             if state.bytes == 0 {
@@ -101,6 +111,9 @@ async fn rotate_when_due(shard: &shard::Shard, shared: &Arc<Shared>) -> Result<(
         };
         if is_due {
             rotate(shard, shared, tail).await?;
+            rotated.notify();
+        } else if is_dropped && !feed(shard, shared) {
+            sleep(TICK).await;
         } else if is_dropped {
             return Ok(tail.wait_majority(shared.options.call_timeout).await.map(drop)?);
         } else {
@@ -117,44 +130,27 @@ async fn rotate(shard: &shard::Shard, shared: &Arc<Shared>, tail: Arc<Tail>) -> 
         Ok(files.shard.open_tail(files.path(number), options).await?)
     };
     let next = Arc::new(insist(shard, &tail, "followed by the next one", open).await?);
-    shared.lock().held = Some(Held::default());
-    end_file(shared, &tail).await?;
-    let mut state = shared.lock();
-    state.tail.as_ref().map_err(LogError::clone)?;
-    let Held { bytes, calls } = state.held.take().unwrap_or_default();
-    (state.number, state.bytes, state.tail) = (number, bytes.len() as u64, Ok(Arc::clone(&next)));
-    if !bytes.is_empty() {
-        let acknowledge = move |durable: Result<u64, TailError>| {
-            let durable = durable.map_err(LogError::from);
-            for (_, end, call) in calls {
-                call.answer(durable.clone().map(|_| LogPosition::new(number, end)));
-            }
-        };
-        // The core's mailbox may be full, and a refusal of these appends would leave a hole.
-        let writer = (next.path(), next.epoch());
-        shard.append_tail(writer, bytes, shared.options.call_timeout, Box::new(acknowledge));
-    }
-    state.rotations.drain(..).for_each(|call| call.answer(Ok(LogPosition::new(number, 0))));
+    feed(shard, shared);
+    shared.lock().is_held = true;
+    end_file(&tail).await?;
+    let rotations = {
+        let mut state = shared.lock();
+        state.tail.as_ref().map_err(LogError::clone)?;
+        (state.number, state.bytes, state.tail, state.is_held) = (number, 0, Ok(next), false);
+        mem::take(&mut state.rotations)
+    };
+    feed(shard, shared);
+    rotations.into_iter().for_each(|call| call.answer(Ok(LogPosition::new(number, 0))));
     spawn_seal(shard, tail, Arc::clone(shared));
     Ok(())
 }
 
-/// Appends the end mark, and waits until it is durable. A held append that times out meanwhile keeps its place.
-async fn end_file(shared: &Shared, tail: &Tail) -> Result<(), LogError> {
-    let patience = Duration::from_nanos(shared.options.call_timeout.0);
-    let mut durable = tail.append(encode_log_end(), FOR_EVER);
+/// Appends the end mark, and waits until it is durable.
+async fn end_file(tail: &Tail) -> Result<(), LogError> {
     loop {
-        match timeout(TICK, &mut durable).await {
-            Ok(Err(TailError::Busy)) => {
-                sleep(TICK).await;
-                durable = tail.append(encode_log_end(), FOR_EVER);
-            }
-            Ok(durable) => return Ok(durable.map(drop)?),
-            Err(_) => {}
-        }
-        if let Some(Held { calls, .. }) = &mut shared.lock().held {
-            let late = calls.partition_point(|(since, _, _)| since.elapsed() >= patience);
-            calls.drain(..late).for_each(|(_, _, call)| call.answer(Err(LogError::TimedOut)));
+        match tail.append(encode_log_end(), FOR_EVER).await {
+            Err(TailError::Busy) => sleep(TICK).await,
+            durable => return Ok(durable.map(drop)?),
         }
     }
 }

@@ -1,18 +1,23 @@
 //! Handle with which an engine appends to a log, and the state that it shares with its task on the shard's core.
 
+use std::collections::VecDeque;
 use std::fmt;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::Instant;
+use std::task::Waker;
 
 use super::files::{ANCHOR, Files};
 use super::reader::LogReader;
 use crate::handles::tail::Tail;
-use crate::limits::{WAL_HELD_BYTES_MAX, WAL_RECORD_BYTES_MAX};
+use crate::ids::Nanos;
+use crate::limits::{TAIL_APPENDS_MAX, TAIL_QUEUED_BYTES_MAX, WAL_RECORD_BYTES_MAX};
 use crate::shard;
 use crate::tail::encode_log_record;
 use crate::types::log::{LogError, LogOptions, LogPosition};
 use crate::types::reply::{NoAnswer, Replier, Reply, reply};
 use crate::uring::{Core, deadline};
+
+/// Reason why a writer takes no more appends after an unseen refusal.
+const HOLE: &str = "an earlier append was refused, and its reply was dropped; open the log again";
 
 /// Writer of a replicated log of records. Any number of threads may share it. Dropping the value ends the writer after
 /// its last appends, and any node may open the log again.
@@ -34,10 +39,15 @@ pub(super) struct State {
     /// Present file, or the reason why the writer has ended.
     pub(super) tail: Result<Arc<Tail>, LogError>,
     pub(super) number: u64,
-    /// Number of bytes that were offered to the present file.
+    /// Number of bytes that were given to the present file.
     pub(super) bytes: u64,
-    /// Appends for the next file, while the end of the present one is not durable.
-    pub(super) held: Option<Held>,
+    pub(super) queue: Queue,
+    /// Whether the queue waits for the next file, because the end of the present one is not durable yet.
+    pub(super) is_held: bool,
+    /// Number of refused appends whose callers have not seen the refusal yet.
+    unseen_refusals: usize,
+    /// Whether the reply of a refused append was dropped unseen. Any later record would follow a hole.
+    has_hole: bool,
     /// Calls that wait for the next file.
     pub(super) rotations: Vec<PositionReplier>,
     pub(super) is_dropped: bool,
@@ -45,12 +55,28 @@ pub(super) struct State {
     pub(super) wake: Option<Replier<Result<(), NoAnswer>>>,
 }
 
-/// Appends that are not given to a file yet.
+/// Appends that are taken, and not given to a file yet.
 #[derive(Default)]
-pub(super) struct Held {
+pub(super) struct Queue {
+    pub(super) appends: VecDeque<Append>,
+    pub(super) bytes: usize,
+    /// Waker of the task that empties the queue.
+    pub(super) waker: Option<Waker>,
+}
+
+/// Append in the queue.
+pub(super) struct Append {
     pub(super) bytes: Vec<u8>,
-    /// Calls that still wait, with their times and the ends of their records in `bytes`.
-    pub(super) calls: Vec<(Instant, u64, PositionReplier)>,
+    /// Time at which the core has first found the append waiting.
+    pub(super) since: Option<Nanos>,
+    /// Sender of the answer, until the call's time is over.
+    pub(super) call: Option<PositionReplier>,
+}
+
+/// Refusal of an append, on its way to the caller.
+struct Refusal {
+    shared: Arc<Shared>,
+    is_seen: bool,
 }
 
 impl Shared {
@@ -68,7 +94,10 @@ impl Log {
             tail: Ok(Arc::new(tail)),
             number: end.file,
             bytes: end.offset,
-            held: None,
+            queue: Queue::default(),
+            is_held: false,
+            unseen_refusals: 0,
+            has_hole: false,
             rotations: Vec::new(),
             is_dropped: false,
             wake: None,
@@ -83,24 +112,38 @@ impl Log {
     /// # Errors
     /// After [`LogError::TooLarge`] and [`LogError::Busy`] the record is not in the log. After any other error it may
     /// be, but never without the records before it.
+    ///
+    /// No record follows a refused one unnoticed: appends are `Busy` until the reply of each refused append was
+    /// awaited. So after `Busy`, await all replies before the next append. If the reply of a refused append is dropped,
+    /// the writer takes no more appends.
     pub fn append(&self, record: &[u8]) -> Reply<LogPosition, LogError> {
-        if record.len() > WAL_RECORD_BYTES_MAX {
-            return refused(LogError::TooLarge { bytes: record.len() });
-        }
-        let (bytes, options) = (encode_log_record(record), &self.shared.options);
-        let mut guard = self.shared.lock();
-        let state = &mut *guard;
-        let tail = match (&state.tail, &mut state.held) {
-            (Err(error), _) => return refused(error.clone()),
-            (Ok(_), Some(held)) => return held.push(&bytes),
-            (Ok(tail), None) => tail,
+        let bytes = (record.len() <= WAL_RECORD_BYTES_MAX).then(|| encode_log_record(record));
+        let mut state = self.shared.lock();
+        let is_busy = state.unseen_refusals > 0 || state.queue.appends.len() >= TAIL_APPENDS_MAX;
+        let error = match (bytes, &state.tail) {
+            (None, _) => LogError::TooLarge { bytes: record.len() },
+            (_, Err(error)) => return refused(error.clone()),
+            _ if state.has_hole => return refused(LogError::Refused { why: HOLE.to_owned() }),
+            (Some(bytes), _) if is_busy || state.queue.bytes + bytes.len() > TAIL_QUEUED_BYTES_MAX => {
+                LogError::Busy
+            }
+            (Some(bytes), _) => {
+                // The watch begins before the core can see the append.
+                let ((replier, durable), watch) = (reply(), self.shared.files.shard.presence.watch());
+                state.queue.bytes += bytes.len();
+                state.queue.appends.push_back(Append { bytes, since: None, call: Some(replier) });
+                let waker = state.queue.waker.take();
+                drop(state);
+                waker.into_iter().for_each(Waker::wake);
+                return durable.of_shard(watch);
+            }
         };
-        state.bytes += bytes.len() as u64;
-        let (file, durable) = (state.number, tail.append(bytes, options.call_timeout));
-        if state.bytes >= options.file_bytes {
-            state.wake = None;
-        }
-        Reply::of(async move { Ok(LogPosition::new(file, durable.await?)) })
+        state.unseen_refusals += 1;
+        let refusal = Refusal { shared: self.shared(), is_seen: false };
+        Reply::of(async move {
+            refusal.see();
+            Err(error)
+        })
     }
 
     /// Returns a reader of the records after a position, up to the end that the log had when it was opened.
@@ -154,15 +197,17 @@ impl Shared {
     }
 }
 
-impl Held {
-    fn push(&mut self, bytes: &[u8]) -> Reply<LogPosition, LogError> {
-        if self.bytes.len() + bytes.len() > WAL_HELD_BYTES_MAX {
-            return refused(LogError::Busy);
-        }
-        let (replier, durable) = reply();
-        self.bytes.extend_from_slice(bytes);
-        self.calls.push((Instant::now(), self.bytes.len() as u64, replier));
-        durable
+impl Refusal {
+    fn see(mut self) {
+        self.is_seen = true;
+    }
+}
+
+impl Drop for Refusal {
+    fn drop(&mut self) {
+        let mut state = self.shared.lock();
+        state.unseen_refusals -= 1;
+        state.has_hole |= !self.is_seen;
     }
 }
 

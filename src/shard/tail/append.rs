@@ -59,11 +59,10 @@ impl Shard {
             return acknowledge(Err(TailError::Invalid { why }));
         }
         let appends = &writing.appends;
-        let queued_bytes = appends.queued_bytes.get() + bytes.len();
-        let count = appends.queued.borrow().len().max(appends.waiting.borrow().len());
-        if queued_bytes > TAIL_QUEUED_BYTES_MAX || count >= TAIL_APPENDS_MAX {
+        if !appends.has_room(bytes.len()) {
             return acknowledge(Err(TailError::Busy));
         }
+        let queued_bytes = appends.queued_bytes.get() + bytes.len();
         let (end, until) = (writing.advanced.get() + queued_bytes as u64, Core::current().now().plus(within));
         appends.queued_bytes.set(queued_bytes);
         appends.queued.borrow_mut().push_back(bytes);
@@ -74,9 +73,22 @@ impl Shard {
             appends.has_expiry.notify();
         }
     }
+
+    /// Returns whether `append_tail` would answer anything but `Busy` for so many bytes.
+    pub(crate) fn has_room_in_tail(&self, writer: (&str, u64), bytes: usize) -> bool {
+        match self.written(writer.0, writer.1) {
+            Ok((_, writing)) => writing.appends.has_room(bytes),
+            Err(error) => error != TailError::Busy,
+        }
+    }
 }
 
 impl Appends {
+    fn has_room(&self, bytes: usize) -> bool {
+        let count = self.queued.borrow().len().max(self.waiting.borrow().len());
+        self.queued_bytes.get() + bytes <= TAIL_QUEUED_BYTES_MAX && count < TAIL_APPENDS_MAX
+    }
+
     /// Returns the number of bytes that are in no batch yet.
     pub(super) fn queued_bytes(&self) -> u64 {
         self.queued_bytes.get() as u64

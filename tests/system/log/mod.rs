@@ -15,6 +15,7 @@ use ringway::engine::{
     LogReader, SealRule, SegmentFilter, Shard, TailError, TailOptions, block_on,
 };
 use ringway::ids::NodeId;
+use ringway::limits::TAIL_APPENDS_MAX;
 use ringway::tail::{encode_log_end, encode_log_record, log_path};
 use ringway::testing::TestCluster;
 
@@ -304,4 +305,45 @@ fn slow_a_log_follows_the_writer_lease_over_tls() {
     assert!(replay(&new, from) == all);
     all.extend(append(&new, 20..30));
     assert!(read(&mut nodes.shard(first).follow_log(NAME, from), 20) == all);
+}
+
+/// Regression test: the writer took appends after one that it had refused. An engine that awaited only the last reply
+/// of a group lost a record unnoticed.
+#[test]
+fn no_record_is_acknowledged_after_a_refusal_that_its_caller_has_not_seen() {
+    let nodes = TestCluster::new(1);
+    let (log, too_large) = (open(&nodes.shard(1), options()), vec![0; Log::RECORD_BYTES_MAX + 1]);
+    // These are more appends than a core's mailbox holds.
+    let mut records = append(&log, 0..3000);
+    let (refused, next) = (log.append(&too_large), log.append(b"after the hole"));
+    assert_eq!(next.wait(), Err(LogError::Busy));
+    assert_eq!(log.append(b"still after the hole").wait(), Err(LogError::Busy));
+    assert!(matches!(refused.wait(), Err(LogError::TooLarge { .. })));
+    records.extend(append(&log, 3000..3001));
+
+    drop(log.append(&too_large));
+    let error = log.append(b"after an unseen hole").wait().expect_err("the writer has ended");
+    assert!(!error.is_retryable() && error.to_string().contains("open the log again"), "{error}");
+    assert_eq!(replay(&open(&nodes.shard(1), options()), START), records);
+}
+
+/// Regression test: the appends beyond a limit were left out, and smaller ones after them were acknowledged.
+#[test]
+#[ignore = "CI tier"]
+fn slow_a_flood_of_appends_is_acknowledged_up_to_its_first_refusal_and_no_further() {
+    let nodes = TestCluster::new(2);
+    let log = open(&nodes.shard(1), options());
+    nodes.cut_off(2);
+    // So many appends wait in the file, and as many in the queue.
+    let mut appends = Vec::from_iter((0..=2 * TAIL_APPENDS_MAX).map(|_| log.append(b"early")));
+    nodes.heal();
+    until("the first record is durable", || {
+        block_on(nodes.shard(1).follow_log(NAME, START).next(PATIENCE)).is_ok()
+    });
+    appends.push(log.append(b"late"));
+    let answers = Vec::from_iter(appends.into_iter().map(|append| append.wait()));
+    let taken = answers.iter().take_while(|answer| answer.is_ok()).count();
+    assert!(taken < answers.len() && answers[taken..].iter().all(|answer| *answer == Err(LogError::Busy)));
+    append(&log, 0..1);
+    assert_eq!(replay(&open(&nodes.shard(1), options()), START).len(), taken + 1);
 }

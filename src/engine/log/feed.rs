@@ -1,0 +1,72 @@
+//! Gives the appends of a log's queue to its present file, on the shard's core.
+//!
+//! Only the queue refuses appends, and it does so within the call. A mailbox or a file that refused one later would
+//! leave a hole, because the caller's next append is on its way by then.
+
+use std::convert::Infallible;
+use std::future::poll_fn;
+use std::task::Poll;
+
+use super::writer::{Append, Shared};
+use crate::ids::Nanos;
+use crate::shard::{self, TailError};
+use crate::types::log::{LogError, LogPosition};
+use crate::uring::{Core, Notify, timeout};
+
+/// Interval at which appends that cannot go on are tried again, and compared with their time-out.
+pub(super) const TICK: Nanos = Nanos::from_millis(20);
+
+/// Feeds the present file until the future is dropped. `rotated` tells that the next file takes appends.
+pub(super) async fn feed_forever(shard: &shard::Shard, shared: &Shared, rotated: &Notify) -> Infallible {
+    loop {
+        poll_fn(|context| {
+            let queue = &mut shared.lock().queue;
+            if !queue.appends.is_empty() {
+                return Poll::Ready(());
+            }
+            queue.waker = Some(context.waker().clone());
+            Poll::Pending
+        })
+        .await;
+        if !feed(shard, shared) {
+            expire(shared);
+            let _either = timeout(TICK, rotated.notified()).await;
+        }
+    }
+}
+
+/// Gives the present file as many appends as it takes now. Returns whether the queue is empty.
+pub(super) fn feed(shard: &shard::Shard, shared: &Shared) -> bool {
+    let mut guard = shared.lock();
+    let state = &mut *guard;
+    let (Ok(tail), false) = (&state.tail, state.is_held) else { return state.queue.appends.is_empty() };
+    let (writer, file, mut given) = ((tail.path(), tail.epoch()), state.number, 0);
+    let fits = |append: &mut Append| shard.has_room_in_tail(writer, append.bytes.len());
+    while let Some(Append { bytes, call, .. }) = state.queue.appends.pop_front_if(fits) {
+        given += bytes.len();
+        let acknowledge = move |end: Result<u64, TailError>| {
+            if let Some(call) = call {
+                call.answer(end.map(|end| LogPosition::new(file, end)).map_err(LogError::from));
+            }
+        };
+        shard.append_tail(writer, bytes, shared.options.call_timeout, Box::new(acknowledge));
+    }
+    state.queue.bytes -= given;
+    state.bytes += given as u64;
+    if state.bytes >= shared.options.file_bytes {
+        state.wake = None;
+    }
+    state.queue.appends.is_empty()
+}
+
+/// Answers the waiting appends whose time is over. They keep their places.
+fn expire(shared: &Shared) {
+    let now = Core::current().now();
+    for append in &mut shared.lock().queue.appends {
+        if now.since(*append.since.get_or_insert(now)) >= shared.options.call_timeout
+            && let Some(call) = append.call.take()
+        {
+            call.answer(Err(LogError::TimedOut));
+        }
+    }
+}
