@@ -115,7 +115,7 @@ fn candidate(Backup { name, document }: &Backup) -> Candidate {
             (false, true) => PartState::Lacking,
             (false, false) => PartState::Whole,
         };
-        Part { shard: part.shard, state, has_files: !part.segments.is_empty(), lacks }
+        Part { shard: part.shard, state, has_files: part.segments.iter().any(Entry::is_file), lacks }
     });
     Candidate {
         time: time_of(name).unwrap_or_default(),

@@ -504,8 +504,10 @@ fn choose(backups: &Backups, options: &RestoreOptions) -> Result<(Backup, Restor
         all.iter_mut().for_each(|backup| backups.unfold(&mut backup.document));
     }
     let mut report = RestoreReport::default();
+    // A path that was asked for may be a link or an empty folder.
+    let counts = |entry: &Entry| entry.is_file() || options.paths.contains(&entry.path);
     let has_files =
-        |backup: &Backup| backup.document.shards.iter().any(|part| !options.files(part).is_empty());
+        |backup: &Backup| backup.document.shards.iter().flat_map(|part| options.files(part)).any(counts);
     let at = match &options.backup {
         Some(name) => all.iter().position(|backup| backup.name == *name),
         // A scheduled backup may have met the empty cluster that waits for this restore.

@@ -8,7 +8,7 @@ use std::{mem, slice};
 use super::directory::{Backups, other_content};
 use super::document::{Document, Entry, ShardPart};
 use super::report::{BackupGap, GapKind};
-use crate::cuts::saved::{StoredContent, StoredCut};
+use crate::cuts::saved::{StoredContent, StoredCut, is_piece};
 use crate::digest::{TreeAndFlat, TreeHasher};
 use crate::host::digests::{each_chunk_of, kernel, open_regular, tree_digest_of};
 use crate::host::outline::{Outline, Shape};
@@ -32,6 +32,11 @@ pub(super) struct Stored<'a> {
 impl Entry {
     pub(super) fn shape(&self) -> Option<&Shape> {
         if let Some(Made::Shape(shape)) = self.made.as_deref() { Some(shape) } else { None }
+    }
+
+    /// Returns whether the entry has content of an engine. Folders, links and Ringway's notes on them do not count.
+    pub(super) fn is_file(&self) -> bool {
+        self.shape().is_none() && (!is_cut_file(&self.path) || is_piece(&self.path))
     }
 
     fn pieces(&self) -> &[Self] {

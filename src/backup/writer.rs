@@ -69,8 +69,8 @@ impl Writer {
         let lines = lines.split(|byte| *byte == b'\n');
         let leftovers = lines.filter_map(|line| serde_json::from_slice(line).ok()).collect();
         #[allow(clippy::unnecessary_cast, reason = "the type differs between architectures")]
-        let has_syncfs =
-            rustix::fs::fstatfs(&journal).is_ok_and(|of| FLUSHED_AS_A_WHOLE.contains(&(of.f_type as u32)));
+        let has_syncfs = crate::uring::syncfs_reports_errors()
+            && rustix::fs::fstatfs(&journal).is_ok_and(|of| FLUSHED_AS_A_WHOLE.contains(&(of.f_type as u32)));
         let writer = Self { backups, journal: Mutex::new(journal), leftovers, claim, has_syncfs };
         (0..COPIERS.max(HOLDERS)).for_each(|copier| writer.discard(copier));
         Ok(writer)

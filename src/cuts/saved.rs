@@ -87,6 +87,11 @@ pub(crate) fn is_head(path: &str) -> bool {
     Head::parse(path).is_some()
 }
 
+/// Returns whether a hidden segment has bytes of an engine's file. A head, a record and an outline have none.
+pub(crate) fn is_piece(path: &str) -> bool {
+    path.ends_with(['~', '+'])
+}
+
 /// Returns the engine's path of a piece that has a whole file, and the whole path in its name.
 pub(crate) fn real_path(piece: &str) -> Option<String> {
     let (_id, name) =

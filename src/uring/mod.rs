@@ -62,6 +62,8 @@ pub use guest::{Guest, Hosting};
 pub use handle::Handle;
 pub use host::{HostError, Pinned, block_on, pinned, run};
 pub use join::join_in_groups;
+#[cfg(feature = "backup")]
+pub(crate) use kernel::syncfs_reports_errors;
 pub use kernel::{
     FirstName, KernelOptions, KernelRing, ProcessGroup, RingError, ThreadRing, boot_time,
     ignore_terminal_stops, open_ring, raise_open_files, sync_together,

@@ -31,6 +31,12 @@ static REPORTS_ERRORS: LazyLock<bool> = LazyLock::new(|| {
     release.split(['.', '-']).map_while(|number| number.parse::<u32>().ok()).ge([5, 17])
 });
 
+/// Returns whether syncfs(2) reports every failed write on this kernel.
+#[cfg(feature = "backup")]
+pub(crate) fn syncfs_reports_errors() -> bool {
+    *REPORTS_ERRORS
+}
+
 /// Makes files or directories durable, with one flush for all where that is cheaper. For threads without a core.
 ///
 /// # Errors

@@ -80,6 +80,17 @@ fn the_last_backup_with_files_is_not_removed_for_empty_ones() {
     assert_eq!(all_stored(dir.path()).into_values().collect::<Vec<_>>(), [b"new"]);
 }
 
+/// Regression test: the hidden note on a directory's empty folders counted as a file.
+#[test]
+fn a_backup_with_only_folders_replaces_none_with_files() {
+    let (dir, nodes) = (scratch(), cluster_with(&["table"]));
+    back_up(dir.path(), nodes.engine(1), &keep(1));
+    register(&nodes.shard(1), &format!("{}1", ringway::internal::Outline::PREFIX), b"folders");
+    nodes.shard(1).delete("table", "mistake", patient(Durability::Committed)).wait().expect("deleted");
+    assert_eq!(back_up(dir.path(), nodes.engine(1), &keep(1)).removed, [""; 0]);
+    assert_eq!(restored(dir.path(), &RestoreOptions::default()), ["table"]);
+}
+
 /// After one backup with a clock in the future, each later one removed itself.
 #[test]
 fn numbers_and_not_clocks_say_which_backup_is_the_newest() {
