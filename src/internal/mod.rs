@@ -15,6 +15,7 @@ pub use crate::node::state::section::HandOverDelay;
 #[cfg(feature = "sim")]
 pub use crate::node::state::test_hooks::{CoreProbe, Watch};
 pub use crate::root::identity::check_root;
+pub use crate::root::layout::ELSEWHERE;
 pub use crate::segment::{Attributes, is_cut_file};
 pub use crate::tail::is_log_file;
 pub use crate::uring::{ProcessGroup, ignore_terminal_stops, raise_open_files, sync_together};

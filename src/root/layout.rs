@@ -7,6 +7,9 @@ use crate::ids::GroupId;
 use crate::types::error::OpenError;
 use crate::uring::{Buffer, Dir, Errno, OpenOptions};
 
+/// Empty file in the folder of a shard that other nodes hold.
+pub const ELSEWHERE: &str = "elsewhere";
+
 /// Returns the parent of the folder that holds a group's log and snapshots, and the name of that folder.
 pub(crate) fn group_place(config: &NodeConfig, group: GroupId) -> (PathBuf, &'static str) {
     match group.shard() {

@@ -6,6 +6,7 @@ use std::time::Instant;
 
 use ringway::engine::{is_root, segment_bytes, shards_of, verify_segments};
 use ringway::ids::ShardId;
+use ringway::internal::ELSEWHERE;
 use serde::Serialize;
 
 use crate::cli::process::exit::{Exit, Failure};
@@ -109,9 +110,16 @@ fn node_roots(root: &Path) -> Result<Vec<PathBuf>, Failure> {
     Ok(roots)
 }
 
+/// Returns the shards that a node holds.
+fn shards(root: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
+    let mut shards = all_shards(root)?;
+    shards.retain(|(name, _)| !root.join(name).join(ELSEWHERE).exists());
+    Ok(shards)
+}
+
 /// Returns the shards of a node's root by name, with their segment directories. These are in the root, unless a
 /// configuration file there names others.
-fn shards(root: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
+fn all_shards(root: &Path) -> Result<Vec<(String, PathBuf)>, Failure> {
     let config = root.join(CONFIG);
     if config.is_file() {
         let loaded = daemon::load(&config).map_err(|error| Failure::new(Exit::Config, error))?;

@@ -8,13 +8,11 @@ use std::pin::Pin;
 use crate::ids::ShardId;
 use crate::journal::LogMark;
 use crate::node::state::core_node::CoreNode;
-use crate::root::layout::{beside, text};
+use crate::root::layout::{ELSEWHERE, beside, text};
 use crate::segment::{PRIVATE_FOLDER, TRASH_FOLDER};
 use crate::shard::Shard;
 use crate::uring::{Dir, Errno};
 
-/// Empty file in the folder of a shard that other nodes hold.
-const MARKER: &str = "elsewhere";
 /// Folder with files of unknown origin. It is not deleted unless it is empty.
 const QUARANTINE: &str = "quarantine";
 /// Folder with the notes on the files that cuts have landed. These files stay, and the shard may return.
@@ -23,7 +21,7 @@ const CUT_NOTES: &str = "cuts";
 /// Returns whether this node has deleted the shard, or has begun to.
 pub(crate) async fn is_elsewhere(root: &Dir, shard: ShardId) -> bool {
     match root.open_dir(&shard.group().folder()).await {
-        Ok(dir) => dir.stat_name(MARKER).await.is_ok(),
+        Ok(dir) => dir.stat_name(ELSEWHERE).await.is_ok(),
         Err(_) => false,
     }
 }
@@ -38,14 +36,14 @@ pub(crate) async fn may_have_segments(root: &Dir, shard: ShardId) -> bool {
 /// Lets the node open the shard again at its start.
 pub(crate) async fn is_here(root: &Dir, shard: ShardId) -> Result<(), Errno> {
     let Ok(dir) = root.open_dir(&shard.group().folder()).await else { return Ok(()) };
-    dir.remove(MARKER).await?;
+    dir.remove(ELSEWHERE).await?;
     dir.sync().await
 }
 
 /// Keeps the node from opening the shard at its start. Returns the shard's folder.
 async fn mark_elsewhere(root: &Dir, shard: ShardId) -> Result<Dir, Errno> {
     let dir = root.make_dir(&shard.group().folder()).await?;
-    match dir.create(MARKER, false, 0).await {
+    match dir.create(ELSEWHERE, false, 0).await {
         Ok(_) | Err(Errno::EXISTS) => {}
         Err(errno) => return Err(errno),
     }
@@ -79,7 +77,7 @@ pub(crate) async fn delete(node: &CoreNode, id: ShardId, shard: Option<&Shard>) 
     }
     let _not_empty = private.remove_dir(PRIVATE_FOLDER).await;
     let own = segments.file_name().and_then(|name| name.to_str()).unwrap_or_default();
-    remove_all_but(&dir, &[MARKER, PRIVATE_FOLDER, own]).await.map_err(errno)?;
+    remove_all_but(&dir, &[ELSEWHERE, PRIVATE_FOLDER, own]).await.map_err(errno)?;
     dir.sync().await.map_err(errno)
 }
 

@@ -189,6 +189,10 @@ fn slow_every_call_on_a_node_that_the_shard_has_left_names_the_holders() {
     assert_eq!(shard.sync(SHORT).wait().err(), Some(no_member), "and this one");
     assert_eq!(block_on(nodes.engine(away).sync_all(PATIENCE)).failed, []);
     until("no file of the shard stays open", || open_below(&nodes.root(away).join("shard-0000")).is_empty());
+    // `verify` took the missing inventory for damage.
+    until("the inventory is gone", || !nodes.root(away).join("shard-0000/.ringway/inventory").exists());
+    let verified = support::binary::run(&["verify", "--root", nodes.root(away).to_str().expect("UTF-8")]);
+    assert!(verified.status.success(), "{verified:?}");
 
     set_copies(&nodes, 3);
     until("the shard is back", || shard.sync(PATIENCE).wait().is_ok());
