@@ -157,6 +157,14 @@ pub enum Broken {
     ObjectNamedEarly,
     /// A node removes the source of a rename before the renamed file has landed.
     ObjectSourceDropped,
+    /// A snapshot from the leader replaces a log whose puts have not landed.
+    SnapshotDropsPuts,
+    /// No node keeps a version for a reader on another node.
+    VersionNotKept,
+    /// A range of a local file is returned without a check of its digest.
+    RangesUnverified,
+    /// A file whose flush has failed counts as durable after the next flush.
+    FailedFlushForgotten,
     /// The hidden entries of puts that have ended stay.
     ObjectLeftoversKept,
 }

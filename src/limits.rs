@@ -89,7 +89,7 @@ pub const LANDINGS_MAX: usize = 4096;
 pub const RENAME_ATTEMPTS_MAX: usize = 8;
 /// Directories without files that a store removes to make way for one segment. If there are more under the segment's
 /// name, they count as another owner's content.
-pub const HOLLOW_FOLDERS_MAX: usize = 256;
+pub const HOLLOW_FOLDERS_MAX: usize = 10_000_000;
 /// Quarantined files that are made for one name. One file can be quarantined several times, under several names.
 pub const QUARANTINE_NAMES_MAX: u32 = 1024;
 /// Pins of one file whose segments have no id yet. Each digest of the file adds one.

@@ -2,9 +2,11 @@
 
 use std::fs::{File, Metadata, OpenOptions};
 use std::io;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt};
-use std::path::Path;
+use std::path::{Path, PathBuf};
+
+use rustix::fs::{CWD, Mode, OFlags, openat};
 
 use crate::ids::UnixNanos;
 use crate::node::calls::find::Located;
@@ -34,7 +36,7 @@ fn open(place: &Path, expected: Option<Identity>) -> io::Result<File> {
     let with = |flags, path: &Path| OpenOptions::new().read(true).custom_flags(flags).open(path);
     if !place.starts_with(DESCRIPTORS) {
         // `O_NONBLOCK`: opening a FIFO in the file's place would wait for a writer. It has no effect on a regular file.
-        return with(libc::O_NOFOLLOW | libc::O_NONBLOCK, place);
+        return open_at_any_depth(place, OFlags::NOFOLLOW | OFlags::NONBLOCK);
     }
     // The number may belong to another file by now. `O_PATH` has no effect on that file, and none on its locks.
     let found = with(libc::O_PATH, place)?;
@@ -42,6 +44,23 @@ fn open(place: &Path, expected: Option<Identity>) -> io::Result<File> {
         return Err(io::ErrorKind::NotFound.into());
     }
     with(0, &Path::new(DESCRIPTORS).join(found.as_raw_fd().to_string()))
+}
+
+/// Opens a path for reading. The longest key and the shard's directory together exceed `PATH_MAX`, so such a path is
+/// resolved in parts.
+fn open_at_any_depth(path: &Path, flags: OFlags) -> io::Result<File> {
+    let (mut above, mut part) = (None::<OwnedFd>, PathBuf::new());
+    let open = |above: &Option<OwnedFd>, part: &Path, flags| {
+        openat(above.as_ref().map_or(CWD, AsFd::as_fd), part, flags | OFlags::CLOEXEC, Mode::empty())
+    };
+    for name in path {
+        if part.as_os_str().len() + 1 + name.len() >= libc::PATH_MAX as usize {
+            above = Some(open(&above, &part, OFlags::PATH | OFlags::DIRECTORY)?);
+            part.clear();
+        }
+        part.push(name);
+    }
+    Ok(open(&above, &part, flags | OFlags::RDONLY)?.into())
 }
 
 fn identity_of(facts: &Metadata) -> Identity {

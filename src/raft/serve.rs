@@ -37,7 +37,7 @@ use super::rpc::{self, LOG_LOST, LogVerdict, OfferReply, SnapshotOffer, read_ver
 use super::signs::NodeSigns;
 use super::snapshot::{Incoming, SnapshotFault, SnapshotFile, give_up};
 use super::stall::Stall;
-use super::state_store::StateMachineStore;
+use super::state_store::{BeforeReplacingLog, StateMachineStore};
 use super::types::{LogPosition, Types, Vote};
 
 /// Server for the calls of a group's peers. Clones share one server.
@@ -68,6 +68,7 @@ pub(super) struct Inner<M: Machine> {
     pub(super) tell_facts: RefCell<Option<TellFacts>>,
     /// Answers `Call::Query`.
     pub(super) answer: RefCell<Option<Answer>>,
+    pub(super) before_replacing_log: RefCell<Option<BeforeReplacingLog<M>>>,
     /// Answers `Call::Sign`, in the cluster group.
     pub(super) signs: RefCell<Option<Arc<NodeSigns>>>,
     pub(super) sleep: Rc<Sleep>,
@@ -120,6 +121,7 @@ impl<M: Machine> Server<M> {
             on_address: RefCell::default(),
             tell_facts: RefCell::default(),
             answer: RefCell::default(),
+            before_replacing_log: RefCell::default(),
             signs: RefCell::default(),
             sleep,
             unled: Unled::default(),
@@ -384,6 +386,7 @@ impl<M: Machine> Server<M> {
     /// Installs a snapshot that `StateMachineStore::arrive` has checked.
     pub(super) async fn install(&self, offer: SnapshotOffer, file: SnapshotFile) -> Result<Vote, String> {
         let _one = self.0.installing.begin(offer.head.point).map_err(text)?;
+        self.save_replaced(offer.head.point).await?;
         // openraft answers in the order of its requests, so this includes what earlier appends commit.
         let committed = self.0.raft.with_raft_state(|state| state.local_committed().cloned()).await;
         let committed = LogPosition::of(committed.map_err(text)?.as_ref()).max(self.0.state_store.applied());
@@ -391,6 +394,20 @@ impl<M: Machine> Server<M> {
         let snapshot = Snapshot { meta: offer.head.meta(), snapshot: file };
         let installed = self.0.raft.install_full_snapshot(offer.vote, snapshot).await;
         installed.map(|reply| reply.vote).map_err(text)
+    }
+
+    /// Lets the group's owner save what it needs of the log, if the snapshot that has arrived will replace the log.
+    async fn save_replaced(&self, snapshot: LogPosition) -> Result<(), String> {
+        let (log, save) = (&self.0.log, self.0.before_replacing_log.borrow().clone());
+        let mut saved_to = None;
+        // Entries may arrive meanwhile.
+        while !log.contains(snapshot)
+            && saved_to.replace(log.ends().1) != Some(log.ends().1)
+            && let Some(saving) = save.as_ref().and_then(|save| self.0.state_store.with_arrived(&**save))
+        {
+            saving.await?;
+        }
+        Ok(())
     }
 
     /// Returns the index of the last entry that this node has applied.

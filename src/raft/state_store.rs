@@ -3,6 +3,7 @@
 use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::io;
+use std::pin::Pin;
 use std::rc::Rc;
 
 use futures_util::{Stream, StreamExt};
@@ -27,6 +28,10 @@ const LAST_SNAPSHOT_SHARE: u64 = 32;
 /// Callback for every change of a state, called in log order while the change is applied. It must neither wait nor
 /// fail.
 pub type Hook<M> = Rc<dyn Fn(Applied<'_, M>)>;
+
+/// Callback that gets the state of a snapshot from the leader, before that snapshot replaces the whole log. An error
+/// refuses the snapshot.
+pub type BeforeReplacingLog<M> = Rc<dyn Fn(&M) -> Pin<Box<dyn Future<Output = Result<(), String>>>>>;
 
 /// State of a group, and its snapshots. Clones share one state.
 pub struct StateMachineStore<M: Machine>(Rc<Inner<M>>);
@@ -200,6 +205,11 @@ impl<M: Machine> StateMachineStore<M> {
         let file = loaded.file.clone();
         self.0.arrived.replace(Some(loaded));
         Ok(file)
+    }
+
+    /// Calls a function with the state of the checked snapshot, if there is one.
+    pub(super) fn with_arrived<T>(&self, look: impl FnOnce(&M) -> T) -> Option<T> {
+        self.0.arrived.borrow().as_ref().map(|loaded| look(&loaded.machine))
     }
 
     /// Drops the checked snapshot that has this file name, if it was not installed.

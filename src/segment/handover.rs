@@ -25,11 +25,14 @@ use super::staging::handle::Landing;
 use super::store::{Inner, Store, Want};
 
 type IsAwaited = Box<dyn Fn(Digest) -> bool>;
+type KeepForPeer = Box<dyn Fn(SegmentVersion) -> bool>;
 
 /// Facts about objects that the shard has told its store.
 #[derive(Default)]
 pub(super) struct Handover {
     is_awaited: RefCell<Option<IsAwaited>>,
+    /// Keeps a version for a reader on another node.
+    pub(super) keep_for_peer: RefCell<Option<KeepForPeer>>,
     /// Removed segments whose names go with them, also if an engine has written the files.
     pub(super) disowned: RefCell<BTreeSet<SegmentId>>,
     /// Removed segments whose files do not go to the trash.

@@ -169,6 +169,9 @@ impl Store {
         if why.is_none() && self.0.is_expected(record.version()) {
             self.0.move_pins_to_trash(id).await?;
         }
+        if record.owner == Ownership::Engine && !is_owned {
+            self.0.note_engine_folder(&record.path);
+        }
         self.0.forget(&record).await?;
         drop(name);
         if why.is_none()
@@ -176,7 +179,8 @@ impl Store {
             && record.owner == Ownership::Ours
             && !is_put_file(record.path.as_str())
         {
-            self.0.remove_empty_folders(&record.path).await;
+            let is_object = self.0.handover.disowned.borrow().contains(&id);
+            self.0.remove_empty_folders(&record.path, is_object).await;
         }
         Ok(gone)
     }

@@ -145,6 +145,10 @@ pub(super) struct Inner {
     pub(super) repairs_ended: Cell<bool>,
     /// Whether an engine writes to the folders here. It may be about to use an empty one.
     pub(super) has_engine: Cell<bool>,
+    /// Folders in which an engine has had files, each with a slash at its end.
+    pub(super) engine_folders: RefCell<BTreeSet<String>>,
+    /// Files whose flush has failed, by their device and inode.
+    pub(super) unflushed: RefCell<BTreeMap<(u64, u64), Unflushed>>,
     /// Whether the caller removes folders and sets their modes.
     pub(super) leaves_folders: Cell<bool>,
     /// Lock that is held while empty folders are removed.
@@ -166,6 +170,9 @@ pub(super) struct Inner {
     pub(super) trash: Option<(Trash, ShardId)>,
     pub(super) hooks: Hooks,
 }
+
+/// Identity of a file whose flush has failed, and the root of what the page cache had of it, if that is known.
+type Unflushed = (Identity, Option<Digest>);
 
 /// Private folders of the store, inside of `.ringway`.
 pub(super) struct PrivateFolders {

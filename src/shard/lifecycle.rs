@@ -84,7 +84,7 @@ impl Shard {
             fencing: Fencing::default(),
             health,
             tails: Tails::default(),
-            reads: Reads::default(),
+            reads: Reads::new(parts.chunk_cache),
             readers: RefCell::new(readers),
             was_readable,
             readers_stored: RefCell::default(),
@@ -153,6 +153,10 @@ impl Shard {
         let queue = Queue::open(inner.journal.clone(), Some(inner.scheduler.clone())).await;
         inner.take_registrar(queue.map_err(StartError::Queue)?);
         share_attributes(&group, &inner.store);
+        inner.await_listed(&group.machine().borrow());
+        if inner.awaits_small_objects() {
+            inner.store.list_pins().await.map_err(StartError::Segments)?;
+        }
         let (wanted, applied) = inner.unsettled(&group);
         let (manifest, listed) = (group.machine(), group.machine());
         let kept: BTreeSet<SegmentId> = inner.readers.borrow().ids().collect();
@@ -162,6 +166,8 @@ impl Shard {
         let shard = Rc::downgrade(inner);
         group.keep_log_from(Box::new(move || shard.upgrade()?.first_kept_in_log()));
         assert!(inner.group.set(group).is_ok(), "a shard is started once");
+        self.keep_puts_before_snapshots();
+        self.serve_remote_readers();
         inner.confirm_readable(inner.was_readable);
         inner.load_tails().await.map_err(StartError::Segments)?;
         let fetcher = Fetcher::new(
@@ -211,7 +217,7 @@ impl Shard {
         self.0.changed.notify();
         self.0.replication.inline_due.notify();
         self.0.replication.problems.clear();
-        self.0.wake_donors();
+        self.0.replication.removals.wake.notify();
         self.0.tails.wake();
         self.0.health.wake.notify();
         self.0.health.times_changed.notify();
@@ -243,7 +249,6 @@ impl Inner {
     fn unsettled(&self, group: &Group<State>) -> (Vec<SegmentWant>, LogIndex) {
         let (machine, store) = (group.machine(), &self.store);
         let state = machine.borrow();
-        self.await_listed(&state);
         let open =
             store.unsettled_among(state.entries(None), |entry| (entry.id, entry.root, entry.path().as_str()));
         // An object never takes the record of another version over, which may be that of an engine's file.
@@ -251,7 +256,10 @@ impl Inner {
             let record = segment_want(entry).and_then(|want| store.record(store.id_at(&want.path)?));
             record.is_some_and(|record| record.id != entry.id && record.root == entry.root)
         };
-        let open = open.into_iter().filter(|entry| !(entry.is_object() && is_taken(entry)));
+        // Nor does it count as landed by the pin that was saved for it before a snapshot. It lands from there.
+        let is_saved = |entry: &Entry| store.place_of_kept(entry.id, entry.root).is_some();
+        let open =
+            open.into_iter().filter(|entry| !(entry.is_object() && (is_taken(entry) || is_saved(entry))));
         let wants = open.filter_map(|entry| Some((entry.origin, segment_want(entry)?)));
         // At its origin, a file without a record belongs to the storage engine. The shard pins this file and never
         // sets it aside.

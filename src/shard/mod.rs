@@ -52,6 +52,7 @@ pub use proposals::durability::{Committed, Durability};
 pub use proposals::error::ProposalError;
 pub use proposals::propose::BatchRequest;
 pub use proposals::repetition::Recognition;
+pub use readers::chunk_cache::ChunkCache;
 pub use readers::object::{ObjectVersion, Unread};
 pub use readers::record::{decode_readable, encode_readable};
 pub use readers::versions::HeldVersion;

@@ -15,6 +15,7 @@ use crate::transport::Transport;
 use crate::uring::{Dir, Errno, WriteScheduler};
 
 use super::health::state::HealthOptions;
+use super::readers::chunk_cache::ChunkCache;
 
 /// Addresses of the nodes. All shards of a core share them, and the cluster group keeps them up to date.
 pub type Addresses = Rc<RefCell<BTreeMap<NodeId, SocketAddr>>>;
@@ -35,6 +36,8 @@ pub struct ShardParts {
     pub addresses: Addresses,
     /// Limits and counts the segments that the core serves to other nodes.
     pub serve_limiter: Rc<ServeLimiter>,
+    /// Verified chunks of the core's readers.
+    pub chunk_cache: Rc<ChunkCache>,
     /// Folder of the node's own records of this shard.
     pub journal: Dir,
     /// Write admission of the device that holds these records.

@@ -15,7 +15,9 @@ use crate::limits::{
     CHUNK_BYTES, FRAME_DIGESTS_MAX, PACE_WAIT_MAX, PAYLOAD_PACKED_BYTES_MAX, PEER_SERVES_MAX, PLACE_WAIT,
     SERVES_MAX,
 };
-use crate::segment::{ChunkUnread, ChunkedFile, NotReady, Partial, ReadError, Reader, Store, WriteError};
+use crate::segment::{
+    ChunkUnread, ChunkedFile, NotReady, Partial, ReadError, Reader, SegmentVersion, Store, WriteError,
+};
 use crate::stats::TransferStats;
 use crate::transport::{Message, Stream, StreamError, StreamSender, Who};
 use crate::uring::{Buffer, Core, Extent, Permit, QuotaPool, Semaphore, deadline, timeout};
@@ -29,6 +31,10 @@ use super::pace::Pace;
 const TOGETHER_MAX: usize = 32;
 const READS_MAX: usize = 4;
 
+/// First chunk of a request that only asks the source to keep the segment. No segment has it, so every release answers
+/// `BadRange` if it has the segment.
+pub(super) const KEEP_CHUNK: u32 = u32::MAX;
+
 /// Storage that segments are served from.
 #[derive(Clone)]
 pub enum Holdings {
@@ -41,6 +47,7 @@ pub enum Holdings {
 /// Segment that is open for reading.
 enum Open {
     Held(Reader),
+    /// File of a plain directory, or a version that has lost its name and is kept for readers.
     Plain(ChunkedFile),
     /// Segment under repair. Its sound chunks are served, so that nodes with different damage repair each other.
     Damaged(ChunkedFile, VerifiedChunks, Kernel),
@@ -203,6 +210,10 @@ async fn answer(
     (stats, who): (&TransferStats, Who),
 ) -> Result<(), StreamError> {
     let refuse = async |code| sender.send(FetchRefused { request: fetch.request, code }).await;
+    if let (KEEP_CHUNK, Holdings::Store(store)) = (fetch.first_chunk, holdings) {
+        let is_kept = store.keep_for_peer(SegmentVersion { id: fetch.segment, root: fetch.root });
+        return refuse(if is_kept { Refusal::BadRange } else { Refusal::NotHere }).await;
+    }
     if !places.has_room() {
         tracing::debug!(peer = ?who, segment = %fetch.segment, "refused as one too many");
         return refuse(Refusal::Busy).await;
@@ -308,7 +319,9 @@ impl Holdings {
                 (None, Some(partial)) => Ok(Open::Partial(partial, Rc::clone(store), id, root)),
                 (None, None) => match store.open_damaged(id, root).await {
                     Some((file, chunks)) => Ok(Open::Damaged(file, chunks, store.kernel())),
-                    None => Err(Refusal::NotHere),
+                    None => {
+                        Box::pin(store.open_kept(id, root)).await.map(Open::Plain).ok_or(Refusal::NotHere)
+                    }
                 },
                 (Some(_), _) => held(store, id, root).await,
             },
@@ -318,6 +331,9 @@ impl Holdings {
 
     async fn chunk_list(&self, id: SegmentId, root: Digest) -> Result<VerifiedChunks, Refusal> {
         match self {
+            Self::Store(store) if store.place_of_kept(id, root).is_some() => {
+                Box::pin(store.kept_chunk_list(id, root)).await.ok_or(Refusal::NotHere)
+            }
             Self::Store(store) => store.chunk_list(id).await.map_err(|error| refusal(id, &error)),
             Self::Directory(directory) => directory.chunk_list(root),
         }

@@ -376,6 +376,14 @@ impl Answers {
         }))
     }
 
+    /// Returns the refusal that is the only answer to a request, and does not count it.
+    pub(super) async fn refusal(&mut self) -> Result<Refusal, Failure> {
+        let message =
+            self.session.while_it_answers(self.queue.receive()).await?.ok_or(Failure::Unreachable)?;
+        let Ok(Body::FetchRefused(refused)) = message.decode() else { return Err(Failure::Corrupt) };
+        Ok(refused.code)
+    }
+
     /// Receives the chunk list, in as many frames as it takes, and checks it against the committed root and length.
     pub(super) async fn chunk_list(&mut self, want: &segment::Want) -> Result<VerifiedChunks, Failure> {
         let count = chunk_count(want.len).ok_or(Failure::Corrupt)?;

@@ -7,10 +7,11 @@ use crate::digest::VerifiedChunks;
 use crate::ids::NodeId;
 use crate::segment::Want;
 use crate::uring::Core;
-use crate::wire::Body;
+use crate::wire::{Body, Refusal};
 
 use super::driver::Driver;
 use super::failure::Failure;
+use super::serve::KEEP_CHUNK;
 use super::session::{Lane, Request};
 
 /// Verified chunk in memory.
@@ -18,8 +19,6 @@ use super::session::{Lane, Request};
 pub struct SingleChunk {
     /// Chunk list of the segment.
     pub list: Rc<VerifiedChunks>,
-    /// Index of the chunk.
-    pub index: u32,
     /// Content of the chunk.
     pub content: Vec<u8>,
 }
@@ -35,6 +34,21 @@ impl Driver {
             };
             first.or_else(|| sources.choose(want.id, origin, tried, now))
         })
+    }
+
+    /// Asks a node to keep a version for a reader on this one, and returns whether it does.
+    ///
+    /// # Errors
+    /// The reason why the node has not answered.
+    pub async fn ask_to_keep(&self, source: NodeId, want: &Want) -> Result<bool, Failure> {
+        let (to, peer) = ((source, Lane::Read, Work::Live), self.peer(source).ok_or(Failure::Unreachable)?);
+        let Request { asker, mut answers } = self.fetcher().sessions.request(to, peer).await?;
+        asker.ask(want, KEEP_CHUNK..KEEP_CHUNK, false).await?;
+        match answers.refusal().await? {
+            Refusal::BadRange => Ok(true),
+            Refusal::NotHere | Refusal::Superseded | Refusal::Damaged | Refusal::NotAllowed => Ok(false),
+            Refusal::Busy | Refusal::ShuttingDown => Err(Failure::Busy),
+        }
     }
 
     /// Fetches and verifies one chunk. `list` is the segment's chunk list, if the caller has it.
@@ -66,6 +80,6 @@ impl Driver {
             return Err(Failure::Corrupt);
         }
         // The payload's buffer belongs to the connections.
-        Ok(SingleChunk { list, index, content: payload.filled().to_vec() })
+        Ok(SingleChunk { list, content: payload.filled().to_vec() })
     }
 }

@@ -48,6 +48,8 @@ impl Errno {
     pub const NOT_A_DIRECTORY: Self = Self(libc::ENOTDIR);
     /// The path is a directory.
     pub const IS_A_DIRECTORY: Self = Self(libc::EISDIR);
+    /// The directory has entries.
+    pub const NOT_EMPTY: Self = Self(libc::ENOTEMPTY);
     /// A name, or a whole path, is longer than the file system or the kernel accepts.
     pub const NAME_TOO_LONG: Self = Self(libc::ENAMETOOLONG);
     /// The file has too many hard links.

@@ -233,6 +233,7 @@ async fn open_shard(
         transport: transport.clone(),
         addresses: Rc::clone(addresses),
         serve_limiter: Rc::clone(serve_limiter),
+        chunk_cache: Rc::clone(&shards.chunk_cache),
         journal: dir,
         scheduler: parts.scheduler.clone(),
         spread: config.transfer.spread,

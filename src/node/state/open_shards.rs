@@ -3,19 +3,21 @@
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 use std::fmt;
+use std::rc::Rc;
 
 use super::core_parts::CoreParts;
 use super::generation_guard::GenerationGuard;
 use super::unopened::{ShardOpenError, Unopened};
 use crate::cluster::NotHere;
 use crate::ids::{Nanos, ShardId};
-use crate::shard::{LeftPins, Shard};
+use crate::shard::{ChunkCache, LeftPins, Shard};
 use crate::uring::{Core, Priority, Task};
 
 /// Shards that are open on one core.
 pub(crate) struct OpenShards {
     /// Generations of the shards' logs.
     pub(crate) guard: GenerationGuard,
+    pub(crate) chunk_cache: Rc<ChunkCache>,
     open: RefCell<BTreeMap<ShardId, OpenShard>>,
     /// Shards whose last opening has failed.
     unopened: RefCell<BTreeMap<ShardId, Unopened>>,
@@ -31,7 +33,13 @@ struct OpenShard {
 
 impl OpenShards {
     pub(crate) fn new(guard: GenerationGuard) -> Self {
-        Self { guard, open: RefCell::default(), unopened: RefCell::default(), pins: RefCell::default() }
+        Self {
+            guard,
+            chunk_cache: Rc::default(),
+            open: RefCell::default(),
+            unopened: RefCell::default(),
+            pins: RefCell::default(),
+        }
     }
 
     /// Returns a shard.

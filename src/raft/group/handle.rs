@@ -19,7 +19,7 @@ use crate::raft::machine::Machine;
 use crate::raft::network::RpcPool;
 use crate::raft::payload::CommandBytes;
 use crate::raft::serve::Server;
-use crate::raft::state_store::StateMachineStore;
+use crate::raft::state_store::{BeforeReplacingLog, StateMachineStore};
 use crate::raft::types::{LogPosition, Member, RaftId, ReplicaId, Types, Vote};
 use crate::transport::Stream;
 use crate::uring::{Core, Notify, Priority, Task, sleep};
@@ -167,6 +167,11 @@ impl<M: Machine> Group<M> {
     /// Sets the function that the log asks before it removes entries. Only the first call has an effect.
     pub fn keep_log_from(&self, keep: KeepFrom) {
         self.0.log.keep_from(keep);
+    }
+
+    /// Sets the function that runs before a snapshot from the leader replaces the whole log.
+    pub(crate) fn before_replacing_log(&self, save: BeforeReplacingLog<M>) {
+        self.server().0.before_replacing_log.replace(Some(save));
     }
 
     /// Returns whether the log has the entry at `index`, and the entry has the content of small files.

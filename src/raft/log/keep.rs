@@ -68,6 +68,11 @@ impl Log {
         })
     }
 
+    /// Returns whether the log has the entry at this position.
+    pub(in crate::raft) fn contains(&self, point: LogPosition) -> bool {
+        self.0.state.borrow().index.get(point.index.0).is_some_and(|(found, _)| found == point)
+    }
+
     /// Returns the last position up to `point` that can be removed now. The others are removed with a later snapshot.
     pub(super) fn removable(&self, point: LogPosition) -> LogPosition {
         // Until the owner has set its function, all files count as not durable.
@@ -76,8 +81,7 @@ impl Log {
         let Some(first) = from.and_then(|from| state.index.next_with_files(from)) else { return point };
         // A snapshot from the leader may replace a log that ends before it, or has other entries. The next entry would
         // then leave a gap.
-        let is_contained = state.index.get(point.index.0).is_some_and(|(found, _)| found == point);
-        if !is_contained || first > point.index {
+        if !self.contains(point) || first > point.index {
             return point;
         }
         let before = first.0.checked_sub(1).and_then(|last| state.index.get(last));

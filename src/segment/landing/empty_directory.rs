@@ -13,6 +13,9 @@ use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::path::RelativePath;
 use crate::segment::store::Inner;
 
+/// Folders of an engine that a store remembers. A forgotten one goes with the last object in it.
+const ENGINE_FOLDERS_MAX: usize = 4096;
+
 impl Inner {
     /// Removes the directory under a segment's name, if no file is in it or below.
     pub(in crate::segment) async fn remove_hollow(
@@ -22,61 +25,76 @@ impl Inner {
     ) -> Result<(), DiskError> {
         // Whether the removal succeeds or not, no folder there is known to be durable any more.
         self.forget_durable(path.as_str());
-        let folders = hollow(folder, path.name()).await.map_err(failed(Doing::Rename, path))?;
-        for (above, name) in folders.into_iter().rev() {
-            match above.remove_dir(&name).await {
-                Ok(()) | Err(Errno::NOT_FOUND) => {}
-                Err(errno) => return Err(failed(Doing::Rename, path)(errno)),
-            }
+        let refused = |errno| failed(Doing::Rename, path)(errno);
+        for inner in hollow(folder, path.name()).await.map_err(refused)?.iter().rev() {
+            remove_below(folder, inner).await.map_err(refused)?;
         }
         Ok(())
     }
-}
 
-impl Inner {
-    /// Removes the folders above a removed file in which nothing is left, unless an engine writes here. A folder that
-    /// cannot be removed stays.
-    pub(in crate::segment) async fn remove_empty_folders(&self, path: &RelativePath) {
-        if self.has_engine.get() || self.leaves_folders.get() {
+    /// Notes that an engine has had a file in the folder of this path. It may be about to write the next one there.
+    pub(in crate::segment) fn note_engine_folder(&self, path: &RelativePath) {
+        let mut folders = self.engine_folders.borrow_mut();
+        if folders.insert(format!("{}/", path.folder())) && folders.len() > ENGINE_FOLDERS_MAX {
+            folders.pop_first();
+        }
+    }
+
+    /// Removes the folders above a removed file in which nothing is left. Beside an engine, only an object takes its
+    /// folders with it, and only those that the engine has not used.
+    pub(in crate::segment) async fn remove_empty_folders(&self, path: &RelativePath, is_object: bool) {
+        if (self.has_engine.get() && !is_object) || self.leaves_folders.get() {
             return;
         }
         let _alone = self.folder_removal.lock(()).await;
         let mut folder = path.folder();
         while !folder.is_empty() && !self.is_folder_used(folder) {
-            let (above, name) = folder.rsplit_once('/').unwrap_or(("", folder));
-            let opened = match above {
-                "" => Ok(self.segments()),
-                above => self.segments().open_dir(above).await,
-            };
-            let Ok(opened) = opened else { return };
-            if opened.remove_dir(name).await.is_err() {
-                return;
+            match remove_below(&self.segments(), folder).await {
+                Ok(()) => self.forget_durable(folder),
+                Err(Errno::NOT_EMPTY | Errno::EXISTS | Errno::NOT_A_DIRECTORY) => return,
+                Err(errno) => {
+                    return tracing::warn!(%errno, folder, "an empty folder cannot be removed, and stays");
+                }
             }
-            self.forget_durable(folder);
-            folder = above;
+            folder = folder.rsplit_once('/').map_or("", |(above, _)| above);
         }
     }
 
-    /// Returns whether a segment is recorded below a folder, or an operation on a name below it is in progress.
+    /// Returns whether a segment is recorded below a folder, an operation on a name below it is in progress, or an
+    /// engine has had a file there.
     fn is_folder_used(&self, folder: &str) -> bool {
-        let is_below = |path: &RelativePath| {
-            path.as_str().strip_prefix(folder).is_some_and(|rest| rest.starts_with('/'))
-        };
-        self.names.any_locked(is_below) || self.inventory.table().has_below(folder)
+        let prefix = format!("{folder}/");
+        let has_had_engine = self
+            .engine_folders
+            .borrow()
+            .range(prefix.clone()..)
+            .next()
+            .is_some_and(|next| next.starts_with(&prefix));
+        has_had_engine
+            || self.names.any_locked(|path: &RelativePath| path.as_str().starts_with(&prefix))
+            || self.inventory.table().has_below(folder)
     }
 }
 
-/// Returns the directory and all directories below it. Each comes after the one that contains it.
-async fn hollow(folder: &Dir, name: &str) -> Result<Vec<(Dir, String)>, Errno> {
-    let mut found = vec![(folder.clone(), name.to_owned())];
+/// Removes an empty directory below another one. One that is gone already is no error.
+async fn remove_below(root: &Dir, path: &str) -> Result<(), Errno> {
+    let removed = match path.rsplit_once('/') {
+        Some((above, name)) => async { root.open_dir(above).await?.remove_dir(name).await }.await,
+        None => root.remove_dir(path).await,
+    };
+    removed.or_else(|errno| if errno == Errno::NOT_FOUND { Ok(()) } else { Err(errno) })
+}
+
+/// Returns the paths of a directory and of all directories below it. Each comes after the one that contains it.
+async fn hollow(folder: &Dir, name: &str) -> Result<Vec<String>, Errno> {
+    let mut found = vec![name.to_owned()];
     let mut next = 0;
-    while let Some((above, name)) = found.get(next).cloned() {
-        let dir = above.open_dir(&name).await?;
-        for name in dir.list().await? {
+    while let Some(above) = found.get(next).cloned() {
+        for name in folder.open_dir(&above).await?.list().await? {
             let text = String::from_utf8(name.bytes)
                 .ok()
                 .filter(|_| name.is_dir && found.len() < HOLLOW_FOLDERS_MAX);
-            found.push((dir.clone(), text.ok_or(Errno::IS_A_DIRECTORY)?));
+            found.push(format!("{above}/{}", text.ok_or(Errno::IS_A_DIRECTORY)?));
         }
         next += 1;
     }

@@ -63,7 +63,7 @@ impl Store {
         let is_new = || is_busy && self.id_at(path).is_none() && !self.0.names.is_locked(path);
         let may_link = (was_written || is_new()) && !self.0.links_refused.get();
         if may_link && !was_written {
-            Box::pin(file.sync_segment()).await.map_err(failed(Doing::SyncData, path))?;
+            Box::pin(self.0.sync_content(&file, path, (digested.identity, digested.root))).await?;
         }
         let may_go_ahead = may_link && self.0.inventory.wait_for_flushes().await;
         let Digested { root, identity, ref chunks, .. } = digested;
@@ -114,6 +114,9 @@ impl Store {
         let (file, SmallRead { stat, content, was_written }) =
             self.0.segments().read_small(path.as_str(), INLINE_FILE_BYTES_MAX, is_busy).await?;
         let (identity, len) = (Identity::from(stat), stat.bytes);
+        if self.0.is_unflushed(&identity) {
+            return None;
+        }
         let mut hasher = TreeHasher::with_chunks(self.0.options.kernel, 1);
         hasher.update(&content);
         let mut flat = with_flat.then(FlatHasher::new);
@@ -132,7 +135,8 @@ impl Store {
             draft.name = self.link_draft(&folder, path, &draft.identity).await.map_err(not_found)?;
             // A file without a second name cannot be opened again for a later flush.
             draft.is_synced = draft.name.is_none();
-            if draft.is_synced { self.0.sync_draft(&draft.file, path).await } else { Ok(()) }
+            let version = (draft.identity, draft.chunks.root());
+            if draft.is_synced { self.0.sync_draft(&draft.file, path, version).await } else { Ok(()) }
         };
         match kept.await {
             Ok(()) => self.0.claim_draft(path, draft),

@@ -1,6 +1,7 @@
 //! Files of the storage engine that this node holds by a hard link, with or without a registration.
 
 pub(super) mod checkpoint_files;
+mod flush;
 mod full;
 pub(super) mod imported;
 pub(super) mod inline;

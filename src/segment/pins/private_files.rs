@@ -1,11 +1,13 @@
 //! Files with the content of puts, before any segment has it. They share `checkpoints/`, which a start empties, and
 //! become drafts as the files of a checkpoint do.
 
+use std::ops::Range;
+
 use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX};
-use crate::uring::{Buffer, Core};
+use crate::uring::{Buffer, Core, Errno, File, OpenOptions};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
-use crate::segment::private_names::captured_name;
+use crate::segment::private_names::{SegmentVersion, captured_name};
 use crate::segment::store::Store;
 
 impl Store {
@@ -14,22 +16,89 @@ impl Store {
     /// # Errors
     /// A disk operation fails. The file is removed again.
     pub async fn create_private(&self, content: &[u8]) -> Result<String, DiskError> {
-        // No process has the number 0, so no checkpoint has this name.
-        let name = captured_name(0, u64::from_le_bytes(Core::current().random()));
-        let place = || format!("{}/{name}", self.checkpoints_folder());
-        let created = self.0.folders.checkpoints.create(&name, false, content.len() as u64).await;
-        let file = created.map_err(|errno| failed(Doing::Create, place())(errno))?;
-        let mut buffer = Buffer::heap(content.len().min(CHUNK_BYTES));
-        for (offset, chunk) in (0..).step_by(CHUNK_BYTES).zip(content.chunks(CHUNK_BYTES)) {
-            buffer.memory_mut()[..chunk.len()].copy_from_slice(chunk);
-            let (written, returned) = file.write_at(buffer, 0..chunk.len(), offset).await;
-            if let Err(errno) = written {
-                self.remove_private(&name).await;
-                return Err(failed(Doing::Write, place())(errno));
-            }
-            buffer = returned;
-        }
+        let name = private_name();
+        self.create_named(&name, content).await?;
         Ok(name)
+    }
+
+    /// Writes pieces one after the other into a private file, from an offset on.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn write_private<'a>(
+        &self,
+        name: &str,
+        offset: u64,
+        pieces: impl Iterator<Item = &'a [u8]> + Clone,
+    ) -> Result<(), DiskError> {
+        let file = self.open_private(name).await?;
+        write_pieces(&file, offset, pieces).await.map_err(self.failed_private(Doing::Write, name))
+    }
+
+    /// Gives a private file a second private name, and returns that.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn link_private(&self, name: &str) -> Result<String, DiskError> {
+        let (folder, second) = (&self.0.folders.checkpoints, private_name());
+        folder.link(name, folder, &second).await.map_err(self.failed_private(Doing::Link, name))?;
+        Ok(second)
+    }
+
+    /// Copies ranges of a private file one after the other into a new one, and returns its name.
+    ///
+    /// # Errors
+    /// A disk operation fails. The new file is removed again.
+    pub async fn join_private(&self, name: &str, parts: &[Range<u64>]) -> Result<String, DiskError> {
+        let joined = self.create_private(&[]).await?;
+        let copy = async {
+            let (from, to) = (self.open_private(name).await?, self.open_private(&joined).await?);
+            let (mut buffer, mut end) = (Buffer::heap(CHUNK_BYTES), 0);
+            for (part, at) in
+                parts.iter().flat_map(|part| part.clone().step_by(CHUNK_BYTES).map(move |at| (part, at)))
+            {
+                let bytes = (part.end - at).min(CHUNK_BYTES as u64) as usize;
+                let (read, filled) = from.read_at(buffer, 0..bytes, at).await;
+                let read = read.and_then(|count| if count == bytes { Ok(()) } else { Err(Errno::IO) });
+                read.map_err(self.failed_private(Doing::Read, name))?;
+                let (written, returned) = to.write_at(filled, 0..bytes, end).await;
+                written.map_err(self.failed_private(Doing::Write, &joined))?;
+                (buffer, end) = (returned, end + bytes as u64);
+            }
+            Ok(())
+        };
+        if let Err(error) = copy.await {
+            self.remove_private(&joined).await;
+            return Err(error);
+        }
+        Ok(joined)
+    }
+
+    /// Makes content the durable pin of a version, unless the version has one.
+    ///
+    /// # Errors
+    /// A disk operation fails.
+    pub async fn pin_content(&self, version: SegmentVersion, content: &[u8]) -> Result<(), DiskError> {
+        let (folders, pin) = (&self.0.folders, version.to_string());
+        self.list_pins().await?;
+        if !self.0.inventory.is_pinned(&version) {
+            let name = private_name();
+            let file = self.create_named(&name, content).await?;
+            let named = async {
+                file.sync_segment().await.map_err(self.failed_private(Doing::SyncData, &name))?;
+                folders
+                    .checkpoints
+                    .rename(&name, &folders.pins, &pin)
+                    .await
+                    .map_err(failed(Doing::Rename, &pin))
+            };
+            if let Err(error) = named.await {
+                self.remove_private(&name).await;
+                return Err(error);
+            }
+            self.0.inventory.set_pin(version, true);
+        }
+        folders.pins_sync.sync().await.map_err(failed(Doing::SyncFolder, "pins"))
     }
 
     /// Returns the content of a private file that is small enough for the log. Returns `None` for any other file, and
@@ -48,4 +117,52 @@ impl Store {
             tracing::warn!(%errno, name, "the private file of a put is removed at the next start");
         }
     }
+
+    async fn create_named(&self, name: &str, content: &[u8]) -> Result<File, DiskError> {
+        let created = self.0.folders.checkpoints.create(name, false, content.len() as u64).await;
+        let file = created.map_err(self.failed_private(Doing::Create, name))?;
+        if let Err(errno) = write_pieces(&file, 0, [content].into_iter()).await {
+            self.remove_private(name).await;
+            return Err(self.failed_private(Doing::Write, name)(errno));
+        }
+        Ok(file)
+    }
+
+    async fn open_private(&self, name: &str) -> Result<File, DiskError> {
+        let options = OpenOptions { write: true, ..OpenOptions::default() };
+        self.0.folders.checkpoints.open(name, options).await.map_err(self.failed_private(Doing::Open, name))
+    }
+
+    fn failed_private(&self, doing: Doing, name: &str) -> impl FnOnce(Errno) -> DiskError {
+        move |errno| failed(doing, format!("{}/{name}", self.checkpoints_folder()))(errno)
+    }
+}
+
+fn private_name() -> String {
+    // No process has the number 0, so no checkpoint has this name.
+    captured_name(0, u64::from_le_bytes(Core::current().random()))
+}
+
+/// Writes pieces one after the other, in writes of one chunk.
+async fn write_pieces<'a>(
+    file: &File,
+    mut offset: u64,
+    pieces: impl Iterator<Item = &'a [u8]> + Clone,
+) -> Result<(), Errno> {
+    let mut left: usize = pieces.clone().map(<[u8]>::len).sum();
+    let (mut buffer, mut filled) = (Buffer::heap(left.min(CHUNK_BYTES)), 0);
+    for mut piece in pieces {
+        while let Some(part) =
+            piece.split_off(..piece.len().min(CHUNK_BYTES - filled)).filter(|part| !part.is_empty())
+        {
+            buffer.memory_mut()[filled..filled + part.len()].copy_from_slice(part);
+            (filled, left) = (filled + part.len(), left - part.len());
+            if filled == CHUNK_BYTES || left == 0 {
+                let (written, returned) = file.write_at(buffer, 0..filled, offset).await;
+                written?;
+                (buffer, offset, filled) = (returned, offset + filled as u64, 0);
+            }
+        }
+    }
+    Ok(())
 }

@@ -2,10 +2,12 @@
 //! manifest. Such a version has a pin, like an engine's file at its origin, and no record. `Store::remove` removes the
 //! pin.
 
-use crate::uring::{Dir, Errno};
-
+use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
+use crate::uring::{Dir, Errno, File, OpenOptions};
+
 use crate::segment::disk_error::{DiskError, Doing, failed};
+use crate::segment::file::chunked::ChunkedFile;
 use crate::segment::file::stat::look_at;
 use crate::segment::inventory::record::{Change, Ownership, Record};
 use crate::segment::path::{PRIVATE_FOLDER, RelativePath};
@@ -22,6 +24,42 @@ impl Store {
         let table = self.0.inventory.table();
         let is_kept = table.known(id).is_none() && table.is_pinned(&version);
         is_kept.then(|| format!("{}/{PRIVATE_FOLDER}/pins/{version}", self.0.options.private))
+    }
+
+    /// Sets the function that `keep_for_peer` calls.
+    pub fn keep_for_peers_by(&self, keep: impl Fn(SegmentVersion) -> bool + 'static) {
+        self.0.handover.keep_for_peer.replace(Some(Box::new(keep)));
+    }
+
+    /// Asks the store's owner to keep a version for a reader on another node. Returns whether it does.
+    #[must_use]
+    pub fn keep_for_peer(&self, version: SegmentVersion) -> bool {
+        self.0.handover.keep_for_peer.borrow().as_ref().is_some_and(|keep| keep(version))
+    }
+
+    /// Opens a version that has a pin and no record. Its bytes are not verified.
+    pub async fn open_kept(&self, id: SegmentId, root: Digest) -> Option<ChunkedFile> {
+        let (file, bytes) = self.kept_file(id, root).await?;
+        ChunkedFile::new(file, false, bytes)
+    }
+
+    /// Returns the chunk list of such a version.
+    pub async fn kept_chunk_list(&self, id: SegmentId, root: Digest) -> Option<VerifiedChunks> {
+        let version = SegmentVersion { id, root };
+        if let Some(chunks) = self.0.read_list(version).await {
+            return Some(chunks);
+        }
+        let (file, bytes) = self.kept_file(id, root).await?;
+        ChunkList::from(self.0.tree(&(file, false), &version.to_string(), bytes).await.ok()?)
+            .verify(root)
+            .ok()
+    }
+
+    async fn kept_file(&self, id: SegmentId, root: Digest) -> Option<(File, u64)> {
+        self.place_of_kept(id, root)?;
+        let name = SegmentVersion { id, root }.to_string();
+        let (file, stat) = self.0.folders.pins.open_with_stat(&name, OpenOptions::default()).await.ok()?;
+        Some((file, stat.bytes))
     }
 
     /// Returns the segments that have a pin and no record.

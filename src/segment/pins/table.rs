@@ -7,8 +7,6 @@
 //! Some files cannot be linked: they are on another file system, their file system refuses links, or another user owns
 //! them. Such a file is held open instead, until this process ends. `Store::paths` reports this fallback.
 
-use futures_util::future::join;
-
 use crate::broken::{self, Broken};
 use crate::digest::{ChunkList, VerifiedChunks};
 use crate::ids::{Digest, SegmentId};
@@ -70,7 +68,13 @@ impl Store {
         (file, direct, identity, name): Kept,
         with_flat: bool,
     ) -> Result<Digested, DigestError> {
-        let hashed = self.hash_kept((&file, direct), path, identity, with_flat).await;
+        let hashed = async {
+            if self.0.is_unflushed(&identity) {
+                Box::pin(self.0.check_unflushed(path, name.as_deref(), identity)).await?;
+            }
+            self.hash_kept((&file, direct), path, identity, with_flat).await
+        };
+        let hashed = hashed.await;
         let (chunks, flat) = match hashed {
             Ok(hashed) => hashed,
             Err(error) => {
@@ -262,19 +266,12 @@ impl Store {
         };
         unchanged().await?;
         // A registered file has to survive a power cut here, although the engine may not have synced it.
-        self.0.sync_draft(file, path).await?;
+        self.0.sync_draft(file, path, (expected, digests.0.root())).await?;
         Ok(digests)
     }
 }
 
 impl Inner {
-    /// Makes the content and the second name of a draft durable.
-    pub(super) async fn sync_draft(&self, file: &File, path: &RelativePath) -> Result<(), DiskError> {
-        let (content, name) = join(file.sync_segment(), self.folders.pins_sync.sync()).await;
-        content.map_err(failed(Doing::SyncData, path))?;
-        name.map_err(failed(Doing::SyncFolder, "pins"))
-    }
-
     /// Returns the record of an older version that Ringway has landed, if its file has the segment's name now. That
     /// version has replaced the file that the engine had put there. If a full disk has refused the record, the intent
     /// is returned instead.
@@ -304,7 +301,7 @@ impl Inner {
         let (is_taken, pin) = (draft.is_taken(), version.to_string());
         if !draft.is_synced {
             self.check_link(want, name, draft.identity).await?;
-            self.sync_draft(&draft.file, &want.path).await?;
+            self.sync_draft(&draft.file, &want.path, (draft.identity, want.root)).await?;
         }
         if draft.chunks.chunk_count() > 1 {
             self.write_list(version, &draft.chunks).await?;
@@ -379,7 +376,7 @@ impl Inner {
             // The entry is committed, so the file is held open instead.
             if !draft.is_synced {
                 Box::pin(self.check_link(want, name, draft.identity)).await?;
-                Box::pin(self.sync_draft(&draft.file, &want.path)).await?;
+                Box::pin(self.sync_draft(&draft.file, &want.path, (draft.identity, want.root))).await?;
             }
             self.folders.pins.remove(name).await.map_err(failed(Doing::Unlink, name))?;
             self.draft_names.borrow_mut().remove(name);
@@ -425,6 +422,11 @@ pub enum DigestError {
         /// Identity after reading.
         found: Identity,
     },
+    /// An earlier flush of the file has failed, and the disk is not known to have the content.
+    #[error(
+        "an earlier flush of the file has failed, and the disk may lack its content; write the file again"
+    )]
+    LostWrite,
     /// The path for a checkpoint's file has a file that Ringway did not put there.
     #[error("the name is taken by a file that is not Ringway's")]
     Occupied,

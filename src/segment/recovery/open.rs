@@ -133,6 +133,8 @@ impl LockedStore {
             damage_found: Notify::default(),
             repairs_ended: Cell::new(false),
             has_engine: Cell::new(has_many_pins),
+            engine_folders: RefCell::default(),
+            unflushed: RefCell::default(),
             leaves_folders: Cell::new(false),
             folder_removal: Locks::default(),
             durable_folders: RefCell::new(BTreeSet::new()),

@@ -95,6 +95,7 @@ impl Inner {
         if bytes > 0 {
             tracing::warn!(shard = %self.id, bytes, why, "gave up old segment files that readers may still need");
         }
+        self.give_up_for_peers(why);
         self.remove_free(free);
         self.changed.notify();
     }
@@ -120,9 +121,8 @@ impl Inner {
         let mut in_the_way = self.readers.borrow().in_the_way_of(entry.path().as_str());
         if let Some(want) = entry.is_object().then(|| segment_want(entry)).flatten() {
             // A reader may hold a deleted object for any time, and needs only its file.
-            let pins = self.replication.pins.borrow();
-            let is_read = |id: &SegmentId| pins.get(id).is_some_and(|pin| pin.strong_count() > 0);
-            in_the_way.extend(self.store.older_in_the_way(&want).into_iter().filter(is_read));
+            in_the_way
+                .extend(self.store.older_in_the_way(&want).into_iter().filter(|id| self.is_pinned(*id)));
         }
         if in_the_way.is_empty() {
             return self.obtain(entry, work);
@@ -149,6 +149,7 @@ impl Inner {
         let rest = || if self.readers.borrow().count() == 0 { LOOK_IDLE } else { LOOK };
         while timeout(rest(), self.changed.until(|| self.stopped.get().then_some(()))).await.is_err() {
             self.look_at_stuck();
+            self.review_kept_for_peers();
             self.advance_readable();
             let first = self.replication.installed.borrow().missing().next();
             if first.is_some_and(|(id, _)| self.absence(id).is_some()) {

@@ -10,15 +10,19 @@
 //!
 //! Readers of single objects need no complete version:
 //! - `barrier` makes their reads current, and `listings` keeps the version of a listing.
-//! - `object` reads the bytes, within the limit of `turns`. `state` has the values that these readers share.
+//! - `object` reads and verifies the bytes, within the limit of `turns`, and `chunk_cache` keeps verified chunks.
+//! - `remote` has other nodes keep a version that a reader on this one has begun to read, and does the same for them.
+//! - `state` has the values that these readers share.
 
 mod barrier;
+pub(super) mod chunk_cache;
 pub(super) mod kept_files;
 mod listings;
 pub(super) mod object;
 pub(super) mod partial;
 pub(super) mod record;
+mod remote;
 pub(super) mod state;
-mod turns;
+pub(super) mod turns;
 pub(super) mod versions;
 pub(super) mod view;

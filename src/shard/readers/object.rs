@@ -1,5 +1,5 @@
-//! Reads one version of a segment, chunk by chunk. Each chunk comes from the first place that has it: a file on this
-//! disk, the log, the staging file, or a peer.
+//! Reads one version of a segment, chunk by chunk. Each chunk comes from the first place that has it: the cache, a file
+//! on this disk, the log, the staging file, or a peer. Every chunk is verified before any byte of it is returned.
 
 use std::ops::Range;
 use std::pin::pin;
@@ -7,12 +7,12 @@ use std::rc::Rc;
 
 use futures_util::future::{Either, select};
 
+use crate::broken::{self, Broken};
 use crate::digest::{VerifiedChunks, chunk_offset};
 use crate::ids::{Nanos, NodeId};
 use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, PAGE_ENTRIES_MAX};
 use crate::manifest::Entry;
 use crate::segment::{Identity, ReadError, VersionFile, Want};
-use crate::transfer::SingleChunk;
 use crate::uring::{Buffer, Core, Priority, deadline, yield_now};
 
 use crate::shard::context::{Shard, segment_want};
@@ -52,8 +52,6 @@ struct Reading<'a> {
     /// Peers that have not served a chunk since the last pause.
     tried: Vec<NodeId>,
     peer_time: Nanos,
-    /// Whether the read covers the whole version. The chunk list would cost too much for a small part.
-    is_whole: bool,
     /// Chunk list, once it was needed.
     list: Option<Rc<VerifiedChunks>>,
 }
@@ -90,16 +88,8 @@ impl Shard {
         within: Nanos,
         is_given_up: &dyn Fn() -> bool,
     ) -> Result<(), Unread> {
-        let is_whole = range == (0..version.want.len);
-        let mut reading = Reading {
-            shard: self,
-            version,
-            out,
-            tried: Vec::new(),
-            peer_time: PEER_TIME_FIRST,
-            is_whole,
-            list: None,
-        };
+        let mut reading =
+            Reading { shard: self, version, out, tried: Vec::new(), peer_time: PEER_TIME_FIRST, list: None };
         let mut until = Core::current().now().plus(within);
         while !range.is_empty() {
             if is_given_up() {
@@ -136,7 +126,7 @@ impl Shard {
             if !std::mem::replace(&mut is_hurried, true) {
                 self.hurry(version.want.id);
             }
-            self.pause(version, (error, was_held), until).await?;
+            self.pause(version, (error, was_held), until, false).await?;
         }
     }
 
@@ -160,6 +150,10 @@ impl Shard {
         self.store().is_held(version.want.id, version.want.root)
     }
 
+    fn has_replaced_file(&self, version: &ObjectVersion) -> bool {
+        self.store().place_of_kept(version.want.id, version.want.root).is_some()
+    }
+
     async fn open_here(&self, version: &ObjectVersion) -> Result<VersionFile, ReadError> {
         let (want, verified) = (&version.want, &self.0.reads.verified);
         let identity = verified.borrow().get(&want.id).copied().or(version.identity);
@@ -171,7 +165,6 @@ impl Shard {
             }
             verified.insert(want.id, file.identity);
         }
-        self.0.reads.last_chunk.borrow_mut().take_if(|last| last.list.root() == want.root);
         Ok(file)
     }
 
@@ -180,17 +173,20 @@ impl Shard {
         self.0.changed.until(|| (!was_held && self.holds(version)).then_some(())).await;
     }
 
-    /// Waits before the next attempt, or returns the reason for which there is none.
+    /// Waits before the next attempt, or returns the reason for which there is none. `is_read` tells that chunks from
+    /// other nodes will do.
     async fn pause(
         &self,
         version: &ObjectVersion,
         (error, was_held): (ReadError, bool),
         until: Nanos,
+        is_read: bool,
     ) -> Result<(), Unread> {
         let now = Core::current().now();
+        let may_come = self.lists(version) || (is_read && self.0.is_kept_elsewhere(version.want.id));
         let why = if self.is_stopped() {
             return Err(Unread::Stopped);
-        } else if !self.lists(version) {
+        } else if !may_come {
             Unread::Gone
         } else if now >= until {
             Unread::Late
@@ -207,6 +203,13 @@ impl Reading<'_> {
     async fn attempt(&mut self, index: u32, part: Range<usize>, until: Nanos) -> Result<bool, Unread> {
         let (shard, version) = (self.shard, self.version);
         let was_held = shard.holds(version);
+        if !was_held && Core::current().now() < until && !shard.has_replaced_file(version) {
+            let _late = deadline(until, Box::pin(shard.0.borrow_version(&version.want))).await;
+        }
+        if let Some(chunk) = shard.0.reads.cache.chunk(version.want.root, index) {
+            self.out.extend_from_slice(&chunk[part]);
+            return Ok(true);
+        }
         let Err(error) = self.read_here(index, part.clone()).await else { return Ok(true) };
         let now = Core::current().now();
         let driver = shard.0.replication.driver.get().filter(|_| now < until);
@@ -214,17 +217,16 @@ impl Reading<'_> {
             driver.and_then(|driver| driver.source_of_chunk(&version.want, version.origin, &self.tried));
         let Some((driver, source)) = driver.zip(source) else {
             self.tried.clear();
-            return shard.pause(version, (error, was_held), until).await.map(|()| false);
+            return shard.pause(version, (error, was_held), until, true).await.map(|()| false);
         };
-        let list = self.list.clone().or_else(|| self.last_chunk().map(|last| Rc::clone(&last.list)));
+        let list = self.known_list();
         let fetch = Box::pin(driver.fetch_chunk(source, (&version.want, index), list));
         let landed = pin!(shard.until_landed(version, was_held));
         match deadline(now.plus(self.peer_time).min(until), select(landed, fetch)).await {
             Ok(Either::Left(_)) => return Ok(false),
             Ok(Either::Right((Ok(chunk), _))) => {
-                self.out.extend_from_slice(&chunk.content[part]);
-                self.list = Some(Rc::clone(&chunk.list));
-                shard.0.reads.last_chunk.replace(Some(Rc::new(chunk)));
+                self.keep_list(chunk.list);
+                self.take(index, part, chunk.content);
                 return Ok(true);
             }
             Ok(Either::Right((Err(failure), _))) => {
@@ -244,13 +246,18 @@ impl Reading<'_> {
             Err(error) => Err(error),
         };
         let Err(error) = read else { return Ok(()) };
-        if let Some(last) = self.last_chunk().filter(|last| last.index == index) {
-            self.out.extend_from_slice(&last.content[part]);
-        } else {
-            let chunk = Box::pin(self.unlanded(index)).await.ok_or(error)?;
-            self.out.extend_from_slice(&chunk.filled()[part]);
-        }
+        let chunk = Box::pin(self.unlanded(index)).await.ok_or(error)?;
+        self.take(index, part, chunk.filled().to_vec());
         Ok(())
+    }
+
+    /// Appends a part of a verified chunk. The rest of the chunk is likely to be read next, so the cache keeps it. A
+    /// chunk that is read as a whole is not kept, because a scan would push all others out.
+    fn take(&mut self, index: u32, part: Range<usize>, chunk: Vec<u8>) {
+        self.out.extend_from_slice(&chunk[part.clone()]);
+        if part.len() < chunk.len() {
+            self.shard.0.reads.cache.keep_chunk(self.version.want.root, index, chunk);
+        }
     }
 
     /// Appends a part of a chunk of the version's file. A file that turns out to be damaged is repaired.
@@ -260,26 +267,44 @@ impl Reading<'_> {
         index: u32,
         part: Range<usize>,
     ) -> Result<(), ReadError> {
-        let before = self.out.len();
-        file.read(chunk_offset(index), part, self.out).await?;
-        if self.is_whole && !self.is_sound(file, index, before).await {
-            self.out.truncate(before);
-            self.shard.0.is_suspected(self.version.want.id);
-            return Err(ReadError::NotHeld);
+        let (store, want, offset) = (self.shard.store(), &self.version.want, chunk_offset(index));
+        let whole = 0..(want.len - offset).min(CHUNK_BYTES as u64) as usize;
+        if part != whole && broken::is(Broken::RangesUnverified) {
+            return file.read(offset, part, self.out).await;
         }
-        Ok(())
+        let list = match self.known_list() {
+            None if want.len > CHUNK_BYTES as u64 => {
+                let list = Box::pin(store.version_chunks(want, file)).await;
+                Some(self.keep_list(Rc::new(list.map_err(|error| self.damaged(error))?)))
+            }
+            known => known,
+        };
+        let is_sound = |chunk: &[u8]| match &list {
+            Some(list) => list.check(store.kernel(), index, chunk).is_ok(),
+            None => VerifiedChunks::of_content(store.kernel(), chunk, want.root).is_ok(),
+        };
+        if part == whole {
+            let before = self.out.len();
+            file.read(offset, whole, self.out).await?;
+            if is_sound(&self.out[before..]) {
+                return Ok(());
+            }
+            self.out.truncate(before);
+        } else {
+            let mut chunk = Vec::with_capacity(whole.len());
+            file.read(offset, whole, &mut chunk).await?;
+            if is_sound(&chunk) {
+                self.take(index, part, chunk);
+                return Ok(());
+            }
+        }
+        Err(self.damaged(ReadError::NotHeld))
     }
 
-    /// Returns whether the output from `start` on has the digest of a chunk.
-    async fn is_sound(&mut self, file: &VersionFile, index: u32, start: usize) -> bool {
-        let (store, want, chunk) = (self.shard.store(), &self.version.want, &self.out[start..]);
-        if want.len <= CHUNK_BYTES as u64 {
-            return VerifiedChunks::of_content(store.kernel(), chunk, want.root).is_ok();
-        }
-        if self.list.is_none() {
-            self.list = Box::pin(store.version_chunks(want, file)).await.ok().map(Rc::new);
-        }
-        self.list.as_ref().is_some_and(|list| list.check(store.kernel(), index, chunk).is_ok())
+    /// Has the version's file checked and repaired, and returns the error.
+    fn damaged(&self, error: ReadError) -> ReadError {
+        self.shard.0.is_suspected(self.version.want.id);
+        error
     }
 
     /// Returns a chunk from the log or from the staging file.
@@ -298,8 +323,12 @@ impl Reading<'_> {
         (read.is_ok() && list.check(store.kernel(), index, chunk.filled()).is_ok()).then_some(chunk)
     }
 
-    fn last_chunk(&self) -> Option<Rc<SingleChunk>> {
-        let last = self.shard.0.reads.last_chunk.borrow().clone();
-        last.filter(|last| last.list.root() == self.version.want.root)
+    fn known_list(&self) -> Option<Rc<VerifiedChunks>> {
+        self.list.clone().or_else(|| self.shard.0.reads.cache.list(self.version.want.root))
+    }
+
+    fn keep_list(&mut self, list: Rc<VerifiedChunks>) -> Rc<VerifiedChunks> {
+        self.shard.0.reads.cache.keep_list(Rc::clone(&list));
+        Rc::clone(self.list.insert(list))
     }
 }

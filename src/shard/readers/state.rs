@@ -8,9 +8,9 @@ use std::sync::{Arc, Weak};
 use crate::ids::{LogIndex, Nanos, SegmentId};
 use crate::manifest::Entry;
 use crate::segment::Identity;
-use crate::transfer::SingleChunk;
 use crate::uring::Notify;
 
+use super::chunk_cache::ChunkCache;
 use super::turns::Turns;
 
 /// State of the reads of one shard.
@@ -20,12 +20,40 @@ pub(in crate::shard) struct Reads {
     /// Listings that have further pages. Some of them may have been dropped.
     pub(super) listings: RefCell<Vec<OpenListing>>,
     pub(super) turns: Rc<Turns>,
-    /// Last chunk from a peer. The next small read is likely to need the same chunk, or at least its list.
-    pub(super) last_chunk: RefCell<Option<Rc<SingleChunk>>>,
+    pub(super) cache: Rc<ChunkCache>,
+    /// Versions that readers here have begun to read, and that other nodes are asked to keep.
+    pub(super) borrowed: RefCell<BTreeMap<SegmentId, Rc<Borrowed>>>,
+    /// Versions that this node keeps for readers on other nodes.
+    pub(super) lent: RefCell<BTreeMap<SegmentId, Lent>>,
     /// Identities with which the files of replaced versions were verified, so that each is hashed once.
     pub(super) verified: RefCell<BTreeMap<SegmentId, Identity>>,
     /// Size at which the table of pins is cleared of the released ones.
     pub(in crate::shard) pins_cleared_at: Cell<usize>,
+}
+
+impl Reads {
+    pub(in crate::shard) fn new(cache: Rc<ChunkCache>) -> Self {
+        Self { cache, ..Self::default() }
+    }
+}
+
+/// Version that other nodes are asked to keep.
+#[derive(Default)]
+pub(super) struct Borrowed {
+    /// Whether a node keeps it, by the latest answers. `None` until the first ones have come.
+    pub(super) is_kept: Cell<Option<bool>>,
+    pub(super) answered: Notify,
+}
+
+/// Version that is kept for readers on other nodes.
+pub(super) struct Lent {
+    /// Pin of the segment.
+    pub(super) _pin: Arc<()>,
+    pub(super) bytes: u64,
+    /// Time of the latest request to keep it.
+    pub(super) asked: Nanos,
+    /// Time at which the manifest was found to have removed it.
+    pub(super) removed: Option<Nanos>,
 }
 
 /// Read barriers of a shard. One runs at a time, and they count from 1.

@@ -1,4 +1,5 @@
-//! Limits the files and buffers that reads have at a time. A `Semaphore` would wake all waiting reads for each turn.
+//! Limits the files and buffers that reads, or writes of uploads, have at a time. A `Semaphore` would wake all waiting
+//! calls for each turn.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -7,18 +8,18 @@ use std::rc::Rc;
 use crate::limits::OBJECT_READS_MAX;
 use crate::uring::{OneshotSender, oneshot};
 
-/// Turns of a shard's reads, which are given in the order of the requests.
+/// Turns of a shard, which are given in the order of the requests.
 #[derive(Default)]
-pub(super) struct Turns {
+pub(in crate::shard) struct Turns {
     taken: Cell<usize>,
     waiting: RefCell<VecDeque<OneshotSender<Turn>>>,
 }
 
-/// Right to read. Dropping the value passes the right on.
-pub(super) struct Turn(Option<Rc<Turns>>);
+/// Right to have a file and a buffer. Dropping the value passes the right on.
+pub(in crate::shard) struct Turn(Option<Rc<Turns>>);
 
 impl Turns {
-    pub(super) async fn take(self: &Rc<Self>) -> Turn {
+    pub(in crate::shard) async fn take(self: &Rc<Self>) -> Turn {
         if self.taken.get() < OBJECT_READS_MAX {
             self.taken.set(self.taken.get() + 1);
             return Turn(Some(Rc::clone(self)));

@@ -4,10 +4,8 @@
 //! root any more, or when a listed object has that content on this node. That object becomes a donor in its turn.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::rc::Rc;
 
 use crate::ids::{Digest, SegmentId};
-use crate::uring::Notify;
 
 use super::inline_queue::InlineQueue;
 
@@ -42,7 +40,6 @@ pub(super) struct Content {
     pub(super) former: Option<SegmentId>,
     /// Number of times that a new source has appeared.
     pub(super) offers: u64,
-    pub(super) released: Rc<Notify>,
 }
 
 impl Awaited {
@@ -82,7 +79,6 @@ impl Awaited {
         let Some(content) = self.contents.get_mut(&root) else { return BTreeSet::new() };
         content.donors.iter().for_each(|id| _ = self.donors.remove(id));
         content.logged.clear();
-        content.released.notify();
         std::mem::take(&mut content.donors)
     }
 

@@ -1,20 +1,14 @@
-//! Removes the segments that the manifest no longer lists. A file is removed after its grace time, once no reader has
-//! it pinned.
+//! Pins of readers, and the decision that a segment which the manifest no longer lists may go. `removals` removes it.
 
 use std::rc::Rc;
 use std::sync::{Arc, Weak};
 
-use crate::broken::{self, Broken};
 use crate::ids::{Nanos, SegmentId};
 use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX};
-use crate::segment::{CUTS_FOLDER, DiskError};
-use crate::uring::{Core, Priority, release_freed_memory, timeout};
+use crate::segment::DiskError;
+use crate::uring::{release_freed_memory, timeout};
 
 use crate::shard::context::{Inner, Shard};
-
-/// Interval at which the pins of a deleted segment are checked. Readers release pins on any thread, and without a
-/// notification.
-const PIN_LOOK: Nanos = Nanos::from_millis(50);
 
 /// Reader's pin on a segment, which keeps the file and its name. Dropping it releases the pin, on any thread.
 #[derive(Debug)]
@@ -37,6 +31,8 @@ impl Shard {
     /// Returns the pins of a closed shard.
     #[must_use]
     pub fn left_pins(&self) -> LeftPins {
+        // A closed shard serves no other node.
+        self.0.give_up_for_peers("the shard is closed");
         let pins = self.0.replication.pins.borrow();
         let held = pins.iter().filter(|(_, pin)| pin.strong_count() > 0);
         let path =
@@ -56,18 +52,7 @@ impl Shard {
     /// Pins a segment. If the segment is deleted, its file stays until the pin is dropped.
     #[must_use]
     pub fn pin(&self, id: SegmentId) -> Pin {
-        let mut pins = self.0.replication.pins.borrow_mut();
-        if let Some(pin) = pins.get(&id).and_then(Weak::upgrade) {
-            return Pin { _held: pin };
-        }
-        if pins.len() >= self.0.reads.pins_cleared_at.get() {
-            pins.retain(|_, pin| pin.strong_count() > 0);
-            // A pin takes constant time on average.
-            self.0.reads.pins_cleared_at.set(2 * pins.len());
-        }
-        let pin = Arc::new(());
-        pins.insert(id, Arc::downgrade(&pin));
-        Pin { _held: pin }
+        Pin { _held: self.0.pin_for_reader(id) }
     }
 
     /// Deletes every segment of a stopped shard, because other nodes hold the shard now. No reader may have one pinned.
@@ -88,7 +73,7 @@ impl Shard {
     /// Returns the number of segments that the manifest no longer lists and whose files still exist here.
     #[must_use]
     pub fn leaving(&self) -> u64 {
-        self.0.replication.removing.borrow().len() as u64 + self.0.readers.borrow().count()
+        self.0.replication.removals.count() + self.0.readers.borrow().count()
     }
 }
 
@@ -125,51 +110,25 @@ impl Inner {
         true
     }
 
-    /// Starts a task that removes a segment's file.
-    pub(in crate::shard) fn remove_file(self: &Rc<Self>, id: SegmentId) {
-        if self.replication.removing.borrow_mut().insert(id) {
-            let shard = Rc::clone(self);
-            drop(Core::current().spawn(Priority::Bulk, async move { shard.remove_one(id).await }));
+    /// Pins a segment for as long as the result exists.
+    pub(in crate::shard) fn pin_for_reader(&self, id: SegmentId) -> Arc<()> {
+        let mut pins = self.replication.pins.borrow_mut();
+        if let Some(pin) = pins.get(&id).and_then(Weak::upgrade) {
+            return pin;
         }
+        if pins.len() >= self.reads.pins_cleared_at.get() {
+            pins.retain(|_, pin| pin.strong_count() > 0);
+            // A pin takes constant time on average.
+            self.reads.pins_cleared_at.set(2 * pins.len());
+        }
+        let pin = Arc::new(());
+        pins.insert(id, Arc::downgrade(&pin));
+        pin
     }
 
-    async fn remove_one(&self, id: SegmentId) {
-        if broken::is(Broken::ObjectSourceDropped)
-            || (self.wait_until_free(id).await && self.wait_until_handed_over(id).await)
-        {
-            let mut rest = BACKOFF_FIRST;
-            while let Err(error) = self.store.remove_or_release(id, self.has_cuts()).await {
-                tracing::warn!(%error, shard = %self.id, segment = %id, "a deleted segment could not be removed yet");
-                if self.stops_within(rest).await {
-                    break;
-                }
-                rest.0 = BACKOFF_MAX.0.min(rest.0 * 2);
-            }
-        }
-        self.replication.removing.borrow_mut().remove(&id);
-    }
-
-    /// Returns whether the manifest has a cut. The names outside of its folder are no longer the store's then.
-    fn has_cuts(&self) -> bool {
-        let (Some(group), head) = (self.group.get(), format!("{CUTS_FOLDER}/head-")) else { return false };
-        let machine = group.machine();
-        let state = machine.borrow();
-        state.after_path(Some(&head)).next().is_some_and(|entry| entry.path().as_str().starts_with(&head))
-    }
-
-    /// Waits for the grace time and for the release of all pins. Returns false if the shard stops first.
-    async fn wait_until_free(&self, id: SegmentId) -> bool {
-        let mut rest = self.replication.options.delete_grace;
-        loop {
-            if rest > Nanos::default() && self.stops_within(rest).await {
-                return false;
-            }
-            if self.replication.pins.borrow().get(&id).is_none_or(|pin| pin.strong_count() == 0) {
-                self.replication.pins.borrow_mut().remove(&id);
-                return true;
-            }
-            rest = PIN_LOOK;
-        }
+    /// Returns whether a reader has a segment pinned.
+    pub(in crate::shard) fn is_pinned(&self, id: SegmentId) -> bool {
+        self.replication.pins.borrow().get(&id).is_some_and(|pin| pin.strong_count() > 0)
     }
 
     /// Returns whether the shard stops within this time.

@@ -4,7 +4,6 @@
 //! the replay of the log, and after a snapshot.
 
 use std::collections::BTreeSet;
-use std::rc::Rc;
 
 use crate::ids::{Digest, LogIndex, SegmentId};
 use crate::limits::INLINE_FILE_BYTES_MAX;
@@ -114,27 +113,19 @@ impl Inner {
         }
     }
 
-    /// Waits until no object needs the file of a removed segment. Returns false if the shard stops first.
-    pub(super) async fn wait_until_handed_over(&self, id: SegmentId) -> bool {
-        let awaited = &self.replication.awaited;
-        if awaited.borrow().contents.is_empty() {
-            return true;
-        }
-        if !Box::pin(self.wait_for_pins()).await {
-            return false;
-        }
-        if let Some(root) = self.store.root_of(id) {
-            awaited.borrow_mut().add_donor(id, root);
-        }
-        let released = awaited.borrow().of_donor(id).map(|content| Rc::clone(&content.released));
-        let Some(released) = released else { return true };
-        let is_free = || awaited.borrow().of_donor(id).is_none();
-        released.until(|| (is_free() || self.stopped.get()).then(is_free)).await
+    /// Returns whether the start has found a missing object that is small enough for the log.
+    pub(in crate::shard) fn awaits_small_objects(&self) -> bool {
+        self.replication.awaited.borrow().is_log_unsearched
     }
 
-    /// Wakes the removals that wait, because the shard stops.
-    pub(in crate::shard) fn wake_donors(&self) {
-        self.replication.awaited.borrow().contents.values().for_each(|content| content.released.notify());
+    /// Makes a removed segment a donor if an object awaits its content. Returns false if that is not known yet: the
+    /// root of a segment that has only a pin is known once `remove_left_pins` has listed them.
+    pub(super) fn offer_as_donor(&self, id: SegmentId) -> bool {
+        let mut awaited = self.replication.awaited.borrow_mut();
+        if let Some(root) = self.store.root_of(id) {
+            awaited.add_donor(id, root);
+        }
+        awaited.contents.is_empty() || self.store.knows_pins()
     }
 
     /// Returns the first index that the log has to keep for objects whose own entries lack their content.

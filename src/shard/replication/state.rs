@@ -1,7 +1,7 @@
 //! State of a shard's segments on this disk: which of them are installed, fetched, pinned or removed.
 
 use std::cell::{Cell, OnceCell, RefCell};
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::rc::Rc;
 use std::sync::Weak;
 
@@ -41,8 +41,7 @@ pub(in crate::shard) struct Replication {
     pub(in crate::shard) awaited: Rc<RefCell<Awaited>>,
     /// Starts one more task that lands objects. The start sets it, for callers that only borrow the shard.
     pub(super) spawn_worker: OnceCell<Box<dyn Fn()>>,
-    /// Segments that are being removed.
-    pub(in crate::shard) removing: RefCell<BTreeSet<SegmentId>>,
+    pub(in crate::shard) removals: Removals,
     /// Segments that readers have pinned, now or earlier.
     pub(in crate::shard) pins: RefCell<BTreeMap<SegmentId, Weak<()>>>,
     /// Log index of the last snapshot that a leader has sent since this start.
@@ -56,6 +55,38 @@ pub(in crate::shard) struct Replication {
     pub(super) learners: RefCell<BTreeMap<NodeId, Comparison>>,
     pub(in crate::shard) problems: ProblemReporter,
     pub(in crate::shard) options: ReplicationOptions,
+}
+
+/// Deleted segments whose files are still to be removed.
+#[derive(Default)]
+pub(in crate::shard) struct Removals {
+    pub(super) all: RefCell<BTreeSet<SegmentId>>,
+    /// Removals that cannot begin yet, by the time of their next check.
+    pub(super) waiting: RefCell<BTreeSet<(Nanos, Removal)>>,
+    /// Removals that wait for a worker, and those that one works on.
+    pub(super) free: RefCell<VecDeque<Removal>>,
+    pub(in crate::shard) active: RefCell<BTreeSet<SegmentId>>,
+    pub(super) workers: Cell<usize>,
+    /// Whether a task watches the removals that wait.
+    pub(super) is_watched: Cell<bool>,
+    pub(in crate::shard) wake: Notify,
+}
+
+/// Removal of one segment.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Removal {
+    pub(super) id: SegmentId,
+    /// Pause after its next failure.
+    pub(super) rest: Nanos,
+    /// Whether the segment was offered as a donor. That happens once, so a release of the donors lasts.
+    pub(super) is_offered: bool,
+}
+
+impl Removals {
+    /// Returns the number of removals that are not complete.
+    pub(super) fn count(&self) -> u64 {
+        self.all.borrow().len() as u64
+    }
 }
 
 /// Segments that are missing or damaged, and not on their way.
@@ -121,7 +152,7 @@ impl Replication {
             inline_memory: RefCell::default(),
             awaited: Rc::default(),
             spawn_worker: OnceCell::new(),
-            removing: RefCell::default(),
+            removals: Removals::default(),
             pins: RefCell::default(),
             installed_snapshot: Cell::default(),
             is_full: Cell::default(),

@@ -1,10 +1,13 @@
 //! Tests pins of an engine's files: which file a pin keeps, in which situations, and how much work it takes to list the
 //! pins.
 
+use std::collections::BTreeSet;
+
 use futures_util::future::join_all;
+use ringway::broken::{self, Broken};
 use ringway::ids::Nanos;
 use ringway::limits::CHUNK_BYTES;
-use ringway::segment::{Gone, Ownership, PinError, Store, Want};
+use ringway::segment::{DigestError, Gone, Ownership, PinError, Store, Want};
 use ringway::uring::Errno;
 use support::seeds::Seeds;
 
@@ -192,4 +195,35 @@ fn files_that_are_digested_at_the_same_time_share_the_fsync_of_the_pins() {
 #[test]
 fn an_fsync_of_the_pins_that_fails_keeps_none_of_the_files_that_shared_it() {
     assert_eq!(digested_together(7, Fault::Fail(Errno::IO)), (1, 1, 1));
+}
+
+/// Regression test: Linux reports a lost write once, so the second flush succeeded, and the file counted as durable.
+#[test]
+fn a_file_whose_flush_has_failed_is_registered_only_if_the_disk_has_its_content() {
+    // Returns whether the second attempt has succeeded, and whether the content is on the disk.
+    let attempt = |seed: u64| {
+        let (mut sim, node, core, store) = origin(seed);
+        let made = segment(1, "a.seg", [100, 20_000][seed as usize % 2]);
+        sim.host(node).disk.plant_unsynced_file(&made.file(), &made.bytes, false);
+        sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("a.seg"));
+        sim.fault(node, Rule::new(Fault::Fail(Errno::IO)).on(OpKind::Sync).path("pins/"));
+        let name = made.want.path.clone();
+        let is_taken = sim.block_on(&core, async move {
+            assert!(matches!(store.digest_file(&name).await, Err(DigestError::Disk(_))));
+            let mut again = store.digest_file(&name).await;
+            if matches!(again, Err(DigestError::Disk(_))) {
+                again = store.digest_file(&name).await;
+            }
+            assert!(matches!(again, Ok(_) | Err(DigestError::LostWrite)), "{again:?}");
+            again.is_ok()
+        });
+        sim.host(node).disk.evict();
+        (is_taken, sim.host(node).disk.file(&made.file()).is_some_and(|found| found == *made.bytes))
+    };
+    let outcomes = BTreeSet::from_iter((1..=24).map(attempt));
+    assert_eq!(outcomes, BTreeSet::from([(false, false), (true, true)]));
+    broken::set(Some(Broken::FailedFlushForgotten));
+    let is_found = (1..=24).map(attempt).any(|outcome| outcome == (true, false));
+    broken::set(None);
+    assert!(is_found);
 }

@@ -37,6 +37,7 @@ mod losing;
 mod losses;
 mod markers;
 mod moving;
+mod object_reads;
 mod one_way;
 mod parted;
 mod placed;

@@ -1,0 +1,129 @@
+//! Keeps a version for a reader whose own node lacks it, so that a read that has begun ends with that version.
+//!
+//! The reader's node asks all other members to keep the version, and repeats that until the reader has dropped it or
+//! the file has landed. A member keeps it within the limits that views have.
+
+use std::rc::Rc;
+
+use futures_util::StreamExt;
+use futures_util::stream::FuturesUnordered;
+
+use crate::broken::{self, Broken};
+use crate::ids::{Nanos, SegmentId};
+use crate::limits::{CHUNK_BYTES, KEPT_FOR_READERS_BYTES_MIN, KEPT_FOR_READERS_TIME};
+use crate::segment::{SegmentVersion, Want};
+use crate::uring::{Core, Priority, sleep, timeout};
+
+use super::state::{Borrowed, Lent};
+use crate::shard::context::{Inner, Shard};
+
+/// Interval of the requests to keep a version, and time for their answers.
+const ASK_EVERY: Nanos = Nanos::from_secs(1);
+/// Time for which a request counts. A deleted file takes its space for that long after its last reader.
+const KEPT_FOR: Nanos = Nanos::from_secs(10);
+
+impl Shard {
+    /// Keeps versions for the readers on other nodes from now on.
+    pub(in crate::shard) fn serve_remote_readers(&self) {
+        let shard = Rc::downgrade(&self.0);
+        self.store()
+            .keep_for_peers_by(move |version| shard.upgrade().is_some_and(|shard| shard.lend(version)));
+    }
+}
+
+impl Inner {
+    /// Has the other members keep a version that is not here, and waits for their first answers. One chunk is read at
+    /// once, and needs none of this.
+    pub(super) async fn borrow_version(self: &Rc<Self>, want: &Want) {
+        if want.len <= CHUNK_BYTES as u64 || broken::is(Broken::VersionNotKept) {
+            return;
+        }
+        let borrowed = Rc::clone(self.reads.borrowed.borrow_mut().entry(want.id).or_insert_with(|| {
+            let borrowed = Rc::<Borrowed>::default();
+            self.spawn(Priority::Bulk, Rc::clone(self).ask_to_keep(want.clone(), Rc::clone(&borrowed)));
+            borrowed
+        }));
+        borrowed.answered.until(|| borrowed.is_kept.get()).await;
+    }
+
+    /// Returns whether another node keeps a version for the readers on this one.
+    pub(super) fn is_kept_elsewhere(&self, id: SegmentId) -> bool {
+        self.reads.borrowed.borrow().get(&id).is_some_and(|borrowed| borrowed.is_kept.get() == Some(true))
+    }
+
+    async fn ask_to_keep(self: Rc<Self>, want: Want, borrowed: Rc<Borrowed>) {
+        let tell = |is_kept| {
+            borrowed.is_kept.set(Some(is_kept));
+            borrowed.answered.notify();
+        };
+        let mut confirmed = None;
+        while let Some(driver) = self.replication.driver.get().filter(|_| !self.stopped.get())
+            && self.is_pinned(want.id)
+            && !self.store.is_held(want.id, want.root)
+        {
+            let (asked, mut refusals) = (Core::current().now(), 0);
+            let others = self.members().into_iter().filter(|node| *node != self.node);
+            let mut answers = FuturesUnordered::from_iter(
+                others.map(|node| timeout(ASK_EVERY, driver.ask_to_keep(node, &want))),
+            );
+            let count = answers.len();
+            while let Some(answer) = answers.next().await {
+                match answer {
+                    Ok(Ok(true)) => {
+                        confirmed = Some(asked);
+                        tell(true);
+                    }
+                    Ok(Ok(false)) => refusals += 1,
+                    // The answer may wait behind chunks on a slow link.
+                    Ok(Err(_)) | Err(_) => {}
+                }
+            }
+            let is_recent = confirmed.is_some_and(|at| Core::current().now().since(at) < KEPT_FOR);
+            tell(is_recent && refusals < count);
+            sleep(ASK_EVERY).await;
+        }
+        tell(false);
+        self.reads.borrowed.borrow_mut().remove(&want.id);
+    }
+
+    /// Keeps a version for a reader on another node. Returns false if its file is not here, or is about to go.
+    fn lend(&self, SegmentVersion { id, root }: SegmentVersion) -> bool {
+        let has_file = self.store.is_held(id, root) || self.store.place_of_kept(id, root).is_some();
+        if !has_file || self.replication.removals.active.borrow().contains(&id) {
+            return false;
+        }
+        let (mut lent, asked) = (self.reads.lent.borrow_mut(), Core::current().now());
+        let bytes = self.store.record(id).map_or(0, |record| record.len);
+        lent.entry(id)
+            .or_insert_with(|| Lent { _pin: self.pin_for_reader(id), bytes, asked, removed: None })
+            .asked = asked;
+        true
+    }
+
+    /// Releases the versions for which no node asks any more, and applies the limits.
+    pub(super) fn review_kept_for_peers(&self) {
+        let (machine, now) = (self.group().machine(), Core::current().now());
+        let (mut bytes, mut is_overdue) = (0, false);
+        self.reads.lent.borrow_mut().retain(|id, lent| {
+            let is_wanted = now.since(lent.asked) < KEPT_FOR;
+            if is_wanted && machine.borrow().has_removed(id) {
+                bytes += lent.bytes;
+                is_overdue |= now.since(*lent.removed.get_or_insert(now)) > KEPT_FOR_READERS_TIME;
+            }
+            is_wanted
+        });
+        if bytes > machine.borrow().bytes_total().max(KEPT_FOR_READERS_BYTES_MIN) {
+            self.give_up_for_peers("they take more space than all segments of the manifest");
+        } else if is_overdue {
+            self.give_up_for_peers("the oldest was kept for an hour");
+        }
+    }
+
+    /// Gives up all versions that are kept for readers on other nodes.
+    pub(in crate::shard) fn give_up_for_peers(&self, why: &str) {
+        let count = self.reads.lent.take().values().filter(|lent| lent.removed.is_some()).count();
+        if count > 0 {
+            tracing::warn!(shard = %self.id, count, why, "gave up old versions that readers on other nodes still need");
+        }
+    }
+}

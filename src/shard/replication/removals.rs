@@ -1,0 +1,126 @@
+//! Removes the files of deleted segments. A file goes after its grace time, once no reader has it pinned and no object
+//! needs its content.
+//!
+//! One task watches all segments that wait, and a bounded number of workers remove the free ones. So a deletion of any
+//! size takes few tasks and descriptors, and a segment that has to stay delays no other.
+
+use std::rc::Rc;
+
+use crate::broken::{self, Broken};
+use crate::ids::{Nanos, SegmentId};
+use crate::limits::{BACKOFF_FIRST, BACKOFF_MAX, PAGE_ENTRIES_MAX};
+use crate::segment::CUTS_FOLDER;
+use crate::uring::{Core, Permit, Priority, deadline, yield_now};
+
+use super::state::Removal;
+use crate::shard::context::Inner;
+
+/// Interval at which a segment that has to stay is checked. Readers release pins on any thread, and without a
+/// notification.
+const LOOK: Nanos = Nanos::from_millis(50);
+/// Workers of a shard in any case, and at most with spare descriptors. They share their flushes.
+const WORKERS_MIN: usize = 8;
+const WORKERS_MAX: usize = 64;
+
+impl Inner {
+    /// Has a segment's file removed as soon as it is free.
+    pub(in crate::shard) fn remove_file(self: &Rc<Self>, id: SegmentId) {
+        if self.replication.removals.all.borrow_mut().insert(id) {
+            let is_early = broken::is(Broken::ObjectSourceDropped);
+            let grace = if is_early { Nanos(0) } else { self.replication.options.delete_grace };
+            self.wait_to_remove(Removal { id, rest: BACKOFF_FIRST, is_offered: false }, grace);
+        }
+    }
+
+    fn wait_to_remove(self: &Rc<Self>, removal: Removal, time: Nanos) {
+        let (removals, item) = (&self.replication.removals, (Core::current().now().plus(time), removal));
+        removals.waiting.borrow_mut().insert(item);
+        if !removals.is_watched.replace(true) {
+            drop(Core::current().spawn(Priority::Bulk, Rc::clone(self).watch_removals()));
+        } else if removals.waiting.borrow().first() == Some(&item) {
+            removals.wake.notify();
+        }
+    }
+
+    async fn watch_removals(self: Rc<Self>) {
+        let removals = &self.replication.removals;
+        let first = || removals.waiting.borrow().first().copied().filter(|_| !self.stopped.get());
+        let mut looks = 0_usize;
+        while let Some(item @ (at, mut removal)) = first() {
+            if at > Core::current().now() {
+                let _either = deadline(at, removals.wake.notified()).await;
+                continue;
+            }
+            removals.waiting.borrow_mut().remove(&item);
+            if self.is_free(&mut removal) {
+                removals.free.borrow_mut().push_back(removal);
+                self.add_worker();
+            } else {
+                self.wait_to_remove(removal, LOOK);
+            }
+            looks += 1;
+            if looks.is_multiple_of(PAGE_ENTRIES_MAX) {
+                yield_now().await;
+            }
+        }
+        removals.is_watched.set(false);
+    }
+
+    fn add_worker(self: &Rc<Self>) {
+        let (workers, core) = (&self.replication.removals.workers, Core::current());
+        let permit = match workers.get() {
+            ..WORKERS_MIN => None,
+            WORKERS_MAX.. => return,
+            _ => match core.spare_descriptors().try_take() {
+                None => return,
+                permit => permit,
+            },
+        };
+        workers.set(workers.get() + 1);
+        drop(core.spawn(Priority::Bulk, Rc::clone(self).remove_free_files(permit)));
+    }
+
+    async fn remove_free_files(self: Rc<Self>, _descriptors: Option<Permit>) {
+        let removals = &self.replication.removals;
+        let next = || removals.free.borrow_mut().pop_front().filter(|_| !self.stopped.get());
+        while let Some(mut removal) = next() {
+            let Removal { id, rest, .. } = removal;
+            // A reader or an object may have come while the segment waited for a worker.
+            if !self.is_free(&mut removal) {
+                self.wait_to_remove(removal, LOOK);
+                continue;
+            }
+            self.replication.pins.borrow_mut().remove(&id);
+            removals.active.borrow_mut().insert(id);
+            let removed = self.store.remove_or_release(id, self.has_cuts()).await;
+            removals.active.borrow_mut().remove(&id);
+            if let Err(error) = removed {
+                tracing::warn!(%error, shard = %self.id, segment = %id, "a deleted segment could not be removed yet");
+                self.wait_to_remove(Removal { rest: BACKOFF_MAX.min(rest.plus(rest)), ..removal }, rest);
+            } else {
+                removals.all.borrow_mut().remove(&id);
+            }
+        }
+        removals.workers.set(removals.workers.get() - 1);
+    }
+
+    /// Returns whether no reader and no object needs the file.
+    fn is_free(&self, Removal { id, is_offered, .. }: &mut Removal) -> bool {
+        if broken::is(Broken::ObjectSourceDropped) {
+            return true;
+        }
+        if self.is_pinned(*id) {
+            return false;
+        }
+        *is_offered = *is_offered || self.offer_as_donor(*id);
+        *is_offered && self.replication.awaited.borrow().of_donor(*id).is_none()
+    }
+
+    /// Returns whether the manifest has a cut. The names outside of its folder are no longer the store's then.
+    fn has_cuts(&self) -> bool {
+        let (Some(group), head) = (self.group.get(), format!("{CUTS_FOLDER}/head-")) else { return false };
+        let machine = group.machine();
+        let state = machine.borrow();
+        state.after_path(Some(&head)).next().is_some_and(|entry| entry.path().as_str().starts_with(&head))
+    }
+}
