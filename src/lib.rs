@@ -72,6 +72,9 @@ pub use engine::{
     SegmentInfo, SegmentRef, Shard, Tail, TailBytes, TailError, TailOptions, TailPlace, Ticket, View,
     ViewError, block_on,
 };
+pub use handles::listing::Listed;
+pub use handles::repeat::{Repeatable, repeat};
+pub use handles::upload::Upload;
 #[doc(inline)]
 pub use ids::{ClusterId, Digest, LogIndex, Nanos, NodeId, SegmentId, ShardId};
 

@@ -23,17 +23,19 @@ pub fn is_refusal(error: &ChangeError) -> bool {
 pub fn of_change(key: &Path, error: ChangeError) -> Error {
     if is_refusal(&error) {
         refused(key, error)
-    } else if matches!(error, ChangeError::NotHolder { .. }) {
-        Error::PermissionDenied { path: key.to_string(), source: error.into() }
-    } else {
+    } else if error.is_retryable() || matches!(error, ChangeError::Disk { .. } | ChangeError::File { .. }) {
         generic(error)
+    } else {
+        Error::NotSupported { source: error.into() }
     }
 }
 
-/// Converts the error of a read.
-pub fn of_read(key: &Path, error: LocateError) -> Error {
-    if matches!(error, LocateError::NotFound) {
-        Error::NotFound { path: key.to_string(), source: error.into() }
+/// Converts the error of a read or a list.
+pub fn of_read(key: &str, error: LocateError) -> Error {
+    if error == LocateError::NotFound {
+        Error::NotFound { path: key.to_owned(), source: error.into() }
+    } else if !error.is_retryable() && matches!(error, LocateError::Stopped | LocateError::Elsewhere(_)) {
+        Error::NotSupported { source: error.into() }
     } else {
         generic(error)
     }

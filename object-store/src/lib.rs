@@ -14,14 +14,12 @@
 //! }
 //! ```
 
-mod attempts;
 mod errors;
 mod list;
 mod metadata;
 mod multipart;
 mod read;
 mod store;
-mod upload;
 mod write;
 
 /// The version of `object_store` whose traits this crate implements.

@@ -5,10 +5,10 @@ use futures_util::stream::{BoxStream, StreamExt, TryStreamExt};
 use object_store::list::{PaginatedListOptions, PaginatedListResult, PaginatedListStore};
 use object_store::path::{DELIMITER, Path};
 use object_store::{Error, Extensions, ListResult, ObjectMeta, Result};
-use ringway::{Listing, Shard};
+use ringway::{Listed, Listing, SegmentInfo, Shard};
 
 use crate::RingwayStore;
-use crate::errors::generic;
+use crate::errors::of_read;
 use crate::metadata::meta;
 
 /// Objects and folders of a page whose caller names no number, as in S3.
@@ -20,7 +20,9 @@ pub fn below(
     folder: Option<&Path>,
     after: Option<&Path>,
 ) -> BoxStream<'static, Result<ObjectMeta>> {
-    listing(shard, &prefix(folder), after.map(Path::as_ref)).map(|info| meta(&info.map_err(generic)?)).boxed()
+    listing(shard, &prefix(folder), after.map(Path::as_ref))
+        .map(|info| meta(&info.map_err(|error| of_read("", error))?))
+        .boxed()
 }
 
 /// Returns the objects and folders directly in a folder.
@@ -35,7 +37,7 @@ pub async fn children(store: &RingwayStore, folder: Option<&Path>) -> Result<Lis
 
 #[async_trait]
 impl PaginatedListStore for RingwayStore {
-    /// Returns a page. Its token is the first key of the next page, so any node can continue.
+    /// Returns a page. Its token is the first item of the next page, so any node can continue.
     async fn list_paginated(
         &self,
         prefix: Option<&str>,
@@ -53,20 +55,16 @@ impl PaginatedListStore for RingwayStore {
         }
         let mut result =
             ListResult { common_prefixes: Vec::new(), objects: Vec::new(), extensions: Extensions::new() };
-        while let Some(info) = listing.try_next().await.map_err(generic)? {
-            if result.objects.len() + result.common_prefixes.len()
-                == options.max_keys.unwrap_or(PAGE_KEYS_DEFAULT)
-            {
-                return Ok(PaginatedListResult { result, page_token: Some(info.path) });
-            }
-            match info.path[prefix.len()..].find(DELIMITER).filter(|_| options.delimiter.is_some()) {
-                Some(at) => {
-                    let folder = &info.path[..prefix.len() + at];
-                    result.common_prefixes.push(Path::parse(folder)?);
-                    // '0' is the character after '/'.
-                    listing.skip_to(format!("{folder}0"));
+        let mut items = listing.delimited(options.delimiter.unwrap_or_default());
+        while let Some(item) = items.try_next().await.map_err(|error| of_read(prefix, error))? {
+            let is_full = result.objects.len() + result.common_prefixes.len()
+                == options.max_keys.unwrap_or(PAGE_KEYS_DEFAULT);
+            match item {
+                Listed::Object(SegmentInfo { path: next, .. }) | Listed::Prefix(next) if is_full => {
+                    return Ok(PaginatedListResult { result, page_token: Some(next) });
                 }
-                None => result.objects.push(meta(&info)?),
+                Listed::Object(info) => result.objects.push(meta(&info)?),
+                Listed::Prefix(folder) => result.common_prefixes.push(Path::parse(folder)?),
             }
         }
         Ok(PaginatedListResult { result, page_token: None })

@@ -1,6 +1,7 @@
 //! The two interfaces for uploads in parts.
 
 use std::collections::HashMap;
+use std::ops::Range;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use async_trait::async_trait;
@@ -11,13 +12,46 @@ use object_store::{
     UploadPart,
 };
 
-use crate::errors::{generic, refused};
-use crate::upload::{Part, Upload};
+use crate::RingwayStore;
+use crate::errors::{generic, of_change, refused};
 use crate::write::Put;
-use crate::{RingwayStore, attempts};
 
-/// Open uploads of `MultipartStore`. Each has two file descriptors, and no handle whose drop would end it.
+/// Open uploads of `MultipartStore`. Each has a file descriptor, and no handle whose drop would end it.
 const UPLOADS_MAX: usize = 256;
+
+/// Place of a part in its upload.
+type Part = Range<u64>;
+
+/// Put whose content is written in parts.
+#[derive(Debug)]
+pub struct Upload {
+    put: Put,
+    parts: ringway::Upload,
+}
+
+impl Upload {
+    pub async fn begin(put: Put) -> Result<Self> {
+        let parts = ringway::Upload::begin(&put.shard).await.map_err(|error| of_change(&put.key, error))?;
+        Ok(Self { put, parts })
+    }
+
+    pub fn reserve(&self, payload: &PutPayload) -> Result<Part> {
+        self.parts.reserve(payload.content_length() as u64).map_err(|error| of_change(self.key(), error))
+    }
+
+    pub async fn write(&self, part: Part, payload: PutPayload) -> Result<()> {
+        self.parts.write(part.start, payload).await.map_err(|error| of_change(self.key(), error))
+    }
+
+    /// Commits the object that consists of these parts. The call can be repeated after a failure.
+    pub async fn complete(&self, parts: &[Part]) -> Result<PutResult> {
+        self.put.commit(|| self.parts.content(parts)).await
+    }
+
+    fn key(&self) -> &Path {
+        &self.put.key
+    }
+}
 
 /// Upload whose parts have the order of the calls.
 #[derive(Debug)]
@@ -87,7 +121,7 @@ impl MultipartStore for RingwayStore {
     async fn create_multipart_opts(&self, key: &Path, options: PutMultipartOptions) -> Result<MultipartId> {
         let upload =
             Upload::begin(Put::new(&self.shard, key, PutMode::Overwrite, &options.attributes)?).await?;
-        let (id, mut uploads) = (attempts::token(), self.uploads.all());
+        let (id, mut uploads) = (upload.put.token.clone(), self.uploads.all());
         if uploads.len() == UPLOADS_MAX {
             return Err(generic(format!("{UPLOADS_MAX} uploads are open; complete or abort one")));
         }

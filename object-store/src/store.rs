@@ -14,15 +14,14 @@ use object_store::{
 };
 use ringway::{Batch, Shard};
 
-use crate::multipart::{OpenUploads, OrderedUpload};
-use crate::upload::Upload;
+use crate::multipart::{OpenUploads, OrderedUpload, Upload};
 use crate::write::Put;
 use crate::{list, read, write};
 
-/// Bytes of a put that are copied on the caller's thread. A blocking thread writes a larger one to a private file.
+/// Bytes of a put that are copied on the caller's thread. The shard's core writes a larger one to a private file.
 const COPIED_BYTES_MAX: usize = 256 * 1024;
 
-/// Object store whose keys are the paths of one shard. Its calls need a runtime of tokio, with timers.
+/// Object store whose keys are the paths of one shard. Its calls work in any runtime.
 ///
 /// Clones share the uploads of [`MultipartStore`](object_store::multipart::MultipartStore).
 #[derive(Clone, Debug)]

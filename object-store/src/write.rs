@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::path::Path;
 use object_store::{Attributes, Error, Extensions, PutMode, PutResult, Result};
-use ringway::{Batch, ChangeError, Committed, Condition, Content, SegmentId, Shard};
+use ringway::{Batch, ChangeError, Committed, Condition, Content, SegmentId, Shard, repeat};
 
-use crate::{attempts, errors, metadata};
+use crate::{errors, metadata};
 
 /// Deletions of one batch. With the longest keys they take 1 MiB, which fits into a log entry.
 const DELETIONS_MAX: usize = 256;
@@ -19,7 +19,7 @@ pub struct Put {
     pub key: Path,
     condition: Option<Condition>,
     labels: Vec<(String, String)>,
-    token: String,
+    pub token: String,
 }
 
 impl Put {
@@ -37,21 +37,21 @@ impl Put {
             }
         };
         let labels = metadata::labels(key, attributes)?;
-        Ok(Self { shard: shard.clone(), key: key.clone(), condition, labels, token: attempts::token() })
+        let token = format!("{:032x}", rand::random::<u128>());
+        Ok(Self { shard: shard.clone(), key: key.clone(), condition, labels, token })
     }
 
     /// Commits the put. `content` returns the same bytes for each attempt.
-    pub async fn commit<F: Future<Output = Result<Content>>>(
+    pub async fn commit<F: Future<Output = Result<Content, ChangeError>>>(
         &self,
         content: impl Fn() -> F,
     ) -> Result<PutResult> {
-        let batch = || async {
-            let content = content().await?;
-            let batch = Batch::new().put(self.key.as_ref(), content);
+        let attempt = |_| async {
+            let batch = Batch::new().put(self.key.as_ref(), content().await?).once(&self.token);
             let batch = self.labels.iter().fold(batch, |batch, (name, value)| batch.label(name, value));
-            Ok(self.condition.iter().cloned().fold(batch, Batch::require))
+            self.shard.commit(self.condition.iter().cloned().fold(batch, Batch::require)).await
         };
-        match attempts::commit(&self.shard, &self.token, batch).await? {
+        match repeat(&self.shard, attempt).await {
             Ok(done) => {
                 let e_tag = done.segments.first().map(SegmentId::to_string);
                 Ok(PutResult { e_tag, version: None, extensions: Extensions::new() })
@@ -129,7 +129,5 @@ async fn delete(shard: Shard, mut keys: Vec<Result<Path>>) -> Vec<Result<Path>> 
 
 /// Commits a batch without content.
 async fn commit(shard: &Shard, batch: impl Fn() -> Batch) -> Result<Committed, ChangeError> {
-    attempts::commit(shard, &attempts::token(), || async { Ok(batch()) })
-        .await
-        .expect("the batch is built without I/O")
+    repeat(shard, |token| shard.commit(batch().once(token))).await
 }

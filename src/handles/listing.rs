@@ -4,8 +4,9 @@ use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 use std::{mem, vec};
 
-use futures_util::stream::{Stream, TryStreamExt};
+use futures_util::stream::{self, Stream, TryStreamExt};
 
+use super::repeat::with_room;
 use super::shard::Shard;
 use crate::ids::LogIndex;
 use crate::limits::PAGE_ENTRIES_MAX;
@@ -17,7 +18,8 @@ use crate::types::reply::Reply;
 /// Entries of the first page, and of the page after a leap. Each further page has twice as many.
 const PAGE_ENTRIES_FIRST: usize = 32;
 
-/// Stream of the objects of one version of the manifest. The stream ends after an error.
+/// Stream of the objects of one version of the manifest. The stream waits while the node is busy, and ends
+/// after an error.
 ///
 /// The version is chosen at the first poll. A listing keeps no files: a listed object may be deleted by the time of its
 /// `get`. A [`View`](crate::engine::View) keeps them.
@@ -25,11 +27,22 @@ const PAGE_ENTRIES_FIRST: usize = 32;
 #[must_use = "a listing does nothing until it is polled"]
 pub struct Listing {
     shard: Shard,
+    /// Length of the prefix that all paths have.
+    prefix_bytes: usize,
     /// Lowest path that the caller still wants.
     from: String,
     segments: vec::IntoIter<SegmentInfo>,
     next: NextPage,
     index: Option<LogIndex>,
+}
+
+/// Item of a listing with a delimiter.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum Listed {
+    /// Object whose path has no delimiter after the prefix.
+    Object(SegmentInfo),
+    /// Beginning of other paths, up to and with the first delimiter after the prefix.
+    Prefix(String),
 }
 
 #[derive(Debug)]
@@ -51,10 +64,12 @@ impl Shard {
 
     pub(super) fn list_in(&self, scope: Scope, filter: SegmentFilter) -> Listing {
         let (from, after, listing) = Default::default();
+        let prefix_bytes = if let SegmentFilter::Prefix(prefix) = &filter { prefix.len() } else { 0 };
         let next =
             NextPage::Due(PageRequest { scope, filter, from, after, listing, count: PAGE_ENTRIES_FIRST });
         Listing {
             shard: self.clone(),
+            prefix_bytes,
             from: String::new(),
             segments: vec::IntoIter::default(),
             next,
@@ -78,6 +93,28 @@ impl Listing {
         }
     }
 
+    /// Lists the paths that have the delimiter after the prefix as one item for each common beginning, as S3 does. With
+    /// `"/"`, these are the folders. The paths in them are not looked at. An empty delimiter joins nothing.
+    ///
+    /// A later listing goes on at an item if it [skips to](Self::skip_to) that item's text. The listing has to be
+    /// sorted by paths, as one by a prefix is.
+    pub fn delimited<D: Into<String>>(
+        self,
+        delimiter: D,
+    ) -> impl Stream<Item = Result<Listed, LocateError>> + Send + Unpin + use<D> {
+        Box::pin(stream::try_unfold((self, delimiter.into()), |(mut listing, delimiter)| async move {
+            let Some(info) = listing.try_next().await? else { return Ok(None) };
+            let found = info.path[listing.prefix_bytes..].find(&delimiter).filter(|_| !delimiter.is_empty());
+            let Some(at) = found else { return Ok(Some((Listed::Object(info), (listing, delimiter)))) };
+            let prefix = info.path[..listing.prefix_bytes + at + delimiter.len()].to_owned();
+            match beyond(&prefix) {
+                Some(next) => listing.skip_to(next),
+                None => (listing.segments, listing.next) = (vec::IntoIter::default(), NextPage::None),
+            }
+            Ok(Some((Listed::Prefix(prefix), (listing, delimiter))))
+        }))
+    }
+
     /// Returns all remaining objects at once, for a caller that uses no streams.
     pub fn all(self) -> Reply<Vec<SegmentInfo>, LocateError> {
         Reply::of(self.try_collect())
@@ -93,8 +130,22 @@ impl Listing {
         if self.from > request.from {
             (request.from, request.count) = (self.from.clone(), PAGE_ENTRIES_FIRST);
         }
-        self.shard.ask(async move |shard| page(shard, request).await)
+        let handle = self.shard.clone();
+        Reply::of(async move {
+            let ask = || {
+                let request = request.clone();
+                handle.ask(async move |shard| page(shard, request).await)
+            };
+            with_room(&handle, ask).await
+        })
     }
+}
+
+/// Returns the lowest text that sorts after all texts with this beginning, if there is one.
+fn beyond(prefix: &str) -> Option<String> {
+    let (at, next) =
+        prefix.char_indices().rev().find_map(|(at, last)| Some((at, (last..=char::MAX).nth(1)?)))?;
+    Some(format!("{}{next}", &prefix[..at]))
 }
 
 impl Stream for Listing {

@@ -1,12 +1,17 @@
 //! Objects: one version of a path, and the ways to read its bytes.
 
 use std::fs::File;
+use std::iter::successors;
 use std::ops::{Bound, Range, RangeBounds};
 use std::sync::Arc;
 
+use futures_util::stream::{self, BoxStream, Stream, StreamExt, TryStreamExt};
+
 use super::checked_file::CheckedFile;
+use super::repeat::with_room;
 use super::shard::{PinnedSegment, Segment, Shard};
 use crate::host::segment_chunks::SegmentChunks;
+use crate::limits::CHUNK_BYTES;
 use crate::node::calls::find::Located;
 use crate::node::calls::health::bring;
 use crate::node::calls::read::{Got, Scope, get, unread};
@@ -16,11 +21,16 @@ use crate::types::error::LocateError;
 use crate::types::lookup::{SegmentInfo, SegmentRef};
 use crate::types::reply::Reply;
 
+/// Bytes of one piece of a stream, and pieces that are read at the same time.
+const PIECE_BYTES: u64 = 2 * CHUNK_BYTES as u64;
+const PIECES_AHEAD: usize = 2;
+
 /// One version of a path. No read returns the bytes of another version, whatever happens to the path.
 ///
 /// The node keeps its file of the version for as long as the object or a clone exists. That delays the removal of a
-/// deleted file, and of a shard that has moved away. A version that is overwritten or deleted before it has reached
-/// this node may be [`Gone`](LocateError::Gone): get the path again.
+/// deleted file, and of a shard that has moved away. If the file has not reached this node, the other nodes keep it
+/// from the first read on, within the limits of a [`View`](crate::engine::View). A version that is overwritten or
+/// deleted before that read may be [`Gone`](LocateError::Gone): get the path again, as [`repeat`](crate::repeat) does.
 #[derive(Clone, Debug)]
 pub struct Object {
     shard: Shard,
@@ -76,13 +86,44 @@ impl Object {
     ///
     /// The call does not wait for the whole file: it asks other nodes for the chunks that are not here yet.
     ///
-    /// A read of the whole object verifies every byte, and takes damaged chunks from another node. A smaller range of a
-    /// local file is not hashed again, so it may show rot that the scrub has not found yet.
+    /// Every chunk of 1 MiB that the range touches is verified. A damaged one comes from another node, and the file is
+    /// repaired. Chunks that were read in part stay in a cache.
     ///
     /// # Errors
     /// `NotHere` if no node has served the next chunk within the shard's time-out. `Gone`, as the type describes.
     pub fn read(&self, range: impl RangeBounds<u64>) -> Reply<Vec<u8>, LocateError> {
         self.read_within(cut(&range, self.info().bytes))
+    }
+
+    /// Returns a range as [`read`](Self::read) does, as a stream of pieces of up to 2 MiB. The stream reads ahead,
+    /// waits while the node is busy, and ends after an error.
+    ///
+    /// The reply has the first piece already. So a caller that gets `Gone` can still turn to the current version.
+    ///
+    /// # Errors
+    /// Those of `read`.
+    pub fn stream<R: RangeBounds<u64>>(
+        &self,
+        range: R,
+    ) -> Reply<impl Stream<Item = Result<Vec<u8>, LocateError>> + Send + Unpin + use<R>, LocateError> {
+        let (range, object) = (cut(&range, self.info().bytes), self.clone());
+        // Pieces end with chunks, so that no chunk is verified twice.
+        let piece = move |start: u64| start..range.end.min((start + 1).next_multiple_of(PIECE_BYTES));
+        let ranges = successors(Some(piece(range.start)), move |last| Some(piece(last.end)));
+        let read = move |range: Range<u64>| {
+            let object = object.clone();
+            Reply::of(async move { with_room(&object.shard, || object.read_within(range.clone())).await })
+        };
+        let pieces =
+            stream::iter(ranges.take_while(|range| !range.is_empty())).map(read).buffered(PIECES_AHEAD);
+        let mut pieces: BoxStream<'static, _> =
+            Box::pin(stream::try_unfold(pieces, |mut pieces| async move {
+                Ok(pieces.try_next().await?.map(|piece| (piece, pieces)))
+            }));
+        Reply::of(async move {
+            let first = pieces.try_next().await?;
+            Ok(stream::iter(first.map(Ok)).chain(pieces))
+        })
     }
 
     /// Waits until the whole file is on this node, and opens it. The file stays readable without the object.

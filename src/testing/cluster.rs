@@ -1,6 +1,7 @@
 //! Nodes of a test, their starts and their faults.
 
 use std::net::SocketAddr;
+use std::os::unix::fs::FileExt;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -177,6 +178,25 @@ impl TestCluster {
     /// Connects all nodes again. Connections that have outlasted the cut deliver their bytes late, as TCP does.
     pub fn heal(&self) {
         self.nodes.iter().for_each(|node| node.faults.set_cut_off(false));
+    }
+
+    /// Flips a byte in a node's copy of a path of shard 0, as a bad disk does: the file keeps its size and its time.
+    /// The call first waits until the node has the file.
+    pub fn damage(&self, node: usize, path: &str, offset: u64) {
+        let shard = self.shard(node).within(PATIENCE);
+        let pinned = shard.get(path).wait().and_then(|object| object.pin().wait());
+        let pinned = pinned.unwrap_or_else(|error| panic!("node {node} has no file {path:?}: {error}"));
+        let flip = || {
+            let (file, mut byte) = (fs::File::options().read(true).write(true).open(&pinned.file)?, [0]);
+            let modified = file.metadata()?.modified()?;
+            file.read_exact_at(&mut byte, offset)?;
+            file.write_all_at(&[!byte[0]], offset)?;
+            file.set_modified(modified)?;
+            file.sync_all()
+        };
+        flip().unwrap_or_else(|error| {
+            panic!("cannot damage byte {offset} of {path:?} on node {node}: {error}")
+        });
     }
 
     /// Waits until each node that runs and is not cut off is ready, and has the votes that it is meant to have. Call

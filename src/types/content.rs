@@ -8,14 +8,14 @@ use crate::shard::{PrivateFile, PutContent};
 
 /// Content of a put. Bytes, texts and a [`NewFile`] convert into it.
 #[derive(Debug)]
-pub struct Content(pub(super) PutContent);
+pub struct Content(pub(crate) PutContent);
 
 /// File that no reader sees until it is put. It is removed when the value is dropped, and after a crash.
 ///
 /// Writes are not buffered. The put makes them durable, and no clone of the descriptor may write after that.
 #[derive(Debug)]
 pub struct NewFile {
-    name: PrivateFile,
+    pub(crate) name: PrivateFile,
     file: File,
 }
 
@@ -25,6 +25,11 @@ impl NewFile {
             Ok(file) => Ok(Self { name, file }),
             Err(error) => Err(ChangeError::Disk { why: format!("{}: {error}", name.path().display()) }),
         }
+    }
+
+    /// Closes the file, and returns its name.
+    pub(crate) fn into_name(self) -> PrivateFile {
+        self.name
     }
 
     /// Returns the file, which is open for reading and writing.

@@ -270,6 +270,16 @@ pub enum LocateError {
     Gone,
 }
 
+impl LocateError {
+    /// Returns whether the same call may succeed later without any action by a person. After [`Gone`](Self::Gone), only
+    /// a new look-up can.
+    #[must_use]
+    pub fn is_retryable(&self) -> bool {
+        matches!(self, Self::NotHere { .. } | Self::Behind { .. } | Self::Busy | Self::NoLeader)
+            || matches!(self, Self::Elsewhere(holders) if holders.is_opening())
+    }
+}
+
 /// Error of founding the cluster.
 #[derive(Clone, PartialEq, Eq, Debug, thiserror::Error)]
 #[non_exhaustive]

@@ -5,6 +5,7 @@ use std::time::Duration;
 use futures_util::FutureExt;
 use object_store::path::Path;
 use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode};
+use ringway::testing::TestCluster;
 use ringway_object_store::RingwayStore;
 
 use crate::rotating::three_nodes;
@@ -63,26 +64,57 @@ async fn a_repeated_creation_does_not_lose_against_itself() {
 #[tokio::test]
 async fn a_completion_whose_answer_was_lost_does_not_overwrite_a_later_put() {
     let (_cluster, store) = three_nodes();
-    for bytes in SIZES {
+    'sizes: for bytes in SIZES {
         let key = Path::from(bytes.to_string());
         let mut upload = store.put_multipart(&key).await.unwrap();
         upload.put_part(vec![1; bytes].into()).await.unwrap();
-        // The first poll sends the commit.
-        if let Some(answered) = upload.complete().now_or_never() {
-            answered.unwrap();
-            continue;
-        }
-        let appears = async {
-            loop {
+        // The completion is polled until the object appears, and is then dropped without a look at its answer.
+        let mut completion = upload.complete();
+        let first = 'appears: loop {
+            if let Some(answered) = (&mut completion).now_or_never() {
+                answered.unwrap();
+                continue 'sizes;
+            }
+            for _ in 0..50 {
                 if let Ok(meta) = store.head(&key).await {
-                    break meta;
+                    break 'appears meta;
                 }
+                tokio::time::sleep(Duration::from_millis(10)).await;
             }
         };
-        let first = tokio::time::timeout(Duration::from_secs(120), appears).await.unwrap();
+        drop(completion);
         upload.put_part("late".into()).await.unwrap_err();
         store.put(&key, "later".into()).await.unwrap();
         assert_eq!(upload.complete().await.unwrap().e_tag, first.e_tag);
         assert_eq!(read(&store, key.as_ref()).await, "later");
+    }
+}
+
+/// Regression test: these errors were `Generic`, which SlateDB repeats without end.
+#[tokio::test]
+async fn the_calls_of_a_stopped_node_fail_for_good() {
+    let mut cluster = TestCluster::new(1);
+    let (store, key) = (RingwayStore::new(cluster.shard(1)), Path::from("key"));
+    cluster.stop(1);
+    for bytes in SIZES {
+        assert!(matches!(store.put(&key, vec![1; bytes].into()).await, Err(Error::NotSupported { .. })));
+    }
+    assert!(matches!(store.get(&key).await, Err(Error::NotSupported { .. })));
+    assert!(matches!(store.list_with_delimiter(None).await, Err(Error::NotSupported { .. })));
+}
+
+/// Regression test: only a single read of a whole object was verified, and the store reads in pieces.
+#[tokio::test]
+async fn no_get_returns_a_damaged_byte() {
+    let cluster = TestCluster::new(2);
+    let store = RingwayStore::new(cluster.shard(2));
+    for (key, byte) in [("whole", 1), ("range", 2)] {
+        let content = vec![byte; (2 << 20) + 1];
+        store.put(&key.into(), content.clone().into()).await.unwrap();
+        cluster.damage(2, key, 50);
+        if key == "range" {
+            assert_eq!(store.get_range(&key.into(), 40..60).await.unwrap(), content[40..60]);
+        }
+        assert!(read(&store, key).await == content);
     }
 }

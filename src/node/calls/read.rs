@@ -31,7 +31,7 @@ pub(crate) struct Got {
 }
 
 /// Request for a page of a listing.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct PageRequest {
     pub(crate) scope: Scope,
     pub(crate) filter: SegmentFilter,

@@ -2,10 +2,13 @@
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
+use std::rc::Rc;
 
 use crate::limits::PUT_BYTES_WAITING_MAX;
 use crate::manifest::hidden_path;
 use crate::uring::{Core, Notify};
+
+use crate::shard::readers::turns::Turns;
 
 /// Owner of the state of a shard's puts.
 #[derive(Default)]
@@ -15,6 +18,8 @@ pub(in crate::shard) struct Puts {
     /// Notified when a call gives up its hidden paths.
     pub(super) released: Notify,
     pub(super) is_sweeping: Cell<bool>,
+    /// Turns of the calls that write private files.
+    pub(super) turns: Rc<Turns>,
     /// Bytes that the calls have brought in memory.
     waiting_bytes: Cell<usize>,
 }

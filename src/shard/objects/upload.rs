@@ -1,6 +1,7 @@
 //! Prepares the contents of puts. A small one is digested in memory, and a large one becomes a hidden segment.
 
 use std::mem::{replace, take};
+use std::ops::Range;
 use std::rc::Rc;
 
 use futures_util::future::join_all;
@@ -10,6 +11,7 @@ use crate::ids::Nanos;
 use crate::journal::Change;
 use crate::limits::{INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
 use crate::manifest::Entry;
+use crate::segment::DiskError;
 use crate::uring;
 
 use crate::shard::context::Shard;
@@ -28,8 +30,40 @@ const UPLOADS_MAX: usize = 16;
 impl Shard {
     /// Creates an empty private file.
     pub(crate) async fn create_private(&self) -> Result<PrivateFile, ProposalError> {
+        let _turn = self.0.puts.turns.take().await;
         let name = self.write_private(&[]).await?;
         Ok(PrivateFile { folder: self.0.store.checkpoints_folder(), name })
+    }
+
+    /// Writes pieces into a private file, from an offset on.
+    pub(crate) async fn write_part(
+        &self,
+        file: &PrivateFile,
+        offset: u64,
+        pieces: Vec<&[u8]>,
+    ) -> Result<(), ProposalError> {
+        let _turn = self.0.puts.turns.take().await;
+        self.0.store.write_private(&file.name, offset, pieces.into_iter()).await.map_err(disk)
+    }
+
+    /// Returns another private file with these parts of one, or with all of it.
+    pub(crate) async fn join_parts(
+        &self,
+        file: &PrivateFile,
+        parts: Option<&[Range<u64>]>,
+    ) -> Result<PrivateFile, ProposalError> {
+        let _turn = self.0.puts.turns.take().await;
+        let name = match parts {
+            Some(parts) => self.0.store.join_private(&file.name, parts).await,
+            None => self.0.store.link_private(&file.name).await,
+        };
+        Ok(PrivateFile { folder: file.folder.clone(), name: name.map_err(disk)? })
+    }
+
+    /// Removes a private file a little later.
+    pub(crate) fn discard(&self, file: PrivateFile) {
+        let shard = self.clone();
+        self.spawn_read(async move { shard.remove_private(vec![PutContent::File(file)]).await });
     }
 
     /// Removes the private files among these contents.
@@ -160,7 +194,10 @@ impl Shard {
     }
 
     async fn write_private(&self, content: &[u8]) -> Result<String, ProposalError> {
-        let created = self.0.store.create_private(content).await;
-        created.map_err(|error| ProposalError::Disk { why: error.to_string() })
+        self.0.store.create_private(content).await.map_err(disk)
     }
+}
+
+fn disk(error: DiskError) -> ProposalError {
+    ProposalError::Disk { why: error.to_string() }
 }

@@ -5,6 +5,7 @@ mod absent;
 mod adapter;
 mod adopt;
 mod backups;
+mod busy_store;
 mod changes;
 mod checkpoint;
 mod conditions;

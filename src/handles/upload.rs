@@ -1,0 +1,245 @@
+//! Content of a put that arrives in parts, and that the shard's core writes.
+//!
+//! Parts lie in a private file in the order of their reservations. If that is their order in the object, each commit
+//! gets a hard link of the file. Otherwise it gets a copy of the parts.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use super::repeat::with_room;
+use super::shard::Shard;
+use crate::limits::SEGMENT_BYTES_MAX;
+use crate::node::calls::change::change_error;
+use crate::node::state::request::Need;
+use crate::shard::{self, PrivateFile, ProposalError, PutContent};
+use crate::types::change::ChangeError;
+use crate::types::content::{Content, NewFile};
+use crate::types::reply::Reply;
+
+/// Content of a put that is written in parts, for callers that must not block. Parts may be written at the same time,
+/// in any order, and may stay unused. Clones are the same upload.
+///
+/// An upload lives on one node, and has one open file. It ends with its last clone, or when its shard
+/// is closed. Its calls wait while the node is busy, and work only while their replies are polled.
+///
+/// ```no_run
+/// # use ringway::{ChangeError, Shard, Upload};
+/// # async fn write(shard: &Shard, blocks: Vec<Vec<u8>>) -> Result<(), ChangeError> {
+/// let (upload, mut parts) = (Upload::begin(shard).await?, Vec::new());
+/// for block in blocks {
+///     let part = upload.reserve(block.len() as u64)?;
+///     upload.write(part.start, [block]).await?;
+///     parts.push(part);
+/// }
+/// shard.put("tables/17.sst", upload.content(&parts).await?).await?;
+/// # Ok(())
+/// # }
+/// ```
+#[derive(Clone, Debug)]
+pub struct Upload(Arc<Inner>);
+
+#[derive(Debug)]
+struct Inner {
+    shard: Shard,
+    /// The private file, until the upload is dropped. It stays open, so that the kernel remembers a failed write-back.
+    file: Option<NewFile>,
+    state: Mutex<State>,
+    /// Value of which each write in progress has a clone.
+    writes: Arc<()>,
+}
+
+#[derive(Debug, Default)]
+struct State {
+    reserved_bytes: u64,
+    written: Ranges,
+    /// Whether content was taken. The file may be an object from then on.
+    is_closed: bool,
+}
+
+/// Ends of ranges by their starts. Ranges that touch are joined.
+#[derive(Debug, Default)]
+struct Ranges(BTreeMap<u64, u64>);
+
+impl Upload {
+    /// Begins an upload on the disk of a shard.
+    pub fn begin(shard: &Shard) -> Reply<Self, ChangeError> {
+        let shard = shard.clone();
+        Reply::of(async move {
+            let file = Some(with_room(&shard, || shard.create()).await?);
+            Ok(Self(Arc::new(Inner { shard, file, state: Mutex::default(), writes: Arc::default() })))
+        })
+    }
+
+    /// Returns the place for a part of so many bytes.
+    ///
+    /// # Errors
+    /// `Refused` after [`content`](Self::content), and if all parts together would exceed the largest object.
+    pub fn reserve(&self, bytes: u64) -> Result<Range<u64>, ChangeError> {
+        let mut state = self.open_state()?;
+        let end = state.reserved_bytes.checked_add(bytes).filter(|end| *end <= SEGMENT_BYTES_MAX);
+        let end = end.ok_or_else(too_large)?;
+        Ok(std::mem::replace(&mut state.reserved_bytes, end)..end)
+    }
+
+    /// Writes pieces one after the other, from an offset within a reserved place. A failed write may be repeated.
+    ///
+    /// # Errors
+    /// `Refused` for bytes that are not reserved or are written already, and after [`content`](Self::content). `Disk`.
+    pub fn write<B: AsRef<[u8]> + Send + Sync + 'static>(
+        &self,
+        offset: u64,
+        pieces: impl IntoIterator<Item = B>,
+    ) -> Reply<(), ChangeError> {
+        let (upload, pieces) = (self.clone(), Arc::new(Vec::from_iter(pieces)));
+        let range =
+            offset..offset.saturating_add(pieces.iter().map(|piece| piece.as_ref().len() as u64).sum());
+        Reply::of(async move {
+            let writing = upload.begin_write(&range)?;
+            let write = || {
+                let (pieces, writing) = (Arc::clone(&pieces), Arc::clone(&writing));
+                upload.ask(async move |shard, file| {
+                    let _until_written = writing;
+                    shard.write_part(file, offset, Vec::from_iter(pieces.iter().map(B::as_ref))).await
+                })
+            };
+            with_room(&upload.0.shard, write).await?;
+            upload.state().written.insert(range);
+            Ok(())
+        })
+    }
+
+    /// Returns the content that consists of these parts, for a put on the same shard and node. No part may be written
+    /// afterwards. The call may be repeated, for each attempt of the put.
+    ///
+    /// # Errors
+    /// `Refused` if a part is not written. `Disk`.
+    pub fn content(&self, parts: &[Range<u64>]) -> Reply<Content, ChangeError> {
+        let (upload, parts) = (self.clone(), Arc::<[Range<u64>]>::from(parts));
+        Reply::of(async move {
+            let is_whole = upload.close(&parts)?;
+            let join = || {
+                let parts = Arc::clone(&parts);
+                upload
+                    .ask(async move |shard, file| shard.join_parts(file, (!is_whole).then_some(&parts)).await)
+            };
+            Ok(Content(PutContent::File(with_room(&upload.0.shard, join).await?)))
+        })
+    }
+
+    fn begin_write(&self, range: &Range<u64>) -> Result<Arc<()>, ChangeError> {
+        let state = self.open_state()?;
+        if range.end > state.reserved_bytes || state.written.overlaps(range) {
+            return Err(refused(format!(
+                "the bytes {range:?} of the upload are not reserved, or are written already"
+            )));
+        }
+        Ok(Arc::clone(&self.0.writes))
+    }
+
+    /// Ends the writes. Returns whether the file is exactly these parts, and stays so.
+    fn close(&self, parts: &[Range<u64>]) -> Result<bool, ChangeError> {
+        let mut state = self.state();
+        if let Some(index) = parts.iter().position(|part| !state.written.covers(part)) {
+            return Err(refused(format!("part {index} of the upload is not written")));
+        }
+        if parts.iter().fold(0, |sum: u64, part| sum.saturating_add(part.end - part.start))
+            > SEGMENT_BYTES_MAX
+        {
+            return Err(too_large());
+        }
+        state.is_closed = true;
+        let end = parts.iter().try_fold(0, |end, part| (part.start == end).then_some(part.end));
+        Ok(end == Some(state.reserved_bytes) && Arc::strong_count(&self.0.writes) == 1)
+    }
+
+    fn ask<T: Send + 'static>(
+        &self,
+        work: impl AsyncFnOnce(&shard::Shard, &PrivateFile) -> Result<T, ProposalError> + Send + 'static,
+    ) -> Reply<T, ChangeError> {
+        let inner = Arc::clone(&self.0);
+        self.0.shard.on_core(|node, id, replier| match node.shard_for(id, Need::Change) {
+            Ok(shard) => shard.clone().spawn_read(async move {
+                let file = inner.file.as_ref().expect("only the drop takes the file");
+                replier.answer(work(&shard, &file.name).await.map_err(change_error));
+            }),
+            Err(holders) => replier.absent(holders),
+        })
+    }
+
+    fn open_state(&self) -> Result<MutexGuard<'_, State>, ChangeError> {
+        let why = || refused("the upload takes no part after its completion has begun".to_owned());
+        Some(self.state()).filter(|state| !state.is_closed).ok_or_else(why)
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.0.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Drop for Inner {
+    /// Leaves the removal to the core, because freeing the blocks of a large file takes time.
+    fn drop(&mut self) {
+        let file = self.file.take();
+        let _removed_here_otherwise =
+            self.shard.tell(move |shard| file.into_iter().for_each(|file| shard.discard(file.into_name())));
+    }
+}
+
+impl Ranges {
+    fn insert(&mut self, Range { mut start, mut end }: Range<u64>) {
+        while let Some((&from, &to)) = self.0.range(..=end).next_back().filter(|(_, to)| **to >= start) {
+            self.0.remove(&from);
+            (start, end) = (start.min(from), end.max(to));
+        }
+        if start < end {
+            self.0.insert(start, end);
+        }
+    }
+
+    fn covers(&self, range: &Range<u64>) -> bool {
+        let before = self.0.range(..=range.start).next_back();
+        range.start == range.end || (!range.is_empty() && before.is_some_and(|(_, end)| *end >= range.end))
+    }
+
+    fn overlaps(&self, range: &Range<u64>) -> bool {
+        !range.is_empty() && self.0.range(..range.end).next_back().is_some_and(|(_, end)| *end > range.start)
+    }
+}
+
+fn refused(why: String) -> ChangeError {
+    ChangeError::Refused { ordinal: None, why }
+}
+
+fn too_large() -> ChangeError {
+    refused(format!("an upload has at most {SEGMENT_BYTES_MAX} bytes"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn ranges_cover_and_overlap_what_a_bitmap_does() {
+        for seed in 1..=50_u32 {
+            let (mut ranges, mut bits, mut state) = (Ranges::default(), [false; 80], seed);
+            let mut draw = || {
+                state = state.wrapping_mul(1_664_525).wrapping_add(1_013_904_223);
+                let start = (state >> 8) as usize % 70;
+                start..start + (state >> 24) as usize % 10
+            };
+            let wide = |range: &Range<usize>| range.start as u64..range.end as u64;
+            for _ in 0..30 {
+                let (added, asked) = (draw(), draw());
+                ranges.insert(wide(&added));
+                bits[added].fill(true);
+                let found = (ranges.covers(&wide(&asked)), ranges.overlaps(&wide(&asked)));
+                assert_eq!(
+                    found,
+                    (!bits[asked.clone()].contains(&false), bits[asked].contains(&true)),
+                    "seed {seed}"
+                );
+            }
+        }
+    }
+}
