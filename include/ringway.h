@@ -12,11 +12,12 @@
 
 #include <stdarg.h>
 #include <stdbool.h>
+#include <stddef.h>
 #include <stdint.h>
 #include <stdlib.h>
 
 // Number of the interface that this header describes. Each interface has everything of the earlier ones.
-#define RINGWAY_INTERFACE 2
+#define RINGWAY_INTERFACE 3
 
 // Result of a call.
 typedef enum RingwayResult {
@@ -42,7 +43,21 @@ typedef enum RingwayResult {
   RINGWAY_RESULT_ELSEWHERE = 9,
   // The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
   RINGWAY_RESULT_NOT_REACHED = 10,
+  // The condition of a put does not hold, and nothing was changed. Since interface 3.
+  RINGWAY_RESULT_CONDITION_FAILED = 11,
+  // The put may or may not have happened. A get tells. Since interface 3.
+  RINGWAY_RESULT_UNKNOWN = 12,
 } RingwayResult;
+
+// Condition of a put. Since interface 3.
+typedef enum RingwayCondition {
+  // The path gets the content, whether it exists or not.
+  RINGWAY_CONDITION_NONE = 0,
+  // The path does not exist.
+  RINGWAY_CONDITION_ABSENT = 1,
+  // The path has the version with the expected id.
+  RINGWAY_CONDITION_UNCHANGED = 2,
+} RingwayCondition;
 
 // Copies of a file's content that a registration waits for.
 typedef enum RingwayDurability {
@@ -71,6 +86,9 @@ typedef struct RingwayConfig RingwayConfig;
 // Running node.
 typedef struct RingwayEngine RingwayEngine;
 
+// One version of a path. No read returns the bytes of another version. Since interface 3.
+typedef struct RingwayObject RingwayObject;
+
 // Complete version of a shard, whose files stay while the view exists.
 typedef struct RingwayView RingwayView;
 
@@ -93,6 +111,15 @@ typedef struct RingwaySegmentInfo {
   // Number of contents that the path has had, this one included.
   uint64_t version;
 } RingwaySegmentInfo;
+
+// Id of one version of an object. Each put gives a new one. The caller allocates this structure, so it never gets
+// more fields. Since interface 3.
+typedef struct RingwayObjectId {
+  // Log index of the put, for `ringway_view`.
+  uint64_t index;
+  // Position of the put in its log entry.
+  uint32_t ordinal;
+} RingwayObjectId;
 
 // Event of a shard. Its texts are valid until the callback returns. Later versions add fields at the end.
 typedef struct RingwayEvent {
@@ -275,6 +302,46 @@ enum RingwayResult ringway_view_open(const struct RingwayView *view,
 
 // Frees a view. Its files may be removed from then on.
 void ringway_view_free(struct RingwayView *view);
+
+// Gives a path the `length` bytes at `content`, and returns when a majority has them on disk. `condition` is a
+// `RingwayCondition`, and `expected` is read for `RINGWAY_CONDITION_UNCHANGED` only. `*id` gets the id of the new
+// version; null if it is not needed. Since interface 3.
+//
+// The call makes up to three attempts, each of which waits `timeout_millis` without progress. The put happens at most
+// once. After `RINGWAY_RESULT_UNKNOWN` and `RINGWAY_RESULT_STOPPED` it may have happened, and after any other failure
+// it has not.
+enum RingwayResult ringway_put(const struct RingwayEngine *engine,
+                               uint32_t shard,
+                               const char *path,
+                               const void *content,
+                               size_t length,
+                               int32_t condition,
+                               const struct RingwayObjectId *expected,
+                               uint64_t timeout_millis,
+                               struct RingwayObjectId *id);
+
+// Stores the current version of a path in `*object`, its id in `*id` and its size in `*length`. `id` and `length` may
+// be null. The answer covers every change that any node acknowledged before the call. `timeout_millis` also holds for
+// the object's reads. Since interface 3.
+enum RingwayResult ringway_get(const struct RingwayEngine *engine,
+                               uint32_t shard,
+                               const char *path,
+                               uint64_t timeout_millis,
+                               struct RingwayObject **object,
+                               struct RingwayObjectId *id,
+                               uint64_t *length);
+
+// Copies up to `length` verified bytes from `offset` on to `buffer`, and stores their number in `*count`. It is less
+// than `length` only at the object's end. After `RINGWAY_RESULT_FAILED`, get the path again: the version may have been
+// replaced before its first read. Since interface 3.
+enum RingwayResult ringway_object_read(const struct RingwayObject *object,
+                                       uint64_t offset,
+                                       void *buffer,
+                                       size_t length,
+                                       size_t *count);
+
+// Frees an object. The file of a deleted or replaced version may be removed from then on. Since interface 3.
+void ringway_object_free(struct RingwayObject *object);
 
 // Stores the position after the last event of a shard in `*cursor`. Free it with `ringway_text_free`. A new reader
 // calls this first, then reads a view, and then asks for the events after the cursor.

@@ -1,4 +1,4 @@
-"""Registers a file with Ringway from Python, without any module but ctypes:
+"""Registers a file, and puts and gets an object, from Python without any module but ctypes:
 
     cargo cbuild --release --features capi
     python3 examples/python/replicate.py libringway.so DIRECTORY
@@ -8,10 +8,11 @@ import ctypes
 import json
 import os
 import sys
-from ctypes import POINTER, byref, c_char_p, c_int, c_uint32, c_uint64, c_void_p
+from ctypes import POINTER, byref, c_char_p, c_int, c_size_t, c_uint32, c_uint64, c_void_p
 
 OK, END, RETRY, NOT_REACHED = 0, 1, 4, 10
 QUORUM = 1
+ABSENT = 1
 
 
 class Segment(ctypes.Structure):
@@ -31,11 +32,14 @@ def load(path):
         "register": [c_void_p, c_uint32, c_char_p, c_int, c_uint64, POINTER(c_uint64)],
         "view": [c_void_p, c_uint32, c_uint64, c_uint64, POINTER(c_void_p)],
         "view_next": [c_void_p, POINTER(Segment)],
+        "put": [c_void_p, c_uint32, c_char_p, c_char_p, c_size_t, c_int, c_void_p, c_uint64, c_void_p],
+        "get": [c_void_p, c_uint32, c_char_p, c_uint64, POINTER(c_void_p), c_void_p, POINTER(c_uint64)],
+        "object_read": [c_void_p, c_uint64, c_void_p, c_size_t, POINTER(c_size_t)],
         "status": [c_void_p, POINTER(c_void_p)],
     }
     for name, arguments in types.items():
         getattr(library, f"ringway_{name}").argtypes = arguments
-    for name in ["config_free", "view_free", "text_free", "shut_down"]:
+    for name in ["config_free", "view_free", "object_free", "text_free", "shut_down"]:
         function = getattr(library, f"ringway_{name}")
         function.argtypes, function.restype = [c_void_p], None
     return library
@@ -74,6 +78,15 @@ def main(library_path, directory):
         check(result)
         print(f"segment: {segment.path.decode()}, {segment.bytes} bytes")
     ringway.ringway_view_free(view)
+
+    # The answer means that a majority has the bytes on disk. Of several writers that create a path, one succeeds.
+    content = b"table 1"
+    check(ringway.ringway_put(engine, 0, b"HEAD", content, len(content), ABSENT, None, 10_000, None))
+    found, length, count, end = c_void_p(), c_uint64(), c_size_t(), ctypes.create_string_buffer(16)
+    check(ringway.ringway_get(engine, 0, b"HEAD", 10_000, byref(found), None, byref(length)))
+    check(ringway.ringway_object_read(found, length.value - 3, end, len(end), byref(count)))
+    print("HEAD ends with:", end.raw[: count.value].decode())
+    ringway.ringway_object_free(found)
 
     status = c_void_p()
     check(ringway.ringway_status(engine, byref(status)))

@@ -132,6 +132,23 @@ pub unsafe extern "C" fn ringway_delete(
     })
 }
 
+impl From<ChangeError> for Fault {
+    fn from(error: ChangeError) -> Self {
+        let result = if error == ChangeError::Stopped {
+            RingwayResult::Stopped
+        } else if matches!(error, ChangeError::Elsewhere(_)) {
+            RingwayResult::Elsewhere
+        } else if matches!(error, ChangeError::ConditionFailed { .. }) {
+            RingwayResult::ConditionFailed
+        } else if error.is_retryable() {
+            RingwayResult::Retry
+        } else {
+            RingwayResult::Refused
+        };
+        Self::new(result, error)
+    }
+}
+
 fn commit(
     engine: &RingwayEngine,
     shard: u32,
@@ -147,18 +164,8 @@ fn commit(
         RingwayDurability::All => Durability::Landed(u32::MAX),
     };
     let options = ChangeOptions { durability, timeout: Nanos::from_millis(timeout_millis) };
-    let done = engine.shard(shard)?.apply(changes, options).wait().map_err(|error| {
-        let result = if error == ChangeError::Stopped {
-            RingwayResult::Stopped
-        } else if matches!(error, ChangeError::Elsewhere(_)) {
-            RingwayResult::Elsewhere
-        } else if error.is_retryable() {
-            RingwayResult::Retry
-        } else {
-            RingwayResult::Refused
-        };
-        engine.or_stopped(Fault::new(result, error))
-    })?;
+    let done =
+        engine.shard(shard)?.apply(changes, options).wait().map_err(|error| engine.or_stopped(error))?;
     store(index, done.index.0);
     if done.reached {
         return Ok(());

@@ -16,6 +16,7 @@
 
 mod change;
 mod events;
+mod object;
 mod open;
 mod pointers;
 mod read;
@@ -30,6 +31,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 pub use change::*;
 pub use events::*;
+pub use object::*;
 pub use open::*;
 pub use read::*;
 pub use tls::*;
@@ -61,6 +63,10 @@ pub enum RingwayResult {
     Elsewhere = 9,
     /// The change is committed, but fewer nodes than requested store its content yet. The nodes go on copying it.
     NotReached = 10,
+    /// The condition of a put does not hold, and nothing was changed. Since interface 3.
+    ConditionFailed = 11,
+    /// The put may or may not have happened. A get tells. Since interface 3.
+    Unknown = 12,
 }
 
 /// Reason why a call has failed.

@@ -1,6 +1,6 @@
 //! Conversion of the pointers that callers pass. All unsafe operations of the interface are here.
 
-use std::ffi::{CStr, c_char};
+use std::ffi::{CStr, c_char, c_void};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use super::Fault;
@@ -13,6 +13,26 @@ pub(super) fn text<'a>(name: &str, pointer: *const c_char) -> Result<&'a str, Fa
     // SAFETY: by the rules of the interface, it points to a text that ends with a zero byte and outlives the call.
     let text = unsafe { CStr::from_ptr(pointer) };
     text.to_str().map_err(|_| Fault::invalid(format!("{name} is not UTF-8")))
+}
+
+/// Returns the bytes that the caller passes. Null is allowed for none.
+pub(super) fn bytes<'a>(name: &str, pointer: *const c_void, length: usize) -> Result<&'a [u8], Fault> {
+    if length == 0 {
+        return Ok(&[]);
+    }
+    required(name, pointer.cast_mut())?;
+    if isize::try_from(length).is_err() {
+        return Err(Fault::invalid(format!("{name} cannot have {length} bytes")));
+    }
+    // SAFETY: by the rules of the interface, it points to so many bytes, which outlive the call.
+    Ok(unsafe { std::slice::from_raw_parts(pointer.cast(), length) })
+}
+
+/// Copies bytes to an offset in the caller's buffer, which is not null and has room for them.
+pub(super) fn store_bytes(buffer: *mut c_void, offset: usize, bytes: &[u8]) {
+    let place = buffer.cast::<u8>().wrapping_add(offset);
+    // SAFETY: by the rules of the interface, the buffer has the length that the caller gave, and is not Ringway's.
+    unsafe { place.copy_from_nonoverlapping(bytes.as_ptr(), bytes.len()) };
 }
 
 /// Returns the value behind a handle, for the time of the call.

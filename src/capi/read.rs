@@ -98,6 +98,24 @@ impl From<ViewError> for Fault {
     }
 }
 
+impl From<LocateError> for Fault {
+    fn from(error: LocateError) -> Self {
+        let result = match &error {
+            LocateError::NotFound => RingwayResult::NotFound,
+            LocateError::Stopped => RingwayResult::Stopped,
+            LocateError::File { .. } | LocateError::Absent { .. } | LocateError::Gone => {
+                RingwayResult::Failed
+            }
+            LocateError::Elsewhere(_) => RingwayResult::Elsewhere,
+            LocateError::NotHere { .. }
+            | LocateError::Behind { .. }
+            | LocateError::NoLeader
+            | LocateError::Busy => RingwayResult::Retry,
+        };
+        Self::new(result, error)
+    }
+}
+
 /// Stores the newest version of a shard of which this node has every file in `*view`. `index` is the log index of a
 /// change that the version must have, or 0. The call waits for it up to `timeout_millis`.
 #[unsafe(no_mangle)]
@@ -159,21 +177,7 @@ pub unsafe extern "C" fn ringway_view_open(
     call(|| {
         required("descriptor", descriptor)?;
         let view = borrowed("view", view)?;
-        let segment = view.view.open(text("path", path)?).wait().map_err(|error| {
-            let result = match &error {
-                LocateError::NotFound => RingwayResult::NotFound,
-                LocateError::Stopped => RingwayResult::Stopped,
-                LocateError::File { .. } | LocateError::Absent { .. } | LocateError::Gone => {
-                    RingwayResult::Failed
-                }
-                LocateError::Elsewhere(_) => RingwayResult::Elsewhere,
-                LocateError::NotHere { .. }
-                | LocateError::Behind { .. }
-                | LocateError::NoLeader
-                | LocateError::Busy => RingwayResult::Retry,
-            };
-            Fault::new(result, error)
-        })?;
+        let segment = view.view.open(text("path", path)?).wait()?;
         store(descriptor, segment.file.into_raw_fd());
         Ok(())
     })

@@ -207,3 +207,32 @@ fn segments_and_events_have_the_fields_of_interface_2() {
     unsafe { ringway_view_free(view) };
     unsafe { ringway_shut_down(engine) };
 }
+
+#[test]
+fn puts_and_reads_of_objects_check_their_arguments_and_conditions() {
+    let nodes = TestCluster::unfounded(1, 1);
+    let (engine, path) = (opened(described(&nodes, 1)), text("object"));
+    let content = Vec::from_iter((0..(2 << 20) + 9).map(|at| (at % 251) as u8));
+    let put = |content: *const u8, length, condition: i32| unsafe {
+        ringway_put(engine, 0, path.as_ptr(), content.cast(), length, condition, null(), MILLIS, null_mut())
+    };
+    let (mut object, mut length, absent) = (null_mut(), 0, RingwayCondition::Absent as i32);
+    let mut get =
+        || unsafe { ringway_get(engine, 0, path.as_ptr(), MILLIS, &mut object, null_mut(), &mut length) };
+    let wrong = [put(null(), 1, 0), put(null(), 0, 3), put(null(), 0, RingwayCondition::Unchanged as i32)];
+    assert_eq!((wrong, get()), ([Invalid; 3], RingwayResult::NotFound));
+    assert_eq!(put(content.as_ptr(), content.len(), absent), Done);
+    assert_eq!((put(null(), 0, absent), get()), (RingwayResult::ConditionFailed, Done));
+    assert_eq!((put(null(), 0, 0), length), (Done, content.len() as u64));
+
+    let (mut buffer, mut count) = (vec![0_u8; content.len()], 0);
+    for (offset, expected) in [(7, &content[7..]), (u64::MAX, &[])] {
+        let read = unsafe {
+            ringway_object_read(object, offset, buffer.as_mut_ptr().cast(), buffer.len(), &mut count)
+        };
+        assert!(read == Done && buffer[..count] == *expected, "from {offset}");
+    }
+    assert_eq!(unsafe { ringway_object_read(object, 0, null_mut(), 1, &mut count) }, Invalid);
+    unsafe { ringway_object_free(object) };
+    unsafe { ringway_shut_down(engine) };
+}

@@ -35,7 +35,7 @@ fn run_c(source: impl AsRef<Path>, include: &str, args: &[String]) -> String {
     told(&Command::new(program).args(args).current_dir(dir.path()).output().expect("it runs"))
 }
 
-fn replicates(folder: &str, include: &str) {
+fn replicates(folder: &str, include: &str) -> String {
     let dir = tempfile::tempdir().expect("made");
     let told =
         run_c(format!("{folder}/replicate.c"), include, &[dir.path().join("root").display().to_string()]);
@@ -47,19 +47,21 @@ fn replicates(folder: &str, include: &str) {
     ] {
         assert!(told.contains(line), "{line} is missing in {told}");
     }
+    told
 }
 
 #[test]
-fn the_examples_in_c_and_python_register_a_file_and_read_it() {
+fn the_examples_in_c_and_python_register_a_file_put_an_object_and_read_both() {
     let (library, dir) = (built(LIBRARY), tempfile::tempdir().expect("made"));
     if has("cc") {
-        replicates("examples/c", "include");
+        assert!(replicates("examples/c", "include").contains("HEAD ends with: e 2\n"));
     }
     if has("python3") {
         let script = Path::new(ROOT).join("examples/python/replicate.py");
         let done = Command::new("python3").arg(script).arg(library).arg(dir.path().join("python")).output();
         let told = told(&done.expect("python3 runs"));
         assert!(told.contains("segment: points, 5 bytes") && told.contains("node 1"), "{told}");
+        assert!(told.contains("HEAD ends with: e 1\n"), "{told}");
     }
 }
 
