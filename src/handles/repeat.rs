@@ -18,39 +18,31 @@ const PAUSE_FIRST: Nanos = Nanos::from_millis(1);
 const PAUSE_MAX: Nanos = Nanos::from_secs(1);
 
 /// Error of a call that [`repeat`] can repeat: [`ChangeError`] and [`LocateError`].
-pub trait Repeatable: Failure {}
+pub trait Repeatable: Send {
+    /// Returns the reason of the failure.
+    #[doc(hidden)]
+    fn cause(&self) -> Cause;
 
-impl Repeatable for ChangeError {}
-impl Repeatable for LocateError {}
-
-pub(super) mod sealed {
-    /// Reason why an attempt has failed.
-    #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-    pub enum Cause {
-        /// The node had no room for the call, and has not taken it.
-        Busy,
-        /// The version was replaced during the read.
-        Outdated,
-        /// The change has run into its time-out.
-        Late,
-        /// The change may have happened.
-        Unknown,
-        /// A repetition would not help.
-        Lasting,
-    }
-
-    /// Facts about an error that a repetition needs.
-    pub trait Failure: Send {
-        /// Returns the reason of the failure.
-        fn cause(&self) -> Cause;
-
-        /// Returns the error of a call of which an earlier attempt may have happened.
-        #[must_use]
-        fn after_unknown(self) -> Self;
-    }
+    /// Returns the error of a call of which an earlier attempt may have happened.
+    #[doc(hidden)]
+    #[must_use]
+    fn after_unknown(self) -> Self;
 }
 
-use sealed::{Cause, Failure};
+/// Reason why an attempt has failed. No other crate can name it, and so none implements `Repeatable`.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum Cause {
+    /// The node had no room for the call, and has not taken it.
+    Busy,
+    /// The version was replaced during the read.
+    Outdated,
+    /// The change has run into its time-out.
+    Late,
+    /// The change may have happened.
+    Unknown,
+    /// A repetition would not help.
+    Lasting,
+}
 
 /// Makes a call until it succeeds, or fails for a reason that does not pass.
 ///
@@ -94,7 +86,7 @@ pub async fn repeat<T, E: Repeatable, F: Future<Output = Result<T, E>>>(
 }
 
 /// Makes a call until the node has room for it, or the shard's time-out is over.
-pub(super) async fn with_room<T, E: Failure, F: Future<Output = Result<T, E>>>(
+pub(super) async fn with_room<T, E: Repeatable, F: Future<Output = Result<T, E>>>(
     shard: &Shard,
     mut call: impl FnMut() -> F,
 ) -> Result<T, E> {
@@ -139,7 +131,7 @@ fn token() -> String {
     format!("{:032x}", u128::from_le_bytes(bytes))
 }
 
-impl Failure for ChangeError {
+impl Repeatable for ChangeError {
     fn cause(&self) -> Cause {
         if !self.is_retryable() {
             Cause::Lasting
@@ -157,7 +149,7 @@ impl Failure for ChangeError {
     }
 }
 
-impl Failure for LocateError {
+impl Repeatable for LocateError {
     fn cause(&self) -> Cause {
         if *self == Self::Gone {
             Cause::Outdated

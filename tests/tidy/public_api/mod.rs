@@ -35,7 +35,7 @@ const ENGINE_NAMES: usize = 307;
 const MOVED: &str = "Attributes HandOverDelay ImportWriter OfferedDirectory Outline ProcessGroup Shape WriterOffer \
     check_root cuts ignore_terminal_stops is_cut_file is_log_file raise_open_files sync_together walk_folders \
     walk_readable";
-const NAMES_MAX: usize = 60;
+const NAMES_MAX: usize = 64;
 const SHARD_METHODS_MAX: usize = 20;
 const JSON: [&str; 5] = ["-Z", "unstable-options", "--output-format", "json", "--document-hidden-items"];
 
