@@ -132,6 +132,7 @@ fn token() -> String {
 }
 
 impl Repeatable for ChangeError {
+    #[doc(hidden)]
     fn cause(&self) -> Cause {
         if !self.is_retryable() {
             Cause::Lasting
@@ -150,6 +151,7 @@ impl Repeatable for ChangeError {
 }
 
 impl Repeatable for LocateError {
+    #[doc(hidden)]
     fn cause(&self) -> Cause {
         if *self == Self::Gone {
             Cause::Outdated
