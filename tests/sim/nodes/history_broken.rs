@@ -96,7 +96,7 @@ fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
-    is_found_from(85, Broken::PlacementEarly, 116);
+    is_found_from(85, Broken::PlacementEarly, 133);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
