@@ -86,18 +86,24 @@ impl Inner {
         self.reads.borrowed.borrow_mut().remove(&want.id);
     }
 
-    /// Keeps a version for a reader on another node. Returns false if its file is not here, or is about to go.
+    /// Keeps a version for a reader on another node, also if its file is still to land. Returns false if the file is
+    /// not here, or is about to go.
     fn lend(&self, SegmentVersion { id, root }: SegmentVersion) -> bool {
         let has_file = self.store.is_held(id, root) || self.store.place_of_kept(id, root).is_some();
-        if !has_file || self.replication.removals.active.borrow().contains(&id) {
+        let may_land = || !self.group().machine().borrow().has_removed(&id);
+        if !(has_file || may_land()) || self.replication.removals.active.borrow().contains(&id) {
             return false;
         }
         let (mut lent, asked) = (self.reads.lent.borrow_mut(), Core::current().now());
         let bytes = self.store.record(id).map_or(0, |record| record.len);
-        lent.entry(id)
-            .or_insert_with(|| Lent { _pin: self.pin_for_reader(id), bytes, asked, removed: None })
-            .asked = asked;
-        true
+        let lent = lent.entry(id).or_insert_with(|| Lent {
+            _pin: self.pin_for_reader(id),
+            bytes,
+            asked,
+            removed: None,
+        });
+        (lent.asked, lent.bytes) = (asked, lent.bytes.max(bytes));
+        has_file
     }
 
     /// Releases the versions for which no node asks any more, and applies the limits.

@@ -70,7 +70,8 @@ fn slow_a_put_that_has_not_landed_outlasts_a_snapshot_a_rename_and_a_power_cut()
         cluster.kill(READER, secs(1000));
         cluster.go_on(secs(5))?;
         let path = ["put", "renamed"][seed as usize % 2];
-        commit(&mut cluster, Batch::new().rename("put", path).put("other", "other"))?;
+        let batch = if path == "put" { Batch::new() } else { Batch::new().rename("put", path) };
+        commit(&mut cluster, batch.put("other", "other"))?;
         for _ in 0..100 {
             commit(&mut cluster, Batch::new().delete("nothing"))?;
             cluster.go_on(millis(10))?;
@@ -101,6 +102,8 @@ fn slow_a_read_that_has_begun_outlasts_an_overwrite_or_a_deletion_and_the_loss_o
         commit(&mut cluster, Batch::new().put("report", bytes.clone()))?;
         let object = get(&mut cluster, "report")?;
         assert_eq!(cluster.answer_of(object.read(..9))?.as_deref(), Ok(&bytes[..9]));
+        // The first request to keep the version may come before the file. The next one comes too late.
+        cluster.go_on(millis(200))?;
         let change = [Batch::new().put("report", "new"), Batch::new().delete("report")];
         commit(&mut cluster, change.into_iter().nth(seed as usize % 2).expect("there are two"))?;
         cluster.go_on(secs(30))?;
