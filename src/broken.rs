@@ -163,6 +163,16 @@ pub enum Broken {
     VersionNotKept,
     /// A range of a local file is returned without a check of its digest.
     RangesUnverified,
+    /// New data may take the last byte of a disk.
+    ReserveIgnored,
+    /// A copy goes although those that stay were not read.
+    RotCounted,
+    /// Each deleted file is removed by a task of its own.
+    RemovalsUnbounded,
+    /// A `Log` takes records after one that it has refused.
+    RefusalsForgotten,
+    /// A node keeps no ballast.
+    BallastUnused,
     /// A file whose flush has failed counts as durable after the next flush.
     FailedFlushForgotten,
     /// The hidden entries of puts that have ended stay.

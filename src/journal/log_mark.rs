@@ -8,7 +8,7 @@ use crate::ids::{GroupId, Incarnation, LogIndex, Term};
 use crate::uring::{Buffer, Dir, Errno, OpenOptions};
 use crate::wire::field_at;
 
-use super::replace::replace;
+use super::replace::replace_needed;
 
 const MAGIC: [u8; 8] = *b"RWYLOGMK";
 const VERSION: u32 = 1;
@@ -92,7 +92,7 @@ impl LogMark {
     /// # Errors
     /// The disk's error. The file may then have the old mark or the new one.
     pub async fn store(&self, root: &Dir, group: GroupId) -> Result<(), Errno> {
-        replace(root, &name(group), async |_| Ok(self.encode())).await
+        replace_needed(root, &name(group), &self.encode()).await
     }
 
     /// Returns the bytes of the file.

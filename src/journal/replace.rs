@@ -1,6 +1,6 @@
 //! Replaces small files atomically: writes the new file beside the old one, syncs and renames it, and syncs the folder.
 
-use crate::uring::{Buffer, Dir, Errno, File, OpenOptions};
+use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
 
 /// Replaces the file of this name. The new file is durable when this returns. `make` gets the new, empty file, may
 /// reserve space in it, and returns its bytes.
@@ -17,9 +17,27 @@ pub async fn replace<B: AsRef<[u8]>>(
     let options = OpenOptions { write: true, create: true, exclusive: true, ..OpenOptions::default() };
     let file = dir.open(&new, options).await?;
     let bytes = make(&file).await?;
-    let bytes = bytes.as_ref();
+    finish(dir, (&new, &file), name, bytes.as_ref()).await
+}
+
+/// Replaces a file without which a full disk could not be freed. On a full disk, the new file comes from the ballast.
+///
+/// # Errors
+/// The errors of `replace`.
+pub async fn replace_needed(dir: &Dir, name: &str, bytes: &[u8]) -> Result<(), Errno> {
+    let (new, len) = (format!("{name}.new"), bytes.len() as u64);
+    match replace(dir, name, async |_| Ok(bytes)).await {
+        Err(errno) if errno.is_disk_full() && Core::current().ballast().take((dir, &new), len).await => {}
+        done => return done,
+    }
+    let file = dir.open(&new, OpenOptions { write: true, ..OpenOptions::default() }).await?;
+    file.truncate(len).await?;
+    finish(dir, (&new, &file), name, bytes).await
+}
+
+async fn finish(dir: &Dir, (new, file): (&str, &File), name: &str, bytes: &[u8]) -> Result<(), Errno> {
     file.write_at(Buffer::from_bytes(bytes), 0..bytes.len(), 0).await.0?;
     file.sync_data().await?;
-    dir.rename(&new, dir, name).await?;
+    dir.rename(new, dir, name).await?;
     dir.sync().await
 }

@@ -8,7 +8,7 @@ use crate::ids::SessionId;
 use crate::uring::{Buffer, Dir, Errno, OpenOptions};
 use crate::wire::field_at;
 
-use super::replace::replace;
+use super::replace::replace_needed;
 
 /// Name of the file in a shard's folder.
 pub const NAME: &str = "session";
@@ -106,7 +106,7 @@ impl SessionRecord {
     /// # Errors
     /// The disk's error. The file may then have the old record or the new one.
     pub async fn store(&self, dir: &Dir) -> Result<(), Errno> {
-        replace(dir, NAME, async |_| Ok(self.encode())).await
+        replace_needed(dir, NAME, &self.encode()).await
     }
 
     /// Renames a damaged file, so that it can be examined.

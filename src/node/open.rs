@@ -119,6 +119,8 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     capabilities::tell(&Core::current().probe(), parts.index, congestion(&config));
     let root = Dir::open_root(&text(&config.root)?).await;
     let root = root.map_err(|errno| OpenError::root(&config.root, errno.is_disk_full(), &errno))?;
+    let ballast = Core::current().ballast();
+    ballast.keep_in(text(&config.root)?, u64::from(config.shards) + 1);
     let trash = Box::pin(open_trash(&parts)).await?;
     let is_root_new = matches!(Identity::load(&root).await, Ok(None));
     let (identity, lineage) = identify(&config, &root, hooks).await?;
@@ -163,6 +165,7 @@ async fn open(parts: CoreParts, hooks: &Hooks) -> Result<(CoreNode, Option<Socke
     if node.parts.index == 0 {
         let control = Rc::new(open_control(&node).await?);
         address = Some(listen(node.control.insert(control)).await?);
+        drop(Core::current().spawn(Priority::Bulk, ballast.renew()));
     }
     Ok((node, address))
 }

@@ -338,7 +338,11 @@ impl<M: Machine> Server<M> {
         let space = self.0.state_store.dir().space().await.map_err(unknown)?;
         let before = self.0.incoming.borrow().as_ref().map_or(0, Incoming::received);
         let available = space.available.saturating_add(before);
-        if bytes > available { Err(SnapshotFault::NoRoom { bytes, available }) } else { Ok(()) }
+        // The snapshot may bring the deletions that free the disk.
+        match bytes <= available || Core::current().ballast().release(bytes - available).await {
+            true => Ok(()),
+            false => Err(SnapshotFault::NoRoom { bytes, available }),
+        }
     }
 
     async fn piece(&self, peer: Option<NodeId>, bytes: &[u8]) -> Result<Vec<u8>, String> {

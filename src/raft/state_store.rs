@@ -138,8 +138,19 @@ impl<M: Machine> StateMachineStore<M> {
         self.0.current.borrow().as_ref().map(|file| (file.head.point, file.bytes))
     }
 
-    /// Writes a snapshot of the current state. A newer snapshot that was installed meanwhile takes its place.
+    /// Writes a snapshot of the current state. A newer snapshot that was installed meanwhile takes its place. On a
+    /// full disk, the ballast gives way.
     pub(super) async fn write_snapshot(&self) -> Result<(), SnapshotFault> {
+        let written = self.write_present().await;
+        let is_full = matches!(&written, Err(SnapshotFault::Disk { errno, .. }) if errno.is_disk_full());
+        let bytes = self.snapshot().map_or(0, |(_, bytes)| bytes);
+        match is_full && Core::current().ballast().release(bytes + bytes / 8).await {
+            true => self.write_present().await,
+            false => written,
+        }
+    }
+
+    async fn write_present(&self) -> Result<(), SnapshotFault> {
         let (head, frozen) = self.freeze();
         let before = self.0.since_snapshot.get();
         self.write(head, frozen).await?;

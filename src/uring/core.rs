@@ -16,6 +16,7 @@ use std::task::Waker;
 use crate::ids::{Nanos, UnixNanos};
 use crate::limits::{ROUND_BULK_TIME_MAX, SEND_GRACE, TURN_BULK_POLLS_MAX, TURN_POLLS_MAX};
 
+use super::ballast::Ballast;
 use super::buffer::Slab;
 use super::disk_full::DiskFull;
 use super::errno::Errno;
@@ -58,6 +59,7 @@ struct Inner {
     turns_cut: Cell<u64>,
     answers_left: Cell<usize>,
     disk_full: Rc<DiskFull>,
+    ballast: Rc<Ballast>,
     outside: WakeBatch,
     span: OnceCell<tracing::Span>,
 }
@@ -99,6 +101,7 @@ impl Core {
             turns_cut: Cell::new(0),
             answers_left: Cell::new(0),
             disk_full: Rc::default(),
+            ballast: Rc::default(),
             outside: WakeBatch::default(),
             span: OnceCell::new(),
         }))
@@ -394,6 +397,12 @@ impl Core {
     #[must_use]
     pub fn disk_full(&self) -> Rc<DiskFull> {
         Rc::clone(&self.0.disk_full)
+    }
+
+    /// Returns the ballast of the node that this core belongs to.
+    #[must_use]
+    pub fn ballast(&self) -> Rc<Ballast> {
+        Rc::clone(&self.0.ballast)
     }
 
     /// Returns the monotonic time.

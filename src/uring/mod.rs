@@ -15,6 +15,7 @@
 //! - [`pinned`] drives a core on a thread of its own, and [`Guest`] drives one inside of another executor.
 
 mod arena;
+mod ballast;
 mod beside;
 mod buffer;
 mod buffer_parts;
@@ -37,6 +38,7 @@ mod map;
 mod op;
 mod operation;
 mod probe;
+mod reserve;
 mod ring;
 mod semaphore;
 mod socket;
@@ -48,6 +50,7 @@ mod timer;
 mod wake_batch;
 mod write_scheduler;
 
+pub use ballast::Ballast;
 pub use beside::{beside, release_freed_memory};
 pub use buffer::{Buffer, Slab, Span};
 pub use core::{Core, Turn, WeakCore};
@@ -77,6 +80,7 @@ pub use op::{
 };
 pub use operation::{Completed, Operation};
 pub use probe::{Finding, IO_URING, Probe, REGISTERED_BUFFERS, ZERO_COPY_SEND};
+pub use reserve::{Grant, Reach, Reserve, Room};
 pub use ring::{Ring, SignalReads, Unpark};
 pub use semaphore::{Permit, QuotaPool, Semaphore};
 pub use socket::{Listener, Loose, Socket, ZeroCopySend};

@@ -322,6 +322,10 @@ pub struct Space {
     pub total: u64,
     /// Free space that this process may use.
     pub available: u64,
+    /// Number of inodes, or 0 if the file system has no limit.
+    pub inodes: u64,
+    /// Number of free inodes.
+    pub free_inodes: u64,
 }
 
 /// Answer to an operation. A zero-copy send has two.

@@ -1,8 +1,12 @@
 //! Mounts small disks for a test: an ext4 file system in a file, or a tmpfs.
 
 use std::fs::{self, File};
+use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::mpsc::{self, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
 
 /// Mounted file system that is removed with its test.
 pub struct Disk {
@@ -107,10 +111,27 @@ impl Disk {
     /// Uses all space.
     pub fn fill_to_the_last_block(&self) {
         let mut filler = File::create(self.filler()).expect("made");
-        while std::io::Write::write_all(&mut filler, &[1; 4096]).is_ok() {}
+        while filler.write_all(&[1; 4096]).is_ok() {}
     }
 
-    /// Frees the space that `fill_but` or `fill_to_the_last_block` has used.
+    /// Takes every block that is or becomes free, as a writer that retries does, until the work is done.
+    pub fn while_full<T>(&self, work: impl FnOnce() -> T) -> T {
+        let (mut filler, (running, ended)) =
+            (File::create(self.filler()).expect("made"), mpsc::channel::<()>());
+        let mut take_all = move || while filler.write_all(&[1; 4096]).is_ok() {};
+        take_all();
+        thread::scope(|scope| {
+            scope.spawn(move || {
+                while ended.recv_timeout(Duration::from_millis(1)) == Err(RecvTimeoutError::Timeout) {
+                    take_all();
+                }
+            });
+            let _until_done = running;
+            work()
+        })
+    }
+
+    /// Frees the space that the other methods have used.
     pub fn make_room(&self) {
         fs::remove_file(self.filler()).expect("it was filled");
     }
@@ -138,7 +159,7 @@ impl Drop for Disk {
             if succeeds(Command::new("umount").arg(&self.at)) {
                 return;
             }
-            std::thread::sleep(std::time::Duration::from_millis(50));
+            thread::sleep(Duration::from_millis(50));
         }
         succeeds(Command::new("umount").arg("-l").arg(&self.at));
     }

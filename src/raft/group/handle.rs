@@ -335,6 +335,7 @@ impl<M: Machine> Group<M> {
     /// The fault that stopped the log before.
     pub async fn shut_down(&self) -> Result<(), LogStopped> {
         self.0.is_shut_down.set(true);
+        self.0.log.stop_waiting();
         // openraft has ended whatever this returns.
         let _ended = self.0.raft.shutdown().await;
         self.0.tasks.take().iter().for_each(Task::abort);

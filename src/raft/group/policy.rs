@@ -14,7 +14,7 @@ use crate::raft::machine::Machine;
 use crate::raft::snapshot::SnapshotFault;
 use crate::raft::state_store::StateMachineStore;
 use crate::raft::types::{LogPosition, Types};
-use crate::uring::{Notify, sleep, timeout};
+use crate::uring::{Ballast, Notify, sleep, timeout};
 
 use super::options::GroupConfig;
 
@@ -23,6 +23,8 @@ use super::options::GroupConfig;
 const SNAPSHOT_SHARE: u64 = 4;
 /// Divisor of the bytes of entries with small files in that growth. Their content adds nothing to the state.
 const FILES_DIVISOR: u64 = 16;
+/// Growth of the log from which a snapshot is due while the disk is short of space.
+const SHORT_LOG_BYTES: u64 = 2 * Ballast::FILE_BYTES;
 
 /// State that the policy observes, and handles that it acts on.
 pub(super) struct Policy<M: Machine> {
@@ -77,8 +79,10 @@ impl<M: Machine> Policy<M> {
         let now = self.log.figures();
         let (bytes, with_files) = (now.bytes - base.bytes, now.bytes_with_files - base.bytes_with_files);
         let weight = bytes - with_files + with_files / FILES_DIVISOR;
-        entries >= self.config.snapshot_log_entries
-            || (entries > 0 && bytes >= self.config.snapshot_log_bytes && weight >= size / SNAPSHOT_SHARE)
+        let is_large = bytes >= self.config.snapshot_log_bytes && weight >= size / SNAPSHOT_SHARE;
+        // The log's earlier files are the space that it can get.
+        let is_in_the_way = now.is_short && now.files > base.files && bytes >= size.max(SHORT_LOG_BYTES);
+        entries >= self.config.snapshot_log_entries || (entries > 0 && (is_large || is_in_the_way))
     }
 
     /// Writes a snapshot, and makes openraft purge the log entries in it.
@@ -101,6 +105,7 @@ impl<M: Machine> Policy<M> {
     /// it keeps, and each start would read up to 12 GiB of them.
     pub(super) fn beyond_kept(&self) -> Option<LogPosition> {
         let (snapshot, _) = self.state_store.snapshot()?;
-        self.log.beyond(snapshot.index, LOG_BYTES_KEPT)
+        let kept = if self.log.figures().is_short { Ballast::FILE_BYTES / 8 } else { LOG_BYTES_KEPT };
+        self.log.beyond(snapshot.index, kept)
     }
 }

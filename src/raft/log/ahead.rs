@@ -39,7 +39,7 @@ impl Ahead {
     }
 
     /// Writes the next blocks ahead if few are left. `bytes` is the size of the last batch.
-    pub(super) fn go_on(&mut self, active: &Active, bytes: u64, file_bytes: u64) {
+    pub(super) fn go_on(&mut self, active: &Active, bytes: u64) {
         self.pause =
             if bytes > BATCH_BYTES_MAX { BATCHES_AFTER_LARGE + 1 } else { self.pause.saturating_sub(1) };
         if self.pause > 0 || self.writing.as_ref().is_some_and(|(_, task)| !task.is_ended()) {
@@ -49,7 +49,7 @@ impl Ahead {
             (self.file, self.to) = (active.number, active.offset);
         }
         let from = self.to.max(active.offset);
-        let to = (from + AHEAD_BYTES).min(file_bytes - file_bytes % BLOCK_BYTES as u64);
+        let to = (from + AHEAD_BYTES).min(active.bytes - active.bytes % BLOCK_BYTES as u64);
         if from - active.offset > AHEAD_BYTES / 2 || to <= from {
             return;
         }

@@ -1,12 +1,14 @@
 //! Names of a log's files, and the steps that create one.
 
 use crate::ids::{GroupId, LogIndex, Term};
-use crate::uring::{Buffer, Core, Dir, Errno, File, OpenOptions};
+use crate::uring::{Ballast, Buffer, Core, Dir, Errno, File, OpenOptions, Reach};
 
 use super::record::{BLOCK_BYTES, Kind, Record, Stamp, head_payload};
 
 /// Name of a file that has no head yet.
 pub(super) const NEW: &str = "log.new";
+/// Part of the room on the disk that one file takes at most.
+const ROOM_PART: u64 = 8;
 
 /// Returns a file's name. Files are numbered and not named by their first entry, because after a truncation two files
 /// can begin with the same entry.
@@ -30,6 +32,22 @@ pub(super) struct Active {
     pub(super) salt: u32,
     /// Offset of the next batch.
     pub(super) offset: u64,
+    /// Size that the file has blocks for.
+    pub(super) bytes: u64,
+}
+
+/// Origin of a new file's blocks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Blocks {
+    Free,
+    Ballast,
+}
+
+/// Returns the size of the next file, which is smaller than `most` while the disk is short of space.
+pub(super) async fn next_size(most: u64) -> u64 {
+    let Some(space) = Core::current().ballast().space().await else { return most };
+    let part = space.room(Reach::ToReserve).bytes / ROOM_PART;
+    (part - part % Ballast::FILE_BYTES).max(Ballast::FILE_BYTES).min(most)
 }
 
 /// Steps that create a log file. A file that has its final name has its head.
@@ -90,7 +108,7 @@ pub(super) async fn create(
     group: GroupId,
     number: u64,
     first_batch: u64,
-    file_bytes: u64,
+    (file_bytes, blocks): (u64, Blocks),
 ) -> Result<Active, (CreateStep, Errno)> {
     let salt = u32::from_le_bytes(Core::current().random());
     let mut file = None;
@@ -98,7 +116,12 @@ pub(super) async fn create(
         let made = file.as_ref();
         let done = match (step, made) {
             (CreateStep::Discard, _) => dir.remove(NEW).await,
-            (CreateStep::Make, _) => open(dir, NEW, Access::Make).await.map(|made| file = Some(made)),
+            (CreateStep::Make, _) => make(dir, file_bytes, blocks).await.map(|made| file = Some(made)),
+            (CreateStep::Allocate, Some(_))
+                if blocks == Blocks::Ballast && file_bytes <= Ballast::FILE_BYTES =>
+            {
+                Ok(())
+            }
             (CreateStep::Allocate, Some(made)) => allocate(made, 0, file_bytes).await,
             (CreateStep::WriteHead, Some(made)) => write_head(made, group, number, salt, first_batch).await,
             (CreateStep::SyncHead, Some(made)) => made.sync_data().await,
@@ -111,7 +134,17 @@ pub(super) async fn create(
         done.map_err(|errno| (step, errno))?;
     }
     let file = file.expect("the recipe has made it");
-    Ok(Active { file, number, salt, offset: BLOCK_BYTES as u64 })
+    Ok(Active { file, number, salt, offset: BLOCK_BYTES as u64, bytes: file_bytes })
+}
+
+async fn make(dir: &Dir, bytes: u64, blocks: Blocks) -> Result<File, Errno> {
+    match blocks {
+        Blocks::Free => open(dir, NEW, Access::Make).await,
+        Blocks::Ballast if Core::current().ballast().take((dir, NEW), bytes).await => {
+            open(dir, NEW, Access::Write).await
+        }
+        Blocks::Ballast => Err(Errno::NO_SPACE),
+    }
 }
 
 /// Purpose for which a file is opened.

@@ -75,13 +75,16 @@ pub(super) async fn repair(
     let file = files::open(dir, &name, Access::Write).await.map_err(disk("open", &name))?;
     file.truncate(last.end).await.map_err(disk("cut", &name))?;
     write_again(&file, last.last_batch, last.end).await.map_err(disk("write", &name))?;
-    let has_room = last.end + file_bytes / ROOM_SHARE_MIN <= file_bytes;
-    if has_room {
-        files::allocate(&file, last.end, file_bytes).await.map_err(disk("allocate", &name))?;
-    }
+    let bytes = files::next_size(file_bytes).await;
+    let has_room = last.end + bytes / ROOM_SHARE_MIN <= bytes
+        && match files::allocate(&file, last.end, bytes).await {
+            // The next file can come from the ballast.
+            Err(errno) if errno.is_disk_full() => false,
+            allocated => allocated.map(|()| true).map_err(disk("allocate", &name))?,
+        };
     file.sync_data().await.map_err(disk("flush", &name))?;
     dir.sync().await.map_err(disk("flush", "its directory"))?;
-    let active = Active { file, number: last.number, salt: last.salt, offset: last.end };
+    let active = Active { file, number: last.number, salt: last.salt, offset: last.end, bytes };
     Ok(has_room.then_some(active))
 }
 

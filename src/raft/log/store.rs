@@ -30,7 +30,7 @@ pub(super) struct Inner {
     pub(super) own: OwnLog,
     pub(super) dir: Dir,
     pub(super) scheduler: Option<WriteScheduler>,
-    /// Size of a new file.
+    /// Size of a new file, unless the disk is short of space.
     pub(super) file_bytes: u64,
     pub(super) state: RefCell<State>,
     /// Notified when a record is waiting to be written.
@@ -54,6 +54,8 @@ pub(super) struct State {
     pub(super) cache: Cache,
     pub(super) stopped: Option<LogStopped>,
     pub(super) closing: bool,
+    /// Whether the group stops, so that a write no longer waits for space.
+    pub(super) is_ending: bool,
     pub(super) figures: LogFigures,
     tickets: u64,
 }
@@ -127,6 +129,8 @@ pub struct LogFigures {
     pub entries_read: u64,
     /// Writes are waiting for free disk space.
     pub waits_for_room: bool,
+    /// The last new file is a small one, because the disk was short of space.
+    pub is_short: bool,
 }
 
 /// Returns the size of an entry's content in bytes, an estimate for a membership change.
@@ -214,6 +218,7 @@ impl State {
             cache: Cache::default(),
             stopped: None,
             closing: false,
+            is_ending: false,
             figures: LogFigures::default(),
             tickets: 0,
         }
@@ -445,11 +450,17 @@ impl Log {
         self.0.flushed.until(|| self.stopped().filter(|why| *why != LogStopped::Closed)).await;
     }
 
+    /// Lets a write that waits for space fail. openraft ends only after its writes.
+    pub(in crate::raft) fn stop_waiting(&self) {
+        self.0.state.borrow_mut().is_ending = true;
+    }
+
     /// Writes all pending records and stops the writer. On return everything is durable, and no file is being removed.
     ///
     /// # Errors
     /// The fault that stopped the log before.
     pub async fn close(&self) -> Result<(), LogStopped> {
+        self.stop_waiting();
         self.0.state.borrow_mut().closing = true;
         self.0.work.notify();
         let stopped = || self.0.state.borrow().stopped.clone().filter(|_| !self.0.sweeping.get());

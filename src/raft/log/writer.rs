@@ -13,11 +13,11 @@ use crate::broken::{self, Broken};
 use crate::ids::{LogIndex, Term};
 use crate::limits::{LOG_BATCH_BYTES_MAX, LOG_MARK_AFTER, LOG_ROOM_INTERVAL};
 use crate::raft::types::{LogPosition, Vote};
-use crate::uring::{Buffer, Core, Errno, Priority, sleep, timeout};
+use crate::uring::{Ballast, Buffer, Core, Errno, Priority, sleep, timeout};
 
 use super::ahead::Ahead;
 use super::error::LogStopped;
-use super::files::{self, Active};
+use super::files::{self, Active, Blocks, CreateStep};
 use super::index::Written;
 use super::record::{BATCH_BYTES, BLOCK_BYTES, Kind, Record, Stamp, batch_payload, record_bytes};
 use super::shape::Shape;
@@ -46,7 +46,8 @@ pub(super) async fn run(log: Rc<Inner>, active: Option<Active>, next_batch: u64,
     };
     let end = loop {
         let log = Rc::clone(&writer.log);
-        let next = log.work.until(|| take_batch(&log));
+        let most = writer.batch_bytes_max();
+        let next = log.work.until(|| take_batch(&log, most));
         let next = match writer.may_mark() {
             true => timeout(LOG_MARK_AFTER, next).await.unwrap_or(Next::Mark),
             false => next.await,
@@ -77,8 +78,8 @@ enum Next {
     Close,
 }
 
-/// Takes the pending records, up to the size limit of a batch.
-fn take_batch(log: &Inner) -> Option<Next> {
+/// Takes the pending records, up to `most` bytes and at least one.
+fn take_batch(log: &Inner, most: usize) -> Option<Next> {
     let mut state = log.state.borrow_mut();
     let mut bytes = 0;
     let mut batch = Vec::new();
@@ -88,7 +89,7 @@ fn take_batch(log: &Inner) -> Option<Next> {
             What::Vote(_) | What::Truncated(..) | What::Purged(..) | What::Turn => 0,
         };
         bytes += record_bytes(content);
-        if bytes > LOG_BATCH_BYTES_MAX && !batch.is_empty() {
+        if bytes > most && !batch.is_empty() {
             break;
         }
         state.pending_bytes -= content;
@@ -200,9 +201,17 @@ impl Writer {
         LogStopped::Closed
     }
 
+    /// Returns the size limit of a batch. Small files take small batches.
+    fn batch_bytes_max(&self) -> usize {
+        let is_short = self.log.state.borrow().figures.is_short;
+        let small =
+            self.active.as_ref().filter(|_| is_short).and_then(|file| usize::try_from(file.bytes / 2).ok());
+        small.map_or(LOG_BATCH_BYTES_MAX, |bytes| bytes.min(LOG_BATCH_BYTES_MAX))
+    }
+
     /// Returns whether to write a mark if no record arrives. A mark never requires a new file.
     fn may_mark(&self) -> bool {
-        let has_room = |active: &Active| active.offset + BLOCK_BYTES as u64 <= self.log.file_bytes;
+        let has_room = |active: &Active| active.offset + BLOCK_BYTES as u64 <= active.bytes;
         !self.is_marked && self.active.as_ref().is_some_and(has_room)
     }
 
@@ -224,7 +233,7 @@ impl Writer {
     /// it waits for room.
     async fn cover(&self) -> Result<(), LogStopped> {
         while let Err(errno) = self.log.own.cover().await {
-            if !errno.is_disk_full() || self.log.state.borrow().closing {
+            if !errno.is_disk_full() || self.log.state.borrow().is_ending {
                 return Err(failed("mark", self.next_file - 1, errno));
             }
             sleep(LOG_ROOM_INTERVAL).await;
@@ -299,7 +308,7 @@ impl Writer {
         let took = core.now().since(begun);
         let base = active.offset;
         active.offset += padded as u64;
-        self.ahead.go_on(active, padded as u64, self.log.file_bytes);
+        self.ahead.go_on(active, padded as u64);
         self.next_batch += 1;
         let mut state = self.log.state.borrow_mut();
         for (line, (offset, bytes)) in lines.iter().zip(spots) {
@@ -328,11 +337,11 @@ impl Writer {
     async fn make_room(&mut self, lines: &[Line]) -> Result<bool, LogStopped> {
         let state_bytes = 4 * record_bytes(BATCH_BYTES);
         let bytes = (batch_bytes(lines) + state_bytes).next_multiple_of(BLOCK_BYTES) as u64;
-        if self.active.as_ref().is_some_and(|active| active.offset + bytes <= self.log.file_bytes) {
+        if self.active.as_ref().is_some_and(|active| active.offset + bytes <= active.bytes) {
             return Ok(false);
         }
         let number = self.next_file;
-        let made = self.create(number).await?;
+        let made = self.create(number, BLOCK_BYTES as u64 + bytes).await?;
         let log = &self.log;
         log.own.has_file(number);
         self.next_file += 1;
@@ -358,14 +367,24 @@ impl Writer {
 }
 
 impl Writer {
-    /// Creates the next file. On a full disk it waits until there is space.
-    async fn create(&self, number: u64) -> Result<Active, LogStopped> {
+    /// Creates the next file, of at least `needed` bytes. On a full disk it takes one from the ballast, or waits until
+    /// there is space.
+    async fn create(&self, number: u64, needed: u64) -> Result<Active, LogStopped> {
         let log = &self.log;
+        let lacks_space = |(step, errno): &(CreateStep, Errno)| errno.is_disk_full() && step.leaves_nothing();
+        let create = |size| files::create(&log.dir, log.group, number, self.next_batch, size);
         loop {
-            match files::create(&log.dir, log.group, number, self.next_batch, log.file_bytes).await {
-                Err((step, errno)) if errno.is_disk_full() && step.leaves_nothing() => {
+            let mut bytes = files::next_size(log.file_bytes).await;
+            let mut made = create((bytes.max(needed), Blocks::Free)).await;
+            if made.as_ref().is_err_and(lacks_space) {
+                bytes = Ballast::FILE_BYTES;
+                made = create((bytes.max(needed), Blocks::Ballast)).await;
+            }
+            log.state.borrow_mut().figures.is_short = bytes < log.file_bytes;
+            match made {
+                Err((step, errno)) if lacks_space(&(step, errno)) => {
                     let mut state = log.state.borrow_mut();
-                    if state.closing {
+                    if state.is_ending {
                         return Err(failed(step.doing(), number, errno));
                     }
                     if !std::mem::replace(&mut state.figures.waits_for_room, true) {

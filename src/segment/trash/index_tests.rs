@@ -93,7 +93,8 @@ fn old_files_go_first_then_replaced_ones_and_no_more_than_needed() {
 
 #[test]
 fn a_refused_file_takes_its_space_from_the_trash_unless_that_cannot_help() {
-    let space = |available: u64| Space { total: 1000 << 20, available: available << 20 };
+    let space =
+        |available: u64| Space { total: 1000 << 20, available: available << 20, inodes: 0, free_inodes: 0 };
     assert_eq!([200, 100, 60].map(|free| lack_of(space(free), 10, 80 << 20, None) >> 20), [0, 0, 40]);
     let refused = |mib: u64| lack_of(space(200), 10, 80 << 20, Some(mib << 20)) >> 20;
     assert_eq!([250, 300, 1].map(refused), [51, 0, 10]);

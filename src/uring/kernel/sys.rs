@@ -323,7 +323,8 @@ pub(super) fn space(raw: i32) -> Result<Space, Errno> {
     // SAFETY: `facts` is a live statvfs.
     check(unsafe { libc::fstatvfs(raw, &raw mut facts) })?;
     let unit = facts.f_frsize;
-    Ok(Space { total: facts.f_blocks.saturating_mul(unit), available: facts.f_bavail.saturating_mul(unit) })
+    let (total, available) = (facts.f_blocks.saturating_mul(unit), facts.f_bavail.saturating_mul(unit));
+    Ok(Space { total, available, inodes: facts.f_files, free_inodes: facts.f_favail })
 }
 
 /// FICLONE of linux/fs.h: _IOW(0x94, 9, int).

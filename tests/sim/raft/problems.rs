@@ -53,6 +53,21 @@ fn a_log_that_waits_for_space_is_a_problem_until_there_is_space() {
     cluster.sim.run_until(|| group.problems().is_empty(), secs(5));
 }
 
+/// Regression test: the group waited for openraft, which waited for the log, which waited for space.
+#[test]
+fn a_group_whose_log_waits_for_space_shuts_down() {
+    let mut cluster = Cluster::new(1, SimOptions::default(), 1);
+    cluster.config.log_file_bytes = 256 * 1024;
+    cluster.bootstrap(1);
+    let rule = Rule::new(Fault::Fail(Errno::NO_SPACE)).on(OpKind::Open).path("log.new");
+    cluster.sim.fault(ONE, rule.times(u64::MAX));
+    cluster.client(ONE, Nanos::from_millis(50), 60_000);
+    assert_eq!(next_kinds(&mut cluster, ONE), [ProblemKind::LogFull]);
+    let (group, core) = (cluster.group(ONE), cluster.running[&ONE].core.clone());
+    let ended = async move { ringway::uring::timeout(secs(5), group.shut_down()).await.is_ok() };
+    assert!(cluster.sim.block_on(&core, ended));
+}
+
 #[test]
 fn a_lost_log_is_a_problem_until_the_new_one_has_caught_up() {
     let mut cluster = Cluster::bootstrapped(1, SimOptions::default(), 3);

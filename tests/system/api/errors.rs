@@ -103,25 +103,24 @@ fn a_disk_without_space_is_an_error_of_its_own_wherever_an_opening_meets_it() {
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_log_that_cannot_be_preallocated_reports_a_full_disk_and_opens_when_there_is_space() {
+fn slow_a_log_that_cannot_be_preallocated_opens_and_goes_on_with_the_ballast() {
     let mut nodes = TestCluster::unfounded(1, 1);
     let Some(disk) = Disk::in_memory(&nodes.root(1), 64 << 10, 1000) else { return };
     nodes.open(1).bootstrap().wait().expect("founded");
     with_entries(nodes.engine(1));
     nodes.stop(1);
-    for (group, named) in groups(&nodes.root(1)).iter().zip(["shard-0000", "cluster"]) {
+    for group in &groups(&nodes.root(1)) {
         // A process that is killed between truncation and allocation leaves the log in this state.
         let bytes = fs::read(log_of(group)).expect("there");
         let used = bytes.iter().rposition(|byte| *byte != 0).expect("it was used") + 1;
         let log = File::options().write(true).open(log_of(group)).expect("ours");
         log.set_len(used.next_multiple_of(4096) as u64).expect("cut");
-        disk.fill_to_the_last_block();
-        let full = nodes.builder(1).open();
-        let named = nodes.root(1).join(named);
-        assert!(matches!(&full, Err(OpenError::DiskFull { path, .. }) if *path == named), "{full:?}");
+        disk.while_full(|| {
+            nodes.open(1);
+            nodes.shard(1).commit(ringway::Batch::new().delete("absent")).wait().expect("committed");
+            nodes.stop(1);
+        });
         disk.make_room();
-        nodes.open(1);
-        nodes.stop(1);
     }
 }
 

@@ -124,7 +124,7 @@ fn slow_a_node_whose_disk_fills_pauses_says_so_and_catches_up_when_there_is_spac
 }
 
 #[test]
-fn a_node_without_space_for_its_log_says_so_at_once_and_takes_part_when_there_is_space() {
+fn a_node_without_space_for_a_whole_file_of_its_log_takes_part_and_fetches_when_there_is_space() {
     let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::mount(&root.join("node-3"), 160) else { return };
     fill(source, 4);
@@ -135,9 +135,8 @@ fn a_node_without_space_for_its_log_says_so_at_once_and_takes_part_when_there_is
     until_or_tell("it is configured", || config.is_file(), || cluster.log());
     let status = || status(root, 3);
     let seen = || format!("{} {}", status(), cluster.log());
-    until_or_tell("status names the log", || waits_for_room(&status()), seen);
-    // While the log waits for space, it must not occupy any. ext4 keeps the part that a failed allocation got.
-    until_or_tell("others have the rest", || disk.free_mib() >= 8, seen);
+    until_or_tell("status names the pause", || status()["shards"][0]["paused"].is_string(), seen);
+    assert!(!waits_for_room(&status()) && disk.free_mib() >= 2, "{}", seen());
     disk.make_room();
     synced(&mut cluster);
     until_or_tell("it is ready", || status()["ready"] == true, || status().to_string());
@@ -160,12 +159,12 @@ fn large_entry(root: &Path, number: usize) -> std::process::Output {
     finish(&mut command)
 }
 
-/// Number of entries that fill one file of a log and a part of the next.
+/// Number of entries that fill a file of a log and the ballast.
 const LARGE_ENTRIES: usize = 20;
 
 #[test]
 #[ignore = "CI tier"]
-fn slow_a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_on_when_there_is_space() {
+fn slow_a_log_that_has_used_up_the_ballast_says_so_at_once_and_goes_on_when_there_is_space() {
     let Place { source, root, .. } = &Place::new();
     let Some(disk) = Disk::in_memory(&root.join("node-3"), 64 << 10, 10_000) else { return };
     write(source, "first", b"of them");
@@ -178,17 +177,17 @@ fn slow_a_log_that_needs_its_next_file_on_a_full_disk_says_so_at_once_and_goes_o
         let moved = run(&[&to[..], &[secret.to_str().expect("utf-8")]].concat());
         assert!(moved.status.success(), "{}", errors(&moved));
     }
-    // The space is less than one file of a log.
-    disk.fill_but(8);
-    for number in 0..LARGE_ENTRIES {
-        let done = large_entry(root, number);
-        assert!(done.status.success(), "two of three are enough: {}", errors(&done));
-    }
     let seen = || format!("{} {}", status(root, 3), cluster.log());
-    until_or_tell("status names the log", || waits_for_room(&status(root, 3)), seen);
-    assert!(cluster.log().contains("the disk is full; the log waits for room"), "{}", cluster.log());
-    assert!(large_entry(root, LARGE_ENTRIES).status.success(), "the others go on");
-    assert!(waits_for_room(&status(root, 3)), "{}", status(root, 3));
+    disk.while_full(|| {
+        for number in 0..LARGE_ENTRIES {
+            let done = large_entry(root, number);
+            assert!(done.status.success(), "two of three are enough: {}", errors(&done));
+        }
+        until_or_tell("status names the log", || waits_for_room(&status(root, 3)), seen);
+        assert!(cluster.log().contains("the disk is full; the log waits for room"), "{}", cluster.log());
+        assert!(large_entry(root, LARGE_ENTRIES).status.success(), "the others go on");
+        assert!(waits_for_room(&status(root, 3)), "{}", status(root, 3));
+    });
     disk.make_room();
     let applied = |node: u64| group(node)["applied"].as_u64();
     let whole = || status(root, 3)["ready"] == true && applied(3) == applied(1);
@@ -208,11 +207,13 @@ fn slow_a_node_alone_with_a_full_disk_keeps_callers_waiting_and_answers_when_the
     write(source, "first", b"of them");
     let mut cluster = cluster(root, source, &["--nodes", "1"]);
     synced(&mut cluster);
-    disk.fill_but(8);
     thread::scope(|scope| {
-        let asking = scope.spawn(|| (0..LARGE_ENTRIES).map(|number| large_entry(root, number)).collect());
         let seen = || format!("{} {}", status(root, 1), cluster.log());
-        until_or_tell("status names the log", || waits_for_room(&status(root, 1)), seen);
+        let asking = disk.while_full(|| {
+            let asking = scope.spawn(|| (0..LARGE_ENTRIES).map(|number| large_entry(root, number)).collect());
+            until_or_tell("status names the log", || waits_for_room(&status(root, 1)), seen);
+            asking
+        });
         disk.make_room();
         let answered: Vec<_> = asking.join().expect("it has asked");
         for done in answered {

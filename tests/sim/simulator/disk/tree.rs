@@ -204,7 +204,7 @@ impl Disk {
     pub fn space(&self, inode: Inode) -> Space {
         let device = self.meta(inode).device;
         let total = self.capacity.get(&device).copied().unwrap_or_default();
-        Space { total, available: self.available(device) }
+        Space { total, available: self.available(device), inodes: 0, free_inodes: 0 }
     }
 
     /// Resolves a path beneath a directory.
