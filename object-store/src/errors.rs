@@ -23,7 +23,9 @@ pub fn is_refusal(error: &ChangeError) -> bool {
 pub fn of_change(key: &Path, error: ChangeError) -> Error {
     if is_refusal(&error) {
         refused(key, error)
-    } else if error.is_retryable() || matches!(error, ChangeError::Disk { .. } | ChangeError::File { .. }) {
+    } else if error.is_retryable()
+        || matches!(error, ChangeError::Disk { .. } | ChangeError::DiskFull { .. } | ChangeError::File { .. })
+    {
         generic(error)
     } else {
         Error::NotSupported { source: error.into() }

@@ -103,16 +103,18 @@ impl<H: Host> Keeper<H> {
         Ok(())
     }
 
-    /// Deletes the segments of former cuts whose time has come. Those of one second share an entry of the log.
+    /// Deletes the segments of former cuts whose time has come, and all of them if the disks are full. Those of one
+    /// second share an entry of the log.
     pub(super) async fn collect_garbage(&mut self, tenure: &mut Tenure) -> Result<(), Trouble> {
         let now = self.host.now();
-        if self.tree.head.is_none()
-            || tenure.garbage.first().is_none_or(|one| now < one.due.plus(Nanos::SECOND))
-        {
+        let Some(first) = tenure.garbage.first().filter(|_| self.tree.head.is_some()) else { return Ok(()) };
+        let is_due = now >= first.due.plus(Nanos::SECOND);
+        let lacks_space = self.shard.lacks_space().await;
+        if !is_due && !lacks_space {
             return Ok(());
         }
-        let due =
-            Vec::from_iter(tenure.garbage.iter().take(BATCH_MAX).take_while(|one| one.due <= now).cloned());
+        let due = tenure.garbage.iter().take(BATCH_MAX).take_while(|one| lacks_space || one.due <= now);
+        let due = Vec::from_iter(due.cloned());
         self.delete(due.iter().map(|one| Change::delete(&one.path, self.reason(one))).collect()).await?;
         for one in due {
             if one.cause == Cause::Spoilt {

@@ -247,6 +247,11 @@ impl Shard {
         self.update(file.into(), options.into())
     }
 
+    /// Returns whether this node has reached its reserve, or no majority has room.
+    pub(crate) async fn lacks_space(&self) -> bool {
+        self.ask(async |shard| Ok::<_, ChangeError>(shard.look_at_space().await)).await == Ok(true)
+    }
+
     /// Performs changes as one log entry: either all of them or none.
     #[doc(hidden)]
     pub fn apply(

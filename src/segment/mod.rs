@@ -44,6 +44,7 @@ mod private_names;
 mod quarantine;
 mod recovery;
 mod reuse;
+mod space;
 mod staging;
 mod step;
 mod store;

@@ -172,7 +172,8 @@ impl Store {
         if record.owner == Ownership::Engine && !is_owned {
             self.0.note_engine_folder(&record.path);
         }
-        self.0.forget(&record).await?;
+        // The next attempt finds no record, and so no folder to remove.
+        let forgotten = self.0.forget(&record).await;
         drop(name);
         if why.is_none()
             && gone == Gone::File
@@ -182,7 +183,7 @@ impl Store {
             let is_object = self.0.handover.disowned.borrow().contains(&id);
             self.0.remove_empty_folders(&record.path, is_object).await;
         }
-        Ok(gone)
+        forgotten.map(|()| gone)
     }
 }
 

@@ -5,7 +5,7 @@
 //! - Every held segment has a durable record.
 //! - Only one process uses the store at a time.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::rc::{Rc, Weak};
@@ -13,7 +13,7 @@ use std::rc::{Rc, Weak};
 use crate::digest::Kernel;
 use crate::ids::{Digest, SegmentId, ShardId};
 use crate::limits::{PAGE_ENTRIES_MAX, SEGMENT_BYTES_DIRECT_MIN};
-use crate::uring::{Dir, Errno, File, FirstName, Notify, OpenOptions, WriteScheduler};
+use crate::uring::{Dir, Errno, File, FirstName, Notify, OpenOptions, Reserve, WriteScheduler};
 
 use super::attributes::AttributeSource;
 use super::disk::folder_sync::FolderSync;
@@ -159,6 +159,8 @@ pub(super) struct Inner {
     pub(super) links_refused: Cell<bool>,
     /// Number of segments at the time when the index of `pins/` was last full.
     pub(super) pins_full_at: Cell<Option<usize>>,
+    /// Reserve of the file system, if the store keeps it.
+    pub(super) reserve: OnceCell<Rc<Reserve>>,
     pub(super) rename_flags_refused: Cell<bool>,
     /// File mode creation mask of the files and folders that get a final name. `None` if only the process may use them.
     pub(super) umask: Cell<Option<u32>>,

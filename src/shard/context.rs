@@ -14,7 +14,7 @@ use crate::segment::{RelativePath, Store, Want};
 use crate::stats::CheckpointStats;
 use crate::transfer::ServeLimiter;
 use crate::transport::Transport;
-use crate::uring::{Dir, Notify, Task, WriteScheduler};
+use crate::uring::{Dir, Notify, Reserve, Task, WriteScheduler};
 
 use super::copies::state::Copies;
 use super::events::ShardEvents;
@@ -57,6 +57,7 @@ pub(super) struct Inner {
     pub(super) health: HealthState,
     pub(super) tails: Tails,
     pub(super) reads: Reads,
+    pub(super) reserves: Reserves,
     pub(super) readers: RefCell<ReadableVersions>,
     /// Whether an earlier start has recorded a readable version.
     pub(super) was_readable: bool,
@@ -70,6 +71,12 @@ pub(super) struct Inner {
     /// Notified after every change that a task may wait for: watermarks, announcements, roles.
     pub(super) changed: Notify,
     pub(super) stopped: Cell<bool>,
+}
+
+/// Reserves of the file systems that have the shard's files and its log. They may be the same one.
+pub(super) struct Reserves {
+    pub(super) files: Rc<Reserve>,
+    pub(super) log: Reserve,
 }
 
 /// Readable version in the record on this disk, with the ids of its removed segments. `None` if it has none.

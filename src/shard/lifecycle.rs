@@ -21,9 +21,9 @@ use crate::raft::{Applied, Group, Hook};
 use crate::segment::{ATTRIBUTES_LABEL, Attributes, Store, Want as SegmentWant};
 use crate::transfer::{Driver, Failure, Fetcher};
 use crate::transport::Peer;
-use crate::uring::{Core, Notify, Priority};
+use crate::uring::{Core, Notify, Priority, Reserve};
 
-use super::context::{Inner, Shard, segment_want};
+use super::context::{Inner, Reserves, Shard, segment_want};
 use super::copies::state::Copies;
 use super::events::ShardEvents;
 use super::fencing::Fencing;
@@ -63,6 +63,7 @@ impl Shard {
         let replication = Replication::new(derive_page, options, problems.reporter());
         let awaited = Rc::clone(&replication.awaited);
         store.find_awaited_by(move |root| awaited.borrow().has(root));
+        let reserves = Reserves { files: store.keep_reserve(), log: Reserve::on(journal.clone()) };
         Ok(Self(Rc::new(Inner {
             id,
             node,
@@ -85,6 +86,7 @@ impl Shard {
             health,
             tails: Tails::default(),
             reads: Reads::new(parts.chunk_cache),
+            reserves,
             readers: RefCell::new(readers),
             was_readable,
             readers_stored: RefCell::default(),

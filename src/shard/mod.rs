@@ -31,6 +31,7 @@ mod reactions;
 mod readers;
 mod registrar;
 mod replication;
+mod space;
 mod status;
 mod tail;
 mod tasks;

@@ -19,6 +19,7 @@ use crate::ids::{ClusterId, NodeId, ShardId};
 use crate::limits::NODES_MAX;
 use crate::types::error::BootstrapError;
 use crate::types::status::{MemberStatus, NodeStatus};
+use crate::uring::Reserve;
 
 /// Time after which a wait counts as a hang.
 const PATIENCE: Duration = Duration::from_secs(120);
@@ -197,6 +198,21 @@ impl TestCluster {
         flip().unwrap_or_else(|error| {
             panic!("cannot damage byte {offset} of {path:?} on node {node}: {error}")
         });
+    }
+
+    /// Fills a node's disk except for so many bytes, as another program would, until [`empty_disk`](Self::empty_disk).
+    /// What the node deletes below its root becomes free. The last 4 MiB are the node's reserve.
+    ///
+    /// The call takes a second, after which the node sees that free space, and cannot create or allocate files beyond
+    /// it. The test's own writes go on.
+    pub fn fill_disk(&self, node: usize, free_bytes: u64) {
+        self.node(node).faults.disk.fill(self.root(node), free_bytes);
+        thread::sleep(Reserve::LOOK_LASTS.into());
+    }
+
+    /// Gives a node the space back that [`fill_disk`](Self::fill_disk) has taken.
+    pub fn empty_disk(&self, node: usize) {
+        self.node(node).faults.disk.empty();
     }
 
     /// Waits until each node that runs and is not cut off is ready, and has the votes that it is meant to have. Call

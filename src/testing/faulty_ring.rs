@@ -1,11 +1,12 @@
-//! Ring that passes a core's operations to the real ring, unless the test has crashed the node or cut it off. The code
-//! above the ring is that of production, and does not know about the fault.
+//! Ring that passes a core's operations to the real ring, unless the test has crashed the node, cut it off or filled
+//! its disk. The code above the ring is that of production, and does not know about the fault.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
+use super::full_disk::FullDisk;
 use crate::ids::{Nanos, UnixNanos};
 use crate::uring::{Completion, Errno, Op, Outcome, Probe, Ring, Slab, Unpark};
 
@@ -15,6 +16,7 @@ pub(super) struct Faults {
     has_crashed: AtomicBool,
     is_cut_off: AtomicBool,
     cores: Mutex<Vec<Arc<dyn Unpark>>>,
+    pub(super) disk: FullDisk,
 }
 
 struct FaultyRing {
@@ -137,14 +139,20 @@ impl FaultyRing {
 impl Ring for FaultyRing {
     fn push(&mut self, token: u64, op: Op) {
         match self.fate(&op) {
-            Fate::Passes => self.pass(token, op),
+            Fate::Passes => match self.faults.disk.answer(&op) {
+                None => self.pass(token, op),
+                Some(result) => {
+                    self.completed.push(Completion { token, result, buffer: op.into_buffer(), more: false });
+                }
+            },
             Fate::Waits => self.held.push((token, op)),
             Fate::Fails => self.fail(token, op, Errno::RESET),
         }
     }
 
     fn answer(&mut self, op: &mut Op) -> Option<Result<Outcome, Errno>> {
-        matches!(self.fate(op), Fate::Passes).then(|| self.real.answer(op))?
+        (matches!(self.fate(op), Fate::Passes) && self.faults.disk.answer(op).is_none())
+            .then(|| self.real.answer(op))?
     }
 
     fn cancel(&mut self, token: u64) {

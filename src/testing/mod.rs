@@ -5,6 +5,7 @@
 
 mod cluster;
 mod faulty_ring;
+mod full_disk;
 mod port;
 
 pub use cluster::TestCluster;

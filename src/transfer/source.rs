@@ -25,6 +25,8 @@ pub struct Announced {
     pub exceptions: Vec<u64>,
     /// Number of segments that the node is serving to all peers.
     pub load: u32,
+    /// Whether the node takes no new data, because its disk is full.
+    pub is_full: bool,
 }
 
 #[derive(Debug, Default)]

@@ -105,7 +105,7 @@ impl From<ChangeError> for CheckpointError {
         match error {
             ChangeError::File { path, why } => Self::File { path, why },
             ChangeError::Path { path, why } => Self::Path { path, why },
-            ChangeError::Disk { why } => Self::Disk { why },
+            ChangeError::Disk { why } | ChangeError::DiskFull { why } => Self::Disk { why },
             ChangeError::Stopped => Self::Stopped,
             ChangeError::TooMany => Self::TooMany,
             error @ (ChangeError::Changed { .. }

@@ -177,6 +177,12 @@ pub enum LogError {
     /// Too many requests or bytes wait, and this call was not taken.
     #[error("the node is busy and has not taken the request; try again")]
     Busy,
+    /// The disk of this node is full up to its reserve, or no majority has room. The record is not in the log. The
+    /// writer goes on as soon as there is room.
+    #[error(
+        "the disk of this node is full, or no majority has room; trim the log, delete files, or add space"
+    )]
+    DiskFull,
 }
 
 impl LogError {
@@ -212,6 +218,7 @@ impl From<TailError> for LogError {
             | TailError::Stopped => Self::NotWriter { why: error },
             TailError::Elsewhere(holders) => Self::Elsewhere(holders),
             TailError::Busy => Self::Busy,
+            TailError::DiskFull => Self::DiskFull,
             TailError::TooManyTerms
             | TailError::TooMany
             | TailError::Path { .. }
@@ -231,6 +238,7 @@ impl From<ChangeError> for LogError {
             ChangeError::NoLeader { .. } | ChangeError::OutcomeUnknown => Self::TimedOut,
             ChangeError::Elsewhere(holders) => Self::Elsewhere(holders),
             ChangeError::TooMany => Self::Busy,
+            ChangeError::DiskFull { .. } => Self::DiskFull,
             ChangeError::Stopped => Self::Stopped,
             ChangeError::Path { .. }
             | ChangeError::File { .. }

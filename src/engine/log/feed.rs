@@ -15,21 +15,29 @@ use crate::uring::{Core, Notify, timeout};
 
 /// Interval at which appends that cannot go on are tried again, and compared with their time-out.
 pub(super) const TICK: Nanos = Nanos::from_millis(20);
+/// Interval at which a writer without space looks for it.
+const SPACE_TICK: Nanos = Nanos::from_millis(100);
 
 /// Feeds the present file until the future is dropped. `rotated` tells that the next file takes appends.
 pub(super) async fn feed_forever(shard: &shard::Shard, shared: &Shared, rotated: &Notify) -> Infallible {
     loop {
-        poll_fn(|context| {
+        let has_appends = poll_fn(|context| {
             let queue = &mut shared.lock().queue;
             if !queue.appends.is_empty() {
                 return Poll::Ready(());
             }
             queue.waker = Some(context.waker().clone());
             Poll::Pending
-        })
-        .await;
+        });
+        let lacks_space = shared.lock().lacks_space;
+        match lacks_space {
+            true => _ = timeout(SPACE_TICK, has_appends).await,
+            false => has_appends.await,
+        }
+        let lacks_space = shard.look_at_space().await;
+        shared.lock().lacks_space = lacks_space;
         if !feed(shard, shared) {
-            expire(shared);
+            expire(shared, lacks_space);
             let _either = timeout(TICK, rotated.notified()).await;
         }
     }
@@ -59,13 +67,12 @@ pub(super) fn feed(shard: &shard::Shard, shared: &Shared) -> bool {
     state.queue.appends.is_empty()
 }
 
-/// Answers the waiting appends whose time is over. They keep their places.
-fn expire(shared: &Shared) {
+/// Answers the waiting appends whose time is over, or all of them on a full disk. They keep their places.
+fn expire(shared: &Shared, lacks_space: bool) {
     let now = Core::current().now();
     for append in &mut shared.lock().queue.appends {
-        if now.since(*append.since.get_or_insert(now)) >= shared.options.call_timeout
-            && let Some(call) = append.call.take()
-        {
+        let is_late = now.since(*append.since.get_or_insert(now)) >= shared.options.call_timeout;
+        if let Some(call) = append.call.take_if(|_| is_late || lacks_space) {
             call.answer(Err(LogError::TimedOut));
         }
     }

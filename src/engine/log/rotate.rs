@@ -149,7 +149,7 @@ async fn rotate(shard: &shard::Shard, shared: &Arc<Shared>, tail: Arc<Tail>) -> 
 async fn end_file(tail: &Tail) -> Result<(), LogError> {
     loop {
         match tail.append(encode_log_end(), FOR_EVER).await {
-            Err(TailError::Busy) => sleep(TICK).await,
+            Err(TailError::Busy | TailError::DiskFull) => sleep(TICK).await,
             durable => return Ok(durable.map(drop)?),
         }
     }

@@ -7,6 +7,7 @@ use std::task::Waker;
 
 use super::files::{ANCHOR, Files};
 use super::reader::LogReader;
+use crate::broken::{self, Broken};
 use crate::handles::tail::Tail;
 use crate::ids::Nanos;
 use crate::limits::{TAIL_APPENDS_MAX, TAIL_QUEUED_BYTES_MAX, WAL_RECORD_BYTES_MAX};
@@ -44,6 +45,8 @@ pub(super) struct State {
     pub(super) queue: Queue,
     /// Whether the queue waits for the next file, because the end of the present one is not durable yet.
     pub(super) is_held: bool,
+    /// Whether appends are refused for lack of space.
+    pub(super) lacks_space: bool,
     /// Number of refused appends whose callers have not seen the refusal yet.
     unseen_refusals: usize,
     /// Whether the reply of a refused append was dropped unseen. Any later record would follow a hole.
@@ -96,6 +99,7 @@ impl Log {
             bytes: end.offset,
             queue: Queue::default(),
             is_held: false,
+            lacks_space: false,
             unseen_refusals: 0,
             has_hole: false,
             rotations: Vec::new(),
@@ -110,8 +114,8 @@ impl Log {
     /// goes on if the reply is dropped.
     ///
     /// # Errors
-    /// After [`LogError::TooLarge`] and [`LogError::Busy`] the record is not in the log. After any other error it may
-    /// be, but never without the records before it.
+    /// After [`LogError::TooLarge`], [`LogError::Busy`] and [`LogError::DiskFull`] the record is not in the log. After
+    /// any other error it may be, but never without the records before it.
     ///
     /// No record follows a refused one unnoticed: appends are `Busy` until the reply of each refused append was
     /// awaited. So after `Busy`, await all replies before the next append. If the reply of a refused append is dropped,
@@ -124,6 +128,7 @@ impl Log {
             (None, _) => LogError::TooLarge { bytes: record.len() },
             (_, Err(error)) => return refused(error.clone()),
             _ if state.has_hole => return refused(LogError::Refused { why: HOLE.to_owned() }),
+            _ if state.lacks_space => LogError::DiskFull,
             (Some(bytes), _) if is_busy || state.queue.bytes + bytes.len() > TAIL_QUEUED_BYTES_MAX => {
                 LogError::Busy
             }
@@ -138,6 +143,9 @@ impl Log {
                 return durable.of_shard(watch);
             }
         };
+        if broken::is(Broken::RefusalsForgotten) {
+            return refused(error);
+        }
         state.unseen_refusals += 1;
         let refusal = Refusal { shared: self.shared(), is_seen: false };
         Reply::of(async move {

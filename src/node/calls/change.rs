@@ -123,6 +123,7 @@ pub(crate) fn change_error(error: ProposalError) -> ChangeError {
         ProposalError::OutcomeUnknown => ChangeError::OutcomeUnknown,
         ProposalError::TooMany => ChangeError::TooMany,
         ProposalError::Disk { why } => ChangeError::Disk { why },
+        ProposalError::DiskFull(disks) => ChangeError::DiskFull { why: disks.to_string() },
         ProposalError::Foreign => {
             let why = "the leader takes this node for another one".to_owned();
             ChangeError::Refused { ordinal: None, why }

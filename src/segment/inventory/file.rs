@@ -54,6 +54,8 @@ pub(super) struct Log {
     file: Option<File>,
     end: u64,
     records: usize,
+    /// Bytes of a record in the last new file, if that did not fit the disk.
+    refused_bytes_each: u64,
     waiting: Vec<Waiting>,
     flushing: bool,
     /// Records that the table shows and the file gets a little later.
@@ -267,6 +269,13 @@ impl Inventory {
 
     /// Writes a new file with the whole table and `changes`, and replaces the old one by it.
     async fn rewrite(&self, changes: &[Change]) -> Result<(), DiskError> {
+        // On a full disk, each removal would otherwise encode the whole table.
+        let (refused, folder) = (self.0.log.borrow().refused_bytes_each, &self.0.folder);
+        let needed = refused * self.0.table.borrow().live() as u64;
+        if needed > LARGE_BYTES && folder.space().await.is_ok_and(|space| space.available < needed) {
+            self.0.log.borrow_mut().file = None;
+            return Err(failed(Doing::Write, NEW)(Errno::NO_SPACE));
+        }
         let mut bytes = header().to_vec();
         let mut last = None;
         // The table may be very large, and other tasks wait for the core. Segments that are forgotten meanwhile are
@@ -282,8 +291,14 @@ impl Inventory {
         };
         changes.iter().for_each(|change| change.encode(&mut bytes));
         self.0.log.borrow_mut().file = None;
-        let folder = &self.0.folder;
-        let file = write_file(folder, NEW, &bytes).await?;
+        let file = write_file(folder, NEW, &bytes).await;
+        let is_full = file.as_ref().is_err_and(DiskError::is_disk_full);
+        self.0.log.borrow_mut().refused_bytes_each =
+            if is_full { (bytes.len() / (live + changes.len()).max(1)) as u64 } else { 0 };
+        if is_full {
+            let _removed_by_the_next_attempt = folder.remove(NEW).await;
+        }
+        let file = file?;
         folder.rename(NEW, folder, INVENTORY).await.map_err(failed(Doing::Rename, NEW))?;
         folder.sync().await.map_err(failed(Doing::SyncFolder, INVENTORY))?;
         let mut log = self.0.log.borrow_mut();

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX};
-use crate::uring::{Buffer, Core, Errno, File, OpenOptions};
+use crate::uring::{Buffer, Core, Errno, File, OpenOptions, Reach, Room};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::private_names::{SegmentVersion, captured_name};
@@ -17,6 +17,8 @@ impl Store {
     /// A disk operation fails. The file is removed again.
     pub async fn create_private(&self, content: &[u8]) -> Result<String, DiskError> {
         let name = private_name();
+        let room = self.grant(Room::of_file(content.len() as u64), Reach::ToReserve).await;
+        let _room = room.map_err(self.failed_private(Doing::Create, &name))?;
         self.create_named(&name, content).await?;
         Ok(name)
     }
@@ -31,6 +33,9 @@ impl Store {
         offset: u64,
         pieces: impl Iterator<Item = &'a [u8]> + Clone,
     ) -> Result<(), DiskError> {
+        let bytes = pieces.clone().map(|piece| piece.len() as u64).sum();
+        let room = self.grant(Room::of_bytes(bytes), Reach::ToReserve).await;
+        let _room = room.map_err(self.failed_private(Doing::Write, name))?;
         let file = self.open_private(name).await?;
         write_pieces(&file, offset, pieces).await.map_err(self.failed_private(Doing::Write, name))
     }
@@ -50,6 +55,9 @@ impl Store {
     /// # Errors
     /// A disk operation fails. The new file is removed again.
     pub async fn join_private(&self, name: &str, parts: &[Range<u64>]) -> Result<String, DiskError> {
+        let bytes = parts.iter().map(|part| part.end - part.start).sum();
+        let room = self.grant(Room::of_bytes(bytes), Reach::ToReserve).await;
+        let _room = room.map_err(self.failed_private(Doing::Write, name))?;
         let joined = self.create_private(&[]).await?;
         let copy = async {
             let (from, to) = (self.open_private(name).await?, self.open_private(&joined).await?);

@@ -1,7 +1,7 @@
 //! Opens a store: creates the private folders, takes the lock, loads the inventory, and checks every file that it
 //! names.
 
-use std::cell::{Cell, RefCell};
+use std::cell::{Cell, OnceCell, RefCell};
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
@@ -144,6 +144,7 @@ impl LockedStore {
             rename_flags_refused: Cell::new(false),
             umask: Cell::new(None),
             attributes: AttributeSource::default(),
+            reserve: OnceCell::new(),
             trash,
             hooks,
         };

@@ -85,8 +85,8 @@ impl Store {
         drop(cases);
         self.settle_all(&mut later, &mut done).await?;
         for id in open {
-            let case = self.case(id, None, &folders).await?;
-            self.settle(case, &mut done).await?;
+            later.push(self.case(id, None, &folders).await?);
+            self.settle_all(&mut later, &mut done).await?;
         }
         self.sweep(known_to, is_listed).await?;
         Ok(done)
@@ -150,7 +150,13 @@ impl Store {
 
     async fn settle_all(&self, cases: &mut Vec<Case>, done: &mut Reconciled) -> Result<(), DiskError> {
         for case in cases.drain(..) {
-            self.settle(case, done).await?;
+            match self.settle(case, done).await {
+                // A node has to start, so that files can be deleted. The segment is not held, and lands again.
+                Err(error) if error.is_disk_full() && self.0.reserve.get().is_some() => {
+                    tracing::warn!(%error, "a file is not recorded until the disk has room");
+                }
+                settled => settled?,
+            }
         }
         Ok(())
     }

@@ -9,13 +9,14 @@ use std::rc::Rc;
 use crate::broken::{self, Broken};
 use crate::digest::{VerifiedChunks, chunk_offset, sidecar_decode, sidecar_encode, zeros_digest};
 use crate::ids::SegmentId;
-use crate::limits::{CHUNK_BYTES, IO_ALIGNMENT, LANDINGS_MAX};
-use crate::uring::{Buffer, Core, Errno, File, OpenOptions, Priority, yield_now};
+use crate::limits::{CHUNK_BYTES, INLINE_FILE_BYTES_MAX, IO_ALIGNMENT, LANDINGS_MAX};
+use crate::uring::{Buffer, Core, Errno, File, OpenOptions, Priority, Reach, Room, yield_now};
 
 use crate::segment::disk::bytes::{read_all, write_file};
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::hooks::Edge;
 use crate::segment::locks::Locked;
+use crate::segment::path::is_cut_file;
 use crate::segment::private_names::SegmentVersion;
 use crate::segment::staging::bitmap::{Bits, map_decode};
 use crate::segment::staging::error::BeginError;
@@ -53,6 +54,8 @@ impl Store {
         let version = want.version();
         self.discard_others(version).await?;
         let is_staged = self.0.staged.borrow().contains(&version);
+        let (need, reach) = self.room_of(&want, &chunks, is_staged).await;
+        let _room = self.grant(need, reach).await.map_err(|_| BeginError::DiskFull { needed: want.len })?;
         if !is_staged {
             self.0.hooks.reach(Step::Staged, Edge::Before).await;
         }
@@ -74,6 +77,25 @@ impl Store {
         staging.progressed();
         self.0.landings.borrow_mut().insert(version.id, Rc::downgrade(&staging));
         Ok(Landing(staging))
+    }
+
+    /// Returns the room that a segment still needs. Repairs, small files, and the records and markers of cuts may use
+    /// the reserve.
+    async fn room_of(&self, want: &Want, chunks: &VerifiedChunks, is_staged: bool) -> (Room, Reach) {
+        let small = if is_cut_file(want.path.as_str()) { CHUNK_BYTES as u64 } else { INLINE_FILE_BYTES_MAX };
+        let is_repair = self.0.inventory.table().known(want.id).is_some();
+        let reach = if want.len <= small || is_repair { Reach::IntoReserve } else { Reach::ToReserve };
+        let zeros = (chunks.chunk_count() > 1).then(|| zeros_digest(self.0.options.kernel));
+        let holes = chunks.digests().iter().filter(|digest| Some(**digest) == zeros).count();
+        let mut has = (holes * CHUNK_BYTES) as u64;
+        if is_staged && self.0.reserve.get().is_some() {
+            let stat = self.0.folders.staging.stat_name(&want.version().to_string()).await;
+            has = has.max(stat.map_or(0, |stat| stat.bytes));
+        }
+        match want.len.saturating_sub(has) {
+            0 if is_staged => (Room::default(), reach),
+            bytes => (Room::of_file(bytes), reach),
+        }
     }
 
     /// Creates the staging file. The creation continues to its end with the claim, even if the caller drops the future.

@@ -6,7 +6,7 @@ use std::rc::Rc;
 use crate::digest::VerifiedChunks;
 use crate::ids::Digest;
 use crate::limits::{LANDINGS_MAX, SEGMENT_BYTES_DIRECT_MIN};
-use crate::uring::{Buffer, Core, Dir, FirstName, Priority, join_in_groups};
+use crate::uring::{Buffer, Core, Dir, FirstName, Priority, Reach, Room, join_in_groups};
 
 use crate::segment::disk_error::{DiskError, Doing, failed};
 use crate::segment::private_names::SegmentVersion;
@@ -42,6 +42,12 @@ impl Store {
             segments.into_iter().partition(|one| self.0.is_small_and_new(one));
         let mut landings = Vec::with_capacity(fitting.len());
         if !fitting.is_empty() {
+            let need =
+                fitting.iter().map(|one| Room::of_file(one.want.len)).fold(Room::default(), Room::plus);
+            let Ok(_room) = self.grant(need, Reach::ToReserve).await else {
+                rest.extend(fitting);
+                return (landings, rest);
+            };
             let bytes = fitting.iter().map(|one| one.content.filled().len()).sum();
             let _permit = self.0.options.scheduler.bulk(bytes).await;
             for staged in join_in_groups(fitting.into_iter().map(|one| self.stage_one(one))).await {

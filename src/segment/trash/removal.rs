@@ -190,6 +190,13 @@ impl Inner {
         }
     }
 
+    /// Returns the bytes that the trash has on the store's file system.
+    pub(in crate::segment) fn trash_bytes(&self) -> u64 {
+        let Some((trash, shard)) = &self.trash else { return 0 };
+        let table = trash.index().lock();
+        table.bins.get(shard).and_then(|bin| table.devices.get(&bin.device)).map_or(0, |device| device.bytes)
+    }
+
     /// Tells the trash that a file of this size could not be created for lack of space.
     pub(in crate::segment) fn lacks_space(&self, bytes: u64) {
         let Some((trash, shard)) = &self.trash else { return };

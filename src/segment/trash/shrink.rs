@@ -36,7 +36,10 @@ impl Trash {
                 && let Ok(space) = dir.space().await
             {
                 self.index().lock().resize(number, space.total);
-                lack = lack_of(space, self.index().lock().rules.free_percent, bytes, refused);
+                let needed = refused.map(|file| file + space.reserve().bytes);
+                let for_inodes = if space.lack().inodes > 0 { bytes.div_ceil(2) } else { 0 };
+                lack = lack_of(space, self.index().lock().rules.free_percent, bytes, needed);
+                lack = lack.max(space.lack().bytes).max(for_inodes);
             }
             is_short |= lack > 0 || refused.is_some();
             self.shrink_device(number, lack).await;

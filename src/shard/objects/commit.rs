@@ -1,6 +1,9 @@
 //! Commits a batch of objects. Its entry is proposed only when a majority has every byte that the entry does not carry.
 
 use std::mem::take;
+use std::pin::pin;
+
+use futures_util::future::{Either, select};
 
 use crate::broken::{self, Broken};
 use crate::cluster::Level;
@@ -14,12 +17,14 @@ use crate::shard::objects::plan::{Plan, Uploaded};
 use crate::shard::objects::request::{CommitError, CommitRequest, PutContent, Step};
 use crate::shard::objects::state::Claim;
 use crate::shard::proposals::durability::{Committed, Durability};
-use crate::shard::proposals::error::ProposalError;
+use crate::shard::proposals::error::{FullDisks, ProposalError};
 use crate::shard::proposals::propose::BatchRequest;
 use crate::shard::proposals::repetition::Recognition;
 
 /// Wait for the announcements of a source, after which the voters are asked for it.
 const ANNOUNCED_WITHIN: Nanos = Nanos::from_secs(1);
+/// Time for which the other voters have to be full before a put that waits for them fails.
+const FULL_FOR: Nanos = Nanos::from_millis(500);
 /// Rate at which a slow disk is read.
 const HASHED_BYTES_A_SECOND_MIN: u64 = 100 << 20;
 
@@ -34,7 +39,9 @@ impl Shard {
             // These errors say that nothing was changed, which is wrong for a repetition.
             Err(
                 error @ (CommitError::NoMajority { .. }
-                | CommitError::Proposal(ProposalError::Disk { .. } | ProposalError::TooMany)),
+                | CommitError::Proposal(
+                    ProposalError::Disk { .. } | ProposalError::DiskFull(_) | ProposalError::TooMany,
+                )),
             ) => self.earlier_commit(&request).ok_or(error),
             other => other,
         };
@@ -60,6 +67,7 @@ impl Shard {
             Box::pin(self.wait_for_landings(timeout)).await?;
         }
         let mut uploaded = self.take_small(request).await;
+        let _room = self.admit(&uploaded).await?;
         let large = uploaded.iter().filter(|one| one.is_none()).count();
         if large > 0 {
             request.check_length(large)?;
@@ -117,6 +125,7 @@ impl Shard {
             Box::pin(self.secure_sources(&mut plan, timeout)).await?;
         }
         self.0.check_right(lost_before)?;
+        plan.date(&request.times);
         let batch = BatchRequest {
             conditions: request.conditions.iter().cloned().chain(plan.conditions()).collect(),
             changes: plan.changes,
@@ -163,8 +172,48 @@ impl Shard {
         // A node that has equal bytes hashes them, and fetches nothing.
         let bytes: u64 = plan.sources.values().map(|source| source.bytes).sum();
         let timeout = timeout.plus(Nanos::from_secs(bytes / HASHED_BYTES_A_SECOND_MIN));
-        let landed = self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await;
-        landed.map_err(|at| CommitError::NoMajority { path: paths[at].to_owned() })
+        let landed = {
+            let landed = pin!(self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout));
+            match select(landed, pin!(self.until_full(plan))).await {
+                Either::Left((landed, _)) => landed,
+                Either::Right(_) => Err(0),
+            }
+        };
+        landed.map_err(|at| match self.0.lacks_majority_with_space() {
+            true if self.0.is_reserve_reached() => ProposalError::DiskFull(FullDisks::Own).into(),
+            true => ProposalError::DiskFull(FullDisks::Others).into(),
+            false => CommitError::NoMajority { path: paths[at].to_owned() },
+        })
+    }
+
+    /// Waits until no majority can take the new contents of a plan. A refusal has to last: a trash may give way.
+    async fn until_full(&self, plan: &Plan) {
+        let has_new = plan.sources.values().any(|source| source.is_hidden());
+        let is_full = || has_new && self.0.lacks_majority_with_space();
+        loop {
+            self.0.changed.until(|| is_full().then_some(())).await;
+            if uring::timeout(FULL_FOR, self.0.changed.until(|| (!is_full()).then_some(()))).await.is_err() {
+                return;
+            }
+        }
+    }
+
+    /// Waits until a majority has the segments of these paths. The time-out limits each wait in which no bytes move.
+    pub(crate) async fn wait_for_majority(
+        &self,
+        paths: &[String],
+        timeout: Nanos,
+    ) -> Result<(), CommitError> {
+        let machine = self.group().machine();
+        let listed = paths.iter().filter_map(|path| Some((machine.borrow().by_path(path)?.id, path)));
+        let (ids, paths): (Vec<_>, Vec<_>) = listed.unzip();
+        match self.wait_while_bytes_move(&ids, Durability::LandedQuorum, timeout).await {
+            // Announcements go by log entries, so a file that stays missing hides the others of its entry.
+            Err(at) if !self.has_majority(&ids).await => {
+                Err(CommitError::NoMajority { path: paths[at].clone() })
+            }
+            Ok(()) | Err(_) => Ok(()),
+        }
     }
 
     /// Waits for the durability of a batch that is committed. Its objects are on a majority already.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::rc::Rc;
 
-use crate::ids::SegmentId;
+use crate::ids::{SegmentId, UnixNanos};
 use crate::journal::{Change, NewSegment};
 use crate::manifest::{Entry, RENAME_REASON, Reason, State};
 
@@ -80,6 +80,16 @@ impl Plan {
         Ok(plan)
     }
 
+    /// Gives the objects of these steps their times.
+    pub(super) fn date(&mut self, times: &[(usize, UnixNanos)]) {
+        for (object, step) in self.objects.iter_mut().zip(&self.steps) {
+            let found = times.binary_search_by_key(&(*step as usize), |(at, _)| *at);
+            if let (Some(object), Ok(at)) = (object, found) {
+                object.put_at = Some(times[at].1);
+            }
+        }
+    }
+
     /// Returns the conditions that the manifest still has the sources.
     pub(super) fn conditions(&self) -> impl Iterator<Item = Condition> {
         self.sources.values().map(|source| Condition::segment(source.path().as_str(), source.id))
@@ -128,7 +138,7 @@ fn find(path: &str, state: &State) -> Result<Option<Found>, String> {
 }
 
 fn content_of(entry: &Entry) -> ObjectContent {
-    ObjectContent { bytes: entry.bytes, root: entry.root, inline: None, copy_of: None }
+    ObjectContent { bytes: entry.bytes, root: entry.root, inline: None, copy_of: None, put_at: None }
 }
 
 /// Returns the description of a copy. Its own labels replace those of the source that have the same names.

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io, mem};
 
+use crate::ids::UnixNanos;
 use crate::journal::NewSegment;
 use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::{PUTS_FOLDER, Refusal, check_labels};
@@ -20,6 +21,8 @@ pub(crate) struct CommitRequest {
     pub(crate) steps: Vec<Step>,
     /// Content of each put, in order.
     pub(crate) contents: Vec<PutContent>,
+    /// Positions of the puts that restore an object, in order, each with the time of that object.
+    pub(crate) times: Vec<(usize, UnixNanos)>,
     pub(crate) conditions: Vec<Condition>,
     pub(crate) token: Option<String>,
     pub(crate) compacts: bool,

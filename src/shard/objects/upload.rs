@@ -11,18 +11,19 @@ use crate::ids::Nanos;
 use crate::journal::Change;
 use crate::limits::{INLINE_FILE_BYTES_MAX, PUT_BYTES_INLINE_MAX, PUTS_UNLANDED_MAX};
 use crate::manifest::Entry;
-use crate::segment::DiskError;
-use crate::uring;
+use crate::segment::{DigestError, DiskError};
+use crate::uring::{self, Room};
 
 use crate::shard::context::Shard;
 use crate::shard::objects::plan::Uploaded;
 use crate::shard::objects::request::{CommitError, CommitRequest, PrivateFile, PutContent, Step};
 use crate::shard::objects::state::Claim;
 use crate::shard::proposals::durability::Durability;
-use crate::shard::proposals::error::ProposalError;
+use crate::shard::proposals::error::{FullDisks, ProposalError};
 use crate::shard::proposals::prepare::ObjectContent;
 use crate::shard::proposals::propose::BatchRequest;
 use crate::shard::proposals::repetition::Recognition;
+use crate::shard::space::Grants;
 
 /// Files of one batch that are written and registered at a time.
 const UPLOADS_MAX: usize = 16;
@@ -83,12 +84,27 @@ impl Shard {
     }
 
     pub(super) async fn wait_for_landings(&self, timeout: Nanos) -> Result<(), ProposalError> {
-        let waited =
-            uring::timeout(timeout, self.0.changed.until(|| (!self.has_backlog()).then_some(()))).await;
-        waited.map_err(|_| match self.0.replication.is_full.get() {
-            true => ProposalError::Disk { why: "the disk is full; delete files, or add space".to_owned() },
-            false => ProposalError::TooMany,
-        })
+        let end = || match self.has_backlog() {
+            true => self.0.takes_no_data().then_some(Err(ProposalError::DiskFull(FullDisks::Own))),
+            false => Some(Ok(())),
+        };
+        uring::timeout(timeout, self.0.changed.until(end)).await.unwrap_or(Err(ProposalError::TooMany))
+    }
+
+    /// Grants the room of a batch's small contents, which are digested. A large one gets its room with its file.
+    pub(super) async fn admit(
+        &self,
+        uploaded: &[Option<Uploaded>],
+    ) -> Result<Option<Grants<'_>>, ProposalError> {
+        if uploaded.is_empty() {
+            return Ok(None);
+        }
+        let sizes = uploaded.iter().map(|one| match one {
+            Some(Uploaded::Inline(content)) => content.bytes,
+            Some(Uploaded::Hidden(_)) | None => 0,
+        });
+        let files = sizes.clone().map(Room::of_file).fold(Room::default(), Room::plus);
+        self.0.admit_puts(files, sizes.sum()).await.map(Some).map_err(ProposalError::DiskFull)
     }
 
     /// Takes the contents that travel in the entry, and digests them. The others are `None`.
@@ -115,7 +131,13 @@ impl Shard {
         let mut hasher = TreeHasher::with_chunks(self.0.store.kernel(), 1);
         hasher.update(&content);
         let (bytes, root) = (content.len() as u64, hasher.finish().root);
-        ObjectContent { bytes, root, inline: (bytes > 0).then(|| Rc::new(content)), copy_of: None }
+        ObjectContent {
+            bytes,
+            root,
+            inline: (bytes > 0).then(|| Rc::new(content)),
+            copy_of: None,
+            put_at: None,
+        }
     }
 
     /// Registers the contents that `take_small` has left, each under a hidden path.
@@ -172,6 +194,9 @@ impl Shard {
             Ok(_) | Err(ProposalError::OutcomeUnknown) => {
                 entry.filter(|_| registered.is_ok()).ok_or(CommitError::NoMajority { path })
             }
+            Err(ProposalError::Digest { error: DigestError::Disk(error), .. }) if error.is_disk_full() => {
+                Err(disk(error).into())
+            }
             Err(ProposalError::Digest { error, .. }) => Err(ProposalError::Digest { path, error }.into()),
             Err(error) => Err(error.into()),
         }
@@ -199,5 +224,8 @@ impl Shard {
 }
 
 fn disk(error: DiskError) -> ProposalError {
-    ProposalError::Disk { why: error.to_string() }
+    match error.is_disk_full() {
+        true => ProposalError::DiskFull(FullDisks::Own),
+        false => ProposalError::Disk { why: error.to_string() },
+    }
 }

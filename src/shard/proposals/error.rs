@@ -1,5 +1,7 @@
 //! Reason why a batch was not applied.
 
+use std::fmt;
+
 use crate::ids::{Digest, NodeId};
 use crate::manifest::Refusal;
 use crate::segment::DigestError;
@@ -52,12 +54,32 @@ pub enum ProposalError {
         /// Reason of the failure.
         why: String,
     },
+    /// A disk that the batch needs is full.
+    DiskFull(FullDisks),
     /// The batch has conditions or a token, and the cluster's level is too low for that.
     NoConditions,
     /// The batch is not in this node's own session, so the leader refuses it.
     Foreign,
     /// The shard has stopped.
     Stopped,
+}
+
+/// Disks that take no new data.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum FullDisks {
+    /// A disk of this node.
+    Own,
+    /// Disks of so many other voters that the rest are no majority.
+    Others,
+}
+
+impl fmt::Display for FullDisks {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Own => "the disk of this node is full",
+            Self::Others => "the disks of the other nodes are full, so that no majority has room",
+        })
+    }
 }
 
 impl ProposalError {
@@ -73,7 +95,7 @@ impl ProposalError {
             | Self::Foreign => &stats.refused,
             Self::NoLeader { .. } => &stats.not_taken,
             Self::OutcomeUnknown => &stats.unknown,
-            Self::TooMany | Self::Disk { .. } | Self::Stopped => &stats.failed,
+            Self::TooMany | Self::Disk { .. } | Self::DiskFull(_) | Self::Stopped => &stats.failed,
         }
     }
 }

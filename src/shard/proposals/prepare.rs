@@ -41,6 +41,8 @@ pub(in crate::shard) struct ObjectContent {
     pub(in crate::shard) inline: Option<Rc<Vec<u8>>>,
     /// Path of the source, if the object is a copy.
     pub(in crate::shard) copy_of: Option<String>,
+    /// Time of the object, if that is not the present one.
+    pub(in crate::shard) put_at: Option<UnixNanos>,
 }
 
 /// Contents of the changes that make objects, by their positions. `None` for a batch under the rules before level 13.
@@ -88,12 +90,9 @@ impl Inner {
         let mut all = Prepared { identities: read.identities, is_v13: true, ..Prepared::default() };
         for (ordinal, (at, change)) in (0..).zip(asked.iter().enumerate()) {
             if let (Change::Update(new), Some(object)) = (change, object_at(at)) {
-                all.operations.push(Operation::Update(registration(
-                    new,
-                    object.bytes,
-                    object.root,
-                    NO_ORIGIN,
-                )));
+                let now = registration(new, object.bytes, object.root, NO_ORIGIN);
+                let sealed_at = object.put_at.unwrap_or(now.sealed_at);
+                all.operations.push(Operation::Update(Registration { sealed_at, ..now }));
                 let content = object.inline.as_deref().cloned();
                 all.files.extend(content.map(|content| InlineFile {
                     ordinal,

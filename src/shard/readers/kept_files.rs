@@ -148,6 +148,9 @@ impl Inner {
     pub(in crate::shard) async fn watch_readers(self: Rc<Self>) {
         let rest = || if self.readers.borrow().count() == 0 { LOOK_IDLE } else { LOOK };
         while timeout(rest(), self.changed.until(|| self.stopped.get().then_some(()))).await.is_err() {
+            if self.is_reserve_reached() {
+                self.look_at_reserves().await;
+            }
             self.look_at_stuck();
             self.review_kept_for_peers();
             self.advance_readable();

@@ -277,6 +277,7 @@ fn is_final(error: &ProposalError, attempts: u32) -> bool {
 pub(super) fn why(error: &ProposalError) -> String {
     match error {
         ProposalError::Path { why, .. } | ProposalError::Disk { why } => why.clone(),
+        ProposalError::DiskFull(disks) => disks.to_string(),
         ProposalError::Digest { error, .. } => error.to_string(),
         ProposalError::Changed { .. } => "the file is not as it was when it was chosen".to_owned(),
         ProposalError::FlatDiffers { expected, found, .. } => {

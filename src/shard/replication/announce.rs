@@ -24,6 +24,8 @@ const SLEEP_INTERVAL: Nanos = Nanos::from_secs(30);
 const GATHER: Nanos = Nanos::from_millis(2);
 /// Pause before a node that does not answer is tried again.
 const REST: Nanos = Nanos::from_millis(500);
+/// Bit of the load that tells a full disk. An earlier build takes such a node for a busy one.
+const FULL: u32 = 1 << 31;
 
 impl Shard {
     /// Receives the announcements of a peer until its stream ends.
@@ -53,7 +55,8 @@ impl Shard {
                 applied: told.applied,
                 held_to: told.held_to,
                 exceptions: told.exceptions,
-                load: told.load,
+                load: told.load & !FULL,
+                is_full: told.load & FULL != 0,
             };
             if let Some(driver) = self.0.replication.driver.get() {
                 driver.announce(node, announced);
@@ -120,7 +123,9 @@ impl Inner {
             let now = self.announcement();
             // A change of the load alone causes no announcement. The load is sent with the next change, or after the
             // interval.
-            let is_told = |last: &Announce| Announce { load: now.load, ..last.clone() } == now;
+            let is_told = |last: &Announce| {
+                Announce { load: (now.load & !FULL) | (last.load & FULL), ..last.clone() } == now
+            };
             if !last.as_ref().is_some_and(is_told) {
                 if stream.send(now.clone()).await.is_err() {
                     return;
@@ -155,7 +160,7 @@ impl Inner {
         Announce {
             incarnation: self.incarnation,
             shard: self.id,
-            load: self.serve_limiter.serving(),
+            load: self.serve_limiter.serving() | if self.takes_no_data() { FULL } else { 0 },
             installed: installed.installed(),
             applied: self.watermarks().applied,
             held_to,

@@ -56,7 +56,7 @@ impl Inner {
     }
 
     /// Returns whether a majority of the voters has announced each of these segments, without this node.
-    fn have_others(&self, ids: &[SegmentId]) -> bool {
+    pub(super) fn have_others(&self, ids: &[SegmentId]) -> bool {
         let (Some(driver), sets) = (self.replication.driver.get(), self.group().voter_sets()) else {
             return false;
         };

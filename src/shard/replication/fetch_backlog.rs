@@ -5,6 +5,7 @@ use std::rc::Rc;
 use crate::config::Work;
 use crate::manifest::Entry;
 use crate::transfer::{Failure, Want};
+use crate::uring::Core;
 
 use crate::shard::context::Inner;
 
@@ -73,6 +74,10 @@ impl Inner {
     /// Notes that the disk is full, or that it has space again.
     pub(in crate::shard) fn note_disk_space(self: &Rc<Self>, done: Result<(), Failure>) {
         let shard = self.id;
+        if done == Err(Failure::DiskFull) {
+            self.replication.refused_at.set(Core::current().now());
+            self.changed.notify();
+        }
         match done {
             Err(Failure::DiskFull) if !self.replication.is_full.replace(true) => {
                 tracing::warn!(%shard, "the disk is full; fetching resumes when there is room");

@@ -256,6 +256,8 @@ impl Inner {
                 && has_files(id.index)
                 && !self.is_served_by_others(*id)
                 && !self.is_known_absent_from_log(*id)
+                // A log that filled the disk could not take the deletions that free it.
+                && !(self.replication.is_full.get() && self.have_others(&[*id]))
         };
         let missing = self.replication.installed.borrow().missing().find(is_kept).map(|(id, _)| id.index);
         let unsynced = self.store.first_unsynced().map(|id| id.index);

@@ -69,6 +69,7 @@ impl Inner {
     fn add_worker(self: &Rc<Self>) {
         let (workers, core) = (&self.replication.removals.workers, Core::current());
         let permit = match workers.get() {
+            _ if broken::is(Broken::RemovalsUnbounded) => None,
             ..WORKERS_MIN => None,
             WORKERS_MAX.. => return,
             _ => match core.spare_descriptors().try_take() {

@@ -48,6 +48,8 @@ pub(in crate::shard) struct Replication {
     pub(in crate::shard) installed_snapshot: Cell<Option<LogIndex>>,
     /// Whether a fetch has found the disk full and none has succeeded since.
     pub(in crate::shard) is_full: Cell<bool>,
+    /// Last time at which a file did not fit.
+    pub(in crate::shard) refused_at: Cell<Nanos>,
     /// First entry that did not fit the fetch plan.
     pub(in crate::shard) left_out: Cell<Option<SegmentId>>,
     pub(in crate::shard) stuck: RefCell<Stuck>,
@@ -156,6 +158,7 @@ impl Replication {
             pins: RefCell::default(),
             installed_snapshot: Cell::default(),
             is_full: Cell::default(),
+            refused_at: Cell::default(),
             left_out: Cell::default(),
             stuck: RefCell::default(),
             learners: RefCell::default(),

@@ -176,7 +176,8 @@ impl Inner {
                 named.push(problem(why, detail).at_path(entry.path().as_str()));
             }
         }
-        kinds.into_values().flatten().map(|problem| problem.in_shard(self.id)).collect()
+        let reserve = self.reserve_problem().filter(|_| !kinds.contains_key(&Absence::DiskFull));
+        kinds.into_values().flatten().map(|problem| problem.in_shard(self.id)).chain(reserve).collect()
     }
 }
 

@@ -10,8 +10,10 @@ use std::rc::Rc;
 use futures_util::future::join;
 
 use crate::ids::Nanos;
-use crate::limits::{TAIL_APPENDS_MAX, TAIL_BEAT, TAIL_PIECE_BYTES, TAIL_QUEUED_BYTES_MAX};
-use crate::uring::{Core, Errno, Notify, deadline, yield_now};
+use crate::limits::{
+    LOG_ROOM_INTERVAL, TAIL_APPENDS_MAX, TAIL_BEAT, TAIL_PIECE_BYTES, TAIL_QUEUED_BYTES_MAX,
+};
+use crate::uring::{Core, Errno, Notify, Reach, Room, deadline, sleep, yield_now};
 
 use crate::shard::context::{Inner, Shard};
 use crate::shard::tail::state::{Arriving, Tail, disk};
@@ -47,8 +49,8 @@ struct Waiting {
 }
 
 impl Shard {
-    /// Appends bytes to an owned file. An append that is answered with `Busy` or `Invalid` is not in the file. One
-    /// whose time is over stays in it.
+    /// Appends bytes to an owned file. An append that is answered with `Busy`, `DiskFull` or `Invalid` is not in
+    /// the file. One whose time is over stays in it.
     pub fn append_tail(&self, writer: (&str, u64), bytes: Vec<u8>, within: Nanos, acknowledge: Acknowledge) {
         let (tail, writing) = match self.written(writer.0, writer.1) {
             Ok(found) => found,
@@ -62,6 +64,9 @@ impl Shard {
         if !appends.has_room(bytes.len()) {
             return acknowledge(Err(TailError::Busy));
         }
+        if !self.has_space_for_append(appends, bytes.len()) {
+            return acknowledge(Err(TailError::DiskFull));
+        }
         let queued_bytes = appends.queued_bytes.get() + bytes.len();
         let (end, until) = (writing.advanced.get() + queued_bytes as u64, Core::current().now().plus(within));
         appends.queued_bytes.set(queued_bytes);
@@ -74,12 +79,19 @@ impl Shard {
         }
     }
 
-    /// Returns whether `append_tail` would answer anything but `Busy` for so many bytes.
+    /// Returns whether `append_tail` would answer anything but `Busy` and `DiskFull` for so many bytes.
     pub(crate) fn has_room_in_tail(&self, writer: (&str, u64), bytes: usize) -> bool {
         match self.written(writer.0, writer.1) {
-            Ok((_, writing)) => writing.appends.has_room(bytes),
+            Ok((_, writing)) => {
+                writing.appends.has_room(bytes) && self.has_space_for_append(&writing.appends, bytes)
+            }
             Err(error) => error != TailError::Busy,
         }
+    }
+
+    fn has_space_for_append(&self, appends: &Appends, bytes: usize) -> bool {
+        let need = Room::of_bytes(appends.queued_bytes() + bytes as u64);
+        self.0.reserves.files.has_room(need, Reach::IntoReserve)
     }
 }
 
@@ -153,6 +165,7 @@ impl Inner {
                 .await;
             // Requests that have come already join the batch, and tasks that wait for the turn get it.
             yield_now().await;
+            self.reserves.files.look_if_due().await;
             // While the writer opens its file again, the copy has promised the next epoch.
             let has_file = || tail.state.borrow().copy.promised == writing.claim.get().ballot;
             tail.changed.until(|| (has_file() || writing.is_over()).then_some(())).await;
@@ -162,7 +175,11 @@ impl Inner {
                 return tail.end(writing, TailError::Stopped);
             }
             if has_file() {
-                match tail.write_batch(writing, appends.take_batch()).await {
+                let batch = appends.take_batch();
+                let room = Room::of_bytes(batch.len() as u64);
+                let written = tail.write_batch(writing, batch, &self.stopped).await;
+                self.reserves.files.count(room);
+                match written {
                     Ok(()) => self.count_own(tail, writing),
                     Err(errno) => return tail.end(writing, disk(errno)),
                 }
@@ -174,7 +191,12 @@ impl Inner {
 
 impl Tail {
     /// Offers a batch to the streams, and makes it durable here. The caller has the turn.
-    async fn write_batch(&self, writing: &Writing, batch: Vec<u8>) -> Result<(), Errno> {
+    async fn write_batch(
+        &self,
+        writing: &Writing,
+        batch: Vec<u8>,
+        stopped: &Cell<bool>,
+    ) -> Result<(), Errno> {
         let (from, bytes) = (self.place(), Rc::<[u8]>::from(batch));
         let end = from.offset + bytes.len() as u64;
         writing.advanced.set(end);
@@ -183,7 +205,12 @@ impl Tail {
         let term = writing.progress.borrow().term();
         let (to, cuts) = (self.place(), self.state.borrow().cuts);
         self.state.borrow_mut().arriving = Some(Arriving { from, to, bytes: Rc::clone(&bytes), cuts });
-        let written = self.write(from.offset, &bytes, Some(term)).await;
+        let mut written = self.write(from.offset, &bytes, Some(term)).await;
+        // Another program has taken the reserve. The replicas may have the batch, so it keeps its place.
+        while written.is_err_and(Errno::is_disk_full) && !writing.is_over() && !stopped.get() {
+            sleep(LOG_ROOM_INTERVAL).await;
+            written = self.write(from.offset, &bytes, None).await;
+        }
         self.state.borrow_mut().arriving = None;
         match written {
             Ok(true) => self.state.borrow_mut().durable = end,

@@ -281,6 +281,7 @@ impl Inner {
             ProposalError::Refused(refusal) => TailError::Invalid { why: refusal.to_string() },
             ProposalError::TooMany => TailError::Busy,
             ProposalError::Disk { why } => disk(why),
+            ProposalError::DiskFull(_) => TailError::DiskFull,
             ProposalError::Stopped => TailError::Stopped,
             ProposalError::NoLeader { .. }
             | ProposalError::OutcomeUnknown

@@ -12,7 +12,7 @@ use crate::limits::{
 use crate::segment::{RelativePath, copy_start};
 use crate::tail::{Ballot, History};
 use crate::transport::Stream;
-use crate::uring::{Buffer, Core, Errno, timeout};
+use crate::uring::{Buffer, Core, Errno, Reach, Room, timeout};
 use crate::wire::{Body, Reader, Tail as Step, TailAnswer, TailReply, TailStep, Writer};
 
 use crate::shard::context::{Inner, Shard};
@@ -157,7 +157,13 @@ impl Inner {
                 answer
             }
             TailStep::Append => match following {
-                Some(following) => following.append(step, self.proposals.level.get()).await,
+                Some(following) => {
+                    let room = self.store.grant(Room::of_bytes(step.bytes.len() as u64), Reach::IntoReserve);
+                    match room.await {
+                        Ok(_room) => following.append(step, self.proposals.level.get()).await,
+                        Err(_) => Answer::refused(),
+                    }
+                }
                 None => Answer::refused(),
             },
             // The step has no answer.

@@ -158,6 +158,9 @@ pub enum TailError {
         /// Reason.
         why: String,
     },
+    /// The disk of this node is full. The append is not in the file, and the writer goes on.
+    #[error("the disk of this node is full; delete files, or add space")]
+    DiskFull,
 }
 
 /// Error of a reader of a growing file.

@@ -315,6 +315,6 @@ fn violation(what: String) -> crate::simulator::check::Violation {
 fn is_final(error: &ChangeError) -> bool {
     // A node that is being removed takes changes again once it is added.
     !error.is_retryable()
-        && !matches!(error, ChangeError::Elsewhere(_))
+        && !matches!(error, ChangeError::Elsewhere(_) | ChangeError::DiskFull { .. })
         && !matches!(error, ChangeError::Stopped | ChangeError::File { .. } | ChangeError::Disk { .. })
 }

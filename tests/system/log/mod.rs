@@ -324,7 +324,13 @@ fn no_record_is_acknowledged_after_a_refusal_that_its_caller_has_not_seen() {
     drop(log.append(&too_large));
     let error = log.append(b"after an unseen hole").wait().expect_err("the writer has ended");
     assert!(!error.is_retryable() && error.to_string().contains("open the log again"), "{error}");
-    assert_eq!(replay(&open(&nodes.shard(1), options()), START), records);
+    let log = open(&nodes.shard(1), options());
+    assert_eq!(replay(&log, START), records);
+
+    ringway::broken::set(Some(ringway::broken::Broken::RefusalsForgotten));
+    drop(log.append(&too_large));
+    ringway::broken::set(None);
+    assert!(log.append(b"after the hole").wait().is_ok(), "without the mend, the record follows a hole");
 }
 
 /// Regression test: the appends beyond a limit were left out, and smaller ones after them were acknowledged.
