@@ -391,8 +391,8 @@ fn copy(writer: &Writer, copier: usize, held: &Held<'_>, file: &SourceFile) -> R
 }
 
 fn entry(file: &SourceFile, sha256: String) -> Entry {
-    let SourceFile { path, bytes, root, tier, labels, .. } = file.clone();
-    Entry { path, bytes, sha256, root: root.to_string(), tier, labels, growing: false, made: None }
+    let SourceFile { path, bytes, root, tier, labels, put_at, .. } = file.clone();
+    Entry { path, bytes, sha256, root: root.to_string(), tier, labels, growing: false, put_at, made: None }
 }
 
 fn add_shard(document: &mut Document, held: &Held<'_>, content: &Content) {

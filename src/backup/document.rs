@@ -72,6 +72,9 @@ pub(super) struct Entry {
     /// Whether the file was still growing. Older versions keep its content like that of any segment.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) growing: bool,
+    /// Time of the put in nanoseconds since 1970, if the file is an object. Older versions restore it as any file.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) put_at: Option<u64>,
     /// Makings of an entry of an unfolded document that is not one stored file.
     #[serde(skip)]
     pub(super) made: Option<Box<Made>>,

@@ -61,6 +61,7 @@ impl GrowingReader<'_> {
             tier: 0,
             labels: Vec::new(),
             made: None,
+            put_at: None,
             growing: true,
         };
         self.writer.store(self.copier, new, &entry).map(|()| Ok(entry))

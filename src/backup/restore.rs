@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, File, TryLockError};
-use std::io::{self, Write};
+use std::io::{self, Read, Write};
 use std::path::Path;
 
 use rustix::io::Errno;
@@ -17,11 +17,12 @@ use super::target::RestoreTarget;
 use super::writer::flush_path;
 use crate::backup::claims;
 use crate::cuts::saved::is_head;
+use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::host::digests::open_regular;
 use crate::host::new_file::create_anew;
 use crate::host::outline::Shape;
-use crate::host::placer::{FilePlacer, PlaceError};
-use crate::ids::ShardId;
+use crate::host::placer::{FilePlacer, PlaceError, Staged};
+use crate::ids::{Digest, ShardId};
 use crate::manifest::RESERVED_COMPONENT;
 use crate::segment::{Attributes, is_cut_file};
 use crate::types::change::NewSegment;
@@ -32,6 +33,8 @@ const SUMS: &str = "SHA256SUMS";
 const SUMS_UNFINISHED: &str = "SHA256SUMS.new";
 /// Number of files that are registered at once.
 const BATCH: usize = 256;
+/// Number of objects that are put at once. Each has two descriptors until then.
+const STAGED_MAX: usize = 64;
 
 /// Options of a restore. By default it brings all files of the newest backup that has any.
 #[derive(Clone, Debug, Default)]
@@ -332,6 +335,11 @@ impl<'a> Restore<'a> {
         let (made, files): (Vec<&Entry>, Vec<&Entry>) = files.iter().partition(|entry| entry.made.is_some());
         let why = "only a restore of the whole shard, or one with `--to DIR`, brings it";
         made.iter().for_each(|entry| self.fail(shard.0, entry, GapKind::Refused, why));
+        let watchers = target.watchers(shard);
+        if cut.is_none() && !watchers.is_empty() && !watchers.contains(&target.node_config().node.0) {
+            let why = format!("the engine on node {} owns the directory; restore on that node", watchers[0]);
+            return Err(NodeError::Refused(why).into());
+        }
         let (heads, rest): (Vec<&Entry>, Vec<&Entry>) = files.iter().partition(|entry| is_head(&entry.path));
         let filled = self.fill(target, (shard, &known), &rest);
         let Some(cut) = cut else { return filled };
@@ -368,8 +376,11 @@ impl<'a> Restore<'a> {
         // A file that was sealed since an earlier attempt is compared like any segment.
         let (growing, sealed): (Vec<&Entry>, Vec<&Entry>) =
             files.iter().partition(|entry| entry.growing && !known.contains_key(&entry.path));
-        for batch in sealed.chunks(BATCH) {
-            let (mut placed, growing) = (Vec::new(), target.growing(shard)?);
+        let nothing = RestoredFiles { shard: shard.0, ..RestoredFiles::default() };
+        let makes_objects =
+            sealed.iter().any(|entry| entry.put_at.is_some()) && target.finish_restore(&nothing)?;
+        for batch in sealed.chunks(if makes_objects { STAGED_MAX } else { BATCH }) {
+            let (mut placed, mut staged, growing) = (Vec::new(), Vec::new(), target.growing(shard)?);
             for entry in batch {
                 if known.get(&entry.path).is_some_and(|root| *root != entry.root) {
                     let why = "the shard has other content under this path; delete that first, or restore elsewhere";
@@ -377,12 +388,28 @@ impl<'a> Restore<'a> {
                 } else if growing.contains(&entry.path) {
                     let why = "the shard has a growing file under this path; restore elsewhere";
                     self.fail(shard.0, entry, GapKind::Occupied, why);
+                } else if makes_objects && entry.put_at.is_some() && !known.contains_key(&entry.path) {
+                    let file =
+                        self.write((shard.0, &dir, &entry.path), entry, |of, from| placer.stage(of, from))?;
+                    staged.extend(file.map(|file| (*entry, file)));
                 } else if self.place((&mut placer, &dir), shard.0, &entry.path, entry)? {
                     placed.push(*entry);
                 }
             }
             placer.flush().map_err(BackupError::disk(&dir))?;
-            self.register(target, shard, &placed)?;
+            let registered = placed.iter().map(|entry| entry.path.clone()).collect();
+            // The node takes the file of a listed object by itself.
+            let is_listed = |entry: &&Entry| makes_objects && entry.put_at.is_some();
+            let (listed, placed): (Vec<&Entry>, Vec<&Entry>) = placed.into_iter().partition(is_listed);
+            listed.iter().for_each(|entry| self.count(shard.0, entry));
+            self.commit(shard, &placed, &|entry| entry, &|files| {
+                target.register_restored(shard, files.iter().map(|entry| new_segment(entry)).collect())
+            })?;
+            self.commit(shard, &staged, &|(entry, _)| entry, &|some| {
+                let objects = some.iter().map(|(entry, file)| restored_object(entry, file)).collect();
+                target.finish_restore(&RestoredFiles { objects, ..nothing.clone() }).map(drop)
+            })?;
+            target.finish_restore(&RestoredFiles { registered, ..nothing.clone() })?;
         }
         for entry in growing {
             if !target.growing(shard)?.contains(&entry.path) {
@@ -415,29 +442,24 @@ impl<'a> Restore<'a> {
         Ok(())
     }
 
-    /// Registers files together. If the node refuses that, finds the files that it accepts.
-    fn register(
+    /// Commits files together. If the node refuses that, finds the files that it accepts.
+    fn commit<T>(
         &mut self,
-        target: &dyn RestoreTarget,
         shard: ShardId,
-        files: &[&Entry],
+        files: &[T],
+        entry_of: &dyn Fn(&T) -> &Entry,
+        commit: &dyn Fn(&[T]) -> Result<(), NodeError>,
     ) -> Result<(), NodeError> {
         if files.is_empty() {
             return Ok(());
         }
-        let new = |entry: &&Entry| NewSegment {
-            flat: entry.sha256.parse().ok(),
-            tier: entry.tier,
-            labels: entry.labels.clone(),
-            ..NewSegment::at(&entry.path)
-        };
-        match (target.register_restored(shard, files.iter().map(new).collect()), files) {
-            (Ok(()), _) => files.iter().for_each(|entry| self.count(shard.0, entry)),
-            (Err(NodeError::Refused(why)), [entry]) => self.refused(shard, entry, why)?,
+        match (commit(files), files) {
+            (Ok(()), _) => files.iter().for_each(|file| self.count(shard.0, entry_of(file))),
+            (Err(NodeError::Refused(why)), [file]) => self.refused(shard, entry_of(file), why)?,
             (Err(NodeError::Refused(_)), _) => {
                 let (first, second) = files.split_at(files.len() / 2);
-                self.register(target, shard, first)?;
-                self.register(target, shard, second)?;
+                self.commit(shard, first, entry_of, commit)?;
+                self.commit(shard, second, entry_of, commit)?;
             }
             (Err(error), _) => return Err(error),
         }
@@ -452,13 +474,25 @@ impl<'a> Restore<'a> {
         path: &str,
         entry: &Entry,
     ) -> Result<bool, BackupError> {
+        let placed =
+            self.write((shard, dir, path), entry, |wanted, from| placer.place_with(path, wanted, from));
+        Ok(placed?.is_some())
+    }
+
+    /// Has the content of an entry written for a path. Returns `None` after it has noted a failure.
+    fn write<T>(
+        &mut self,
+        (shard, dir, path): (u32, &Path, &str),
+        entry: &Entry,
+        write: impl FnOnce((Digest, Option<Attributes>), &mut dyn Read) -> Result<T, PlaceError>,
+    ) -> Result<Option<T>, BackupError> {
         let Ok(root) = entry.root.parse() else {
             self.fail(shard, entry, GapKind::Damaged, "the document has no valid digest for it");
-            return Ok(false);
+            return Ok(None);
         };
         let (mut stored, attributes) = (self.backups.content(entry), Attributes::among(&entry.labels));
-        let (kind, why) = match placer.place_with(path, (root, attributes), &mut stored) {
-            Ok(_) => return Ok(true),
+        let (kind, why) = match write((root, attributes), &mut stored) {
+            Ok(written) => return Ok(Some(written)),
             Err(PlaceError::Damaged) => (GapKind::Damaged, self.backups.note_damage(entry, &other_content())),
             Err(PlaceError::Read(error)) => (GapKind::Damaged, self.backups.note_damage(entry, &error)),
             Err(PlaceError::Write(error)) if stops_every_file(&error) => {
@@ -471,7 +505,7 @@ impl<'a> Restore<'a> {
             Err(error @ PlaceError::Write(_)) => (GapKind::Refused, format!("in {}, {error}", dir.display())),
         };
         self.fail(shard, entry, kind, why);
-        Ok(false)
+        Ok(None)
     }
 
     fn count(&mut self, shard: u32, entry: &Entry) {
@@ -484,6 +518,23 @@ impl<'a> Restore<'a> {
 
     fn fail(&mut self, shard: u32, entry: &Entry, kind: GapKind, why: impl std::fmt::Display) {
         self.report.failed.push(BackupGap::new(shard, Some(&entry.path), kind, why));
+    }
+}
+
+fn new_segment(entry: &Entry) -> NewSegment {
+    let (flat, labels) = (entry.sha256.parse().ok(), entry.labels.clone());
+    NewSegment { flat, tier: entry.tier, labels, ..NewSegment::at(&entry.path) }
+}
+
+fn restored_object(entry: &Entry, file: &Staged) -> RestoredObject {
+    let (path, labels, staged) = (entry.path.clone(), entry.labels.clone(), file.name.clone());
+    RestoredObject {
+        path,
+        staged,
+        put_at: entry.put_at.unwrap_or_default(),
+        tier: entry.tier,
+        labels,
+        replaces: None,
     }
 }
 

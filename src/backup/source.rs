@@ -107,6 +107,8 @@ pub struct SourceFile {
     pub tier: u8,
     /// Labels that the engine gave.
     pub labels: Vec<(String, String)>,
+    /// Time of the put in nanoseconds since 1970, if the file is an object.
+    pub put_at: Option<u64>,
     /// Reason why the node does not have the file, if that is so.
     pub absent: Option<String>,
 }
@@ -128,7 +130,7 @@ impl SourceFile {
     /// Returns a file that the node has, without labels and in tier 0.
     #[must_use]
     pub fn new(id: SegmentId, path: String, bytes: u64, root: Digest) -> Self {
-        Self { id, path, bytes, root, tier: 0, labels: Vec::new(), absent: None }
+        Self { id, path, bytes, root, tier: 0, labels: Vec::new(), put_at: None, absent: None }
     }
 }
 
@@ -170,6 +172,7 @@ impl BackupSource for Engine {
         loop {
             let page = view.find(SegmentFilter::All, after).wait().map_err(unavailable)?;
             files.extend(page.segments.into_iter().map(|found| SourceFile {
+                put_at: found.put_at(),
                 tier: found.tier,
                 labels: found.labels,
                 absent: view.absent_reason(&found.path),

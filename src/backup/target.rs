@@ -6,6 +6,7 @@ use super::error::NodeError;
 use super::source::{unavailable, unreachable};
 use crate::config::NodeConfig;
 use crate::handles::engine::Engine;
+use crate::handles::restore::RestoredFiles;
 use crate::ids::{Digest, Nanos, ShardId};
 use crate::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
 use crate::types::lookup::SegmentFilter;
@@ -59,6 +60,20 @@ pub trait RestoreTarget {
         let _unused = (shard, path, bytes, root);
         Err(NodeError::Refused("the target restores no growing files".to_owned()))
     }
+
+    /// Does the work of `Shard::finish_restore`. Returns false if the target cannot; objects become files then.
+    #[doc(hidden)]
+    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
+        let _unused = files;
+        Ok(false)
+    }
+
+    /// Returns the nodes that watch a shard's directory, as far as the target knows them.
+    #[doc(hidden)]
+    fn watchers(&self, shard: ShardId) -> Vec<u64> {
+        let _unused = shard;
+        Vec::new()
+    }
 }
 
 impl RestoreTarget for Engine {
@@ -91,15 +106,20 @@ impl RestoreTarget for Engine {
     fn register_restored(&self, shard: ShardId, files: Vec<NewSegment>) -> Result<(), NodeError> {
         let shard = self.shard(shard).map_err(unavailable)?;
         let options = ChangeOptions::default().within(REGISTER_TIME);
-        match shard.apply(files.iter().cloned().map(Change::Register), options).wait() {
-            Ok(_) => Ok(()),
-            Err(ChangeError::Refused { ordinal: Some(at), why }) => {
-                let path = files.get(at as usize).map_or("", |file| &file.path);
-                Err(NodeError::Refused(format!("{path}: {why}")))
-            }
-            Err(error) if error.is_retryable() || error == ChangeError::Stopped => Err(unavailable(error)),
-            Err(error) => Err(NodeError::Refused(error.to_string())),
-        }
+        let applied = shard.apply(files.iter().cloned().map(Change::Register), options).wait();
+        applied.map(drop).map_err(|error| node_error(error, &|at| files.get(at).map(|file| &*file.path)))
+    }
+
+    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
+        let finished = self.shard(ShardId(files.shard)).map_err(unavailable)?.finish_restore(files);
+        finished
+            .map(|()| true)
+            .map_err(|error| node_error(error, &|at| files.objects.get(at).map(|one| &*one.path)))
+    }
+
+    fn watchers(&self, shard: ShardId) -> Vec<u64> {
+        let (pages, _unasked) = self.trash_pages(shard, None, &[]).unwrap_or_default();
+        pages.into_iter().filter(|(_, page)| page.is_watched).map(|(node, _)| node).collect()
     }
 
     fn reopen_restored(
@@ -111,4 +131,14 @@ impl RestoreTarget for Engine {
     ) -> Result<bool, NodeError> {
         self.shard(shard).map_err(unavailable)?.reopen_restored(path, bytes, root)
     }
+}
+
+/// Returns the error of a change. `path` returns the path of the file at a position.
+fn node_error<'a>(error: ChangeError, path: &dyn Fn(usize) -> Option<&'a str>) -> NodeError {
+    if let ChangeError::Refused { ordinal: Some(at), why } = &error {
+        return NodeError::Refused(format!("{}: {why}", path(*at as usize).unwrap_or_default()));
+    }
+    let is_passing =
+        error.is_retryable() || matches!(error, ChangeError::Stopped | ChangeError::DiskFull { .. });
+    if is_passing { unavailable(error) } else { NodeError::Refused(error.to_string()) }
 }

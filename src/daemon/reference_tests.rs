@@ -180,6 +180,7 @@ fn the_page_has_every_parameter_and_field_of_requests() {
         .chain(under("POST /v1/placement", fields_of::<PlacementBody>()))
         .chain(under("POST /v1/recover", fields_of::<RecoveryBody>()))
         .chain(under("POST /v1/restore", fields_of::<RestoreBody>()))
+        .chain(under("POST /v1/restored", fields_of::<ringway::internal::RestoredFiles>()))
         .chain(under("POST /v1/scrub", fields_of::<ScrubBody>()))
         .chain(under("POST /v1/sync", fields_of::<SyncBody>()))
         .chain(under("POST /v1/tail-restore", fields_of::<TailRestoreBody>()))

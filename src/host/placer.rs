@@ -140,6 +140,14 @@ impl FilePlacer {
         found.is_ok_and(|found| FileType::from_raw_mode(found.st_mode) != FileType::Directory)
     }
 
+    /// Writes and verifies a content as `place` does, and gives it no path.
+    pub(crate) fn stage(&mut self, wanted: Wanted, content: &mut dyn Read) -> Result<Staged, PlaceError> {
+        let folder = self.make_folder(&self.top, RESERVED_COMPONENT).map_err(PlaceError::Write)?;
+        let mut staged = Staged { name: format!("{UNFINISHED}{}", new_cluster_id()), folder, lock: None };
+        staged.lock = Some(self.write(&staged.folder, &staged.name, wanted, content)?);
+        Ok(staged)
+    }
+
     fn write_and_name(
         &mut self,
         path: &str,
@@ -148,19 +156,13 @@ impl FilePlacer {
         replaces: bool,
     ) -> Result<Placed, PlaceError> {
         let (above, name) = path.rsplit_once('/').unwrap_or(("", path));
-        let private = self.make_folder(&self.top, RESERVED_COMPONENT).map_err(PlaceError::Write)?;
-        let unfinished = format!("{UNFINISHED}{}", new_cluster_id());
-        let placed = self.write(&private, &unfinished, wanted, content).and_then(|_locked| {
-            let folder = self.folder(above, true).map_err(refused)?;
-            match replaces {
-                true => renameat(&private, &unfinished, &folder, name).map_err(|errno| refused(errno.into())),
-                false => rename_new((&private, &unfinished), (&folder, name)).map_err(refused),
-            }
-        });
-        if placed.is_err() {
-            let _removed_by_the_next_placer = unlinkat(&private, &unfinished, AtFlags::empty());
+        let staged = self.stage(wanted, content)?;
+        let folder = self.folder(above, true).map_err(refused)?;
+        match replaces {
+            true => renameat(&staged.folder, &staged.name, &folder, name)
+                .map_err(|errno| refused(errno.into()))?,
+            false => rename_new((&staged.folder, &staged.name), (&folder, name)).map_err(refused)?,
         }
-        placed?;
         self.note_changed(above);
         Ok(Placed::Written)
     }
@@ -341,6 +343,26 @@ impl FilePlacer {
         let _refused = fchown(file, user, group).or_else(|_| fchown(file, None, group));
         let _refused = file.set_permissions(Permissions::from_mode(mode));
     }
+}
+
+/// Verified file in the private folder of a placer's directory. Dropping the value removes that name.
+#[derive(Debug)]
+pub(crate) struct Staged {
+    pub(crate) name: String,
+    folder: File,
+    /// The file, whose lock keeps other placers from removing it.
+    lock: Option<File>,
+}
+
+impl Drop for Staged {
+    fn drop(&mut self) {
+        let _renamed_or_removed_by_the_next_placer = unlinkat(&self.folder, &self.name, AtFlags::empty());
+    }
+}
+
+/// Returns whether a name is that of a staged file.
+pub(crate) fn is_staged_name(name: &str) -> bool {
+    name.strip_prefix(UNFINISHED).is_some_and(|id| id.bytes().all(|digit| digit.is_ascii_hexdigit()))
 }
 
 impl Drop for FilePlacer {

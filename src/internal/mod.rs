@@ -9,6 +9,7 @@ pub use crate::cluster::{OfferedDirectory, WriterOffer};
 pub use crate::copy::walk::{walk_folders, walk_readable};
 #[cfg(all(feature = "capi", not(test)))]
 pub(crate) use crate::handles::repeat::repeat;
+pub use crate::handles::restore::{RestoredFiles, RestoredObject};
 pub use crate::host::imported::ImportWriter;
 pub use crate::host::outline::{Outline, Shape};
 #[cfg(feature = "sim")]

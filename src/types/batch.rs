@@ -2,6 +2,7 @@
 
 use super::change::{Change, ChangeError, Condition, Durability, NewSegment};
 use super::content::Content;
+use crate::ids::UnixNanos;
 use crate::shard::{CommitRequest, Step};
 
 /// Reason why an empty token is refused.
@@ -30,6 +31,13 @@ impl Batch {
     pub fn put(mut self, path: impl Into<String>, content: impl Into<Content>) -> Self {
         self.request.contents.push(content.into().0);
         self.step(Step::Put(NewSegment::at(path)))
+    }
+
+    /// Puts an object with the time of its first put.
+    pub(crate) fn put_dated(mut self, new: NewSegment, content: Content, at: UnixNanos) -> Self {
+        self.request.contents.push(content.0);
+        self.request.times.push((self.request.steps.len(), at));
+        self.step(Step::Put(new))
     }
 
     /// Registers a sealed file that the engine has written in the shard's directory, whether its path is registered or

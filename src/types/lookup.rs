@@ -82,6 +82,15 @@ pub struct SegmentInfo {
     pub verified_at: Option<u64>,
 }
 
+impl SegmentInfo {
+    /// Returns the time of the put in nanoseconds since 1970, if the segment is an object.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn put_at(&self) -> Option<u64> {
+        (self.origin == NodeId(0)).then_some(self.sealed_at.0)
+    }
+}
+
 /// Page of found segments.
 #[derive(Clone, PartialEq, Eq, Debug)]
 #[non_exhaustive]

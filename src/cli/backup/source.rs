@@ -133,7 +133,7 @@ fn file_of(row: ViewRow) -> Result<SourceFile, NodeError> {
         )));
     };
     let mut file = SourceFile::new(id, row.path, row.bytes, root);
-    (file.tier, file.labels, file.absent) = (row.tier, row.labels, row.absent);
+    (file.tier, file.labels, file.put_at, file.absent) = (row.tier, row.labels, row.put_at, row.absent);
     Ok(file)
 }
 
@@ -149,18 +149,21 @@ impl HeldShard for HeldView<'_> {
     }
 
     fn keep_alive(&self) -> Result<(), NodeError> {
-        Ok(self.touch(false)?)
+        Ok(self.source.page(&self.after_last(false)).map(drop)?)
     }
+}
 
-    fn release(&self) {
-        let _ends_by_itself = self.touch(true);
+/// The node would keep deleted files for another minute.
+impl Drop for HeldView<'_> {
+    fn drop(&mut self) {
+        let _ends_by_itself = self.source.endpoint.post::<ViewPage>("/v1/view", &self.after_last(true));
     }
 }
 
 impl HeldView<'_> {
-    /// Asks for the empty page after the last path.
-    fn touch(&self, last: bool) -> Result<(), RequestError> {
+    /// Returns the request for the empty page after the last path.
+    fn after_last(&self, last: bool) -> ViewBody {
         let (view, after) = (Some(self.view.clone()), self.last.clone());
-        self.source.page(&ViewBody { shard: self.shard, view, after, stale: false, last }).map(drop)
+        ViewBody { shard: self.shard, view, after, stale: false, last }
     }
 }

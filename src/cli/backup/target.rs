@@ -4,13 +4,17 @@ use std::collections::BTreeMap;
 use std::path::Path;
 
 use ringway::config::NodeConfig;
-use ringway::engine::{NewSegment, NodeError, PlacementReport, RestoreTarget};
+use ringway::engine::{NewSegment, NodeError, PlacementReport, RestoreTarget, TrashListing};
 use ringway::ids::{Digest, ShardId};
+use ringway::internal::RestoredFiles;
+use serde::de::IgnoredAny;
 
 use crate::cli::access::secret;
 use crate::cli::client::endpoint::{Endpoint, PAGE, repeated};
 use crate::cli::process::exit::{Exit, Failure};
-use crate::daemon::{self, ChangeBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport};
+use crate::daemon::{
+    self, ChangeBody, FileFacts, Loaded, StatusReport, TailRestoreBody, TailRestoreReport, TrashListBody,
+};
 
 /// Time limit of one registration. The answer has to come before the client gives the request up.
 const WITHIN_MILLIS: u64 = 15_000;
@@ -72,6 +76,21 @@ impl RestoreTarget for Target {
             strict: false,
         };
         Ok(repeated(|| self.endpoint.change(&body)).map(drop)?)
+    }
+
+    fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
+        match repeated(|| self.endpoint.post_patiently::<IgnoredAny>("/v1/restored", files)) {
+            Err(error) if error.is_unknown() => Ok(false),
+            finished => Ok(finished.map(|IgnoredAny| true)?),
+        }
+    }
+
+    fn watchers(&self, shard: ShardId) -> Vec<u64> {
+        let body = TrashListBody { shard: shard.0, after: None, skipped: Vec::new() };
+        self.endpoint
+            .post::<TrashListing>("/v1/trash/list", &body)
+            .map(|page| page.watched_by)
+            .unwrap_or_default()
     }
 
     fn reopen_restored(

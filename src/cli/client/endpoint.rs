@@ -202,6 +202,16 @@ impl Endpoint {
         self.read(self.request(Agent::post, path).send_json(body))
     }
 
+    /// Sends a request that the node ends by itself as soon as its work stands still.
+    pub(crate) fn post_patiently<T: DeserializeOwned>(
+        &self,
+        path: &str,
+        body: &impl Serialize,
+    ) -> Result<T, RequestError> {
+        let request = self.request(Agent::post, path).config().timeout_per_read(Some(BODY_TIME));
+        self.read(request.timeout_recv_response(Some(BODY_TIME)).build().send_json(body))
+    }
+
     /// Sends a request whose answer is no document.
     pub(crate) fn post_for_bytes(&self, path: &str, body: &impl Serialize) -> Result<Vec<u8>, RequestError> {
         match self.request(Agent::post, path).send_json(body) {

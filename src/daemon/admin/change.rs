@@ -4,10 +4,10 @@ use ringway::engine::{
     Change, ChangeError, ChangeOptions, Durability, Engine, NewSegment, SegmentFilter, Shard,
 };
 use ringway::ids::{Nanos, ShardId};
-use ringway::internal::Attributes;
+use ringway::internal::{Attributes, RestoredFiles};
 use serde::{Deserialize, Serialize};
 
-use crate::daemon::http::Refusal;
+use crate::daemon::http::{Empty, Refusal};
 use crate::daemon::watch;
 
 /// Batch of changes, as the command line sends it.
@@ -88,17 +88,7 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
     if watch::is_watched(args.shard) {
         changes.iter_mut().for_each(|change| keep_attributes(&shard, change));
     }
-    let refused = |error: ChangeError| {
-        let is_later = error.is_retryable() || error == ChangeError::Stopped;
-        let why = if let ChangeError::Refused { ordinal: Some(at), why } = &error
-            && let Some(path) = paths.get(*at as usize)
-        {
-            format!("{path}: {why}; nothing was changed")
-        } else {
-            error.to_string()
-        };
-        (if is_later { 503 } else { 409 }, why)
-    };
+    let refused = |error| refusal(&error, &paths);
     let mut absent = Vec::new();
     if args.kind == "delete" {
         let names = paths.iter().map(|path| (*path).to_owned()).collect();
@@ -121,6 +111,27 @@ pub(super) fn change(engine: &Engine, args: &ChangeBody) -> Result<ChangeReport,
         reached: committed.reached,
         absent,
     })
+}
+
+/// Puts the objects of a restore, and waits until a majority has all of its files.
+pub(super) fn restored(engine: &Engine, files: &RestoredFiles) -> Result<Empty, Refusal> {
+    let shard = engine.shard(ShardId(files.shard)).map_err(|error| (409, error.to_string()))?;
+    let paths = Vec::from_iter(files.objects.iter().map(|object| object.path.as_str()));
+    shard.finish_restore(files).map(|()| Empty {}).map_err(|error| refusal(&error, &paths))
+}
+
+/// Returns the refusal of a batch with these paths.
+fn refusal(error: &ChangeError, paths: &[&str]) -> Refusal {
+    let is_later =
+        error.is_retryable() || matches!(error, ChangeError::Stopped | ChangeError::DiskFull { .. });
+    let why = if let ChangeError::Refused { ordinal: Some(at), why } = error
+        && let Some(path) = paths.get(*at as usize)
+    {
+        format!("{path}: {why}; nothing was changed")
+    } else {
+        error.to_string()
+    };
+    (if is_later { 503 } else { 409 }, why)
 }
 
 /// Gives a registration the attributes that the watcher has registered for its path, so that it counts as a repetition.

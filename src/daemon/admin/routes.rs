@@ -90,6 +90,7 @@ fn methods(path: &str) -> Option<&'static str> {
         | "/v1/tail-remove"
         | "/v1/recover"
         | "/v1/restore"
+        | "/v1/restored"
         | "/v1/trash/content"
         | "/v1/trash/empty"
         | "/v1/trash/list"
@@ -134,6 +135,7 @@ fn route(
         ("POST", "/v1/tail-restore") => {
             return elsewhere::restore_tail(engine, views, access.permitted(request)?);
         }
+        ("POST", "/v1/restored") => change::restored(engine, &parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/compact") => duties::compact(engine, parse(&access.permitted(request)?)?).map(json),
         ("POST", "/v1/deletions") => deletions(engine, &parse(&access.permitted(request)?)?),
         ("POST", "/v1/cuts/wait") => cuts::wait(&parse(&access.permitted(request)?)?).map(json),

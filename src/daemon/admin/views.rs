@@ -64,6 +64,9 @@ pub(crate) struct ViewRow {
     pub(crate) sha256: Option<String>,
     pub(crate) tier: u8,
     pub(crate) labels: Vec<(String, String)>,
+    /// Time of the put in nanoseconds since 1970, if the file is an object.
+    #[serde(default)]
+    pub(crate) put_at: Option<u64>,
     /// Reason why the node does not have the file, if that is so.
     #[serde(default)]
     pub(crate) absent: Option<String>,
@@ -157,6 +160,7 @@ impl Views {
         let next = found.next.and_then(|_| found.segments.last().map(|last| last.path.clone()));
         let rows = found.segments.into_iter().map(|segment| ViewRow {
             segment: segment.id.to_string(),
+            put_at: segment.put_at(),
             absent: view.absent_reason(&segment.path),
             path: segment.path,
             bytes: segment.bytes,

@@ -6,26 +6,12 @@ use super::source::TrashSource;
 use crate::cuts::saved::real_path;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
-use crate::ids::{Digest, Nanos, NodeId, SegmentId, ShardId};
-use crate::node::calls::trash::answer_question;
+use crate::ids::{Digest, Nanos, SegmentId, ShardId};
 use crate::node::calls::trash_question::{Page, TrashQuestion};
-use crate::node::control::trash::ask_about_trash;
-use crate::node::state::request::{ask_control, ask_core};
+use crate::node::state::request::ask_core;
 use crate::segment::{SegmentVersion, TrashCause, TrashNote, TrashState, TrashStatus};
 use crate::types::reply::Reply;
-use crate::types::trash::{TrashError, TrashListing, TrashedFile, UnaskedNode};
-
-impl Engine {
-    fn ask_trash(&self, node: u64, question: TrashQuestion) -> Reply<Vec<u8>, TrashError> {
-        let (member, question) = (NodeId(node), question.encode());
-        if member == self.config().node {
-            return ask_core(self.first_core(), async move |node| answer_question(node, &question).await);
-        }
-        ask_control(self.first_core(), async move |control| {
-            Box::pin(ask_about_trash(control, member, question)).await.map_err(TrashError::failed)
-        })
-    }
-}
+use crate::types::trash::{TrashError, TrashListing, TrashedFile};
 
 impl EngineAdmin<'_> {
     /// Returns the size of this node's trash. [`Builder::trash`](crate::engine::Builder::trash) switches it on.
@@ -54,23 +40,7 @@ impl TrashSource for Engine {
         self.shard(shard).map_err(TrashError::failed)?;
         let parse =
             |text| SegmentVersion::parse(text).ok_or_else(|| TrashError::failed("there is no such position"));
-        let question = TrashQuestion::List(shard, after.map(parse).transpose()?);
-        // This node comes first, so that its own files are read first.
-        let others: Reply<Vec<u64>> = ask_control(self.first_core(), async |control| {
-            let members = control.group.agreed_members().into_keys();
-            Ok(members.filter(|member| *member != control.parts.config.node).map(|member| member.0).collect())
-        });
-        let nodes =
-            [self.config().node.0].into_iter().chain(others.wait()?).filter(|node| !skipped.contains(node));
-        let asked: Vec<_> = nodes.map(|node| (node, self.ask_trash(node, question))).collect();
-        let (mut pages, mut unasked) = (Vec::new(), Vec::new());
-        for (node, reply) in asked {
-            let invalid = || TrashError::failed("the answer is not valid");
-            match reply.wait().and_then(|bytes| Page::decode(&bytes).ok_or_else(invalid)) {
-                Ok(page) => pages.push((node, page)),
-                Err(error) => unasked.push(UnaskedNode { node, why: error.to_string() }),
-            }
-        }
+        let (pages, unasked) = self.trash_pages(shard, after.map(parse).transpose()?, skipped)?;
         Ok(TrashListing { unasked, shards: self.config().shards, ..merge(shard, pages) })
     }
 
@@ -127,7 +97,8 @@ fn file_of(shard: ShardId, told: &[(u64, TrashNote, TrashState)]) -> Option<Tras
         cause: best.cause,
         removed_at: best.at.0 / Nanos::SECOND.0,
         tier: fullest.tier,
-        labels: fullest.labels.to_vec(),
+        labels: fullest.labels_and_put().0.to_vec(),
+        put_at: fullest.labels_and_put().1,
         nodes,
         pending,
     })

@@ -1,4 +1,5 @@
-//! Restores files from the trashes of the cluster into their shard: places each in the directory, and registers it.
+//! Restores files from the trashes of the cluster into their shard: places each in the directory and registers it, or
+//! makes an object of it again.
 
 use std::collections::BTreeSet;
 use std::fs::{DirBuilder, File};
@@ -7,12 +8,13 @@ use std::os::unix::fs::DirBuilderExt;
 use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
-use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place};
+use super::source::{OCCUPIED, Pieces, UNMATCHED, chosen, place, stage};
 use crate::cuts::has_cuts;
 use crate::handles::admin::EngineAdmin;
 use crate::handles::engine::Engine;
+use crate::handles::restore::{RestoredFiles, RestoredObject};
 use crate::handles::shard::Shard;
-use crate::host::placer::{FilePlacer, Placed};
+use crate::host::placer::{FilePlacer, Placed, Staged};
 use crate::ids::{Nanos, ShardId};
 use crate::root::layout::beside;
 use crate::segment::{PRIVATE_FOLDER, SegmentVersion, TRASH_FOLDER, TrashCause, is_cut_file};
@@ -20,8 +22,8 @@ use crate::types::change::{Change, ChangeError, ChangeOptions, NewSegment};
 use crate::types::lookup::{SegmentFilter, SegmentInfo};
 use crate::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
 
-/// Number of files that are registered at once.
-const BATCH: usize = 256;
+/// Number of files that are committed at once. An object has two descriptors until then.
+const BATCH: usize = 128;
 /// Time for the shard's leader to answer.
 const WITHIN: Nanos = Nanos::from_secs(30);
 
@@ -50,7 +52,8 @@ struct Restore<'a> {
 
 impl EngineAdmin<'_> {
     /// Brings the selected files back into a shard, from the trash of any member, with their labels. Each file is
-    /// verified before it gets its name, and is then registered by this node. A file that is registered and that this
+    /// verified before it gets its name, and is then registered by this node; an object is put again, with its time.
+    /// The call returns when a majority has the files. A file that is registered and that this
     /// node lacks gets its content, so that a lost file returns.
     ///
     /// The call blocks. It goes on after a file that fails, and may be repeated.
@@ -105,14 +108,26 @@ impl Restore<'_> {
         let growing: BTreeSet<String> =
             self.shard.tails().wait()?.tails.into_iter().map(|tail| tail.path).collect();
         let (engine, mut changes, mut returned) = (self.engine, Vec::new(), Vec::new());
+        let (mut staged, mut present) = (Vec::new(), Vec::new());
         for (file, is_registered) in files.iter().zip(are_registered) {
             let now = if is_registered { registered(self.shard, &file.path)? } else { None };
+            // An earlier call may have ended before a majority had the file.
+            present.extend(
+                now.iter()
+                    .filter(|now| now.here && now.root.to_string() == file.root)
+                    .map(|now| now.path.clone()),
+            );
+            let replaces = now.as_ref().map(|now| now.id.to_string());
             let Some(way) = self.way(file, now, growing.contains(&file.path)) else { continue };
             // No file is placed that this node may not register.
             if way != Way::Return
                 && let Err(lease) = engine.duties().admit(self.shard.id(), false)
             {
                 return Err(ChangeError::NotHolder { epoch: lease.epoch, holder: lease.holder }.into());
+            }
+            if let (Some(put_at), Way::Register | Way::Update) = (file.put_at, way) {
+                staged.extend(self.stage(file, put_at, replaces));
+                continue;
             }
             let new =
                 NewSegment { tier: file.tier, labels: file.labels.clone(), ..NewSegment::at(&file.path) };
@@ -140,6 +155,46 @@ impl Restore<'_> {
                 }
             }
         }
+        let (objects, _until_put): (Vec<_>, Vec<_>) = staged.into_iter().unzip();
+        self.put(&objects)?;
+        let registered = changes.iter().map(|(file, _)| file.path.clone()).chain(present).collect();
+        self.shard.finish_restore(&RestoredFiles {
+            shard: self.shard.id().0,
+            objects: Vec::new(),
+            registered,
+        })?;
+        self.wait_for_returned(returned);
+        Ok(())
+    }
+
+    /// Stages the content of an object. Returns `None` after it has noted a failure.
+    fn stage(
+        &mut self,
+        file: &TrashedFile,
+        put_at: u64,
+        replaces: Option<String>,
+    ) -> Option<(RestoredObject, Staged)> {
+        let engine = self.engine;
+        let content = stage(&mut self.placer, file, &|node| open(engine, file, node));
+        let content = content.map_err(|why| self.done.fail(file.name(), why)).ok()?;
+        let (path, staged, labels) = (file.path.clone(), content.name.clone(), file.labels.clone());
+        Some((RestoredObject { path, staged, put_at, tier: file.tier, labels, replaces }, content))
+    }
+
+    /// Puts objects together. If one of them is refused, puts each by itself.
+    fn put(&mut self, objects: &[RestoredObject]) -> Result<(), TrashError> {
+        let files =
+            RestoredFiles { shard: self.shard.id().0, objects: objects.to_vec(), registered: Vec::new() };
+        match (self.shard.finish_restore(&files), objects) {
+            (Ok(()), _) => self.done.restored += objects.len() as u64,
+            (Err(error), _) if !is_of_file(&error) => return Err(error.into()),
+            (Err(error), [one]) => self.done.fail(one.path.clone(), error.to_string()),
+            (Err(_), _) => objects.chunks(1).try_for_each(|one| self.put(one))?,
+        }
+        Ok(())
+    }
+
+    fn wait_for_returned(&mut self, returned: Vec<&TrashedFile>) {
         let until = Instant::now() + Duration::from(WITHIN);
         for file in returned {
             match self.shard.open_within(&*file.path, until.saturating_duration_since(Instant::now())).wait()
@@ -148,7 +203,6 @@ impl Restore<'_> {
                 Err(error) => self.done.fail(file.name(), format!("the node has not taken it yet: {error}")),
             }
         }
-        Ok(())
     }
 
     /// Returns the way to bring a file back. `now` is the segment that has the path. Files that need no way, or have
@@ -178,7 +232,7 @@ impl Restore<'_> {
             Some(_) if file.cause == TrashCause::Replaced && self.selection.segment.is_none() => {
                 format!("name the segment that is to replace it; the last one was {}", file.segment)
             }
-            Some(now) if now.here && !self.is_pinned(&now) => format!(
+            Some(now) if file.put_at.is_none() && now.here && !self.is_pinned(&now) => format!(
                 "this node cannot keep the version that it would replace; ask the node that has registered that one, \
                  or delete the path and then restore the segment {}",
                 file.segment
@@ -205,15 +259,20 @@ impl Restore<'_> {
             self.done.restored += changes.len() as u64;
             return Ok(Ok(()));
         };
-        let is_of_file = matches!(
-            error,
-            ChangeError::Path { .. }
-                | ChangeError::File { .. }
-                | ChangeError::Changed { .. }
-                | ChangeError::Refused { .. }
-        );
-        if is_of_file { Ok(Err(error)) } else { Err(error.into()) }
+        if is_of_file(&error) { Ok(Err(error)) } else { Err(error.into()) }
     }
+}
+
+/// Returns whether a single file of a batch may cause an error.
+fn is_of_file(error: &ChangeError) -> bool {
+    matches!(
+        error,
+        ChangeError::Path { .. }
+            | ChangeError::File { .. }
+            | ChangeError::Changed { .. }
+            | ChangeError::Refused { .. }
+            | ChangeError::ConditionFailed { .. }
+    )
 }
 
 /// Opens a file in a member's trash. This node's own file stays readable if the trash drops it meanwhile.

@@ -6,7 +6,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::selection::TrashSelection;
-use crate::host::placer::{FilePlacer, PlaceError, Placed};
+use crate::host::placer::{FilePlacer, PlaceError, Placed, Staged};
 use crate::ids::{Digest, SegmentId, ShardId};
 use crate::segment::Attributes;
 use crate::types::trash::{TrashError, TrashListing, TrashRestored, TrashedFile};
@@ -127,6 +127,25 @@ pub(super) fn place<'a>(
         true => placer.replace(&name, wanted, content),
         false => placer.place_with(&name, wanted, content),
     };
+    from_any_node(file, open, offers_overwrite, &mut attempt)
+}
+
+/// Stages the content of an object, as `place` would write it.
+pub(super) fn stage<'a>(
+    placer: &mut FilePlacer,
+    file: &TrashedFile,
+    open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
+) -> Result<Staged, String> {
+    let wanted = (file.version().ok_or("the listing is not valid")?.root, Attributes::among(&file.labels));
+    from_any_node(file, open, false, &mut |content| placer.stage(wanted, content))
+}
+
+fn from_any_node<'a, T>(
+    file: &TrashedFile,
+    open: &dyn Fn(u64) -> Box<dyn Read + 'a>,
+    offers_overwrite: bool,
+    attempt: &mut dyn FnMut(&mut dyn Read) -> Result<T, PlaceError>,
+) -> Result<T, String> {
     let mut refusals = Vec::new();
     for node in &file.nodes {
         match attempt(&mut open(*node)) {

@@ -11,6 +11,8 @@ use crate::limits::{LABEL_BYTES_MAX, LABELS_MAX, PATH_BYTES_MAX};
 use crate::segment::private_names::SegmentVersion;
 
 const MARK: [u8; 4] = *b"RWT1";
+/// Name of the last label of an object's note, whose value is the time of the put. Earlier builds take it for a label.
+const PUT_LABEL: &str = "ringway.put";
 
 /// Reason why a node has removed a file. A trash that lacks space drops the files in this order.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -49,6 +51,20 @@ impl TrashNote {
     #[must_use]
     pub fn unnamed(version: SegmentVersion, cause: TrashCause, at: UnixNanos, bytes: u64) -> Self {
         Self { version, cause, at, bytes, tier: 0, path: Box::default(), labels: Box::default() }
+    }
+
+    /// Returns the note of an object with this time. An object with the most labels stays a file to the trash.
+    #[must_use]
+    pub fn of_object(self, put_at: UnixNanos) -> Self {
+        let last = (self.labels.len() < LABELS_MAX).then(|| (PUT_LABEL.to_owned(), put_at.0.to_string()));
+        Self { labels: self.labels.into_iter().chain(last).collect(), ..self }
+    }
+
+    /// Returns the labels of the segment, and the time of its put if it was an object.
+    #[must_use]
+    pub fn labels_and_put(&self) -> (&[(String, String)], Option<u64>) {
+        let last = self.labels.split_last().filter(|((name, _), _)| name == PUT_LABEL);
+        last.and_then(|((_, at), own)| Some((own, Some(at.parse().ok()?)))).unwrap_or((&self.labels, None))
     }
 
     /// Appends the note to `out` as a frame.

@@ -62,11 +62,16 @@ impl Inner {
             && is_cut_file(entry.path().as_str())
             && entry.label(ATTRIBUTES_LABEL).is_none();
         if self.store.has_trash() && !is_useless && !entry.is_hidden() && is_here() {
-            self.store.expect_in_trash(TrashNote {
+            let note = TrashNote {
                 tier: entry.tier.0,
                 path: entry.path().as_str().into(),
                 labels: entry.labels().map(|(name, value)| (name.to_owned(), value.to_owned())).collect(),
                 ..TrashNote::unnamed(version, cause, Core::current().wall(), entry.bytes)
+            };
+            self.store.expect_in_trash(if entry.is_object() {
+                note.of_object(entry.sealed_at)
+            } else {
+                note
             });
         }
     }

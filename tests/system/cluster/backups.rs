@@ -4,6 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
+use std::thread;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -59,6 +61,10 @@ fn slow_backups_are_incremental_and_restore_a_new_cluster() {
         fleet.register(3, name, PATIENCE).expect("registered");
     }
     assert!(fleet.run(1, &["delete", "empty"]).status.success());
+    // Regression test: the view of a backup that had ended kept deleted files for a minute.
+    let stays = |_: &u32| fleet.segments(2).join("empty").exists();
+    let looks = (0..300).take_while(stays).map(|_| thread::sleep(Duration::from_millis(100))).count();
+    assert!(looks < 300, "the deleted file stays");
     fleet.at_rest();
     let second = create(&fleet, 3, &dir, &[]);
     assert_eq!((&second["files"], &second["files_copied"]), (&6.into(), &1.into()));

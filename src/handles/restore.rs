@@ -1,0 +1,94 @@
+//! Last step of every restore into a shard, from a backup or from the trash: makes objects of the files that were
+//! objects, and waits until a majority has all files.
+
+use std::{fs, io};
+
+use super::shard::Shard;
+use crate::host::placer::is_staged_name;
+use crate::ids::{Nanos, SegmentId, UnixNanos};
+use crate::manifest::RESERVED_COMPONENT;
+use crate::node::calls::change::commit_error;
+use crate::types::batch::Batch;
+use crate::types::change::{ChangeError, Condition, NewSegment};
+use crate::types::content::{Content, NewFile};
+
+/// Time-out of each wait in which no bytes move.
+const WITHIN: Nanos = Nanos::from_secs(30);
+
+/// Files that a restore has brought to a node.
+#[derive(Clone, PartialEq, Eq, Debug, Default)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct RestoredFiles {
+    /// Shard of the files.
+    pub shard: u32,
+    /// Files that are to become objects.
+    pub objects: Vec<RestoredObject>,
+    /// Paths that the restore has registered.
+    pub registered: Vec<String>,
+}
+
+/// Verified content of an object, and what the manifest knew of it.
+#[derive(Clone, PartialEq, Eq, Debug)]
+#[cfg_attr(feature = "serde", derive(serde::Serialize, serde::Deserialize))]
+pub struct RestoredObject {
+    /// Path of the object.
+    pub path: String,
+    /// Name of the content's file, in the folder `.ringway` of the shard's directory. The caller removes it.
+    pub staged: String,
+    /// Time of the put, in nanoseconds since 1970.
+    pub put_at: u64,
+    /// Storage tier.
+    pub tier: u8,
+    /// Names and values of the labels.
+    pub labels: Vec<(String, String)>,
+    /// Segment that the object replaces. Without one, the path has to be free.
+    pub replaces: Option<String>,
+}
+
+impl Shard {
+    /// Puts all of the objects or none, and returns when a majority has them and the registered files. The call
+    /// blocks, and may be repeated.
+    ///
+    /// # Errors
+    /// The errors of a commit. `NoMajority` names a registered file too.
+    #[doc(hidden)]
+    pub fn finish_restore(&self, files: &RestoredFiles) -> Result<(), ChangeError> {
+        if let Some(first) = files.objects.first() {
+            let mut batch = Batch::new().once(format!("{}-{}", first.staged, files.objects.len()));
+            for object in &files.objects {
+                let condition = match object.replaces.as_deref().and_then(SegmentId::parse) {
+                    Some(id) => Condition::segment(&object.path, id),
+                    None => Condition::not_registered(&object.path),
+                };
+                let (tier, labels) = (object.tier, object.labels.clone());
+                let new = NewSegment { tier, labels, ..NewSegment::at(&object.path) };
+                batch = batch
+                    .put_dated(new, self.take_staged(object)?, UnixNanos(object.put_at))
+                    .require(condition);
+            }
+            self.within(WITHIN).commit(batch).wait()?;
+        }
+        let paths = files.registered.clone();
+        self.ask(async move |shard| shard.wait_for_majority(&paths, WITHIN).await.map_err(commit_error))
+            .wait()
+    }
+
+    /// Gives the staged file of an object the name of a private file.
+    fn take_staged(&self, object: &RestoredObject) -> Result<Content, ChangeError> {
+        let refused =
+            |why: &dyn ToString| ChangeError::File { path: object.path.clone(), why: why.to_string() };
+        let staged = self.directory().join(RESERVED_COMPONENT).join(&object.staged);
+        if !is_staged_name(&object.staged) {
+            return Err(refused(&"no restore has staged its content"));
+        }
+        let private: NewFile = self.create().wait()?;
+        let name = private.name.path();
+        match fs::remove_file(&name).and_then(|()| fs::hard_link(staged, &name)) {
+            Ok(()) => Ok(private.into()),
+            Err(error) if error.kind() == io::ErrorKind::StorageFull => {
+                Err(ChangeError::DiskFull { why: error.to_string() })
+            }
+            Err(error) => Err(refused(&error)),
+        }
+    }
+}

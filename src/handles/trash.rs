@@ -1,0 +1,53 @@
+//! Questions to the trashes of the members.
+
+use super::engine::Engine;
+use crate::ids::{NodeId, ShardId};
+use crate::node::calls::trash::answer_question;
+use crate::node::calls::trash_question::{Page, TrashQuestion};
+use crate::node::control::trash::ask_about_trash;
+use crate::node::state::request::{ask_control, ask_core};
+use crate::segment::SegmentVersion;
+use crate::types::reply::Reply;
+use crate::types::trash::{TrashError, UnaskedNode};
+
+/// Pages of the members that have answered, and the other members.
+type Pages = (Vec<(u64, Page)>, Vec<UnaskedNode>);
+
+impl Engine {
+    pub(crate) fn ask_trash(&self, node: u64, question: TrashQuestion) -> Reply<Vec<u8>, TrashError> {
+        let (member, question) = (NodeId(node), question.encode());
+        if member == self.config().node {
+            return ask_core(self.first_core(), async move |node| answer_question(node, &question).await);
+        }
+        ask_control(self.first_core(), async move |control| {
+            Box::pin(ask_about_trash(control, member, question)).await.map_err(TrashError::failed)
+        })
+    }
+
+    /// Asks all members but the skipped ones for a page of their notes.
+    pub(crate) fn trash_pages(
+        &self,
+        shard: ShardId,
+        after: Option<SegmentVersion>,
+        skipped: &[u64],
+    ) -> Result<Pages, TrashError> {
+        let question = TrashQuestion::List(shard, after);
+        // This node comes first, so that its own files are read first.
+        let others: Reply<Vec<u64>> = ask_control(self.first_core(), async |control| {
+            let members = control.group.agreed_members().into_keys();
+            Ok(members.filter(|member| *member != control.parts.config.node).map(|member| member.0).collect())
+        });
+        let nodes =
+            [self.config().node.0].into_iter().chain(others.wait()?).filter(|node| !skipped.contains(node));
+        let asked: Vec<_> = nodes.map(|node| (node, self.ask_trash(node, question))).collect();
+        let (mut pages, mut unasked) = (Vec::new(), Vec::new());
+        for (node, reply) in asked {
+            let invalid = || TrashError::failed("the answer is not valid");
+            match reply.wait().and_then(|bytes| Page::decode(&bytes).ok_or_else(invalid)) {
+                Ok(page) => pages.push((node, page)),
+                Err(error) => unasked.push(UnaskedNode { node, why: error.to_string() }),
+            }
+        }
+        Ok((pages, unasked))
+    }
+}
