@@ -26,9 +26,14 @@ pub fn meta(info: &SegmentInfo) -> Result<ObjectMeta> {
         location: Path::parse(&info.path)?,
         last_modified: (UNIX_EPOCH + Duration::from_nanos(info.sealed_at.0)).into(),
         size: info.bytes,
-        e_tag: Some(info.id.to_string()),
+        e_tag: Some(tag(info)),
         version: None,
     })
+}
+
+/// Returns the tag of a segment. Its id alone may mean other content after a recovery, or in a restored cluster.
+pub fn tag(info: &SegmentInfo) -> String {
+    format!("{}-{:.32}", info.id, info.root.to_string())
 }
 
 /// Returns the labels that store attributes.

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::path::Path;
 use object_store::{Attributes, Error, Extensions, PutMode, PutResult, Result};
-use ringway::{Batch, ChangeError, Committed, Condition, Content, SegmentId, Shard, repeat};
+use ringway::{Batch, ChangeError, Committed, Condition, Content, LocateError, SegmentId, Shard, repeat};
 
 use crate::{errors, metadata};
 
@@ -18,27 +18,45 @@ pub struct Put {
     pub shard: Shard,
     pub key: Path,
     condition: Option<Condition>,
+    /// Tag that the key has to have, with the id in it.
+    replaces: Option<(SegmentId, String)>,
     labels: Vec<(String, String)>,
     pub token: String,
 }
 
+fn foreign_tag(key: &Path, tag: &str) -> Error {
+    Error::Precondition { path: key.to_string(), source: format!("{tag:?} is no e_tag of this store").into() }
+}
+
 impl Put {
     pub fn new(shard: &Shard, key: &Path, mode: PutMode, attributes: &Attributes) -> Result<Self> {
+        let mut replaces = None;
         let condition = match mode {
             PutMode::Overwrite => None,
             PutMode::Create => Some(Condition::not_registered(key.as_ref())),
             PutMode::Update(version) => {
                 let tag = version.e_tag.ok_or_else(|| errors::refused(key, "an update needs an e_tag"))?;
-                let id = SegmentId::parse(&tag).ok_or_else(|| Error::Precondition {
-                    path: key.to_string(),
-                    source: format!("{tag:?} is no e_tag of this store").into(),
-                })?;
+                let id = tag.split_once('-').and_then(|(id, _)| SegmentId::parse(id));
+                let id = id.ok_or_else(|| foreign_tag(key, &tag))?;
+                replaces = Some((id, tag));
                 Some(Condition::segment(key.as_ref(), id))
             }
         };
         let labels = metadata::labels(key, attributes)?;
         let token = format!("{:032x}", rand::random::<u128>());
-        Ok(Self { shard: shard.clone(), key: key.clone(), condition, labels, token })
+        Ok(Self { shard: shard.clone(), key: key.clone(), condition, replaces, labels, token })
+    }
+
+    /// Returns the tag of the key if the key has this id. Only a node that does not know the id asks the leader.
+    async fn tag_of(&self, id: SegmentId) -> Result<Option<String>, LocateError> {
+        for shard in [self.shard.stale(), self.shard.clone()] {
+            match repeat(&shard, |_| shard.get(self.key.as_ref())).await {
+                Ok(object) if object.info().id == id => return Ok(Some(metadata::tag(object.info()))),
+                Ok(_) | Err(LocateError::NotFound) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(None)
     }
 
     /// Commits the put. `content` returns the same bytes for each attempt.
@@ -46,6 +64,13 @@ impl Put {
         &self,
         content: impl Fn() -> F,
     ) -> Result<PutResult> {
+        if let Some((id, tag)) = &self.replaces {
+            // If the key has another id, the condition decides: this put may have been committed before.
+            let found = self.tag_of(*id).await.map_err(|error| errors::of_read(self.key.as_ref(), error))?;
+            if found.is_some_and(|found| found != *tag) {
+                return Err(foreign_tag(&self.key, tag));
+            }
+        }
         let attempt = |_| async {
             let batch = Batch::new().put(self.key.as_ref(), content().await?).once(&self.token);
             let batch = self.labels.iter().fold(batch, |batch, (name, value)| batch.label(name, value));
@@ -53,7 +78,10 @@ impl Put {
         };
         match repeat(&self.shard, attempt).await {
             Ok(done) => {
-                let e_tag = done.segments.first().map(SegmentId::to_string);
+                let id = *done.segments.first().expect("a put makes a segment");
+                // An object that is replaced already gets a tag that matches nothing. An unknown tag is none.
+                let e_tag =
+                    self.tag_of(id).await.ok().map(|tag| tag.unwrap_or_else(|| format!("{id}-replaced")));
                 Ok(PutResult { e_tag, version: None, extensions: Extensions::new() })
             }
             Err(error @ ChangeError::ConditionFailed { .. }) => {
