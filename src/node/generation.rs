@@ -9,18 +9,22 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use crate::cluster::{Generation, Lineage, Relation, Standing};
-use crate::ids::{GroupId, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
+use crate::ids::{ClusterId, GroupId, LogEnd, LogIndex, Nanos, NodeId, ShardId, Term};
 use crate::limits::CHUNK_BYTES;
+use crate::node::state::control::Control;
 use crate::node::state::core_node::CoreNode;
 use crate::node::state::request::{Request, read_core};
-use crate::offline::generation::query::{COPIES, PIECE, TAKEN, ask, ask_growing, asking_transport};
+use crate::offline::generation::query::{
+    COPIES, FOUNDING, NoStanding, PIECE, TAKEN, ask, ask_founding, ask_growing, asking_transport,
+};
 use crate::offline::generation::taken::{Extent, Taken};
 use crate::offline::growing::StoppedShard;
 use crate::raft::GroupRole;
 use crate::root::generation::{Phase, RootGeneration};
+use crate::root::other_founding;
 use crate::shard::Attempt;
 use crate::transport::{Peer, Stream, Transport};
-use crate::types::recovery::LeftBehind;
+use crate::types::recovery::{LeftBehind, list};
 use crate::uring::{Core, sleep};
 use crate::wire::{Body, ProposeReply};
 
@@ -36,6 +40,7 @@ pub(crate) async fn watch(node: Rc<CoreNode>) {
     let Some(control) = &node.control else { return };
     let transport = asking_transport(node.transport.secrets());
     let mut unheard: BTreeMap<NodeId, Nanos> = BTreeMap::new();
+    let mut is_noted = other_founding::load(&node.generation.root).await.is_ok_and(|note| note.is_some());
     while control.group.watermarks().role != GroupRole::Stopped && node.generation.left_behind().is_none() {
         sleep(LOOK_INTERVAL).await;
         let now = Core::current().now();
@@ -46,6 +51,7 @@ pub(crate) async fn watch(node: Rc<CoreNode>) {
         let is_other = |member: &NodeId| *member != own && !connected.contains(member);
         unheard.retain(|member, _| addresses.contains_key(member) && is_other(member));
         node.generation.others.borrow_mut().retain(|member, _| is_other(member));
+        node.generation.foreign.borrow_mut().retain(is_other);
         for (member, address) in addresses.into_iter().filter(|(member, _)| is_other(member)) {
             let since = unheard.entry(member).or_insert(now);
             if now.since(*since) < QUERY_AFTER {
@@ -58,8 +64,35 @@ pub(crate) async fn watch(node: Rc<CoreNode>) {
                 judge(&node, (member, &transport, peer), standing).await;
             }
         }
+        note_other_founding(&node, control, &mut is_noted).await;
     }
     transport.shut_down();
+}
+
+/// Keeps a note in the root from the time at which members of another founding leave this node without a majority,
+/// until it has a leader again.
+async fn note_other_founding(node: &CoreNode, control: &Control, is_noted: &mut bool) {
+    let foreign = node.generation.foreign.borrow().clone();
+    let is_outnumbered = |voters: &BTreeSet<NodeId>| voters.difference(&foreign).count() <= voters.len() / 2;
+    let note = match *is_noted {
+        true if control.group.live_leader().is_some() && foreign.is_empty() => None,
+        false if !foreign.is_empty() && control.group.voter_sets().iter().any(is_outnumbered) => {
+            Some(format!(
+                "{} belonged to another founding when this node last ran",
+                list(&Vec::from_iter(foreign))
+            ))
+        }
+        true | false => return,
+    };
+    // The next look repeats a failed write.
+    if other_founding::store(&node.generation.root, note.as_deref()).await.is_ok() {
+        *is_noted = note.is_some();
+    }
+}
+
+/// Returns the id of the cluster's founding, if this node knows it.
+fn own_founding(node: &CoreNode) -> Option<ClusterId> {
+    node.control.as_ref()?.group.machine().borrow().founding()
 }
 
 async fn judge(
@@ -71,6 +104,22 @@ async fn judge(
     if standing.cluster != cluster {
         return;
     }
+    let theirs = match ask_founding(transport, peer, Core::current().now().plus(QUERY_TIMEOUT)).await {
+        Err(NoStanding::Silent) => return,
+        told => told.ok(),
+    };
+    if theirs.zip(own_founding(node)).is_some_and(|(theirs, own)| theirs != own) {
+        let told = "that node belongs to another founding: the cluster was founded again with the same id. Stop the \
+                    nodes of the founding that is not wanted, and start them with empty roots";
+        generation.foreign.borrow_mut().insert(member);
+        generation.others.borrow_mut().insert(member, told.to_owned());
+        return;
+    }
+    // A node that has just started may not know its founding yet.
+    if theirs.is_none() && has_log(&standing) && generation.foreign.borrow().contains(&member) {
+        return;
+    }
+    generation.foreign.borrow_mut().remove(&member);
     let told = match generation.lineage.compare(&standing.lineage, cluster) {
         // Without a majority nobody can admit a node that has lost its disk, and its own files know no voters.
         Relation::Same if has_log(&standing) && is_outside(node) => format!(
@@ -146,10 +195,12 @@ pub(crate) async fn answer(node: Rc<CoreNode>, stream: Stream) {
     let (sender, mut receiver) = stream.split();
     while let Ok(message) = receiver.receive().await {
         let Ok(Body::Propose(asked)) = message.decode() else { return };
-        if [TAKEN, COPIES].contains(&asked.bytes) {
-            let Some(bytes) = Box::pin(growing(&node, asked.bytes)).await.map(|all| all.encode()) else {
-                return;
+        if [TAKEN, COPIES, FOUNDING].contains(&asked.bytes) {
+            let bytes = match asked.bytes {
+                FOUNDING => Some(own_founding(&node).map(|id| id.0.to_vec()).unwrap_or_default()),
+                question => Box::pin(growing(&node, question)).await.map(|all| all.encode()),
             };
+            let Some(bytes) = bytes else { return };
             for bytes in bytes.chunks(CHUNK_BYTES / 16).chain([&[][..]]) {
                 if sender.send(ProposeReply { id: asked.id, status: PIECE, bytes }).await.is_err() {
                     return;

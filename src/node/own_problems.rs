@@ -100,6 +100,10 @@ fn leaderless<M: Machine>(node: &CoreNode, group: &Group<M>, unproven: &BTreeSet
     } else if lost.is_empty() {
         let remedy = "check the load of their disks and processors, and the network between them";
         (format!("{name} has no leader, although its voters {voters} answer"), remedy)
+    } else if !lost.is_disjoint(&node.generation.foreign.borrow()) {
+        let remedy =
+            "see the problem `other_generation`; `ringway recover` is no remedy while those nodes run";
+        (format!("{name} has no leader here: some of the voters {voters} belong to another founding"), remedy)
     } else if lost.is_subset(unproven) {
         let lost = list(&lost);
         (

@@ -6,6 +6,7 @@ pub(crate) mod boot_id;
 pub(crate) mod generation;
 pub(crate) mod identity;
 pub(crate) mod layout;
+pub(crate) mod other_founding;
 pub(crate) mod running;
 pub(crate) mod shard_generation;
 pub(crate) mod tls_peers;

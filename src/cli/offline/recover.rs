@@ -264,6 +264,7 @@ fn failure(error: RecoverError) -> Failure {
         RecoverError::Generation { .. } | RecoverError::Secret { .. } => Exit::Config,
         RecoverError::NoLog { .. }
         | RecoverError::NotAMember { .. }
+        | RecoverError::OtherFounding { .. }
         | RecoverError::GoesOn { .. }
         | RecoverError::NotNeeded { .. }
         | _ => Exit::Failed,

@@ -1,7 +1,7 @@
 //! Generation of a running node.
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::cluster::Lineage;
 use crate::ids::NodeId;
@@ -18,6 +18,8 @@ pub(crate) struct CurrentGeneration {
     pub(crate) waiting: RefCell<Vec<Replier<Result<LeftBehind, NoAnswer>>>>,
     /// Members of other generations, with what to tell an operator.
     pub(crate) others: RefCell<BTreeMap<NodeId, String>>,
+    /// Those of them that belong to another founding.
+    pub(crate) foreign: RefCell<BTreeSet<NodeId>>,
 }
 
 impl CurrentGeneration {
@@ -28,6 +30,7 @@ impl CurrentGeneration {
             left_behind: Cell::default(),
             waiting: RefCell::default(),
             others: RefCell::default(),
+            foreign: RefCell::default(),
         }
     }
 

@@ -1,12 +1,12 @@
 //! Asks another node for its generation. Nodes of different generations refuse each other's
 //! connections, so the node that asks names no cluster and no node id. Both sides prove the cluster's secret.
 //!
-//! A node may also ask two questions about growing files. An older build answers them with its generation.
+//! A node may also ask about growing files and the founding. An older build answers them with its generation.
 
 use super::taken::Taken;
 use crate::auth::SecretSet;
 use crate::cluster::Standing;
-use crate::ids::{GroupId, Incarnation, Nanos};
+use crate::ids::{ClusterId, GroupId, Incarnation, Nanos};
 use crate::shard::Attempt;
 use crate::transport::{Peer, Transport, TransportOptions};
 use crate::uring::{Core, deadline};
@@ -16,6 +16,8 @@ use crate::wire::{Body, Class, Propose, ProposeReply, Purpose};
 pub(crate) const TAKEN: &[u8] = b"taken";
 /// Question for the copies of growing files that the node has now.
 pub(crate) const COPIES: &[u8] = b"copies";
+/// Question for the id of the cluster's founding. The answer is empty if the node knows none.
+pub(crate) const FOUNDING: &[u8] = b"founding";
 /// Status of a reply with a piece of the answer to these questions. An empty piece is the last one.
 pub(crate) const PIECE: u8 = 16;
 
@@ -58,6 +60,25 @@ pub(crate) async fn ask_growing(
     question: &[u8],
     until: Nanos,
 ) -> Option<Taken> {
+    Taken::decode(&ask_in_pieces(transport, peer, question, until).await.ok()?)
+}
+
+/// Asks the node at `peer` for the id of its cluster's founding. It is `Untold` by a node that knows none.
+pub(crate) async fn ask_founding(
+    transport: &Transport,
+    peer: Peer,
+    until: Nanos,
+) -> Result<ClusterId, NoStanding> {
+    let bytes = ask_in_pieces(transport, peer, FOUNDING, until).await?;
+    bytes.try_into().map(ClusterId).map_err(|_| NoStanding::Untold)
+}
+
+async fn ask_in_pieces(
+    transport: &Transport,
+    peer: Peer,
+    question: &[u8],
+    until: Nanos,
+) -> Result<Vec<u8>, NoStanding> {
     let asking = async {
         let open = transport.open_stream(peer, GroupId::CLUSTER, Class::Control, Purpose::Manifest);
         let (mut stream, mut bytes) = (open.await.ok()?, Vec::new());
@@ -66,13 +87,13 @@ pub(crate) async fn ask_growing(
             let message = stream.receive().await.ok()?;
             let Ok(Body::ProposeReply(ProposeReply { status: PIECE, bytes: piece, .. })) = message.decode()
             else {
-                return None;
+                return Some(Err(NoStanding::Untold));
             };
             if piece.is_empty() {
-                return Taken::decode(&bytes);
+                return Some(Ok(bytes));
             }
             bytes.extend_from_slice(piece);
         }
     };
-    deadline(until, asking).await.ok().flatten()
+    deadline(until, asking).await.ok().flatten().unwrap_or(Err(NoStanding::Silent))
 }

@@ -27,6 +27,7 @@ use crate::raft::{self, LogPosition, Machine, Member, StoppedGroup};
 use crate::root::generation::{Phase, RootGeneration};
 use crate::root::identity::{Identity, IdentityError};
 use crate::root::layout::group_place;
+use crate::root::other_founding;
 use crate::shard::land_logged_files;
 use crate::transport::{Peer, Transport};
 use crate::types::recovery::list;
@@ -138,6 +139,9 @@ pub(crate) async fn recover_root(
         return join_late(&request, &root, identity, stored).await;
     }
     let begun = stored.clone().filter(|stored| stored.phase == Phase::Recovering);
+    if begun.is_none() {
+        refuse_other_founding(&request, &root).await?;
+    }
     let groups = survey(&request, begun.as_ref()).await?;
     let members = members(config, &groups[0]).await?;
     let (answers, answered_copies) = ask_all(config, &members, secrets.clone()).await;
@@ -171,6 +175,36 @@ pub(crate) async fn recover_root(
         done?;
     }
     Ok(report)
+}
+
+/// Refuses to mix the roots of two foundings, and to recover a cluster whose members have founded another one.
+async fn refuse_other_founding(request: &RecoverRequest, root: &Dir) -> Result<(), RecoverError> {
+    let own = &request.config.root;
+    let note = other_founding::load(root).await.map_err(disk("read the note of another founding in", own))?;
+    if let Some(note) = note.filter(|_| !request.accept_loss) {
+        let why = format!(
+            "{note}. To join their cluster, start this node with an empty root. To go on with this root's cluster \
+             instead, give --accept-loss, and start those nodes with empty roots"
+        );
+        return Err(RecoverError::OtherFounding { why });
+    }
+    let mut first = None;
+    for path in std::iter::once(own).chain(&request.roots).filter(|_| !request.roots.is_empty()) {
+        // `survey` reports a log that cannot be read.
+        let Ok(group) =
+            read_group::<ClusterState>(&path.join(GroupId::CLUSTER.folder()), GroupId::CLUSTER).await
+        else {
+            continue;
+        };
+        let Some(founding) = group.into_machine().founding() else { continue };
+        let (known, other) = *first.get_or_insert((founding, path));
+        if known != founding {
+            let why =
+                format!("{} and {} belong to two foundings of the cluster", other.display(), path.display());
+            return Err(RecoverError::OtherFounding { why });
+        }
+    }
+    Ok(())
 }
 
 /// Reads every group on all given roots. After an interruption, groups that were written already are not read again.
@@ -582,6 +616,12 @@ pub enum RecoverError {
     /// The secret cannot be used.
     #[error("{why}")]
     Secret {
+        /// Explanation.
+        why: String,
+    },
+    /// The cluster was founded again with the same id, which makes it another cluster.
+    #[error("{why}")]
+    OtherFounding {
         /// Explanation.
         why: String,
     },

@@ -1,9 +1,14 @@
-//! Tests the founding of a cluster whose members get their addresses late.
+//! Tests the founding of a cluster whose members get their addresses late, and a second founding.
+
+use std::fs;
 
 use ringway::config::UNKNOWN_HOST;
+use ringway::engine::{ProblemKind, RecoverError, RecoverRequest, recover};
 use ringway::ids::NodeId;
 use ringway::testing::TestCluster;
 
+use crate::nodes::SECRET;
+use support::binary::copy_tree;
 use support::ports;
 use support::wait::{PATIENCE, until};
 
@@ -24,4 +29,48 @@ fn a_founder_reaches_members_at_suggested_addresses_and_a_wrong_one_does_no_harm
     until("all are ready", || (1..=3).all(|node| status(node).ready));
     let agreed: Vec<_> = status(2).members.into_iter().map(|member| member.address).collect();
     assert_eq!(agreed, [1, 2, 3].map(|node| nodes.address(node).to_string()));
+}
+
+/// Regression test: a host of the cluster before a restore was recovered, and the restored cluster joined it.
+#[test]
+#[ignore = "CI tier"]
+fn slow_another_founding_is_neither_the_past_nor_the_successor_of_a_recovery() {
+    let (mut nodes, aside) = (TestCluster::new(3), tempfile::tempdir().expect("made"));
+    let is_named =
+        |nodes: &TestCluster| (1..=3).all(|node| nodes.engine(node).admin().founding().wait() != Ok(None));
+    until("the founding has its id", || is_named(&nodes));
+    (1..=3).for_each(|node| nodes.stop(node));
+    let (old, copy) = (aside.path().join("old"), aside.path().join("copy"));
+    fs::rename(nodes.root(3), &old).expect("moved");
+    (1..=3).for_each(|node| nodes.wipe(node));
+    (1..=3).for_each(|node| nodes.restart(node));
+    nodes.found();
+    until("the second founding has its id", || is_named(&nodes));
+    nodes.shard(1).within(PATIENCE).put("new", "of the second founding").wait().expect("committed");
+    nodes.stop(3);
+    copy_tree(&nodes.root(3), &copy);
+    nodes.wipe(3);
+    fs::rename(&old, nodes.root(3)).expect("moved");
+    nodes.restart(3);
+    let tells = |nodes: &TestCluster, node| {
+        let problems = nodes.engine(node).problems();
+        problems
+            .iter()
+            .any(|one| one.kind == ProblemKind::OtherGeneration && one.message.contains("another founding"))
+    };
+    until("the old node has noted the other founding", || nodes.root(3).join("other-founding").exists());
+    until("the old node tells that", || tells(&nodes, 3));
+    (1..=3).for_each(|node| nodes.stop(node));
+
+    let mut request = RecoverRequest::new(nodes.config(3));
+    request.confirmed = true;
+    let run = |request: &RecoverRequest| recover(request.clone(), SECRET);
+    assert!(matches!(run(&request), Err(RecoverError::OtherFounding { .. })));
+    (request.accept_loss, request.roots) = (true, vec![copy]);
+    assert!(matches!(run(&request), Err(RecoverError::OtherFounding { .. })));
+    request.roots.clear();
+    run(&request).expect("the operator insists");
+    (1..=3).for_each(|node| nodes.restart(node));
+    until("the second founding names the recovered node", || tells(&nodes, 1) && tells(&nodes, 2));
+    nodes.shard(2).within(PATIENCE).get("new").wait().expect("the second founding goes on");
 }
