@@ -16,7 +16,7 @@ use crate::limits::PAGE_ENTRIES_MAX;
 use crate::manifest::Entry;
 use crate::raft::{Member, MemberState};
 use crate::transfer::Announced;
-use crate::uring::{timeout, yield_now};
+use crate::uring::{Core, timeout, yield_now};
 use crate::wire::{decode_value, encode_value};
 
 use super::state::ChangeUnderWay;
@@ -26,6 +26,10 @@ use crate::shard::context::{Inner, Shard};
 const ARRIVAL: Nanos = Nanos::from_secs(1);
 /// Time-out of a read barrier, and of a sign of life.
 pub(super) const ROUND_TRIP: Nanos = Nanos::from_secs(2);
+/// Longest time for which an answer waits for the verification of the files.
+const VERIFIED_WITHIN: Nanos = Nanos::from_millis(1500);
+/// Time without a question after which the files are verified anew. A removal waits for the slowest of its shards.
+const VERIFIED_FOR: Nanos = Nanos::from_secs(24 * 3600);
 /// Time-out of an answer about an empty shard.
 const ANSWER: Nanos = Nanos::from_secs(4);
 /// Additional time for each file of the manifest.
@@ -40,7 +44,8 @@ pub(in crate::shard) struct HoldingQuestion {
     pub(in crate::shard) index: Option<LogIndex>,
     /// Whether the holder first compares the metadata of its files with their records.
     pub(in crate::shard) looks: bool,
-    /// Nodes that stay, if the holder is the one that leaves. The holder's own number does not count.
+    /// Nodes that stay, if the holder is the one that leaves. The holder's own number does not count. If
+    /// the list has that number twice and then a leaving node, the holder first verifies the content of its files.
     pub(in crate::shard) remaining: Vec<NodeId>,
 }
 
@@ -51,8 +56,21 @@ pub(in crate::shard) struct HoldingAnswer {
     /// Whether the holder may still commit a change. An announcement does not tell, and gives false.
     pub(super) may_change: bool,
     /// Growing files with bytes that none of the remaining nodes has. For a question without an index, all growing
-    /// files of the manifest.
+    /// files of the manifest. An empty path tells that the holder still verifies its files.
     pub(super) growing: Vec<String>,
+}
+
+impl HoldingQuestion {
+    /// Returns the `remaining` that asks a holder to verify its files. An earlier build answers without that.
+    pub(super) fn verifying(holder: NodeId, leaving: NodeId) -> Vec<NodeId> {
+        vec![holder, holder, leaving]
+    }
+}
+
+impl HoldingAnswer {
+    pub(super) fn is_verifying(&self) -> bool {
+        self.growing.iter().any(String::is_empty)
+    }
 }
 
 impl Shard {
@@ -131,6 +149,13 @@ impl Shard {
         if question.looks {
             inner.look_at_all().await?;
         }
+        let leaving = question.remaining.last().copied();
+        let leaving =
+            leaving.filter(|last| question.remaining == HoldingQuestion::verifying(inner.node, *last));
+        let is_verified = match leaving {
+            Some(leaving) => self.has_verified(leaving).await,
+            None => true,
+        };
         if inner.stopped.get() || inner.replication.deriving.is_due() {
             return None;
         }
@@ -143,10 +168,29 @@ impl Shard {
         let remaining: BTreeSet<NodeId> = question.remaining.iter().copied().collect();
         let growing = match question.index {
             None => self.group().machine().borrow().all_growing().map(|file| file.path.clone()).collect(),
-            Some(_) if remaining.is_empty() => Vec::new(),
+            Some(_) if !is_verified => vec![String::new()],
+            Some(_) if leaving.is_some() || remaining.is_empty() => Vec::new(),
             Some(_) => self.tails_only_here(&remaining).await,
         };
         Some(HoldingAnswer { holding: builder.finish(index), may_change: !(is_closed && is_idle), growing })
+    }
+
+    /// Returns whether this node has read all of its files since the first question about a leaving node.
+    async fn has_verified(&self, leaving: NodeId) -> bool {
+        let (members, now) = (self.0.members(), Core::current().now());
+        let unread = || Vec::from_iter(self.0.health.unread.borrow().keys().copied());
+        let count = {
+            let mut all = self.0.copies.verifying.borrow_mut();
+            all.retain(|node, (_, asked)| members.contains(node) && now.since(*asked) < VERIFIED_FOR);
+            let (count, asked) = all.entry(leaving).or_insert_with(|| (self.scrub(None), now));
+            if self.health().answered >= *count && !unread().is_empty() {
+                *count = self.scrub(Some(unread()));
+            }
+            *asked = now;
+            *count
+        };
+        let is_done = || (self.health().answered >= count).then_some(());
+        timeout(VERIFIED_WITHIN, self.0.changed.until(is_done)).await.is_ok() && unread().is_empty()
     }
 
     fn has(&self, entry: &Entry) -> Has {

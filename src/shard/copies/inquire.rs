@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
+use crate::broken::{self, Broken};
 use crate::cluster::{Evidence, Fate, Holding, HoldingBuilder, Level, Witness};
 use crate::ids::{LogIndex, Nanos, NodeId};
 use crate::limits::PAGE_ENTRIES_MAX;
@@ -47,6 +48,9 @@ impl Shard {
             let must_answer = matches!(question.departure, Departure::Leave | Departure::Drain);
             let obstacle = self.lacks_majority(question, &answers).or_else(|| obstacle.clone());
             let obstacle = obstacle.or_else(|| (must_answer && is_silent).then_some(Obstacle::Silent));
+            let verifying = answers.iter().filter(|(_, answer)| answer.is_verifying()).map(|(node, _)| *node);
+            let verifying = Some(Vec::from_iter(verifying)).filter(|nodes| !nodes.is_empty());
+            let obstacle = obstacle.or(verifying.map(Obstacle::Verifying));
             let mut verdict = CopyVerdict { index, obstacle, ..CopyVerdict::default() };
             self.judge_growing(question, &answers, &mut verdict).await;
             let mut evidence = evidence(question, &members, answers, due);
@@ -181,8 +185,15 @@ impl Shard {
         let remaining = members.iter().map(|member| member.node).filter(|node| stays(question, *node));
         // An empty list would not ask for the growing files, although the node then has their only copies.
         let remaining: Vec<NodeId> = remaining.chain([question.node]).collect();
+        // A copy that goes for good may be the only one without bit rot.
+        let is_for_good = matches!(question.departure, Departure::Leave | Departure::Move);
+        let verifies = looks && is_for_good && !question.accepts_loss && !broken::is(Broken::RotCounted);
         let ask = async |member: &MemberState| {
-            let remaining = if member.node == question.node { remaining.clone() } else { Vec::new() };
+            let remaining = match member.node {
+                node if node == question.node => remaining.clone(),
+                node if verifies && stays(question, node) => HoldingQuestion::verifying(node, question.node),
+                _ => Vec::new(),
+            };
             let asked = HoldingQuestion { index: Some(index), looks, remaining };
             Some((member.node, self.holding_of((member.node, &member.member), &asked).await?))
         };

@@ -61,6 +61,8 @@ pub(crate) enum Obstacle {
     Silent,
     /// The leaving node still takes changes, or has some under way or in its queue.
     Busy,
+    /// These holders stay, and still read their files. An earlier build takes such a verdict for none.
+    Verifying(Vec<NodeId>),
 }
 
 /// Files of a verdict. The first ones are named.
@@ -120,6 +122,10 @@ impl fmt::Display for Obstacle {
             }
             Self::Silent => f.write_str("the node does not say which files it has"),
             Self::Busy => f.write_str("the node has not completed its own changes yet"),
+            Self::Verifying(nodes) => {
+                f.write_str("the copies that stay are being verified")?;
+                nodes.iter().try_for_each(|node| write!(f, "; node {node} still reads its files"))
+            }
         }
     }
 }

@@ -15,6 +15,9 @@ pub(in crate::shard) struct Copies {
     pub(super) changes: Rc<Cell<usize>>,
     /// Index that was committed when each leaving node had stopped taking changes, and the time of the last question.
     pub(super) due: RefCell<BTreeMap<NodeId, (LogIndex, Nanos)>>,
+    /// Number of answered scrubs at which this node has verified its files for each leaving node, and the time of the
+    /// last question about that.
+    pub(super) verifying: RefCell<BTreeMap<NodeId, (u64, Nanos)>>,
 }
 
 /// Guard of a change that this node has taken. The node does not give its copy up while there is one.

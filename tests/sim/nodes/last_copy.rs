@@ -262,6 +262,28 @@ fn slow_a_node_with_the_only_copy_leaves_once_the_others_have_it() {
     found_by("last_copy", Broken::CopiesUnasked, 1, |seed| leave(seed, true));
 }
 
+/// The copies that stay have rotted, and no scrub has found that.
+fn leave_rot(seed: u64) -> Result<(), Found> {
+    let mut scene = Scene::found(seed, 3, true)?;
+    let leaver = NodeId(3);
+    scene.register(leaver, PATH, Durability::Landed(3))?.expect("committed");
+    for node in [NodeId(1), NodeId(2)] {
+        let mut host = scene.cluster.sim.host(node);
+        assert!(host.disk.rot(&format!("{FOLDER}/segments/{PATH}"), 5_000_000, 1));
+        host.disk.evict();
+    }
+    scene.remove(NodeId(1), leaver, secs(60))?.expect("it is removed");
+    scene.until(secs(1), |_| false).map(drop)
+}
+
+/// Bit rot counted as a good copy, so the only sound one went.
+#[test]
+#[ignore = "CI tier"]
+fn slow_the_copies_that_stay_are_verified_and_repaired_before_one_goes() {
+    seeds::campaign(Seeds::one_of(1..=2), leave_rot);
+    found_by("last_copy", Broken::RotCounted, 1, leave_rot);
+}
+
 #[test]
 #[ignore = "CI tier"]
 fn slow_below_level_9_announcements_keep_a_node_with_the_only_copy() {

@@ -5,7 +5,7 @@ use std::rc::Rc;
 
 use crate::ids::{Nanos, NodeId, ShardId};
 use crate::problems::{Problem, ProblemKind, ProblemReporter, Problems};
-use crate::shard::CopyVerdict;
+use crate::shard::{CopyVerdict, Obstacle};
 use crate::uring::{Core, Priority};
 
 /// Shortest pause between two questions.
@@ -85,7 +85,13 @@ impl Inquiry {
             self.problem("the other holders lack bytes of this growing file", remedy).at_path(path)
         });
         let obstacle = verdict.obstacle.iter().map(|obstacle| {
-            self.problem(&obstacle.to_string(), "start the shard's holders; the node asks again by itself")
+            let remedy = match obstacle {
+                Obstacle::Verifying(_) => "wait; the limit on the rate of scrubs applies",
+                Obstacle::NoLeader | Obstacle::NoMajority(_) | Obstacle::Silent | Obstacle::Busy => {
+                    "start the shard's holders; the node asks again by itself"
+                }
+            };
+            self.problem(&obstacle.to_string(), remedy)
         });
         let unnamed = verdict.short.unnamed() + verdict.growing.unnamed();
         let rest = (unnamed > 0).then(|| Problem { count: unnamed, ..self.problem("more files", fetches) });
