@@ -72,7 +72,7 @@ fn corrupted(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_the_checker_no_unverified_byte_finds_chunks_that_were_not_hashed() {
     seeds::campaign(Seeds::one_of(1..=4), corrupted);
-    found_by("no_unverified_byte", Broken::ChunksUnverified, 2, corrupted);
+    found_by("no_unverified_byte", Broken::ChunksUnverified, 1, corrupted);
 }
 
 /// Breaks connections while segments of several chunks are transferred.
@@ -141,7 +141,7 @@ fn darkness(seed: u64) -> Result<(), Found> {
 #[ignore = "CI tier"]
 fn slow_the_checker_no_lost_commit_finds_a_log_that_acknowledges_before_its_flush() {
     seeds::campaign(Seeds::one_of(1..=4), darkness);
-    found_by("no_lost_commit", Broken::EntriesUnflushed, 5, darkness);
+    found_by("no_lost_commit", Broken::EntriesUnflushed, 4, darkness);
 }
 
 /// Cuts a follower's power after an acknowledgement. The leader then remembers more of the follower's log than the
@@ -165,7 +165,7 @@ fn slow_a_core_that_panics_ends_its_run_and_no_other() {
     // openraft's leader panics at a follower that has forgotten entries.
     with(Broken::EntriesUnflushed, || {
         let panics = |seed| catch_unwind(|| forgetful_follower(seed)).is_err().then_some(());
-        search("a panic of the leader", 3, 1..=12, panics)
+        search("a panic of the leader", 2, 1..=12, panics)
     });
     forgetful_follower(2).expect("what comes after a panic runs as ever");
 }

@@ -48,7 +48,7 @@ fn slow_the_checkers_find_a_new_log_that_takes_the_membership_of_its_predecessor
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_missing_log_begins_anew_unnoticed() {
-    is_found_from(121, Broken::LogLossForgotten, 136);
+    is_found_from(121, Broken::LogLossForgotten, 170);
 }
 
 #[test]
@@ -61,27 +61,27 @@ fn slow_the_checkers_find_that_missing_newest_files_of_a_log_go_unnoticed() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_a_restored_node_that_is_not_told_of_its_loss() {
-    is_found(Broken::ReversionIgnored, 9);
+    is_found(Broken::ReversionIgnored, 13);
 }
 
 /// In this product a node founds a cluster without checking whether one exists.
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_an_emptied_founder_founds_a_second_cluster() {
-    is_found(Broken::FoundedUnheard, 14);
+    is_found(Broken::FoundedUnheard, 3);
 }
 
 /// In this product `rejoin` gives the data root another incarnation, in which no group knows the node.
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_rejoin_takes_all_votes_of_a_node() {
-    is_found(Broken::RejoinRenews, 17);
+    is_found(Broken::RejoinRenews, 9);
 }
 
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_leader_without_a_quorum_keeps_its_followers() {
-    is_found(Broken::QuorumLossUnprobed, 14);
+    is_found(Broken::QuorumLossUnprobed, 3);
 }
 
 /// In this product a snapshot is installed before the log has durably removed the entries that contradict it.
@@ -96,12 +96,12 @@ fn slow_the_checkers_find_that_a_snapshot_outruns_the_log() {
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_replica_that_begins_anew_refuses_its_leader() {
-    is_found_from(85, Broken::PlacementEarly, 133);
+    is_found_from(85, Broken::PlacementEarly, 90);
 }
 
 /// In this product a node whose disk was set back proposes again under numbers that it had used before.
 #[test]
 #[ignore = "CI tier"]
 fn slow_the_checkers_find_that_a_node_that_was_set_back_repeats_numbers() {
-    is_found_from(121, Broken::NumbersRepeated, 151);
+    is_found_from(121, Broken::NumbersRepeated, 122);
 }

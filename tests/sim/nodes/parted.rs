@@ -62,5 +62,5 @@ fn part(seed: u64, broken: Option<Broken>) -> bool {
 #[ignore = "CI tier"]
 fn slow_nodes_whose_manifests_differ_name_each_other() {
     assert!(!part(1, None), "the manifests of a sound product are the same");
-    search("CommandPassed", 1, 1..=SEEDS, |seed| part(seed, Some(Broken::CommandPassed)).then_some(()));
+    search("CommandPassed", 2, 1..=SEEDS, |seed| part(seed, Some(Broken::CommandPassed)).then_some(()));
 }

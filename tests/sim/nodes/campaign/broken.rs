@@ -54,20 +54,20 @@ macro_rules! faults {
 
 faults! {
     slow_a_copy_that_goes_unasked_is_found: "last_copy", CopiesUnasked, 161, [Leave, LostFiles];
-    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 1449, [Leave, LostFiles];
+    slow_a_lost_file_that_counts_as_a_copy_is_found: "last_copy", LandingsCounted, 8511, [Leave, LostFiles];
     slow_a_recovery_that_drops_small_files_is_found: "last_copy", LoggedFilesDropped, 22, [SmallFiles, RecoverCluster];
     slow_a_writer_without_its_shard_is_found: "takes_writes", WriterWithoutCopy, 1, [Copies, WriterLease];
     slow_a_writer_that_waits_for_other_shards_is_found:
-        "takes_writes", AllFencesAwaited, 1, [Copies, WriterLease, Outage];
+        "takes_writes", AllFencesAwaited, 47, [Copies, WriterLease, Outage];
     slow_a_leader_that_cannot_be_dialled_is_found: "lands", CallBacksUnasked, 8, [Wall];
     slow_a_shard_that_stops_its_node_is_found: "starts", ShardStopsNode, 19, [Unopened];
-    slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 6, [SmallFiles, Blocked];
+    slow_a_blocked_file_that_delays_others_is_found: "lands", SmallFilesQueued, 24, [SmallFiles, Blocked];
     slow_a_move_that_keeps_its_slot_is_found: "copies", SlotsHeld, 1737, [Copies, Outage];
     slow_a_pin_that_delays_other_shards_is_found: "copies", PinStopsShards, 452, [Copies, ReaderPin, Drain];
     slow_a_vote_that_waits_for_a_lost_file_is_found: "voters", LostFileAwaited, 244, [LostDisk, LostFiles];
     slow_a_problem_that_no_node_reports_is_found: "problems", ProblemsHidden, 3, [Blocked];
     slow_a_read_without_a_barrier_is_found: "linearizable", BarrierSkipped, 5, [Conditions, Partition];
-    slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 223, [Conditions, Kill];
+    slow_a_repeated_swap_that_fails_is_found: "linearizable", ReceiptIgnored, 129, [Conditions, Kill];
     slow_a_manifest_that_ignores_its_fence_is_found: "one_writer", FenceIgnored, 64, [WriterLease, Partition];
     slow_a_compactor_that_writes_through_the_queue_is_found:
         "one_writer", QueueUnleased, 121, [WriterLease, CompactorLease, Queue];
@@ -78,9 +78,9 @@ faults! {
     slow_a_lost_folder_that_still_promises_is_found:
         "acknowledged_records", TailFolderTrusted, 491, [Growing, LostFolder];
     slow_a_writer_that_begins_without_promises_is_found:
-        "acknowledged_records", TailUnpromised, 599, [Growing, Kill, Race];
+        "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
     slow_an_acknowledgement_to_an_earlier_writer_is_found:
-        "late_acknowledgement", TailAcknowledgedAlone, 593, [Growing, Partition, Race];
+        "late_acknowledgement", TailAcknowledgedAlone, 7894, [Growing, Partition, Race];
     slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 14567, [Growing, Seal, Race, Partition];
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
@@ -89,7 +89,7 @@ faults! {
     slow_a_growing_file_that_no_leader_completes_is_found: "voters", TailUncompleted, 92, [Growing, LostDisk];
     slow_a_copy_of_an_ended_file_is_found: "ended_copies", TailEndIgnored, 48, [Growing, Remove];
     slow_bytes_of_a_removed_file_in_the_next_one_are_found: "ended_records", TailFileLeft, 152, [Growing, Remove];
-    slow_a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 1, [];
+    slow_a_replica_that_passes_over_a_command_is_found: "manifest_agreement", CommandPassed, 3, [];
     slow_an_entry_that_is_installed_before_it_landed_is_found: "watermark_order", InstalledEarly, 1, [];
     slow_a_start_that_forgets_what_is_missing_is_found: "problems", MissingForgotten, 11, [Kill];
     slow_a_vote_that_a_restart_forgets_is_found: "one_leader", VoteForgotten, 11, [Kill];
@@ -97,13 +97,17 @@ faults! {
     slow_a_cut_that_no_majority_has_is_found: "confirmed", CutHeadEarly, 60, [Markers, SlowLink];
     slow_a_marker_that_lands_before_its_data_is_found: "opens", CutMarkersFirst, 9, [Markers];
     slow_a_cut_that_lands_without_a_flush_is_found: "opens", CutUnflushed, 9, [Markers, PowerCut];
-    slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 34, [Markers, HandOver];
+    slow_a_hand_over_that_loses_commits_is_found: "confirmed", CutHandedEarly, 81, [Markers, HandOver];
     slow_a_name_that_comes_before_its_bytes_is_found: "named_bytes", ObjectNamedEarly, 17, [Objects, SlowLink];
     slow_a_source_that_goes_before_its_renamed_file_has_landed_is_found:
-        "named_bytes", ObjectSourceDropped, 11, [Objects];
+        "named_bytes", ObjectSourceDropped, 16, [Objects];
     slow_a_hidden_entry_that_stays_is_found: "leftovers", ObjectLeftoversKept, 11, [Objects, Kill];
     slow_a_get_without_a_barrier_is_found: "linearizable", BarrierSkipped, 29, [Objects, Partition];
-    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 11, [Objects, Kill];
+    slow_a_batch_that_is_applied_twice_is_found: "linearizable", ReceiptIgnored, 366, [Objects, Kill];
+    slow_a_range_with_bit_rot_is_found: "verified_reads", RangesUnverified, 13, [Store];
+    slow_puts_that_take_the_last_block_are_found: "full_disks", ReserveIgnored, 13, [Store];
+    slow_a_node_without_ballast_is_found: "full_disks", BallastUnused, 13, [Store];
+    slow_a_deletion_with_a_task_for_each_key_is_found: "descriptors", RemovalsUnbounded, 13, [Store];
 }
 
 #[test]

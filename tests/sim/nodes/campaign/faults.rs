@@ -144,11 +144,9 @@ impl Run {
         let rule = match (item, way) {
             (Item::DiskFull, _) => {
                 let folder = if way == 0 { self.cluster.shape.root() } else { "/data" };
-                let (room, disk) = (self.choose(400_000), &mut self.cluster.sim.host(node).disk);
-                let Ok(inode) = disk.absolute(folder.as_bytes()) else { return Effect::None };
-                disk.set_capacity(folder, FOREVER.0);
-                let used = FOREVER.0 - disk.available(disk.meta(inode).device);
-                disk.set_capacity(folder, used + room);
+                if !self.leave_room(node, folder, self.choose(400_000)) {
+                    return Effect::None;
+                }
                 return Effect::Full(folder);
             }
             (Item::SlowDisk, 0) => {

@@ -79,7 +79,8 @@ impl Run {
                 .iter()
                 .find(|one| !run.may_stay(one))
                 .map(|one| found("problems", format!("{one:?}"))))
-        })
+        })?;
+        if self.plan.has(Item::Store) { self.play_busy_store() } else { Ok(()) }
     }
 
     /// Deletes the files that faults may have taken.

@@ -143,7 +143,7 @@ impl Run {
             .map_or(Ok(()), |one| Err(format!("no client has put {one:?}")))
     }
 
-    /// Checks the bytes of a range. A part of a file that has landed is not verified, so it may show bit rot.
+    /// Checks the bytes of a range.
     pub(super) fn check_range(
         &mut self,
         node: NodeId,
@@ -154,13 +154,12 @@ impl Run {
         let (body, _) = self.objects.bodies[&info.root];
         let expected =
             &content(body.number, body.bytes)[range.start as usize..range.end.min(info.bytes) as usize];
-        let mut rotten = self.cluster.ledger.rotten.iter();
-        let may_be_rotten = expected.len() < body.bytes
-            && rotten.any(|(of, _, path)| *of == node && path.starts_with(OBJECTS));
         self.objects.count("ranges read");
-        match bytes == expected || (may_be_rotten && bytes.len() == expected.len()) {
+        match bytes == expected {
             true => Ok(()),
-            false => Err(format!("{range:?} of {info:?} was read as {} other bytes", bytes.len())),
+            false => {
+                Err(format!("node {node} has read {range:?} of {info:?} as {} other bytes", bytes.len()))
+            }
         }
     }
 }
