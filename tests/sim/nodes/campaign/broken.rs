@@ -81,7 +81,7 @@ faults! {
         "acknowledged_records", TailUnpromised, 408, [Growing, Kill, Race];
     slow_an_acknowledgement_to_an_earlier_writer_is_found:
         "late_acknowledgement", TailAcknowledgedAlone, 7894, [Growing, Partition, Race];
-    slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 14567, [Growing, Seal, Race, Partition];
+    slow_a_seal_of_an_earlier_writer_is_found: "seals", TailSealUnfenced, 12561, [Growing, Seal, Race, Partition];
     slow_voters_that_change_without_a_growing_file_are_found:
         "voters", TailVotersUnasked, 2881, [Copies, Growing, Drain, Abandon];
     slow_a_learner_that_leaves_with_a_growing_file_is_found:
