@@ -110,6 +110,7 @@ impl RestoreTarget for Engine {
         applied.map(drop).map_err(|error| node_error(error, &|at| files.get(at).map(|file| &*file.path)))
     }
 
+    #[doc(hidden)]
     fn finish_restore(&self, files: &RestoredFiles) -> Result<bool, NodeError> {
         let finished = self.shard(ShardId(files.shard)).map_err(unavailable)?.finish_restore(files);
         finished
@@ -117,6 +118,7 @@ impl RestoreTarget for Engine {
             .map_err(|error| node_error(error, &|at| files.objects.get(at).map(|one| &*one.path)))
     }
 
+    #[doc(hidden)]
     fn watchers(&self, shard: ShardId) -> Vec<u64> {
         let (pages, _unasked) = self.trash_pages(shard, None, &[]).unwrap_or_default();
         pages.into_iter().filter(|(_, page)| page.is_watched).map(|(node, _)| node).collect()
