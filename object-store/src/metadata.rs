@@ -4,7 +4,8 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use object_store::path::Path;
 use object_store::{Attribute, Attributes, ObjectMeta, Result};
-use ringway::SegmentInfo;
+use ringway::ids::Digest;
+use ringway::{SegmentId, SegmentInfo};
 
 use crate::errors::refused;
 
@@ -26,14 +27,14 @@ pub fn meta(info: &SegmentInfo) -> Result<ObjectMeta> {
         location: Path::parse(&info.path)?,
         last_modified: (UNIX_EPOCH + Duration::from_nanos(info.sealed_at.0)).into(),
         size: info.bytes,
-        e_tag: Some(tag(info)),
+        e_tag: Some(tag(info.id, info.root)),
         version: None,
     })
 }
 
 /// Returns the tag of a segment. Its id alone may mean other content after a recovery, or in a restored cluster.
-pub fn tag(info: &SegmentInfo) -> String {
-    format!("{}-{:.32}", info.id, info.root.to_string())
+pub fn tag(id: SegmentId, root: Digest) -> String {
+    format!("{id}-{:.32}", root.to_string())
 }
 
 /// Returns the labels that store attributes.

@@ -1,10 +1,12 @@
 //! Puts, copies, renames and deletions as batches.
 
 use std::collections::BTreeSet;
+use std::sync::{Arc, OnceLock};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
 use object_store::path::Path;
 use object_store::{Attributes, Error, Extensions, PutMode, PutResult, Result};
+use ringway::ids::Digest;
 use ringway::{Batch, ChangeError, Committed, Condition, Content, LocateError, SegmentId, Shard, repeat};
 
 use crate::{errors, metadata};
@@ -21,6 +23,8 @@ pub struct Put {
     /// Tag that the key has to have, with the id in it.
     replaces: Option<(SegmentId, String)>,
     labels: Vec<(String, String)>,
+    /// Root of the content, once an attempt has digested it.
+    root: Arc<OnceLock<Digest>>,
     pub token: String,
 }
 
@@ -44,14 +48,24 @@ impl Put {
         };
         let labels = metadata::labels(key, attributes)?;
         let token = format!("{:032x}", rand::random::<u128>());
-        Ok(Self { shard: shard.clone(), key: key.clone(), condition, replaces, labels, token })
+        Ok(Self {
+            shard: shard.clone(),
+            key: key.clone(),
+            condition,
+            replaces,
+            labels,
+            root: Arc::default(),
+            token,
+        })
     }
 
     /// Returns the tag of the key if the key has this id. Only a node that does not know the id asks the leader.
     async fn tag_of(&self, id: SegmentId) -> Result<Option<String>, LocateError> {
         for shard in [self.shard.stale(), self.shard.clone()] {
             match repeat(&shard, |_| shard.get(self.key.as_ref())).await {
-                Ok(object) if object.info().id == id => return Ok(Some(metadata::tag(object.info()))),
+                Ok(object) if object.info().id == id => {
+                    return Ok(Some(metadata::tag(id, object.info().root)));
+                }
                 Ok(_) | Err(LocateError::NotFound) => {}
                 Err(error) => return Err(error),
             }
@@ -73,15 +87,14 @@ impl Put {
         }
         let attempt = |_| async {
             let batch = Batch::new().put(self.key.as_ref(), content().await?).once(&self.token);
+            let batch = batch.note_root(Arc::clone(&self.root));
             let batch = self.labels.iter().fold(batch, |batch, (name, value)| batch.label(name, value));
             self.shard.commit(self.condition.iter().cloned().fold(batch, Batch::require)).await
         };
         match repeat(&self.shard, attempt).await {
             Ok(done) => {
-                let id = *done.segments.first().expect("a put makes a segment");
-                // An object that is replaced already gets a tag that matches nothing. An unknown tag is none.
                 let e_tag =
-                    self.tag_of(id).await.ok().map(|tag| tag.unwrap_or_else(|| format!("{id}-replaced")));
+                    done.segments.first().zip(self.root.get()).map(|(id, root)| metadata::tag(*id, *root));
                 Ok(PutResult { e_tag, version: None, extensions: Extensions::new() })
             }
             Err(error @ ChangeError::ConditionFailed { .. }) => {

@@ -1,8 +1,10 @@
 //! Builder of the changes that a shard commits together.
 
+use std::sync::{Arc, OnceLock};
+
 use super::change::{Change, ChangeError, Condition, Durability, NewSegment};
 use super::content::Content;
-use crate::ids::UnixNanos;
+use crate::ids::{Digest, UnixNanos};
 use crate::shard::{CommitRequest, Step};
 
 /// Reason why an empty token is refused.
@@ -31,6 +33,13 @@ impl Batch {
     pub fn put(mut self, path: impl Into<String>, content: impl Into<Content>) -> Self {
         self.request.contents.push(content.into().0);
         self.step(Step::Put(NewSegment::at(path)))
+    }
+
+    /// Has the commit store the root of the first put's content in a cell, as soon as that is digested.
+    #[doc(hidden)]
+    pub fn note_root(mut self, cell: Arc<OnceLock<Digest>>) -> Self {
+        self.request.root = Some(cell);
+        self
     }
 
     /// Puts an object with the time of its first put.

@@ -78,6 +78,12 @@ impl Shard {
             Box::pin(self.upload_large(request, &mut uploaded, &mut claim, timeout)).await?;
         }
         let uploaded = Vec::from_iter(uploaded.into_iter().flatten());
+        if let Some((cell, first)) = request.root.as_ref().zip(uploaded.first()) {
+            cell.get_or_init(|| match first {
+                Uploaded::Inline(content) => content.root,
+                Uploaded::Hidden(entry) => entry.root,
+            });
+        }
         self.propose_steps(request, &uploaded, lost_before, timeout).await
     }
 

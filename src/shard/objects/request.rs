@@ -1,9 +1,10 @@
 //! Batch of puts, copies and other steps as its caller has written it, and the reasons why it fails.
 
 use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
 use std::{fs, io, mem};
 
-use crate::ids::UnixNanos;
+use crate::ids::{Digest, UnixNanos};
 use crate::journal::NewSegment;
 use crate::limits::BATCH_OPERATIONS_MAX;
 use crate::manifest::{PUTS_FOLDER, Refusal, check_labels};
@@ -23,6 +24,8 @@ pub(crate) struct CommitRequest {
     pub(crate) contents: Vec<PutContent>,
     /// Positions of the puts that restore an object, in order, each with the time of that object.
     pub(crate) times: Vec<(usize, UnixNanos)>,
+    /// Cell for the root of the first put's content.
+    pub(crate) root: Option<Arc<OnceLock<Digest>>>,
     pub(crate) conditions: Vec<Condition>,
     pub(crate) token: Option<String>,
     pub(crate) compacts: bool,
