@@ -13,7 +13,10 @@ use crate::uring::{Core, Priority};
 /// Returns a problem for each member that this core cannot dial, and that calls back.
 pub(super) fn undialled(node: &CoreNode) -> impl Iterator<Item = Problem> {
     let own = node.parts.config.node;
-    node.transport.undialled().into_iter().map(move |(member, address)| {
+    let mut undialled = node.transport.undialled();
+    // A call-back from the time before the member has moved says nothing about its new address.
+    undialled.retain(|member, failed| node.addresses.borrow().get(member).is_none_or(|now| now == failed));
+    undialled.into_iter().map(move |(member, address)| {
         let what = format!(
             "node {own} cannot dial node {member} at {address}; all traffic uses connections that node {member} opens"
         );
