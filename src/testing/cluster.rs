@@ -201,7 +201,7 @@ impl TestCluster {
     }
 
     /// Fills a node's disk except for so many bytes, as another program would, until [`empty_disk`](Self::empty_disk).
-    /// What the node deletes below its root becomes free. The last 4 MiB are the node's reserve.
+    /// Files that the node deletes below its root give their space back. The last 4 MiB are the node's reserve.
     ///
     /// The call takes a second, after which the node sees that free space, and cannot create or allocate files beyond
     /// it. The test's own writes go on.
