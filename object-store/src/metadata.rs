@@ -37,6 +37,12 @@ pub fn tag(id: SegmentId, root: Digest) -> String {
     format!("{id}-{:.32}", root.to_string())
 }
 
+/// Returns a list of tags with the segment's tag in the place of its id, which was the tag in earlier releases.
+pub fn renewed(tags: &str, info: &SegmentInfo) -> String {
+    let renew = |one: &str| if one == info.id.to_string() { tag(info.id, info.root) } else { one.to_owned() };
+    Vec::from_iter(tags.split(',').map(str::trim).map(renew)).join(",")
+}
+
 /// Returns the labels that store attributes.
 pub fn labels(key: &Path, attributes: &Attributes) -> Result<Vec<(String, String)>> {
     let name = |attribute: &Attribute| {

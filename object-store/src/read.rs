@@ -20,7 +20,10 @@ pub async fn get(shard: &Shard, key: &Path, options: &GetOptions) -> Result<GetR
     }
     let choose = |object: &Object| {
         let meta = metadata::meta(object.info())?;
-        options.check_preconditions(&meta)?;
+        let renewed =
+            |tags: &Option<String>| tags.as_deref().map(|tags| metadata::renewed(tags, object.info()));
+        let (if_match, if_none_match) = (renewed(&options.if_match), renewed(&options.if_none_match));
+        GetOptions { if_match, if_none_match, ..options.clone() }.check_preconditions(&meta)?;
         Ok((options.range.as_ref().map_or(Ok(0..meta.size), |range| resolve(object, range))?, meta))
     };
     with_current(shard, key, choose, |object, (range, meta)| async move {

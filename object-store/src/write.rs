@@ -1,6 +1,7 @@
 //! Puts, copies, renames and deletions as batches.
 
 use std::collections::BTreeSet;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 
 use futures_util::stream::{self, BoxStream, StreamExt};
@@ -22,6 +23,8 @@ pub struct Put {
     condition: Option<Condition>,
     /// Tag that the key has to have, with the id in it.
     replaces: Option<(SegmentId, String)>,
+    /// Whether the key has had that tag. A repetition may find its own result instead.
+    has_matched: AtomicBool,
     labels: Vec<(String, String)>,
     /// Root of the content, once an attempt has digested it.
     root: Arc<OnceLock<Digest>>,
@@ -40,9 +43,10 @@ impl Put {
             PutMode::Create => Some(Condition::not_registered(key.as_ref())),
             PutMode::Update(version) => {
                 let tag = version.e_tag.ok_or_else(|| errors::refused(key, "an update needs an e_tag"))?;
-                let id = tag.split_once('-').and_then(|(id, _)| SegmentId::parse(id));
+                let id = tag.split('-').next().and_then(SegmentId::parse);
                 let id = id.ok_or_else(|| foreign_tag(key, &tag))?;
-                replaces = Some((id, tag));
+                // The tags of earlier releases are ids alone.
+                replaces = tag.contains('-').then_some((id, tag));
                 Some(Condition::segment(key.as_ref(), id))
             }
         };
@@ -53,6 +57,7 @@ impl Put {
             key: key.clone(),
             condition,
             replaces,
+            has_matched: AtomicBool::new(false),
             labels,
             root: Arc::default(),
             token,
@@ -78,12 +83,15 @@ impl Put {
         &self,
         content: impl Fn() -> F,
     ) -> Result<PutResult> {
-        if let Some((id, tag)) = &self.replaces {
-            // If the key has another id, the condition decides: this put may have been committed before.
+        // An id that had this tag keeps it, so the condition of the batch does the rest.
+        if let Some((id, tag)) = self.replaces.as_ref().filter(|_| !self.has_matched.load(Ordering::Relaxed))
+        {
             let found = self.tag_of(*id).await.map_err(|error| errors::of_read(self.key.as_ref(), error))?;
-            if found.is_some_and(|found| found != *tag) {
-                return Err(foreign_tag(&self.key, tag));
+            if found.as_ref() != Some(tag) {
+                let source = format!("the key does not have the e_tag {tag:?}").into();
+                return Err(Error::Precondition { path: self.key.to_string(), source });
             }
+            self.has_matched.store(true, Ordering::Relaxed);
         }
         let attempt = |_| async {
             let batch = Batch::new().put(self.key.as_ref(), content().await?).once(&self.token);

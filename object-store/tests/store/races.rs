@@ -2,7 +2,7 @@
 
 use futures_util::future::join_all;
 use object_store::path::Path;
-use object_store::{Error, ObjectStore, ObjectStoreExt, PutMode, PutResult};
+use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutResult, UpdateVersion};
 
 use crate::rotating::{Rotating, three_nodes};
 use crate::{SIZES, keys, read};
@@ -71,4 +71,21 @@ async fn one_of_32_racers_renames_a_key() {
     let winner = results.iter().position(Result::is_ok).unwrap().to_string();
     assert!(read(&store, &winner).await == vec![7; SIZES[1]]);
     assert_eq!(keys(&store).await, [winner]);
+}
+
+#[tokio::test]
+async fn a_tag_of_an_earlier_release_still_matches_and_one_with_another_content_does_not() {
+    let ((_cluster, store), key) = (three_nodes(), Path::from("key"));
+    let tag = store.put(&key, "a".into()).await.unwrap().e_tag.unwrap();
+    let id = tag.split_once('-').unwrap().0;
+    let update = async |tag: &str| {
+        let mode = PutMode::Update(UpdateVersion { e_tag: Some(tag.to_owned()), version: None });
+        store.put_opts(&key, "b".into(), mode.into()).await
+    };
+    assert!(matches!(update(&format!("{id}-{:032}", 0)).await, Err(Error::Precondition { .. })));
+    store.get_opts(&key, GetOptions::new().with_if_match(Some(id))).await.unwrap();
+    let unchanged = store.get_opts(&key, GetOptions::new().with_if_none_match(Some(id))).await;
+    assert!(matches!(unchanged, Err(Error::NotModified { .. })));
+    update(id).await.unwrap();
+    assert!(matches!(update(id).await, Err(Error::Precondition { .. })));
 }
