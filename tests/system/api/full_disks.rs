@@ -3,7 +3,7 @@
 use std::fs;
 
 use futures_util::FutureExt;
-use ringway::engine::{ProblemKind, TrashRules};
+use ringway::engine::{LogPosition, ProblemKind, TrashRules, block_on};
 use ringway::testing::TestCluster;
 use ringway::{Batch, ChangeError, LogError, LogOptions, Shard};
 
@@ -60,8 +60,19 @@ fn slow_a_log_refuses_records_on_a_full_disk_and_goes_on_without_a_hole() {
     let cluster = TestCluster::new(1);
     let log = shard(&cluster, 1).open_log("wal", LogOptions::default()).wait().expect("opened");
     cluster.fill_disk(1, 7 * MIB);
-    let refused = (0..200).find_map(|number| log.append(&content(number, 100_000)).wait().err());
-    assert_eq!(refused, Some(LogError::DiskFull));
+    let append = |number: u64| log.append(&content(number, 100_000)).wait();
+    let refused = (0..200).find_map(|number| Some((number, append(number).err()?)));
+    let Some((count, LogError::DiskFull)) = refused else { panic!("{refused:?}") };
+    cluster.empty_disk(1);
+    until("an append succeeds", || append(count).is_ok());
+    let mut reader = shard(&cluster, 1).follow_log("wal", LogPosition::START);
+    for number in 0..=count {
+        let record = block_on(reader.next(PATIENCE)).expect("readable").expect("a record");
+        assert!(record.bytes == content(number, 100_000), "record {number}");
+    }
+
+    cluster.fill_disk(1, 5 * MIB);
+    assert_eq!((0..200).find_map(|number| append(number).err()), Some(LogError::DiskFull));
     let start = log.rotate().wait().expect("the reserve has room for the next file");
     log.trim(start).wait().expect("trimmed");
     until("an append succeeds", || log.append(b"again").wait().is_ok());
